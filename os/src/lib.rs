@@ -308,9 +308,9 @@ pub mod native {
 
     pub use system::{
         Confined, Running, create_file, create_folder, dismiss, end_descendants,
-        files_being_written, hand_over, is_private, keep, open_scratch, reaped_cpu, remove_all,
-        scratch_path, send_file, share_new_files, stamp, support, suspend_descendants, usage,
-        was_terminated,
+        files_being_written, hand_over, is_private, keep, open_scratch, path_of, reaped_cpu,
+        remove_all, scratch_path, send_file, share_new_files, stamp, support, suspend_descendants,
+        usage, was_terminated,
     };
 
     /// Protection that a system has.
@@ -349,6 +349,9 @@ pub mod native {
         pub temporary: PathBuf,
         /// Folder with the software of programs, which they may read and run.
         pub software: Option<PathBuf>,
+        /// True if programs get a root folder with only the paths that they may read, to which they can add links.
+        /// `write` must be empty then.
+        pub has_own_root: bool,
         /// Devices of which each program gets some.
         pub devices: Vec<PathBuf>,
         /// True if programs may make the calls that the driver of a GPU needs.

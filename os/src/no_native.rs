@@ -142,3 +142,8 @@ pub fn was_terminated(_: Duration) -> bool {
 pub fn is_private(_: &Metadata) -> bool {
     false
 }
+
+/// Returns a path that leads nowhere.
+pub fn path_of(_file: &File) -> String {
+    String::new()
+}

@@ -206,27 +206,6 @@ def test_a_file_that_is_missed_or_lost_gives_a_warning(native, tmp_path, monkeyp
         native.submit(Path("new.txt").write_text, "x").result()
 
 
-def test_another_program_that_gets_an_absolute_path_fails_with_a_hint(native, tmp_path):
-    write(tmp_path, {"a.txt": ""})
-    error = native.options(files=[tmp_path]).submit(subprocess.check_call, ["cat", f"{tmp_path}/a.txt"]).exception()
-    assert "only if they are relative" in str(error.__cause__)
-    # Only a machine with namespaces lets calls write to /tmp.
-    path = f"/tmp/essaim-test-{secrets.token_hex(8)}"
-    with warnings.catch_warnings():
-        warnings.simplefilter("error", DifferenceWarning)
-        error = native.options(outputs=[path]).submit(subprocess.check_call, ["touch", path]).exception()
-    assert "only if they are relative" in f"{error} {error.__cause__}"
-
-
-def test_a_folder_that_another_program_fills_by_its_absolute_path_is_not_lost_silently(native):
-    path = f"/tmp/essaim-test-{secrets.token_hex(8)}"
-    with warnings.catch_warnings():
-        warnings.simplefilter("error", DifferenceWarning)
-        script = f"mkdir -p {path}/a && touch {path}/a/b"
-        error = native.options(outputs=[f"{path}/"]).submit(subprocess.check_call, ["sh", "-c", script]).exception()
-    assert "only if they are relative" in f"{error} {error and error.__cause__}"
-
-
 def test_a_log_that_stays_open_gets_the_lines_of_all_batches(run):
     printed = run("""
         import logging, pathlib

@@ -69,7 +69,9 @@ class _Joined(io.RawIOBase):
         self._file.close()
 
 
-class _Unpickler(pickle.Unpickler):
+class PathUnpickler(pickle.Unpickler):
+    """Reader of a result, in which `native/results.py` may have changed paths."""
+
     def persistent_load(self, path: object) -> object:
         return path
 
@@ -78,7 +80,7 @@ def unpickler(pieces: Sequence[Any]) -> pickle.Unpickler:
     """Returns the reader of the pickles in some pieces."""
     if tuple not in map(type, pieces):
         return pickle.Unpickler(io.BytesIO(b"".join(pieces)))
-    return _Unpickler(io.BufferedReader(_Joined(pieces)))
+    return PathUnpickler(io.BufferedReader(_Joined(pieces)))
 
 
 def loaded(pieces: Sequence[Piece]) -> Any:

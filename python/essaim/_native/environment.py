@@ -1,7 +1,6 @@
 """Chooses the files that native calls get, groups them into layers, and describes the command of a job.
 
-The environment only grows, and each change starts new processes on the workers. So it begins with all that the main program
-has imported.
+Further files become further layers, which workers add to their running processes. Any other change starts new ones.
 """
 
 from __future__ import annotations
@@ -85,6 +84,9 @@ class Environment:
         self._sources: dict[str, bytes] = {}
         self._maps: weakref.WeakSet[Any] = weakref.WeakSet()
         self._layers: list[list[str]] = []
+        # Layers of the latest success, their files, and the number of their settings, of which the last count.
+        self._built: tuple[list[list[str]], set[File], int] = [], set(), 0
+        self._settings: dict[str, Any] = {}
         # Processes keep the state of their calls, so no other `Swarm` may use them.
         self._token = secrets.token_hex(8)
         _files.delete_abandoned(folder := _files.folder("imports"))
@@ -118,6 +120,8 @@ class Environment:
         environment = {
             "TZ": os.environ.get("TZ") or (f":{_TREE}/etc/localtime" if os.path.exists("/etc/localtime") else "UTC"),
             **{name: _TREE + path for name, path in interpreter.data().items()},
+            # As in a pool, all processes agree on the hash of a text. Shuffles depend on that.
+            "PYTHONHASHSEED": os.environ.get("PYTHONHASHSEED") or "1",
             **options.env,
             "PYTHONHOME": f"{_TREE}{sys.base_prefix}:{_TREE}{sys.base_exec_prefix}",
             "PYTHONPATH": _TREE + startup.FOLDER,
@@ -185,18 +189,34 @@ class Environment:
         }
         generated = [
             layers.generated(f"{startup.FOLDER}/sitecustomize.py", Path(startup.__file__).read_bytes()),
-            layers.generated(f"{startup.FOLDER}/settings", marshal.dumps(settings, 2)),
+            # The dynamic linker never looks again at a folder that it has missed.
+            layers.generated(f"{interpreter.LIBRARIES}/.empty", b""),
         ]
         initializer = [layers.generated(f"{startup.FOLDER}/initializer", self._initializer.data)] if self._initializer else []
-        groups = [generated, initializer, own, self._interpreter, *_grouped(units), known.catalog()]
         before = self._packed_bytes
-        made = [layer for files in groups for layer in layers.pack(files, self._store, self._on_packing)]
+        made = self._packed([generated, initializer, own, self._interpreter, *_grouped(units), known.catalog()], settings)
         if self._packed_bytes != before:
             layers.delete_old()
         if sum(map(len, made)) > _MOST_PARTS:
             raise CannotSend("the packages that the calls need are too large to be sent", "use an environment with fewer")
         self.unsent = frozenset(known.names - included)
         self._wanted, self._included, self._layers = included, set(included), made
+
+    def _packed(self, groups: list[list[File]], settings: dict[str, Any]) -> list[list[str]]:
+        """Returns the layers with some groups of files. They begin with the latest ones, if all files of those stay."""
+        files, (made, sent, number) = {file for group in groups for file in group}, self._built
+        if not sent <= files or any(settings[name] != self._settings.get(name) for name in ["path", "hooks"]):
+            made, sent, number = [], set(), 0
+        elif files == sent and settings == self._settings:
+            return made
+        # A layer that is new as a whole is the same as in other runs.
+        whole = [group for group in groups if sent.isdisjoint(group)]
+        own = [layers.generated(f"{startup.FOLDER}/settings{number}", marshal.dumps(settings, 2))]
+        new = [own, *whole, sorted(files.difference(sent, *whole))]
+        made = made + [layer for group in new for layer in layers.pack(group, self._store, self._on_packing)]
+        is_too_long = number and sum(map(len, made)) > _MOST_PARTS
+        self._built, self._settings = (made, files, number + 1), {} if is_too_long else settings
+        return self._packed(groups, settings) if is_too_long else made
 
     def _on_packing(self, length: int) -> None:
         if self._packed_bytes < _NOTICEABLE_BYTES <= self._packed_bytes + length:

@@ -62,6 +62,8 @@ pub(super) enum Message {
     /// The sandbox process keeps much memory that a chunk has used, and should end. Precedes the
     /// reports about this chunk.
     Worn,
+    /// The sandbox process is ready, for a native program whose environment can grow.
+    Serving(super::native::growth::Folders),
 }
 
 /// Returns the engine configuration of a sandbox process. It is the same for compiling and for

@@ -14,6 +14,7 @@ use essaim_wasi::{Handle, ProgramSpec};
 use super::child;
 use super::frame::{self, Reader};
 use super::handle::Clock;
+use super::native::growth::Environment;
 use super::queue::{Batch, Item, Service, WorkerState};
 use super::shared::failed;
 use crate::error::Failure;
@@ -41,6 +42,8 @@ pub(super) struct Process {
     /// True if the process's program serves many chunks. Its start is too costly to repeat for
     /// each job.
     pub(super) serves: bool,
+    /// Environment of such a program.
+    pub(super) environment: Option<Environment>,
     /// True if the process keeps much memory that a chunk has used. It gets no more chunks.
     pub(super) is_worn: bool,
     pub(super) since: Instant,
@@ -85,6 +88,7 @@ impl Process {
             jobs: HashMap::new(),
             data_job: None,
             serves: false,
+            environment: None,
             is_worn: false,
             since: Instant::now(),
             micros: 0,
@@ -94,6 +98,19 @@ impl Process {
             under_way: None,
             parts: None,
         }
+    }
+
+    /// Lets the process serve the program of a batch, if only its environment has to grow. Returns false if the batch needs
+    /// a new process.
+    pub(super) fn adapt_to(&mut self, batch: &Batch) -> bool {
+        let is_related = self.service.author == batch.service.author && batch.spec.native.is_some();
+        if self.service != batch.service
+            && is_related
+            && let Some(grown) = self.environment.take().and_then(|it| it.grown(&batch.compiled))
+        {
+            (self.service, self.environment) = (batch.service, Some(grown));
+        }
+        self.service == batch.service
     }
 }
 

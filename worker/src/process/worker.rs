@@ -14,6 +14,7 @@ use super::child::{self, Broken, Message};
 use super::conversation::{Process, Sorted, now_under_way, send, sort};
 use super::frame::{self, Reader};
 use super::handle::Handle;
+use super::native::growth::Environment;
 use super::native::runner;
 use super::queue::{Batch, Core, Item, Next, Queue, SHORT_MICROS, SPARE, WorkerState};
 use super::shared::{Shared, failed, stopped};
@@ -76,7 +77,7 @@ fn serve(shared: &Arc<Shared>, worker: usize) {
             }
             Next::Go => break,
         };
-        if service != Some(batch.service) {
+        if !process.as_mut().is_some_and(|process| process.adapt_to(&batch)) {
             end_process(shared, worker, process.as_ref());
             process = None;
             match start(shared, worker, &batch) {
@@ -140,8 +141,9 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
     let mut node = Reader::new(ours, frame::REPORTS_BYTES);
     node.get_ref().set_read_timeout(START_WITHIN).map_err(cannot)?;
     let first = node.next::<Message>();
-    match first {
-        Ok(Message::Ready) => {}
+    let environment = match first {
+        Ok(Message::Ready) => None,
+        Ok(Message::Serving(folders)) if is_native => Environment::open(&folders, &batch.compiled),
         other => {
             let status = child.end();
             return Err(match other {
@@ -151,9 +153,11 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
                 _ => failed(&format!("it {}", describe_exit(status))),
             });
         }
-    }
+    };
     shared.queue().workers[worker].attach(child);
-    Ok(Process::new(clock, service, node, charged))
+    let mut process = Process::new(clock, service, node, charged);
+    process.environment = environment;
+    Ok(process)
 }
 
 /// Sends a batch of chunks to an idle sandbox process.

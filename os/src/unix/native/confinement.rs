@@ -17,7 +17,7 @@ use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
 
 use super::super::confine::{NEWEST_LANDLOCK, give_up_root, limit, unprivileged};
 use super::deputy::Deputy;
-use super::{Running, filter, keeper, namespaces};
+use super::{Running, filter, keeper, namespaces, root};
 use crate::confine::is_root;
 use crate::native::{Rules, Support};
 
@@ -110,11 +110,16 @@ fn confine(rules: &Rules, support: Support) -> Result<Confined, Box<dyn Error>> 
             .try_for_each(|it| chown(it, Some(user.as_raw()), Some(group.as_raw())))?;
     }
     let mounted = if support.has_namespaces { namespaces::isolate(rules)? } else { Vec::new() };
+    // Without it, only the absolute paths of the author do not work.
+    let root =
+        (support.has_namespaces && rules.has_own_root).then(|| root::make(rules, &mounted).ok());
+    let has_own_root = root.flatten().map(|root| root::enter(&root)).transpose()?.is_some();
     let guards = |rights: Rights| {
         let deputy = support.has_deputy.then(|| rights.deputy(rules, mounted)).transpose()?;
         Ok::<_, Box<dyn Error>>((rights.with(&rules.devices)?, deputy, rights))
     };
-    let guards = rules.is_confined.then(|| guards(Rights::of(rules, support))).transpose()?;
+    let guards =
+        rules.is_confined.then(|| guards(Rights::of(rules, support, has_own_root))).transpose()?;
     give_up_root();
     if is_root() {
         return Err("it stays root".into());
@@ -149,10 +154,12 @@ struct Rights {
     own: [PathBuf; 2],
     /// Files and folders that the machine's owner lets programs change.
     allowed: Vec<PathBuf>,
+    /// True if programs may add links wherever no mount is read-only.
+    has_own_root: bool,
 }
 
 impl Rights {
-    fn of(rules: &Rules, support: Support) -> Rights {
+    fn of(rules: &Rules, support: Support, has_own_root: bool) -> Rights {
         let mut listed = Vec::new();
         let mut visible = |paths: &[PathBuf]| {
             let mut whole = Vec::new();
@@ -168,12 +175,13 @@ impl Rights {
             listed,
             own: [rules.work.clone(), rules.temporary.clone()],
             allowed,
+            has_own_root,
         }
     }
 
     /// Returns Landlock's rules for these rights, and for some devices.
     fn with(&self, devices: &[PathBuf]) -> Result<OwnedFd, Box<dyn Error>> {
-        let Rights { version, ref read, ref listed, ref own, ref allowed } = *self;
+        let Rights { version, ref read, ref listed, ref own, ref allowed, has_own_root } = *self;
         // Only the deputy makes sockets. Nor can a folder with one move in, since it would gain a right.
         let own_rights = AccessFs::from_all(version) & !AccessFs::MakeSock;
         let others =
@@ -187,6 +195,7 @@ impl Rights {
             .add_rules(path_beneath_rules(read, AccessFs::from_read(version)))?
             .add_rules(path_beneath_rules(own, own_rights))?
             .add_rules(path_beneath_rules(others, own_rights & !AccessFs::MakeBlock))?
+            .add_rules(path_beneath_rules(has_own_root.then_some("/"), AccessFs::MakeSym))?
             .add_rules(path_beneath_rules(listed, AccessFs::ReadDir))?;
         Ok(Option::from(all).ok_or("Landlock is missing")?)
     }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, DirBuilder, File, Metadata, Permissions};
 use std::io::{self, ErrorKind, Write};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
@@ -79,6 +79,11 @@ pub fn create_folder(path: &Path, is_outermost: bool) -> io::Result<()> {
 pub fn send_file(mut parent: &ToParent, bytes: &[u8], file: &File) -> io::Result<()> {
     let sent = send(parent.as_fd(), bytes, &[file.as_fd()])?;
     parent.write_all(&bytes[sent..])
+}
+
+/// Returns a path that leads to an open file or folder, whatever happens to its names.
+pub fn path_of(file: &impl AsRawFd) -> String {
+    format!("/proc/self/fd/{}", file.as_raw_fd())
 }
 
 /// True if some users may not read a file.

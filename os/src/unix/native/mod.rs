@@ -6,13 +6,14 @@ mod files;
 mod filter;
 mod keeper;
 mod namespaces;
+mod root;
 mod running;
 mod tree;
 
 pub use confinement::Confined;
 pub use files::{
-    create_file, create_folder, hand_over, is_private, open_scratch, remove_all, scratch_path,
-    send_file, share_new_files, stamp,
+    create_file, create_folder, hand_over, is_private, open_scratch, path_of, remove_all,
+    scratch_path, send_file, share_new_files, stamp,
 };
 pub use keeper::{dismiss, keep, support, was_terminated};
 pub use running::Running;

@@ -2,6 +2,7 @@
 
 So relative paths need no help. Python's own functions are replaced by ones that lead the absolute paths of `files` and
 `outputs` into the scratch folder, too, and that note where calls miss the files of the host. `paths.py` finds the changes.
+Machine code follows the links of `links.py`.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from typing import Any
 
 from .. import notices, paths
 from ..paths import Places, is_below
-from . import handles
+from . import handles, links
 
 # Functions of `os` that note a missing path, those that are only led to the scratch folder, and those with two paths.
 _NOTING = "access listdir open remove rename replace scandir stat unlink".split()
@@ -35,7 +36,10 @@ _STARTING = {"os.fork", "os.forkpty", "os.posix_spawn", "os.system", "subprocess
 _MARK = b"This file was not sent; name it in the option `files` of essaim.\n"
 # Maximum number of the files in the home folder that are watched.
 _AT_HOME = 1_000
-RELATIVE = "machine code and other programs find the paths of `files` and `outputs` only if they are relative"
+RELATIVE = (
+    "on that machine, machine code and other programs find these paths of `files` and `outputs` only if they are relative; "
+    "write os.path.relpath(path) before you submit the call"
+)
 _lstat, _listdir, _open, _unlink, _utime = os.lstat, os.listdir, os.open, os.unlink, os.utime
 
 
@@ -48,6 +52,7 @@ class _Process:
     # Result of `_at_home` at the end of the last batch.
     at_home: set[tuple[str, int, int]] = set()
     places = Places()
+    links: links.Links
     # Tree that gets the audit events. A hook cannot be removed.
     watched: Scratch | None = None
 
@@ -90,8 +95,8 @@ def _on_host(path: str) -> str:
 
 def _led(path: Any) -> Any:
     """Returns the path here for an absolute path of the options `files` and `outputs` or of a package, or else `path`."""
-    places = _Process.places
-    if not (places.files or places.outputs or _Process.packages) or not isinstance(path, (str, bytes, os.PathLike)):
+    places, linked = _Process.places, _Process.links.made
+    if not (places.files or places.outputs or _Process.packages or linked) or not isinstance(path, (str, bytes, os.PathLike)):
         return path
     if not (given := os.fsdecode(path)).startswith("/") or is_below(given, [_Process.scratch]):
         return path
@@ -106,6 +111,9 @@ def _led(path: Any) -> Any:
         name = _Process.scratch + name
     elif is_below(given, _Process.packages) and exists(_Process.tree + given) and not _is_readable(given):
         name = _Process.tree + given
+    elif is_below(given, linked):
+        # `realpath` must not see the link.
+        name = _Process.scratch + given
     else:
         return path
     return os.fsencode(name) if isinstance(path, bytes) else name
@@ -238,10 +246,14 @@ def _relating(function: Any) -> Any:
     return relating
 
 
-def install(scratch: str, tree: str, temporary: str, packages: Sequence[str]) -> None:
+def use_packages(folders: Sequence[str]) -> None:
+    _Process.packages = folders
+
+
+def install(scratch: str, tree: str, temporary: str) -> None:
     """Creates a home folder. Replaces the functions that take paths, also in the modules that have imported them by name."""
     _Process.scratch, _Process.tree, _Process.temporary, Scratch.root = scratch, tree, temporary, scratch
-    _Process.home, _Process.packages = f"{temporary}/.home", packages
+    _Process.home, _Process.links = f"{temporary}/.home", links.Links(scratch, temporary)
     os.makedirs(_Process.home, exist_ok=True)
     if os.environ.get("HOME") == temporary:
         os.environ["HOME"] = _Process.home
@@ -251,7 +263,9 @@ def install(scratch: str, tree: str, temporary: str, packages: Sequence[str]) ->
     for able in [os.supports_dir_fd, os.supports_effective_ids, os.supports_fd, os.supports_follow_symlinks]:
         able.update([led[id(function)] for function in able if id(function) in led])
     modules = [
-        one for one in sys.modules.values() if type(one) is types.ModuleType and one not in (paths, sys.modules[__name__])
+        one
+        for one in sys.modules.values()
+        if type(one) is types.ModuleType and one not in (links, paths, sys.modules[__name__])
     ]
     # Some versions of pathlib keep the functions in these classes.
     classes = filter(None, [getattr(glob, "_StringGlobber", None), getattr(pathlib, "_NormalAccessor", None)])
@@ -283,7 +297,12 @@ class Scratch(paths.Tree):
         self._found: dict[str, str] | None = None
         # Contents of the files for which the host must learn if machine code appends to them.
         self._doubted = {root + path: _marked(root + path) for path in places.doubted}
+        # Paths of the host that machine code does not find.
+        self.unreached = [path for path in [*places.files, *places.outputs] if not _Process.links.add(path)]
+        mistaken = next((file for path in self.unreached for file in _Process.links.mistaken(path)), None)
         super().__init__(Places(root + places.folder, places.home, files, outputs, places.data))
+        if mistaken:
+            notices.differs(f"a worker has another file at {mistaken!r}, which machine code would read\n  hint: {RELATIVE}")
         self._reopened = list(handles.reopen())
         if _has_children():
             self._expect_others()
@@ -310,6 +329,8 @@ class Scratch(paths.Tree):
     def _audit(self, event: str, args: tuple[Any, ...]) -> None:
         if event in _STARTING:
             self._expect_others()
+        elif isinstance(args[0], (str, bytes, os.PathLike)) and is_below(path := os.fsdecode(args[0]), _Process.links.made):
+            args = self.root + path, *args[1:]
         super()._audit(event, args)
 
     def _expect_others(self) -> None:
@@ -344,6 +365,7 @@ class Scratch(paths.Tree):
                 '  hint: open the file in each call, or with the mode "a"'
             )
         handles.remember(self.root)
+        _Process.links.clear()
         for path in {*self._reopened} - self._before.keys():
             if exists(path) and not _lstat(path).st_size:
                 _unlink(path)

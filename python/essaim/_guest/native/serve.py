@@ -149,6 +149,9 @@ class _Process:
         if key != self._loaded[0] or copies.definitions.cache_info().currsize > _REMEMBERED:
             copies.definitions.cache_clear()
             self._loaded = None, None
+        if self._startup.refresh():
+            importlib.invalidate_caches()
+            _use_packages(self._startup)
         tree, output = files.Scratch(places), results.Output(as_pickles, places)
         settings.use(dict(state))
         if not self._is_started:
@@ -173,11 +176,16 @@ class _Process:
         for value in values:
             if type(value) is list and value[0] == "raise":
                 value[2] = value[2].replace(self._startup.tree, "")
-                if any(path in value[1] for path in [*places.files, *places.outputs]):
+                if any(path in value[1] for path in tree.unreached):
                     value[2] += f"  hint: {files.RELATIVE}"
                 elif os.strerror(errno.ENETDOWN) in value[1]:
                     value[2] += "  hint: calls have a network with Swarm(allow_network=True), and `essaim join --allow-network`"
         return report, output.buffers, seconds
+
+
+def _use_packages(startup: Any) -> None:
+    notices.State.libraries = frozenset(startup.settings["installed"])
+    files.use_packages(startup.settings["own"])
 
 
 def _bits(count: int) -> int:
@@ -201,9 +209,9 @@ def run() -> None:
     faulthandler.enable(crash.file, all_threads=False)
     startup, rebuild.root = sys.modules["sitecustomize"], os.getcwd()
     del sys.argv[1:]
-    notices.State.libraries = frozenset(startup.settings["installed"])
+    _use_packages(startup)
     warnings.showwarning = notices.record
-    files.install(rebuild.root, startup.tree, os.environ["ESSAIM_TMPDIR"], startup.settings["own"])
+    files.install(rebuild.root, startup.tree, os.environ["ESSAIM_TMPDIR"])
     for part in [libraries, process, settings]:
         part.install()
     server = _Process(startup)

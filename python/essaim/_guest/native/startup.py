@@ -23,7 +23,7 @@ tree = os.path.dirname(os.path.dirname(__file__))
 # File with a line for each import of a module that was not sent: the importing module, and the imported one.
 lacking = os.path.join(os.environ.get("ESSAIM_TMPDIR") or os.environ.get("TMPDIR", ""), ".essaim-lacking")
 # Description of the host; see `_native/environment.py`.
-settings: dict[str, Any] = {}
+settings: dict[str, Any] = {"read": 0}
 
 
 class Lacking(BaseException):
@@ -58,9 +58,17 @@ def _package(variables: dict[str, Any]) -> str:
     return str(variables.get("__name__")).partition(".")[0]
 
 
+def refresh() -> bool:
+    """Reads the settings that have come with further layers. Returns true if there are any."""
+    before = settings["read"]
+    while os.access(path := f"{tree}{FOLDER}/settings{settings['read']}", os.F_OK):
+        with open(path, "rb") as file:
+            settings.update(marshal.load(file), read=settings["read"] + 1)
+    return bool(settings["read"] > before)
+
+
 def _start() -> None:
-    with open(f"{tree}{FOLDER}/settings", "rb") as file:
-        settings.update(marshal.load(file))
+    refresh()
     # A call may change `TMPDIR`.
     os.environ["ESSAIM_TMPDIR"] = os.path.dirname(lacking)
     sys.prefix = sys.exec_prefix = tree + settings["prefix"]

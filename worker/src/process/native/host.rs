@@ -9,6 +9,7 @@ use bytes::Bytes;
 use essaim_jobs::extras::WHOLE_GPU;
 use essaim_jobs::native::{Native, Origin, platform};
 use essaim_jobs::{BlobId, Diagnostic};
+use essaim_os::file::AtOffset;
 use essaim_os::native::{self as system, Support};
 use essaim_wasi::{Author, Input, ProgramSpec};
 use serde::{Deserialize, Serialize};
@@ -131,6 +132,15 @@ pub(super) struct Order {
     pub(super) host: Place,
 }
 
+impl Order {
+    pub(super) fn read(file: &File) -> io::Result<Order> {
+        let mut order = vec![0; file.metadata()?.len() as usize];
+        // Several processes share the position in the file.
+        file.read_exact_at(&mut order, 0)?;
+        postcard::from_bytes(&order).map_err(io::Error::other)
+    }
+}
+
 /// What stays on the disk as long as a native program is loaded.
 pub(crate) struct Held {
     _data: Option<CommonCopy>,
@@ -143,6 +153,8 @@ pub(super) struct Place {
     pub(super) scratch: PathBuf,
     /// Rights of the programs, including those to the system's folders.
     pub(super) allowance: Allowance,
+    /// True if programs need no path beside the system's. Any other may be reached through links anywhere.
+    pub(super) is_plain: bool,
     pub(super) secrets: Vec<PathBuf>,
     /// Folders in which commands are looked up.
     pub(super) commands: Vec<PathBuf>,
@@ -200,7 +212,10 @@ impl Host {
             allowance.read.extend(resolver().filter(|_| allowance.has_network));
             let is_allowed =
                 |it: &PathBuf| it.canonicalize().is_ok_and(|it| allowance.can_read(&it));
-            let commands = search_path().into_iter().filter(is_allowed).collect();
+            let commands: Vec<_> = search_path().into_iter().filter(is_allowed).collect();
+            let is_plain = terms.allowance.read.is_empty()
+                && allowance.write.is_empty()
+                && commands.iter().all(|it| SYSTEM.iter().any(|system| it.starts_with(system)));
             let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
             let secrets = terms.secrets.iter().chain([&scratch]).map(real).collect();
             let landlock = if std::env::var_os(FIRST_LANDLOCK).is_some() { 1 } else { u8::MAX };
@@ -210,7 +225,17 @@ impl Host {
             };
             let (disk_bytes, kept) = (terms.disk_bytes, terms.kept.clone());
             let gpus = allowance.gpus.as_deref().map(gpus::find).unwrap_or_default();
-            Ok(Place { scratch, allowance, secrets, commands, disk_bytes, gpus, kept, support })
+            Ok(Place {
+                scratch,
+                allowance,
+                is_plain,
+                secrets,
+                commands,
+                disk_bytes,
+                gpus,
+                kept,
+                support,
+            })
         };
         Host { state: state(), terms }
     }

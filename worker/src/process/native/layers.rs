@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use essaim_jobs::archive::{Entry, Index, malformed};
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::{BlobId, decode, encode};
-use essaim_os::native::scratch_path;
+use essaim_os::native::{create_folder, scratch_path};
 use essaim_os::private::{is_own_folder, new_folder, temporary_folder};
 use essaim_wasi::{DataFile, Input, Layer, Stretch};
 use rayon::prelude::*;
@@ -156,9 +156,13 @@ pub(super) fn link(layers: &[PathBuf], tree: &Path) -> io::Result<()> {
         for (number, entry) in read_whole_index(layer)?.0.iter().enumerate() {
             let (folder, name) =
                 entry.path.as_str().rsplit_once('/').unwrap_or(("", entry.path.as_str()));
-            if folders.insert(folder.to_owned()) {
-                fs::create_dir_all(tree.join(folder))?;
-            }
+            let new: Vec<_> = Path::new(folder)
+                .ancestors()
+                .take_while(|it| folders.insert(it.to_path_buf()))
+                .collect();
+            new.into_iter()
+                .rev()
+                .try_for_each(|folder| create_folder(&tree.join(folder), false))?;
             match fs::hard_link(layer.join(number.to_string()), tree.join(folder).join(name)) {
                 Err(error) if name.is_empty() || error.kind() == ErrorKind::AlreadyExists => {}
                 linked => linked?,

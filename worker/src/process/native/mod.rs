@@ -6,6 +6,7 @@ mod advice;
 mod command;
 mod common;
 mod gpus;
+pub(super) mod growth;
 mod host;
 mod layers;
 mod losses;

@@ -25,6 +25,7 @@ use essaim_wasi::{
 };
 
 use super::command::{Commands, with_slot};
+use super::growth::Folders;
 use super::host::Order;
 use super::scratch::{self, Scratch};
 use super::watch::{self, Streams, THREADS, Watch};
@@ -75,7 +76,9 @@ pub(in crate::process) fn run(nice: u8, memory_bytes: u64) -> Result<(), Broken>
     })?;
     let words = |error: io::Error| error.to_string();
     let mut requests = frame::Reader::new(FromParent::open().map_err(words)?, frame::FRAME_BYTES);
-    frame::write(&*runner.node, &Message::Ready).map_err(words)?;
+    let folders = Folders::of(&runner.commands).map_err(words)?;
+    frame::write(&*runner.node, &folders.map_or(Message::Ready, Message::Serving))
+        .map_err(words)?;
     // The job's number and description, and the number of the job whose data files are there.
     let (mut jobs, mut filled) = (std::collections::HashMap::new(), None);
     while let Some(request) = next_request(&mut requests)? {
@@ -101,12 +104,8 @@ pub(in crate::process) fn run(nice: u8, memory_bytes: u64) -> Result<(), Broken>
 impl Runner {
     /// Creates the folders, and confines a child of this process. Only the child returns.
     fn start(memory_bytes: u64) -> io::Result<Runner> {
-        let file = stdio::stdout_file()?;
-        let mut order = vec![0; file.metadata()?.len() as usize];
-        // Several processes share the position in the file.
-        file.read_exact_at(&mut order, 0)?;
         let Order { native, executable, layers, software, common, host } =
-            postcard::from_bytes(&order).map_err(io::Error::other)?;
+            Order::read(&stdio::stdout_file()?)?;
         let support = host.support;
         system::open_scratch(&host.scratch)?;
         let folder = private::temporary_folder(&host.scratch, scratch::PROCESS_FOLDER)?;
@@ -127,6 +126,9 @@ impl Runner {
             beneath,
             temporary,
             software: software.clone(),
+            has_own_root: native.origin == Origin::Environment
+                && host.is_plain
+                && software.is_none(),
             devices: host.gpus.iter().flat_map(|gpu| gpu.files.clone()).collect(),
             has_gpu: !host.gpus.is_empty()
                 || host.allowance.write.iter().any(|it| gpus::is_device(it)),

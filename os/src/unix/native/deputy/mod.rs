@@ -22,6 +22,7 @@ use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_op
 use call::{Answer, Call};
 
 use super::filter::{self, Calls};
+use super::path_of;
 
 pub(super) use attributes::calls as attribute_calls;
 
@@ -115,9 +116,4 @@ impl Deputy {
         let is_in = |folders: &[PathBuf]| folders.iter().any(|folder| path.starts_with(folder));
         is_in(&self.own).then_some(Place::Own).or(is_in(&self.allowed).then_some(Place::Allowed))
     }
-}
-
-/// Returns a path that leads to an open file, whatever happens to its names.
-fn path_of(file: &OwnedFd) -> String {
-    format!("/proc/self/fd/{}", file.as_raw_fd())
 }

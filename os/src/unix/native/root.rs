@@ -1,0 +1,63 @@
+//! Root folder of a program's own. It has only what the program may read, so most paths are free. The program can
+//! add links there, which lead the absolute paths of its author into its working folder.
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::{chroot, symlink};
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+use rustix::mount::{
+    MountFlags, MountPropagationFlags, mount, mount_bind_recursive, mount_change, mount_move,
+};
+
+use super::hand_over;
+use crate::native::Rules;
+
+/// File by which programs recognize such a root.
+const MARK: &str = ".essaim-root";
+
+/// Makes a root folder, and returns its path. The process must have mounts of its own, among them `mounted`.
+pub(super) fn make(rules: &Rules, mounted: &[PathBuf]) -> io::Result<PathBuf> {
+    let root = rules.temporary.with_file_name("root");
+    fs::create_dir(&root)?;
+    let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
+    mount("tmpfs", &root, "tmpfs", flags, c"size=1m,nr_inodes=4k")?;
+    // It would otherwise contain itself.
+    mount_change(&root, MountPropagationFlags::UNBINDABLE)?;
+    let inside = |path: &Path| root.join(path.strip_prefix("/").unwrap_or(path));
+    // Links of the system lead through /run.
+    let system = ["/dev", "/run"].map(Path::new);
+    let named = rules.read.iter().chain(mounted).chain([&rules.folder, &rules.work]);
+    let named: BTreeSet<_> =
+        named.map(PathBuf::as_path).chain(system).filter(|it| it.exists()).collect();
+    let is_outermost = |path: &&&Path| !path.ancestors().skip(1).any(|it| named.contains(it));
+    let shown: Vec<_> = named.iter().filter(is_outermost).collect();
+    for folder in shown.iter().flat_map(|it| it.ancestors().skip(1)).collect::<BTreeSet<_>>() {
+        fs::create_dir_all(inside(folder))?;
+        // Such as /bin, which leads to /usr/bin.
+        for link in fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path()) {
+            let is_shown = |real: &PathBuf| named.iter().any(|it| real.starts_with(it));
+            let target = link.is_symlink().then(|| link.canonicalize().ok().filter(is_shown));
+            target.flatten().map_or(Ok(()), |target| symlink(target, inside(&link)))?;
+        }
+    }
+    fs::write(root.join(MARK), "")?;
+    hand_over(&root)?;
+    for path in shown {
+        if path.is_dir() {
+            fs::create_dir(inside(path))?;
+        } else {
+            fs::write(inside(path), "")?;
+        }
+        mount_bind_recursive(*path, inside(path))?;
+    }
+    Ok(root)
+}
+
+/// Makes the result of [`make`] the root folder of this process. Below the keeper's folder, Landlock would let programs
+/// read all of it.
+pub(super) fn enter(root: &Path) -> io::Result<()> {
+    env::set_current_dir(root)?;
+    mount_move(".", "/")?;
+    chroot(".")
+}

@@ -1,0 +1,77 @@
+"""Links that lead machine code and other programs from the absolute paths of the host into the scratch folder.
+
+A link takes the place of the first missing part of a path. That is possible in a private /tmp, and in the root folder that
+`os/src/unix/native/root.rs` makes. The links in the latter cannot be removed, and lead nowhere once their files are gone.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import filecmp
+import os
+from collections.abc import Iterator
+from pathlib import PurePosixPath
+
+from ..paths import is_below
+
+# Functions that `files.py` does not replace.
+_lstat, _listdir, _readlink, _unlink = os.lstat, os.listdir, os.readlink, os.unlink
+_MARK = "/.essaim-root"
+
+
+def _about(path: str) -> os.stat_result | None:
+    try:
+        return _lstat(path)
+    except OSError:
+        return None
+
+
+class Links:
+    """Links of a process with the folders `scratch` and `temporary`."""
+
+    def __init__(self, scratch: str, temporary: str) -> None:
+        self._scratch, self._root = scratch, _about(_MARK)
+        self._has_tmp = (about := _about("/tmp")) is not None and os.path.samestat(about, _lstat(temporary))
+        self.made: set[str] = set()
+        # Versions of the sent files that were compared with those of this machine, and true for those that differ.
+        self._differs: dict[tuple[str, int, int], bool] = {}
+
+    def _is_private(self, folder: str) -> bool:
+        is_in_root = self._root is not None and _lstat(folder).st_dev == self._root.st_dev
+        return is_in_root or (self._has_tmp and is_below(folder, ["/tmp"]))
+
+    def add(self, path: str) -> bool:
+        """Lets a path of the host lead into the scratch folder. Returns false if that is not possible for all of it."""
+        with contextlib.suppress(OSError):
+            for part in [*map(str, reversed(PurePosixPath(path).parents)), path]:
+                if part in self.made:
+                    return True
+                if not _about(part) and self._is_private(os.path.dirname(part)):
+                    os.symlink(self._scratch + part, part)
+                    self.made.add(part)
+                    return True
+            for name in _listdir(self._scratch + path) if self._is_private(path) else ():
+                self.add(f"{path}/{name}")
+        return False
+
+    def clear(self) -> None:
+        """Removes the links in /tmp. What a call has put in the place of one stays."""
+        for link in [link for link in self.made if self._has_tmp and is_below(link, ["/tmp"])]:
+            self.made.remove(link)
+            with contextlib.suppress(OSError):
+                if _readlink(link):
+                    _unlink(link)
+
+    def mistaken(self, path: str) -> Iterator[str]:
+        """Returns the sent files at or below a path in whose places machine code finds others, which this machine has."""
+        with contextlib.suppress(OSError):
+            if os.path.isdir(sent := self._scratch + path):
+                for name in _listdir(path):
+                    yield from self.mistaken(f"{path}/{name}")
+                return
+            if (key := (path, _lstat(sent).st_ctime_ns, _lstat(path).st_ctime_ns)) not in self._differs:
+                # All sent files have the same time, and `files.py` leaves such a path as it is.
+                filecmp.clear_cache()
+                self._differs[key] = not filecmp.cmp(sent, f"/proc/self/root{path}", shallow=False)
+            if self._differs[key]:
+                yield path
