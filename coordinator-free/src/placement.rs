@@ -93,6 +93,8 @@ struct Step {
     /// Nodes at which the step has failed.
     barred: Vec<NodeId>,
     tries: usize,
+    /// Number of the further runs after failures that may be the step's own fault.
+    retries: u32,
     /// True if the step needs a machine for itself, because it has lacked room beside others.
     is_alone: bool,
 }
@@ -155,8 +157,23 @@ impl Placer {
         let (runs, barred, tries, is_alone) = Default::default();
         self.steps.insert(
             number,
-            Step { job, since, sent: since, inputs, runs, barred, tries, is_alone },
+            Step {
+                job,
+                since,
+                sent: since,
+                inputs,
+                runs,
+                barred,
+                tries,
+                retries: u32::MAX,
+                is_alone,
+            },
         );
+    }
+
+    /// Limits the further runs of a step after failures that may be its own fault.
+    pub fn limit_retries(&mut self, number: u64, retries: u32) {
+        self.steps.entry(number).and_modify(|step| step.retries = retries);
     }
 
     /// Forgets a step that has ended.
@@ -316,7 +333,7 @@ impl Placer {
         step.runs.remove(&node);
         match Blame::of(note, true) {
             Blame::Machine => {}
-            Blame::Either if step.use_try() => {}
+            Blame::Either if step.retries > 0 && step.use_try() => step.retries -= 1,
             Blame::Either | Blame::Chunk => return false,
         }
         if is_crowded

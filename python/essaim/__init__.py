@@ -15,6 +15,7 @@ from ._bound import Bound
 from ._errors import BadResult, BrokenSwarm, CallFailed, CannotSend, DifferenceWarning, RemoteError, RemoteTraceback, SwarmError
 from ._executor import Executor, Future
 from ._files import Reference
+from ._files import file as file
 from ._files import open as open  # `import *` must not hide the built-in `open`
 from ._job import Job
 from ._options import Options

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from . import _copies, _system
 from ._copies import Arguments, Copy
-from ._files import DataFile
+from ._files import DataFile, OwnFile
 from ._guest import sections
 from ._guest.notices import Filter
 from ._guest.paths import Places
@@ -38,6 +38,8 @@ class Settings:
     unpacker: Unpacker
     # True if the option `memory` is only a first guess.
     grows: bool = False
+    # True if the results of the calls are meant for further calls.
+    is_graph: bool = False
 
 
 class Context(NamedTuple):
@@ -47,10 +49,10 @@ class Context(NamedTuple):
     folder: str = "/"
     settings: tuple = ()
 
-    def places(self, options: Options, doubted: Sequence[str] = ()) -> tuple:
-        home = _system.guest_path(os.path.expanduser("~")) if options.files or options.outputs else ""
-        files, outputs = (tuple(map(_system.guest_path, paths)) for paths in [options.files, options.outputs])
-        return tuple(Places(_system.guest_path(self.folder), home, files, outputs, tuple(options.data), doubted))
+    def places(self, options: Options, doubted: Sequence[str] = (), own: Sequence[str] = ()) -> tuple:
+        files, outputs = (tuple(map(_system.guest_path, paths)) for paths in [[*options.files, *own], options.outputs])
+        folder, home = (self.folder, _system.guest_path(os.path.expanduser("~"))) if files or outputs else ("/", "")
+        return tuple(Places(_system.guest_path(folder), home, files, outputs, tuple(options.data), doubted))
 
 
 class Batch(NamedTuple):
@@ -118,7 +120,8 @@ class Calls(abc.ABC):
             seed, numbers = hashlib.sha256(b"".join([seed, *parts])).digest(), range(len(numbers))
         options, context = self.settings.options, self._context
         is_repeatable = options.seed is not None or options.cache
-        places = context.places(options, batch.doubted)
+        own = sorted({file.path for one in packed for file in one.files if type(file) is OwnFile})
+        places = context.places(options, batch.doubted, own)
         settings = seed, numbers, context.settings, options.allow_pickle, context.filters, places, is_repeatable
         parts.insert(0, pickle.dumps(settings, 5))
         return [*parts, sections.trailer(parts)]

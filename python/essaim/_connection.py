@@ -137,13 +137,15 @@ class Connection:
             raise failure(event)
         return event["data"]
 
-    def submit(self, job: JobRequest, inputs: Sequence[Sequence[bytes]], folder: str | None = None) -> int:
+    def submit(
+        self, job: JobRequest, inputs: Sequence[Sequence[bytes]], folder: str | None = None, verb: str = "submit"
+    ) -> int:
         """Submits a job, and returns the tag of its events. Each input is given in parts. Long outputs go to `folder`."""
         fields = {**vars(job), "data": sorted(job.data), "trust": job.trust.title()}
         del fields["program" if job.native else "native"]
         fields["millis"] = max(1, round(fields.pop("seconds") * 1_000))
         fields["inputs"] = [sum(map(len, parts)) for parts in inputs]
-        return self.request("submit", itertools.chain.from_iterable(inputs), job=fields, folder=folder)
+        return self.request(verb, itertools.chain.from_iterable(inputs), job=fields, folder=folder)
 
     def request(self, name: str, parts: Iterable[bytes] = (), **fields: object) -> int:
         """Sends a request, and returns its tag. If the node has ended, the event `closed` follows instead of an answer."""

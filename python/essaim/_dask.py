@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import concurrent.futures
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Mapping
 from typing import Any
 
+from dask.core import flatten, reverse_dict, toposort
 from dask.local import get_async
 from dask.utils import key_split
 
@@ -14,6 +16,8 @@ from ._guest.tasks import Task
 
 # Number of the tasks that are under way: per known core, and at least. A new swarm does not know its peers yet.
 _PER_CORE, _LEAST = 4, 256
+# Number of the blocks of a collection below which different work on one block stays parallel.
+_BLOCKS = 4
 
 
 def _read(value: Any) -> Any:
@@ -30,6 +34,35 @@ def _uses_disk(task: Any, data: dict[Any, Any]) -> bool:
     return any(str(kind.__module__).startswith("partd.") or kind.__name__ == "maybe_buffered_partd" for kind in kinds)
 
 
+def _fused(graph: Any, keys: Any, cores: int) -> Any:
+    """Makes one task of each chain, and of the work on one block if there are blocks for all cores."""
+    try:
+        from dask._task_spec import GraphNode, convert_legacy_graph, cull
+
+        fuse = GraphNode.fuse
+    except (AttributeError, ImportError):
+        # Dask does not promise these functions.
+        return graph
+    wanted = set(flatten([keys]))
+    tasks = cull(convert_legacy_graph(dict(graph if isinstance(graph, Mapping) else graph.__dask_graph__())), wanted)
+    needs = {key: task.dependencies & tasks.keys() for key, task in tasks.items()}
+    users, blocks = reverse_dict(needs), Counter(key[0] for key in tasks if type(key) is tuple)
+    at_home = {one for key, task in tasks.items() if _uses_disk(task, {}) for one in [key, *users[key]]}
+    apart = at_home | {key for key, task in tasks.items() if task.key != key}
+
+    def belongs_to(key: Any, user: Any) -> bool:
+        is_of_block = type(key) is type(user) is tuple and key[1:] == user[1:] and blocks[user[0]] >= max(cores, _BLOCKS)
+        return apart.isdisjoint([key, user]) and (is_of_block or len(users[key]) == len(needs[user]) == 1)
+
+    # Last task of the group of each task, and the tasks of each group.
+    last, groups = dict[Any, Any](), dict[Any, list[Any]]()
+    for key in reversed(toposort(tasks, dependencies=needs)):
+        ends = {last[user] if belongs_to(key, user) and key not in wanted else key for user in users[key]}
+        last[key] = ends.pop() if len(ends) == 1 else key
+        groups.setdefault(last[key], []).append(tasks[key])
+    return {key: fuse(*group) if len(group) > 1 else group[0] for key, group in groups.items()}
+
+
 def compute(swarm: concurrent.futures.Executor, cores: int, graph: Any, keys: Any, keywords: dict[str, Any]) -> Any:
     """Returns the values of some keys."""
     running: set[concurrent.futures.Future[Any]] = set()
@@ -37,6 +70,9 @@ def compute(swarm: concurrent.futures.Executor, cores: int, graph: Any, keys: An
     def submit(run: Callable[..., Any], batch: list[Any]) -> concurrent.futures.Future[Any]:
         ((key, (task, data), *rest),) = batch
         call, answer = Task(key_split(key), run, key, task, rest), concurrent.futures.Future[Any]()
+        if type(task).__name__ == "Alias":
+            answer.set_result(run(batch))
+            return answer
         # A future keeps its callback, which must not lead back to it.
         answers = [answer]
 
@@ -59,7 +95,7 @@ def compute(swarm: concurrent.futures.Executor, cores: int, graph: Any, keys: An
     count = keywords.pop("num_workers", None) or max(_PER_CORE * cores, _LEAST)
     with concurrent.futures.ThreadPoolExecutor(2) as here:
         try:
-            return _read(get_async(submit, count, graph, keys, **keywords | {"chunksize": 1}))
+            return _read(get_async(submit, count, _fused(graph, keys, cores), keys, **keywords | {"chunksize": 1}))
         finally:
             for future in list(running):
                 future.cancel()

@@ -19,7 +19,7 @@ from ._calls import Batch, Calls, Context, Item, Mapped, Settings, Submitted
 from ._connection import Connection, JobRequest, failure
 from ._copies import Withheld
 from ._errors import BrokenSwarm, CannotSend, SwarmError, printable, tell
-from ._files import DataFile, check_length
+from ._files import DataFile, OwnFile, check_length
 from ._images import Images
 from ._inputs import Inputs
 from ._journal import Journal
@@ -39,10 +39,14 @@ _NATIVE_BATCH_SECONDS = 60
 _PARTS = 8
 # Length of the input from which on a batch is split, and from which on a job is full, in bytes.
 _BATCH_BYTES, _JOB_BYTES = 16 << 20, 128 << 20
+# Length that a file of `essaim.file` counts for. A batch should have fewer than a tree has blobs.
+_OWN_BYTES = _BATCH_BYTES // 64
 # Maximum number of chunks and of data files of a job.
 _JOB_CHUNKS, _JOB_FILES = 100_000, 16
 # Seconds by which each running job delays the next one, so that more calls share a job. A peer works on 16 at once.
 _GATHER_SECONDS = 0.002
+# Number of the unfinished requests from which on no batch becomes a step. Each step keeps some files of the node open.
+_STEPS = 512
 # Seconds between two looks at calls that wait for a wave.
 _TICK_SECONDS = 0.25
 # Seconds without any output after which the user learns the reason, unless it is one of `_USUAL`.
@@ -75,7 +79,8 @@ class _Job:
     # Modules of this process that a native job lacks.
     unsent: frozenset[str] = frozenset()
     # Large arguments, whose files exist as long as this object.
-    values: Sequence[set[Value]] = ()
+    values: Sequence[set[Value | OwnFile]] = ()
+    is_step: bool = False
 
 
 @dataclass
@@ -234,21 +239,30 @@ class Dispatcher:
         now = time.monotonic()
         if now < self._next_job or self.broken or self._is_leaving:
             return
-        jobs: dict[_Kind, list[tuple[Batch, list[bytes], set[Value]]]] = {}
+        jobs: dict[_Kind, list[tuple[Batch, list[bytes], set[Value | OwnFile]]]] = {}
         lengths: dict[_Kind, int] = {}
         for calls in self._all_calls():
             batches, calls.retried = calls.retried, []
             if calls.waiting():
                 batches += calls.take(*calls.sizer.plan(calls.waiting(), self.cores, now))
             for kind, batch, packed in self._packed(batches):
-                parts = calls.encode(batch, packed)
-                jobs.setdefault(kind, []).append((batch, parts, _values_of(packed)))
+                parts, values = calls.encode(batch, packed), _values_of(packed)
+                if (values or kind.settings.is_graph) and self._may_be_step(kind):
+                    self._submit(kind, [(batch, parts, values)], is_step=True)
+                    continue
+                jobs.setdefault(kind, []).append((batch, parts, values))
                 lengths[kind] = lengths.get(kind, 0) + sum(map(len, parts))
                 if lengths[kind] >= _JOB_BYTES or len(jobs[kind]) == _JOB_CHUNKS:
                     self._submit(kind, jobs.pop(kind))
                     del lengths[kind]
         for kind, chunks in jobs.items():
             self._submit(kind, chunks)
+
+    def _may_be_step(self, kind: _Kind) -> bool:
+        """True if a batch needs nothing that only a job has. Steps begin sooner, and find the holders of smaller files."""
+        options = kind.settings.options
+        needs_job = kind.owner or options.cache or options.speculate or options.live or len(self._jobs) >= _STEPS
+        return bool(self._is_native and self._folder and not needs_job)
 
     def _packed(self, batches: list[Batch]) -> Iterator[tuple[_Kind, Batch, list[Packed]]]:
         """Pickles batches. Splits those that are too long, or contain a call that cannot be sent."""
@@ -260,7 +274,8 @@ class Dispatcher:
                 packed = batch.calls.pack(batch)
                 length = sum(len(one.data) for one in packed)
                 check_length(length + (1 << 16), "the input of a call")
-                kind, length = _kind(batch, packed, self._is_native), length + sum(map(len, _values_of(packed)))
+                kind, own = _kind(batch, packed, self._is_native), _values_of(packed)
+                length += sum(len(one) if type(one) is Value else _OWN_BYTES for one in own)
                 if len(batch.numbers) == 1 or (length <= _BATCH_BYTES and len(kind.files) <= _JOB_FILES // 2):
                     yield kind, batch, packed
                     continue
@@ -271,7 +286,9 @@ class Dispatcher:
                     continue
             yield from self._packed(batch.split(_PARTS))
 
-    def _submit(self, kind: _Kind, chunks: list[tuple[Batch, list[bytes], set[Value]]]) -> None:
+    def _submit(
+        self, kind: _Kind, chunks: list[tuple[Batch, list[bytes], set[Value | OwnFile]]], is_step: bool = False
+    ) -> None:
         (batches, inputs, values), options = zip(*chunks), kind.settings.options
         try:
             snapshot = kind.owner.snapshot if kind.owner else self._snapshots.take(options.files, options.outputs)
@@ -309,23 +326,26 @@ class Dispatcher:
             grows=kind.settings.grows,
             **runner,
         )
-        tag = self._connection.submit(job, inputs, self._folder)
+        tag = self._connection.submit(job, inputs, self._folder, "step" if is_step else "submit")
+        if options.live:
+            self._connection.request("watch", tag=tag)
         if journal:
             numbers, tokens = [batch.numbers for batch in batches], list(kind.settings.packer.classes)
             self._unnoted[tag] = lambda id: journal.add(id, numbers, tokens)
         for batch in batches:
             batch.calls.running += 1
         unsent = self.images.unsent if self._is_native else frozenset()
-        self._add_job(tag, _Job(dict(enumerate(batches)), kind.owner, snapshot=snapshot, unsent=unsent, values=values))
+        self._add_job(tag, _Job(dict(enumerate(batches)), kind.owner, False, snapshot, unsent, values, is_step))
 
     def _add_job(self, tag: int, job: _Job) -> None:
         if not self._jobs:
             self._last_news = time.monotonic()
-        self._next_job = time.monotonic() + _GATHER_SECONDS * len(self._jobs)
+        if not job.is_step:
+            self._next_job = time.monotonic() + _GATHER_SECONDS * sum(not one.is_step for one in self._jobs.values())
         self._jobs[tag] = job
         if job.owner and self._maps[job.owner].journal:
             self._maps[job.owner].tags.append(tag)
-            self._maps[job.owner].values.update(*job.values)
+            self._maps[job.owner].values.update(one for own in job.values for one in own if type(one) is Value)
 
     def _handle(self, event: dict) -> None:
         name, tag = event["event"], event.get("tag")
@@ -350,6 +370,9 @@ class Dispatcher:
             pass
         elif name == "started":
             self.cores = max(self.node["cores"] + event["cores"], 1)
+        elif name == "printed":
+            if batch := self._jobs[tag].batches.get(event["chunk"]):
+                batch.calls.settings.unpacker.printer.show(event["lines"])
         elif name == "error":
             self._end_job(tag, failure(event))
         else:
@@ -471,8 +494,7 @@ class Dispatcher:
             for state in self._maps.values():
                 if state.journal:
                     state.journal.close()
-                if state.values:
-                    self._values.process = None
+                self._values.kept.update(one.path for one in state.values)
             self.ended.set_result(bool(self._maps))
 
 
@@ -481,8 +503,8 @@ def _remains(calls: Mapped, is_finished: bool) -> bool:
     return not calls.results.is_closed and (calls.results.is_kept or not is_finished)
 
 
-def _values_of(packed: list[Packed]) -> set[Value]:
-    return {file for one in packed for file in one.files if type(file) is Value}
+def _values_of(packed: list[Packed]) -> set[Value | OwnFile]:
+    return {file for one in packed for file in one.files if type(file) is not DataFile}
 
 
 def _kind(batch: Batch, packed: list[Packed], is_native: bool) -> _Kind:

@@ -351,7 +351,9 @@ class Executor(concurrent.futures.Executor):
         """Computes some keys of a graph of Dask, which calls this method for ``compute(scheduler=swarm)``."""
         from ._dask import compute
 
-        return compute(self, self._session.dispatcher.cores, graph, keys, keywords)
+        executor = self.options()
+        executor._settings = dataclasses.replace(executor._settings, is_graph=True)
+        return compute(executor, self._session.dispatcher.cores, graph, keys, keywords)
 
     def __reduce__(self) -> tuple:
         raise CannotSend("a function uses the Swarm itself", "a call cannot submit further calls; return their arguments")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import builtins
 import contextlib
 import hashlib
+import operator
 import os
 import shutil
 import tempfile
@@ -16,8 +17,10 @@ from typing import IO, Any, Generic, NamedTuple, TypeVar
 from . import _system
 from ._errors import CannotSend, SwarmError
 from ._guest import rebuild
+from ._guest.paths import OWN, is_below
 
 T = TypeVar("T", covariant=True)
+P = TypeVar("P", bound="str | os.PathLike[str]")
 
 # Maximum length of the input and the output of a chunk, and that of a file, in bytes.
 BLOB_BYTES = 256 << 20
@@ -33,12 +36,16 @@ class DataFile(NamedTuple):
     path: str
 
 
+class OwnFile(DataFile):
+    """File that only the chunks get which name it, at the path that it has here."""
+
+
 @dataclass(frozen=True, repr=False)
 class Reference(Generic[T]):
     """Stands for an object or a file that each machine receives only once.
 
-    `Swarm.put` and `essaim.open` return it. A function that gets it as an argument, or uses it as a global variable,
-    sees the object or the open file instead.
+    `Swarm.put`, `essaim.open` and `essaim.file` return it. A function that gets it as an argument, or uses it as a global
+    variable, sees the object, the open file or the path instead.
     """
 
     # Function that the guest calls to get the object, and its arguments.
@@ -79,6 +86,34 @@ def open(path: str | os.PathLike, mode: str = "rb", encoding: str = "utf-8") -> 
     name = f"essaim/files/{_digest(os.fsencode(path))}"
     call = rebuild.opened, (f"/{name}", None if mode == "rb" else encoding)
     return Reference(call, frozenset(), frozenset([DataFile(name, path)]))
+
+
+def file(path: P) -> Reference[P]:
+    """Marks a path among the arguments of a call. The file is sent only to the machine that runs this call.
+
+    Parameters
+    ----------
+    path : path-like
+        File of at most 2 TiB. It must not change while calls use it.
+
+    Returns
+    -------
+    Reference
+        Object that becomes `path` in the function, which finds the file there as if the option `files` named it.
+
+    Raises
+    ------
+    OSError
+        If the file cannot be read.
+    CannotSend
+        If it is a folder or too large, or if no call can have a file with its path.
+    """
+    name = _system.guest_path(os.path.abspath(path))
+    if os.path.exists(path) and not os.path.isfile(path):
+        raise CannotSend(f"{path} is no file", "mark each file of a folder, or name the folder in the option `files`")
+    if is_below(name, OWN) or name.encode(errors="replace").decode() != name:
+        raise CannotSend(f"no call can have a file at {name!r}", "copy it to another folder, with a name in UTF-8")
+    return Reference((operator.getitem, ((path,), 0)), frozenset(), frozenset([OwnFile(name[1:], checked(path))]))
 
 
 def checked(path: str | os.PathLike) -> str:

@@ -75,6 +75,9 @@ class Options:
         True if an idle machine may run a second copy of a late call. Only for ``python="native"``.
     gpus : float, default 0
         Number of GPUs of each call, or a part of one, from ``essaim join --gpus``. Only for ``python="native"``.
+    live : bool, default False
+        True if the lines that calls print appear at once, on standard error. They are not checked, and come again if a call
+        runs again. A redirected standard output still gets its text with the results.
     """
 
     # Maximum of `memory`, in GiB.
@@ -98,6 +101,7 @@ class Options:
     speculate: bool = False
     wrong_below: float | None = None
     gpus: float = 0
+    live: bool = False
 
     def changed(self, changes: Mapping[str, object]) -> Options:
         """Returns these options with some others. Raises `TypeError` or `ValueError` if one is wrong."""
@@ -124,6 +128,7 @@ class Options:
             ("needs", all(isinstance(tag, str) and tag for tag in needs), 'a list of tags such as ["gpu"]'),
             ("gpus", new.gpus in range(65) or _is_share(new.gpus) and new.gpus >= 0.01, "up to 64, or a part such as 0.5"),
             ("speculate", isinstance(new.speculate, bool), "True or False"),
+            ("live", isinstance(new.live, bool), "True or False"),
         ]:
             if not is_right:
                 raise ValueError(f"the option `{name}` must be {rule}, and not {getattr(new, name)!r:.200}")

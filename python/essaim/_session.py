@@ -72,7 +72,10 @@ class Session:
 
     def context(self, options: Options) -> Context:
         """Returns the present state of this process for calls with some options."""
-        folder = os.getcwd() if options.files or options.outputs else "/"
+        try:
+            folder = os.getcwd()
+        except FileNotFoundError:
+            folder = "/"
         return Context(_notices.filters(), folder, self._reader.now(options))
 
     def data_files(self, options: Options) -> frozenset[DataFile]:

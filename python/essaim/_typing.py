@@ -30,6 +30,7 @@ class CallOptions(TypedDict, total=False):
     needs: Iterable[str]
     speculate: bool
     gpus: float
+    live: bool
 
 
 class SwarmOptions(CallOptions, total=False):

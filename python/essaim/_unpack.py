@@ -11,7 +11,6 @@ import io
 import itertools
 import json
 import operator
-import pickle
 import sys
 import traceback
 from collections.abc import Callable, Mapping, Sequence
@@ -21,8 +20,9 @@ from . import _check, _system
 from ._check import Outcome
 from ._decode import Decoder
 from ._errors import BadResult, RemoteError, RemoteTraceback, printable, tell
-from ._guest import data, rebuild, sections
+from ._guest import data, rebuild, sections, streams
 from ._notices import Notices
+from ._printing import Printer
 from ._values import Value, content
 
 # Exceptions that would end the user's loop without a word, or look like those of the executor.
@@ -57,6 +57,7 @@ class Unpacker:
         self, classes: dict[str, type | None], allows_pickle: bool, notices: Notices | None = None, sent: Sequence[str] = ()
     ) -> None:
         self.classes, self._allows_pickle, self.notices, self._sent = classes, allows_pickle, notices or Notices(), sent
+        self.printer = Printer()
 
     def outcomes(
         self, output: bytes | Value, count: int, peer: str, native: Mapping[int, tuple[str, Outcome]] = {}, defers: bool = False
@@ -67,7 +68,7 @@ class Unpacker:
         result that makes up most of a file is a `Deferred`.
         """
         try:
-            report, buffers = read_report(output)
+            report, buffers = read_report(output, self.printer)
             if type(report["values"]) is not list or len(report["values"]) != count:
                 raise ValueError(f"it does not have {count} results")
             decoder = Decoder(len(output), buffers, self._sent_class, self._sent_classes)
@@ -171,15 +172,10 @@ def split_report(output: bytes | Value) -> tuple[memoryview, dict, list[memoryvi
     return stray, _parsed(bytes(report)), buffers
 
 
-def read_report(output: bytes | Value) -> tuple[dict, list[memoryview]]:
+def read_report(output: bytes | Value, printer: Printer | None = None) -> tuple[dict, list[memoryview]]:
     """Returns the report and the buffers in the output of a chunk, and prints what the chunk has printed."""
     stray, report, buffers = split_report(output)
-    for text, stream in [(str(stray, "utf-8", "replace") + report["stdout"], sys.stdout), (report["stderr"], sys.stderr)]:
-        if text := printable(text):
-            # The stream may be missing, closed, or unable to encode the text. The results are valid nevertheless.
-            with contextlib.suppress(AttributeError, OSError, ValueError):
-                encoding = getattr(stream, "encoding", None) or "utf-8"
-                stream.write(text.encode(encoding, "backslashreplace").decode(encoding))
+    (printer or Printer()).finish(str(stray, "utf-8", "replace") + report["stdout"], report["stderr"])
     return report, buffers
 
 
@@ -223,13 +219,10 @@ def _is_harmless(error: object, depth: int = 0) -> bool:
     return all(printable(text) == text for text in texts)
 
 
-class _Unpickler(pickle.Unpickler):
+class _Unpickler(streams.PathUnpickler):
     def __init__(self, file: IO[bytes], sent_class: Callable[[str], type]) -> None:
         super().__init__(file)
         self._sent_class = sent_class
-
-    def persistent_load(self, path: object) -> object:
-        return path
 
     def find_class(self, module: str, name: str) -> object:
         if (module, name) == (rebuild.__name__, "sent_class"):

@@ -50,12 +50,14 @@ def content(output: bytes | Value) -> Any:
 class Values:
     """Folder with the values of one `Swarm`. Results can be read after its shutdown, so the folder lasts as long as they do."""
 
-    # Process that deletes the files. It is `None` if they remain for maps that continue.
+    # Process that deletes the files. It is `None` once the folder is closed.
     process: int | None = None
 
     def __init__(self) -> None:
         self.store, self.process, self.is_private = _files.Store(), os.getpid(), False
         self._known: weakref.WeakValueDictionary[str, Value] = weakref.WeakValueDictionary()
+        # Paths of the files that remain for maps that continue.
+        self.kept: set[str] = set()
         _open.add(self)
 
     def add(self, parts: Sequence[bytes | memoryview]) -> Value:
@@ -77,14 +79,16 @@ class Values:
         return Value(self, secrets.token_hex(16), path, os.path.getsize(path))
 
     def delete(self, path: str) -> None:
-        if self.process == os.getpid():
+        if self.process == os.getpid() and path not in self.kept:
             with contextlib.suppress(OSError):
                 os.unlink(path)
 
     def close(self) -> None:
         if self.process and self.process == os.getpid():
+            for path in self.store.folder.glob("*") if self.kept else ():
+                self.delete(str(path))
             self.process = None
-            self.store.close(keep=False)
+            self.store.close(keep=bool(self.kept))
 
     __del__ = close
 

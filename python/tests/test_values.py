@@ -1,12 +1,14 @@
 """Large arguments and results, and interpreters that stay warm."""
 
+import json
 import os
 import pickle
+import sys
 import time
 
 import numpy as np
 import pytest
-from conftest import linux, until
+from conftest import forever, linux, spin, until, write
 
 import essaim
 from essaim import BadResult, CallFailed, Swarm
@@ -124,6 +126,55 @@ def test_an_interpreter_stays_during_a_pause(key):
         assert swarm.submit(getattr, time, "model", None).result() == 7
 
 
+@linux
+def test_an_interpreter_stays_for_a_new_package_but_not_for_a_changed_or_missed_one(run, tmp_path):
+    guess = "try: VALUE = __import__('op' + 'tional').VALUE\nexcept: VALUE = 0"
+    write(tmp_path, {"site-packages/optional.py": "VALUE = 5", "site-packages/guess.py": guess})
+    text = """
+        import importlib, pathlib, time
+        def state(module):
+            time.calls = getattr(time, "calls", 0) + 1
+            return time.calls, getattr(module, "VALUE", None)
+        def install(value):
+            pathlib.Path("late.py").write_text(f"VALUE = {value}")
+            importlib.invalidate_caches()
+            return importlib.reload(importlib.import_module("late"))
+        def guessed():
+            import guess
+            return state(guess)
+        os.umask(0o077)
+        with swarm() as s:
+            print(s.submit(state, os).result(), s.submit(state, importlib.import_module("numpy")).result())
+            print(s.submit(state, install(1)).result(), s.submit(state, install(22)).result(), s.submit(guessed).result())
+    """
+    assert run(text) == ["(1, None) (2, None)", "(3, 1) (1, 22) (1, 5)"]
+
+
+def test_live_lines_appear_while_a_call_runs_and_not_again(private, capsys):
+    def talk(then):
+        print("out\x1b[2J")
+        print("err", file=sys.stderr)
+        then(8_000_000)
+
+    future, errors = private.options(live=True).submit(talk, forever), []
+    until(lambda: errors.extend(capsys.readouterr().err.split()) or len(errors) == 2)
+    assert future.cancel() and "err" in errors and "\x1b" not in "".join(errors)
+    private.options(live=True).submit(talk, spin).result()
+    printed = capsys.readouterr()
+    assert (printed.out.count("out"), printed.err.count("err")) == (1, 1)
+
+
+@linux
+def test_a_step_fails_is_cancelled_and_leaves_no_job_behind(key, tmp_path):
+    data = bytes(2 * MIB)
+    with Swarm(key, python="native", cpus=1, home=tmp_path) as swarm:
+        assert swarm.options(timeout=1).submit(forever, data).exception().limit == "time"
+        endless = swarm.submit(forever, data)
+        until(lambda: [job for job in [*swarm._session.dispatcher._jobs.values()] if job.is_step])
+        assert endless.cancel() and swarm.submit(len, data).result() == len(data)
+    assert not [*tmp_path.glob("jobs/*")]
+
+
 def test_memory_grows_unless_it_is_given(key):
     with Swarm(key, cpus=1) as swarm:
         assert swarm.submit(lambda: len(bytes(700 * MIB))).result() == 700 * MIB
@@ -150,3 +201,21 @@ def test_a_map_with_large_arguments_outlives_its_process(key, script):
     with Swarm(key, cpus=1) as swarm:
         is_same = list(swarm.attach(id)) == [b"A" * MIB, b"B" * MIB]
     assert is_same
+
+
+@linux
+def test_calls_get_the_gpus_of_a_worker(key, start, tmp_path):
+    for number in range(2):
+        about = f"GPU UUID: GPU-{number}\nDevice Minor: {number}"
+        write(tmp_path, {f"proc/driver/nvidia/gpus/{number}/information": about, f"dev/nvidia{number}": ""})
+    words = f"join --native --gpus --json --cpus 2 --nice 0 --on-battery --swarm {key} --home {tmp_path}/home".split()
+    worker = start(essaim._connection.command(), *words, env=os.environ | {"ESSAIM_MOCK_DEVICES": str(tmp_path)})
+
+    def devices(_):
+        time.sleep(1)
+        return os.environ.get("CUDA_VISIBLE_DEVICES")
+
+    with Swarm(key, python="native", cpus=0, peers=json.loads(worker.stderr.readline())["addresses"][:1]) as swarm:
+        assert set(swarm.map(devices, range(4), gpus=1, chunksize=1)) == {"GPU-0", "GPU-1"}
+        assert swarm.options(gpus=2).submit(devices, bytes(MIB)).result() == "GPU-0,GPU-1"
+        assert not swarm.submit(devices, 0).result()

@@ -413,6 +413,17 @@ impl Host {
         }
     }
 
+    /// Cancels the open jobs of steps, and waits until they are deleted.
+    pub async fn end_steps(&self) {
+        let jobs: Vec<JobId> = self.open_jobs.lock().await.values().copied().collect();
+        for job in &jobs {
+            self.node.cancel(*job).await;
+        }
+        while self.open_jobs.lock().await.values().any(|job| jobs.contains(job)) {
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
     /// Closes the control socket, after the last responses.
     pub async fn close(&self) {
         self.stage.send_replace(Stage::Closed);

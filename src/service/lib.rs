@@ -25,8 +25,8 @@ use easy_ext::ext;
 use essaim_jobs::{JobId, NodeId};
 use essaim_net::SwarmName;
 use essaim_node::{
-    Bottleneck, Engagement, Excerpt, Finding, Job, LogReader, NewJob, Node, Person, Submission,
-    Timeline, WorkReport,
+    Bottleneck, Engagement, Excerpt, Finding, Job, LogReader, NewJob, Node, Person, StepEnd,
+    StepNews, Submission, SubmitError, Timeline, WorkReport,
 };
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -268,6 +268,7 @@ impl Service {
     /// Closes the control socket of a node in this process, and leaves the swarm.
     pub async fn shutdown(self) {
         if let Some(host) = self.host {
+            host.end_steps().await;
             host.close().await;
             host.dismiss_hosts().await;
             host.node.clone().shutdown().await;
@@ -299,6 +300,29 @@ pub impl Service {
     /// Gives a step to the node of another process. Returns `None` if that takes no steps any more.
     async fn step(&self, work: NewJob, order: StepOrder) -> Result<Option<RunningStep>, Error> {
         RunningStep::start(self.about.home.as_ref(), work, order, self.cores).await
+    }
+
+    /// Runs a step in this process or in another, and passes its end to `take`, which may block. The file of its output
+    /// is deleted afterwards.
+    async fn run_step<T>(
+        &self,
+        work: NewJob,
+        order: StepOrder,
+        news: tokio::sync::mpsc::Sender<StepNews>,
+        take: impl FnOnce(StepEnd) -> T,
+    ) -> Result<T, Error> {
+        if let Some(host) = &self.host {
+            let (end, draft) = steps::run(host, work, order, self.cores, news).await?;
+            return Ok(blocking(|| (take(end), draft).0));
+        }
+        let gone = || Error::from(SubmitError::Gone);
+        let mut running = self.step(work, order).await?.ok_or_else(gone)?;
+        loop {
+            match running.next().await.ok_or_else(gone)? {
+                StepUpdate::News(next) => drop(news.try_send(next)),
+                StepUpdate::Ended(end) => return end.map(|end| blocking(|| take(end))),
+            }
+        }
     }
 
     /// Returns the reasons why a job that the node works on makes no progress.

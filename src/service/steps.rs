@@ -39,14 +39,7 @@ pub async fn answer(
     send(&mut client, &reply(work.as_ref().map(|_| true).map_err(Clone::clone))).await?;
     let Ok(work) = work else { return Ok(()) };
     let (to, mut news) = mpsc::channel(NEWS);
-    let mut running = std::pin::pin!(async {
-        match host.node.net().swarm().is_private()
-            && !work.description.options.are_results_checked()
-        {
-            true => push(host, work, order, cores, to).await,
-            false => run_alone(host, work, order, cores).await,
-        }
-    });
+    let mut running = std::pin::pin!(run(host, work, order, cores, to));
     let (end, _draft) = loop {
         tokio::select! {
             biased;
@@ -60,6 +53,20 @@ pub async fn answer(
     }
     send(&mut client, &encode(&StepUpdate::Ended(end))).await?;
     client.read_u8().await.map(drop)
+}
+
+/// Runs a step. The returned draft has its output.
+pub(super) async fn run(
+    host: &Arc<Host>,
+    work: NewJob,
+    order: StepOrder,
+    cores: u16,
+    news: mpsc::Sender<StepNews>,
+) -> Result<(StepEnd, Draft), Error> {
+    match host.node.net().swarm().is_private() && !work.description.options.are_results_checked() {
+        true => push(host, work, order, cores, news).await,
+        false => run_alone(host, work, order, cores).await,
+    }
 }
 
 /// Returns the error for a step that all machines refuse.
@@ -177,8 +184,8 @@ async fn open(
         let job = opened.id;
         tokio::spawn(async move {
             let _ = (&mut opened.job.ended).await;
-            host.open_jobs.lock().await.retain(|_, other| *other != job);
             host.forget(job);
+            host.open_jobs.lock().await.retain(|_, other| *other != job);
             blocking(|| Draft::sweep(host.node.home()));
         });
         Ok(job)
@@ -213,6 +220,7 @@ async fn run_alone(
             let draft = host.node.draft().map_err(StoreError::from)?;
             let end = match (opened.outputs.get(0), opened.outputs.runs().fatal()) {
                 (Some(output), _) if !output.failed => StepEnd::Output(
+                    host.node.net().names().label(&output.worker),
                     save_output(&output.bytes, draft.folder()).map_err(StoreError::from)?.into(),
                 ),
                 (_, Some(fatal)) => {

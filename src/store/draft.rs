@@ -497,6 +497,11 @@ pub impl Draft {
         self.hashes.is_hasty = true;
     }
 
+    /// Closes the files of a draft that waits beside many others. They are opened again when they are read.
+    fn close_files(&mut self) {
+        self.files = Files::of(self.dir.path().to_owned(), self.files.paths());
+    }
+
     /// Returns the folder of the draft. All in it is deleted with the draft.
     fn folder(&self) -> &Path {
         self.dir.path()

@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use essaim_base::blob::Blob;
 use essaim_base::description::Description;
 use essaim_base::saved::whole;
 use essaim_jobs::extras::Extras;
@@ -27,6 +28,8 @@ use crate::format::size;
 const UNKEPT_SECONDS: u32 = 60;
 /// Maximum number of files whose hashes are remembered.
 const REMEMBERED: usize = 1_024;
+/// Beginning of the names of large values. A lasting record of such a hash is not worth writing its file to the disk.
+const VALUES: &str = "essaim/values/";
 
 /// Hashes of the files that the client has named.
 #[derive(Debug, Default)]
@@ -145,7 +148,11 @@ impl KnownFiles {
             self.data.clear();
         }
         let known = self.data.get(path).filter(|(then, _)| *then == stamp(&about)).map(|it| it.1);
-        let blob = known.map_or_else(|| draft.name_of(&file, about.len()), Ok).map_err(unread)?;
+        let hashed = || match name.starts_with(VALUES) {
+            true => Blob::File { file: Arc::clone(&file), offset: 0, len: about.len() }.name(),
+            false => draft.name_of(&file, about.len()),
+        };
+        let blob = known.map_or_else(hashed, Ok).map_err(unread)?;
         self.data.insert(path.to_owned(), (stamp(&about), blob));
         let number = draft.file(path, file).map_err(unread)?;
         draft.data(blob, number);
@@ -155,8 +162,7 @@ impl KnownFiles {
 }
 
 fn unwritten(error: io::Error) -> Fail {
-    let error = StoreError::from(error);
-    Fail::of(&error, error.hint())
+    StoreError::from(error).into()
 }
 
 fn unread(path: &Path, error: &io::Error) -> Fail {

@@ -1,13 +1,20 @@
 //! Job of a client. Its results are sent to the client as they become final.
 
-use std::path::Path;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use essaim_jobs::Diagnostic;
-use essaim_node::{Bound, End, OutputsBound, Reason, Segment, bound_fields, doubt, save_output};
-use essaim_run::JobEnd;
+use essaim_base::blob::Blob;
+use essaim_jobs::logs::STDERR;
+use essaim_jobs::{Diagnostic, FailureNote};
+use essaim_node::{
+    Bound, End, LogReader, OutputsBound, Reason, Segment, bound_fields, doubt, save_output,
+};
+use essaim_run::{JobEnd, Lines};
 use essaim_service::report::{Event, Observer};
-use essaim_store::Outputs;
-use serde_json::json;
+use essaim_service::{Service, ServiceExt};
+use essaim_store::{Outputs, SealedOutput};
+use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use super::frames::Client;
@@ -17,6 +24,8 @@ use crate::peer_label::peer_label;
 
 /// Length from which on an output reaches the client as a file, in bytes.
 const LONG_BYTES: u64 = 1 << 20;
+/// Interval between two looks at the logs.
+const LOOK: Duration = Duration::from_millis(100);
 
 impl Observer for Client {
     /// Passes the warning on that a liar has returned results in other jobs.
@@ -58,41 +67,70 @@ pub fn send_all(
                 &[],
             );
         }
-        let unread = |error| {
-            let message = format!("cannot read a result from the disk: {error}");
-            Fail::new(message, "`essaim doctor` checks the disk")
-        };
-        let (printed, seconds) =
-            (output.printed().map_err(unread)?, output.cpu.map(|cpu| cpu.as_secs_f64()));
-        let mut fields =
-            json!({ "chunk": chunk, "peer": peer_label(&output.worker), "cpu": seconds });
-        // If the disk is full, there may be enough memory.
-        let saved = || save_output(&printed, folder.filter(|_| printed.len() >= LONG_BYTES)?).ok();
+        let seconds = output.cpu.map(|cpu| cpu.as_secs_f64());
+        let fields = json!({ "chunk": chunk, "peer": peer_label(&output.worker), "cpu": seconds });
         let is_sent = match output.failure() {
-            None if let Some(file) = saved() => {
-                fields["file"] = json!(file.to_string_lossy());
-                client.send("output", tag, fields, &[])
-            }
-            None => client.send(
-                "output",
-                tag,
-                fields,
-                &printed.read(0, printed.len() as usize).map_err(unread)?,
-            ),
-            Some(note) => {
-                let Diagnostic { message, hint } = note.diagnostic();
-                let limit = note.limit.and_then(|limit| limit.resource.name());
-                (fields["message"], fields["hint"]) = (json!(message), json!(hint));
-                (fields["kind"], fields["limit"]) =
-                    (json!(format!("{:?}", note.kind)), json!(limit));
-                client.send("failure", tag, fields, &[])
-            }
+            None => send_output(client, tag, fields, &output, |it| save_output(it, folder?).ok())?,
+            Some(note) => send_failure(client, tag, fields, &note),
         };
         if !is_sent {
             break;
         }
     }
     Ok(())
+}
+
+/// Sends an output with the `fields` of its event. `save` makes a file of a long one. Returns false if the client is gone.
+pub fn send_output(
+    client: &Client,
+    tag: u64,
+    mut fields: Value,
+    output: &SealedOutput,
+    save: impl FnOnce(&Blob) -> Option<PathBuf>,
+) -> Result<bool, Fail> {
+    let mut printed = output.printed().map_err(unread)?;
+    // If the disk is full, there may be enough memory.
+    if let Some(file) = (printed.len() >= LONG_BYTES).then(|| save(&printed)).flatten() {
+        (fields["file"], printed) = (json!(file.to_string_lossy()), printed.part(0, 0));
+    }
+    Ok(client.send(
+        "output",
+        tag,
+        fields,
+        &printed.read(0, printed.len() as usize).map_err(unread)?,
+    ))
+}
+
+/// Sends a failure with the `fields` of its event. Returns false if the client is gone.
+pub fn send_failure(client: &Client, tag: u64, mut fields: Value, note: &FailureNote) -> bool {
+    let Diagnostic { message, hint } = note.diagnostic();
+    let limit = note.limit.and_then(|limit| limit.resource.name());
+    (fields["message"], fields["hint"]) = (json!(message), json!(hint));
+    (fields["kind"], fields["limit"]) = (json!(format!("{:?}", note.kind)), json!(limit));
+    client.send("failure", tag, fields, &[])
+}
+
+pub fn unread(error: impl Display) -> Fail {
+    Fail::new(
+        format!("cannot read a result from the disk: {error}"),
+        "`essaim doctor` checks the disk",
+    )
+}
+
+/// Sends the lines that the chunks of a job print, until it ends.
+pub async fn send_lines(service: Service, job: Segment, tag: u64, client: Client) {
+    let (mut reader, mut lines) = (LogReader::new(job.manifest.id(), None), Lines::default());
+    while !job.outputs.is_closed() {
+        for excerpt in service.logs(&mut reader).await {
+            // Standard output has the results.
+            let new =
+                lines.add(&excerpt, false).into_iter().filter(|(stream, _)| *stream == STDERR);
+            let new: Vec<_> = new.map(|(_, line)| line).collect();
+            let fields = json!({ "chunk": excerpt.run.chunk, "lines": new });
+            tokio::task::block_in_place(|| client.send("printed", tag, fields, &[]));
+        }
+        tokio::time::sleep(LOOK).await;
+    }
 }
 
 /// Describes the end of a job for a client that still waits for results.

@@ -28,6 +28,10 @@ const INPUT_BYTES: u64 = 4 * bounds::BLOB_BYTES;
 pub enum Request {
     /// Submits a job. The inputs of its chunks follow the object. Long outputs become files in `folder`.
     Submit { tag: u64, job: Box<JobRequest>, folder: Option<PathBuf> },
+    /// Submits a native job of one chunk as a step, which goes to the holder of its files.
+    Step { tag: u64, job: Box<JobRequest>, folder: PathBuf },
+    /// Asks for the lines that the chunks of the request `tag` print while they run.
+    Watch { tag: u64 },
     /// Continues the job with the identifier `job`, and sends all of its results again.
     Attach { tag: u64, job: String, folder: Option<PathBuf> },
     /// Cancels the job of the request `tag` unless it has ended, and deletes it.
@@ -134,7 +138,7 @@ fn read_frame(from: &mut impl Read) -> io::Result<Frame> {
     let object = take(u32::from_le_bytes(len).into(), OBJECT_BYTES as u64)?;
     let request = serde_json::from_slice(&object).map_err(io::Error::other)?;
     let (mut inputs, mut left) = (Vec::new(), INPUT_BYTES);
-    if let Request::Submit { job, .. } = &request {
+    if let Request::Submit { job, .. } | Request::Step { job, .. } = &request {
         for len in &job.inputs {
             inputs.push(take(*len, left.min(bounds::BLOB_BYTES))?);
             left -= len;

@@ -8,12 +8,15 @@ mod files;
 mod followed;
 mod frames;
 mod install;
+mod step;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use essaim_jobs::JobId;
 use essaim_net::SwarmName;
+use essaim_node::NewJob;
 use essaim_run::{Given, Held, JobSpec, Jobs, Settings, SettingsExt, Step};
 use essaim_service::control::Connection;
 use essaim_service::report::Reporter;
@@ -26,6 +29,7 @@ use tracing::{Instrument, debug_span};
 use self::cores::PeerCores;
 use self::files::KnownFiles;
 use self::frames::{Client, Frame, JobRequest, Request};
+use self::step::{PushedStep, order_of};
 use crate::args::Serve;
 use crate::args::http::HttpArgs;
 use crate::console::Console;
@@ -90,12 +94,13 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         page,
         visit: None,
         jobs: BTreeMap::new(),
+        pushed: BTreeMap::new(),
         step,
     };
     let served = server.serve(&mut requests, &mut interrupts).await;
     server.service.dismiss_hosts().await;
     // The jobs are left, or cancelled if they are not to outlive the client.
-    drop((server.jobs, server.step));
+    drop((server.jobs, server.pushed, server.step));
     tokio::select! {
         _ = run => {}
         () = interrupts.insisted() => return served,
@@ -158,6 +163,7 @@ struct Server {
     visit: Option<Connection>,
     /// Jobs by the tag of the request that has submitted or attached them.
     jobs: BTreeMap<u64, Held>,
+    pushed: BTreeMap<u64, PushedStep>,
     /// Step of the run that these jobs belong to.
     step: Step,
 }
@@ -189,7 +195,18 @@ impl Server {
             Request::Attach { tag, job, folder } => {
                 (tag, folder, step.add(false, self.attach(&job)).await)
             }
+            Request::Step { tag, job, folder } => return self.push(tag, *job, &inputs, folder),
+            Request::Watch { tag } => {
+                let Some(job) = self.jobs.get(&tag).map(|it| it.segment.clone()) else { return };
+                return drop(tokio::spawn(followed::send_lines(
+                    self.service.clone(),
+                    job,
+                    tag,
+                    self.client.clone(),
+                )));
+            }
             Request::Release { tag } => {
+                self.pushed.remove(&tag);
                 let Some(job) = self.jobs.remove(&tag) else { return };
                 return drop(step.release(job).await);
             }
@@ -217,13 +234,31 @@ impl Server {
         }
     }
 
-    async fn submit(&mut self, job: JobRequest, inputs: Vec<Vec<u8>>) -> Result<Opened, Fail> {
+    fn work(&mut self, job: JobRequest, inputs: &[Vec<u8>]) -> Result<NewJob, Fail> {
         if let (true, Some(node), Some(native)) = (self.is_alone, self.service.node(), &job.native)
         {
             crate::native::check_alone(node, &native.described(), native.gpus)?;
         }
+        block_in_place(|| self.files.submission(&self.service.home(), job, inputs))
+    }
+
+    fn push(&mut self, tag: u64, mut job: JobRequest, inputs: &[Vec<u8>], folder: PathBuf) {
+        let (order, client) = (order_of(&mut job), self.client.clone());
+        match self.work(job, inputs) {
+            Ok(work) => {
+                client.send("started", tag, json!({ "cores": self.cores.known() }), &[]);
+                self.pushed.insert(
+                    tag,
+                    PushedStep::start(self.service.clone(), (work, order), folder, tag, client),
+                );
+            }
+            Err(fail) => client.refuse(tag, &fail),
+        }
+    }
+
+    async fn submit(&mut self, job: JobRequest, inputs: Vec<Vec<u8>>) -> Result<Opened, Fail> {
         let rule = if job.keep { Continuing::Never } else { Continuing::Transient };
-        let work = block_in_place(|| self.files.submission(&self.service.home(), job, &inputs))?;
+        let work = self.work(job, &inputs)?;
         drop(inputs);
         self.service.open(work, rule).await
     }
@@ -239,7 +274,7 @@ impl Server {
     }
 
     async fn explain(&self, tag: u64, job: u64) {
-        let mut described = Vec::new();
+        let mut described = Vec::from_iter(self.pushed.get(&job).and_then(PushedStep::finding));
         if let Some(id) = self.jobs.get(&job).map(|followed| followed.id) {
             for found in self.service.explain(id).await {
                 let (message, hint) = (sentence(&found), hint(&found, &id.short()));

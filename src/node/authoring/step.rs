@@ -71,8 +71,8 @@ impl StepNews {
 /// End of a step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum StepEnd {
-    /// The step has an output, in the file with this path.
-    Output(std::ffi::OsString),
+    /// The step has an output from the machine with this label, in the file with this path.
+    Output(String, std::ffi::OsString),
     /// The step has failed, on the machine with this label if that matters.
     Failed(Option<String>, FailureNote),
 }

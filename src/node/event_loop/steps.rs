@@ -8,6 +8,7 @@ use std::time::Duration;
 use coordinator_free::io::Input;
 use coordinator_free::placement::{Inputs, Move, Placer, Seats};
 use essaim_jobs::logs::Pieces;
+use essaim_jobs::native::Origin;
 use essaim_jobs::step::{NEAR_BYTES, RUNS};
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, encode};
 use essaim_net::HandleExt;
@@ -108,6 +109,12 @@ impl Steps {
         let bytes = step.inputs.1.iter().map(|blob| blob.len).sum();
         held.insert(ctx.node.me, bytes);
         self.placer.add(self.pushed, step.job, Inputs { bytes, held }, now);
+        // Of all doors, only Python has such programs, and an option for the retries of steps.
+        if let Some(state) = ctx.jobs.get(&step.job)
+            && state.description.native.as_ref().is_some_and(|it| it.origin == Origin::Environment)
+        {
+            self.placer.limit_retries(self.pushed, state.manifest.options.retries);
+        }
         self.steps.insert(self.pushed, step);
         self.pushed += 1;
     }
@@ -241,7 +248,11 @@ impl Steps {
                     self.placer.measure(shown.bytes_out, Duration::from_secs_f64(seconds.max(0.0)));
                 }
                 self.settle(ctx, id, status(&path) != Some(0));
-                self.end(ctx, number, Some(StepEnd::Output(path.into())));
+                self.end(
+                    ctx,
+                    number,
+                    Some(StepEnd::Output(ctx.node.net.names().label(&worker), path.into())),
+                );
             }
             Err(Lack::Disk(error)) => {
                 let hint = "make room on the disk of essaim's home, or name another folder with --home DIR";

@@ -221,7 +221,7 @@ impl Exec {
             }
         };
         match end {
-            StepEnd::Output(path) => {
+            StepEnd::Output(_, path) => {
                 let output = SealedOutput::of_step(path.as_ref())
                     .map_err(|error| plain(unreadable(&error)))?;
                 let status = streams.finish(&output).map_err(|error| self.error(plain(error)))?;

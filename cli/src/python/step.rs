@@ -1,0 +1,98 @@
+//! Batch of a client that runs as a step. It needs no job of its own, and its output is not synced to the disk.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use essaim_base::blob::Blob;
+use essaim_base::locking::Locking;
+use essaim_jobs::step::Step;
+use essaim_jobs::{BlobId, Diagnostic};
+use essaim_node::{NewJob, StepEnd, StepNews, save_output};
+use essaim_service::{Service, ServiceExt, StepOrder};
+use essaim_store::{DraftExt, SealedOutput, SealedOutputExt};
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use super::followed::{send_failure, send_output, unread};
+use super::frames::{Client, JobRequest};
+use crate::fail::Fail;
+
+/// Step of a client. Dropping it cancels the step.
+pub struct PushedStep {
+    _task: JoinSet<()>,
+    /// Latest reason why no machine has taken the step, in the form of a finding.
+    waiting: Arc<Mutex<Option<Value>>>,
+}
+
+/// Removes from a request what its step does not share with others.
+pub fn order_of(job: &mut JobRequest) -> StepOrder {
+    // An open job reads its data at their first paths, which the client deletes some time.
+    let kind = BlobId::of(format!("{:?} {:?}", job.argv, job.data).as_bytes()).to_string();
+    let step = Step { argv: std::mem::replace(&mut job.argv, vec![kind]), ..Step::default() };
+    job.trees.resize(1, Vec::new());
+    StepOrder { name: std::mem::replace(&mut job.name, "python".to_owned()), step }
+}
+
+impl PushedStep {
+    /// Starts the step of the request `tag`. A long output becomes a file in `folder`.
+    pub fn start(
+        service: Service,
+        (mut work, order): (NewJob, StepOrder),
+        folder: PathBuf,
+        tag: u64,
+        client: Client,
+    ) -> PushedStep {
+        work.draft.close_files();
+        let (mut task, waiting) = (JoinSet::new(), Arc::<Mutex<_>>::default());
+        let ((to, mut news), latest) = (mpsc::channel(1), Arc::clone(&waiting));
+        task.spawn(async move {
+            let follow = async {
+                while let Some(next) = news.recv().await {
+                    *latest.locked() = on_news(next, &client);
+                }
+            };
+            let run = service.run_step(work, order, to, |end| send(end, &folder, tag, &client));
+            tokio::join!(run, follow).0.flatten().unwrap_or_else(|it| client.refuse(tag, &it));
+        });
+        PushedStep { _task: task, waiting }
+    }
+
+    /// Returns the reason why the step was waiting, if that was told since the last call.
+    pub fn finding(&self) -> Option<Value> {
+        self.waiting.locked().take()
+    }
+}
+
+/// Passes a warning on, or returns a finding.
+fn on_news(news: StepNews, client: &Client) -> Option<Value> {
+    if let StepNews::Shrunk(cores) = news {
+        let message = format!("a call gets only {cores} of its cores: no machine has more");
+        client.send("warning", 0, json!(Diagnostic::new(message, "lower the option `cores`")), &[]);
+    }
+    let StepNews::Waiting { reasons, .. } = news else { return None };
+    let Diagnostic { message, hint } = StepNews::with_reasons("calls wait for a machine", &reasons);
+    Some(json!({ "cause": "waiting", "message": message, "hint": hint }))
+}
+
+fn send(end: StepEnd, folder: &Path, tag: u64, client: &Client) -> Result<(), Fail> {
+    let fields = |peer| json!({ "chunk": 0, "peer": peer, "cpu": null });
+    match end {
+        StepEnd::Output(peer, path) => {
+            let output = SealedOutput::of_step(path.as_ref()).map_err(unread)?;
+            let save = |printed: &Blob| {
+                let moved = folder.join(format!("step-{tag}"));
+                let is_moved =
+                    printed.len() == output.bytes.len() && std::fs::rename(&path, &moved).is_ok();
+                if is_moved { Some(moved) } else { save_output(printed, folder).ok() }
+            };
+            send_output(client, tag, fields(peer), &output, save)?
+        }
+        StepEnd::Failed(Some(peer), note) => send_failure(client, tag, fields(peer), &note),
+        StepEnd::Failed(None, note) => {
+            let Diagnostic { message, hint } = note.diagnostic();
+            return Err(Fail::new(message, hint));
+        }
+    };
+    Ok(())
+}

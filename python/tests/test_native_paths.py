@@ -1,0 +1,101 @@
+"""Absolute paths in the machine code of native calls, and files that only one call gets."""
+
+import os
+import sqlite3
+import subprocess
+import tempfile
+import warnings
+from pathlib import Path
+
+import pytest
+from conftest import CACHE, linux, write
+
+import essaim
+from essaim import CannotSend, DifferenceWarning, Swarm
+
+pytestmark = [linux, pytest.mark.filterwarnings("error::essaim.DifferenceWarning")]
+as_root = pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="needs Linux: root, who has namespaces")
+
+
+def folder_in(request, parent):
+    made = tempfile.TemporaryDirectory(dir=parent)
+    request.addfinalizer(made.cleanup)
+    os.chmod(made.name, 0o755)
+    return Path(made.name)
+
+
+def shell(line):
+    return subprocess.check_output(line, shell=True, text=True)
+
+
+def add_row(path):
+    with sqlite3.connect(path) as base:
+        base.executescript("create table if not exists t (a); insert into t values (1)")
+        return base.execute("select count(*) from t").fetchone()[0]
+
+
+@as_root
+@pytest.mark.parametrize("parent", ["/tmp", "/var/tmp", "/home", "/"])
+def test_machine_code_reads_and_writes_by_absolute_paths(native, request, parent):
+    write(folder := folder_in(request, parent), {"in/a": "sent", "other": "secret"})
+    pool = native.options(files=[folder / "in"], outputs=[f"{folder}/out/", folder / "one"])
+    line = f"cd {folder} && cp {folder}/in/a {folder}/out/draft && mv out/draft {folder}/out/b && cp in/a {folder}/one && ls"
+    assert pool.submit(shell, line).result().split() == ["in", "one", "out"]
+    assert [(folder / name).read_text() for name in ["out/b", "one"]] == ["sent", "sent"]
+    assert pool.submit(lambda: os.path.realpath(folder / "in/a")[::-1]).result()[::-1] == f"{folder}/in/a"
+    assert pool.submit(add_row, folder / "out/base").result() == 1
+    # A database that was not sent must not be replaced by a new one.
+    assert pool.submit(add_row, folder / "out/base").exception()
+    assert pool.options(files=[folder / "out"]).submit(add_row, folder / "out/base").result() == 2
+    assert add_row(folder / "out/base") == 3
+    assert "does not reach" in str(pool.submit(shell, f"touch {folder}/unnamed").exception())
+    assert native.submit(shell, f"cat {folder}/in/a || echo gone").result() == "gone\n"
+
+
+@as_root
+def test_a_link_in_the_root_folder_gives_no_further_rights(native, request):
+    write(secret := folder_in(request, "/run"), {"file": "secret"})
+    secret.chmod(0o777)
+    lines = [f"ln -s {secret} /link", "cat /link/file", f"ln -s a {secret}/b", "rm /link", "mkdir /new", "mv /var /other"]
+    assert [status == 0 for status in native.map(os.system, lines, chunksize=6)] == [True] + [False] * 5
+
+
+def test_where_an_absolute_path_cannot_work_the_error_says_what_to_write(key, request, tmp_path):
+    write(folder := folder_in(request, CACHE), {"a": ""})
+    with Swarm(key, python="native", cpus=1, allow_read=[tmp_path], files=[folder]) as swarm:
+        assert "os.path.relpath" in str(swarm.submit(shell, f"cat {folder}/a").exception().__cause__)
+        assert swarm.submit(shell, f"cat {os.path.relpath(folder)}/a").result() == ""
+
+
+def test_a_file_of_the_worker_in_the_place_of_a_sent_one_gives_a_warning(key, request):
+    write(folder := folder_in(request, "/var/tmp"), {"a": "old"})
+
+    def lines():
+        (folder / "a").write_text("new")
+        yield f"cat {folder}/a"
+
+    with Swarm(key, python="native", cpus=1, allow_read=[folder], files=[folder]) as swarm:
+        assert swarm.submit(shell, f"cat {folder}/a").result() == "old"
+        with pytest.raises(DifferenceWarning, match="another file at"):
+            list(swarm.map(shell, lines()))
+
+
+@pytest.mark.parametrize("kind", ["swarm", "native"])
+def test_a_call_gets_only_the_files_that_it_marks(kind, request, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    pool, texts = request.getfixturevalue(kind), {"in/a": "", "in/é {}": "b", "in/c": "c" * 3_000_000}
+    write(tmp_path, texts)
+
+    def read(path):
+        return path, len(Path(path).read_text()), os.listdir("in")
+
+    paths = ["in/a", Path("in/é {}"), tmp_path / "in/c"]
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", ".*has more in it")
+        expected = [(path, os.path.getsize(path), [Path(path).name]) for path in paths]
+        assert list(pool.map(read, map(essaim.file, paths), chunksize=1)) == expected
+        write(tmp_path, {"in/a": "new"})
+        assert pool.submit(read, essaim.file("in/a")).result() == ("in/a", 3, ["a"])
+    assert "only on this machine" in str(pool.submit(lambda _: os.path.exists("in/c"), essaim.file("in/a")).exception())
+    with pytest.raises(CannotSend, match="no file"):
+        essaim.file("in")
