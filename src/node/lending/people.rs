@@ -82,7 +82,9 @@ impl People {
         let name = name.map_or_else(|| known.name.clone(), |name| printable_line(&name));
         let now = Known { name, hour: since_1970().as_secs() / 3_600, stays: known.stays };
         let is_news = std::mem::replace(known, now.clone()) != now;
-        self.trim();
+        if is_news {
+            self.trim();
+        }
         is_news
     }
 

@@ -103,7 +103,10 @@ function stop(reason) {
 function problem() {
   if (typeof WebAssembly === "undefined") return "This browser cannot run WebAssembly. Try another one.";
   if (farewell) return FAREWELLS[farewell] ?? FAREWELLS.misbehaved;
-  if (!isReachable && !connection?.isOpen) return "The inviting machine is away at the moment. Keep this page open: it goes on by itself.";
+  if (!isReachable && !connection?.isOpen) {
+    const advice = connection ? "Keep this page open" : "Press Start, and keep this page open";
+    return `The inviting machine is away at the moment. ${advice}: it goes on by itself.`;
+  }
   return connection && crew.obstacle ? `This browser cannot run the present job: ${crew.obstacle}` : "";
 }
 
