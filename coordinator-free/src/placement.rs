@@ -93,8 +93,8 @@ struct Step {
     /// Nodes at which the step has failed.
     barred: Vec<NodeId>,
     tries: usize,
-    /// Number of the further runs after failures that may be the step's own fault.
-    retries: u32,
+    /// Number of the further runs after failures that may be the step's own fault, if its user has chosen one.
+    retries: Option<u32>,
     /// True if the step needs a machine for itself, because it has lacked room beside others.
     is_alone: bool,
 }
@@ -157,23 +157,13 @@ impl Placer {
         let (runs, barred, tries, is_alone) = Default::default();
         self.steps.insert(
             number,
-            Step {
-                job,
-                since,
-                sent: since,
-                inputs,
-                runs,
-                barred,
-                tries,
-                retries: u32::MAX,
-                is_alone,
-            },
+            Step { job, since, sent: since, inputs, runs, barred, tries, retries: None, is_alone },
         );
     }
 
-    /// Limits the further runs of a step after failures that may be its own fault.
-    pub fn limit_retries(&mut self, number: u64, retries: u32) {
-        self.steps.entry(number).and_modify(|step| step.retries = retries);
+    /// Sets the number of the further runs of a step after failures that may be its own fault.
+    pub fn set_retries(&mut self, number: u64, retries: u32) {
+        self.steps.entry(number).and_modify(|step| step.retries = Some(retries));
     }
 
     /// Forgets a step that has ended.
@@ -331,10 +321,11 @@ impl Placer {
             self.steps.iter().any(|(at, it)| *at != number && it.runs.contains_key(&node));
         let Some(step) = self.steps.get_mut(&number) else { return false };
         step.runs.remove(&node);
-        match Blame::of(note, true) {
-            Blame::Machine => {}
-            Blame::Either if step.retries > 0 && step.use_try() => step.retries -= 1,
-            Blame::Either | Blame::Chunk => return false,
+        match (Blame::of(note, true), step.retries) {
+            (Blame::Machine, _) => {}
+            (_, Some(left @ 1..)) => step.retries = Some(left - 1),
+            (Blame::Either, None) if step.use_try() => {}
+            _ => return false,
         }
         if is_crowded
             && !step.is_alone

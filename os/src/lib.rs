@@ -308,9 +308,9 @@ pub mod native {
 
     pub use system::{
         Confined, Running, create_file, create_folder, dismiss, end_descendants,
-        files_being_written, hand_over, is_private, keep, open_scratch, path_of, reaped_cpu,
-        remove_all, scratch_path, send_file, share_new_files, stamp, support, suspend_descendants,
-        usage, was_terminated,
+        files_being_written, hand_over, is_private, keep, list_unnoticed, open_scratch, path_of,
+        reaped_cpu, remove_all, scratch_path, send_file, share_new_files, stamp, support,
+        suspend_descendants, usage, was_terminated,
     };
 
     /// Protection that a system has.

@@ -147,3 +147,8 @@ pub fn is_private(_: &Metadata) -> bool {
 pub fn path_of(_file: &File) -> String {
     String::new()
 }
+
+/// Returns no paths.
+pub fn list_unnoticed(_folder: &Path) -> Vec<PathBuf> {
+    Vec::new()
+}

@@ -4,9 +4,11 @@ import os
 import sqlite3
 import subprocess
 import tempfile
+import time
 import warnings
 from pathlib import Path
 
+import pandas as pd
 import pytest
 from conftest import CACHE, linux, write
 
@@ -39,8 +41,8 @@ def add_row(path):
 def test_machine_code_reads_and_writes_by_absolute_paths(native, request, parent):
     write(folder := folder_in(request, parent), {"in/a": "sent", "other": "secret"})
     pool = native.options(files=[folder / "in"], outputs=[f"{folder}/out/", folder / "one"])
-    line = f"cd {folder} && cp {folder}/in/a {folder}/out/draft && mv out/draft {folder}/out/b && cp in/a {folder}/one && ls"
-    assert pool.submit(shell, line).result().split() == ["in", "one", "out"]
+    line = f"cd {folder} && cp {folder}/in/a {folder}/out/draft && mv out/draft {folder}/out/b && cp in/a {folder}/one"
+    assert pool.submit(shell, f"{line}; cat other || echo unsent").result() == "unsent\n"
     assert [(folder / name).read_text() for name in ["out/b", "one"]] == ["sent", "sent"]
     assert pool.submit(lambda: os.path.realpath(folder / "in/a")[::-1]).result()[::-1] == f"{folder}/in/a"
     assert pool.submit(add_row, folder / "out/base").result() == 1
@@ -99,3 +101,32 @@ def test_a_call_gets_only_the_files_that_it_marks(kind, request, tmp_path, monke
     assert "only on this machine" in str(pool.submit(lambda _: os.path.exists("in/c"), essaim.file("in/a")).exception())
     with pytest.raises(CannotSend, match="no file"):
         essaim.file("in")
+
+
+def test_machine_code_that_lists_a_partial_folder_or_misses_a_file_gives_a_warning(native, tmp_path, monkeypatch):
+    pytest.importorskip("pyarrow")
+    monkeypatch.chdir(tmp_path)
+    table, how = (
+        pd.DataFrame({"k": [1, 2], "v": [3, 4]}),
+        {"partition_cols": ["k"], "existing_data_behavior": "delete_matching"},
+    )
+    table.to_parquet("set", **how)
+    assert len(native.options(files=["set"]).submit(pd.read_parquet, "set").result()) == 2
+    # The worker itself measures the files of a call once a second.
+    assert native.options(files=["set/k=1"]).submit(time.sleep, 1.5).result() is None
+    for options in [{"files": ["set/k=1"]}, {"outputs": ["set"]}]:
+        assert "has more in it" in str(native.options(**options).submit(pd.read_parquet, "set").exception())
+    assert "has more in it" in str(native.options(outputs=["set"]).submit(table.to_parquet, "set", **how).exception())
+    with pytest.warns(DifferenceWarning, match="only on this machine"):
+        assert native.submit(pd.read_parquet, tmp_path / "set").exception()
+
+
+@pytest.mark.parametrize("kind", ["swarm", "native"])
+@pytest.mark.parametrize("name", ["base", "file:base?mode=ro"])
+def test_a_database_without_its_log_gives_a_warning(kind, name, request, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (base := sqlite3.connect("base")).executescript("create table t (a); pragma journal_mode=wal; insert into t values (1)")
+    pool = request.getfixturevalue(kind).options(files=["base"])
+    assert "base-wal" in str(pool.submit(lambda: sqlite3.connect(name, uri=True).close()).exception())
+    base.close()
+    assert pool.submit(lambda: sqlite3.connect(name, uri=True).close()).result() is None

@@ -4,6 +4,7 @@ import json
 import os
 import pickle
 import sys
+import tempfile
 import time
 
 import numpy as np
@@ -173,6 +174,21 @@ def test_a_step_fails_is_cancelled_and_leaves_no_job_behind(key, tmp_path):
         until(lambda: [job for job in [*swarm._session.dispatcher._jobs.values()] if job.is_step])
         assert endless.cancel() and swarm.submit(len, data).result() == len(data)
     assert not [*tmp_path.glob("jobs/*")]
+
+
+@linux
+def test_steps_go_through_the_running_node_and_keep_to_their_retries(key, start, tmp_path):
+    with tempfile.NamedTemporaryFile("r", dir="/var/tmp") as runs:
+        os.chmod(runs.name, 0o666)
+        words = f"join --native --json --cpus 1 --nice 0 --on-battery --swarm {key} --allow-write {runs.name}".split()
+        nodes = [start(essaim._connection.command(), *words, "--home", tmp_path / name) for name in "ab"]
+        first, _ = (json.loads(node.stderr.readline())["peer"][:8] for node in nodes)
+        with Swarm(key, python="native", cpus=1, home=tmp_path / "a", allow_write=[runs.name]) as swarm:
+            assert first in repr(swarm) and swarm.submit(bump, bytearray(2 * MIB)).result()[0] == 1
+            for retries in [0, 1]:
+                pool = swarm.options(retries=retries, timeout=4)
+                late = pool.submit(lambda path, _: os.system(f"echo >>{path}; sleep 99"), runs.name, bytes(MIB))
+                assert isinstance(late.exception(), CallFailed) and len(runs.read()) == 1 + retries
 
 
 def test_memory_grows_unless_it_is_given(key):

@@ -16,8 +16,9 @@ use super::{Exchange, Message};
 
 impl Exchange {
     /// Returns the time of the next piece announcement to a peer. Soonest from a super-seeding
-    /// node, since its peers know few other pieces, and at once if one has requested them all. Later if the peer already has all queued
-    /// pieces: then the announcement only serves the peer's rarity estimates.
+    /// node, since its peers know few other pieces, and at once if one has requested them all. Later
+    /// if the peer already has all queued pieces: then the announcement only serves
+    /// the peer's rarity estimates.
     pub(super) fn announce_at(&self, session: &Session) -> Duration {
         let needless = session.pending.is_within(&session.theirs) && !self.is_complete();
         let gap = match () {

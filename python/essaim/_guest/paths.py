@@ -208,6 +208,12 @@ class Tree:
         is_read |= event == "open" and way == "update" and access == os.O_RDWR and not args[2] & os.O_EXCL
         if is_read and is_below(path, [self.root]) and not _identity(path):
             notices.note("missed", path)
+        if event == "sqlite3.connect":
+            # The latest changes to an open database are in its log.
+            name = os.fsdecode(args[0])
+            log = f"{os.path.abspath(name[5:].partition('?')[0]) if name.startswith('file:') else path}-wal"
+            if not _identity(log):
+                notices.note("missed", log)
         self._touch(path, way)
         if event == "os.rename":
             self._touch(os.path.abspath(os.fsdecode(args[1])), way)

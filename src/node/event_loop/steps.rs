@@ -113,7 +113,7 @@ impl Steps {
         if let Some(state) = ctx.jobs.get(&step.job)
             && state.description.native.as_ref().is_some_and(|it| it.origin == Origin::Environment)
         {
-            self.placer.limit_retries(self.pushed, state.manifest.options.retries);
+            self.placer.set_retries(self.pushed, state.manifest.options.retries);
         }
         self.steps.insert(self.pushed, step);
         self.pushed += 1;

@@ -1,6 +1,7 @@
 //! Sandbox process that runs the chunks of one program or compiles one program. The process can do
 //! nothing else.
 
+use std::ffi::OsString;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
@@ -63,7 +64,16 @@ pub(super) enum Message {
     /// reports about this chunk.
     Worn,
     /// The sandbox process is ready, for a native program whose environment can grow.
-    Serving(super::native::growth::Folders),
+    Serving(Folders),
+}
+
+/// Folders of a sandbox process, as it reports them before it runs any program.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Folders {
+    pub(super) tree: OsString,
+    /// Identity of the tree. The folder around it belongs to the user of the programs.
+    pub(super) identity: (u64, u64),
+    pub(super) temporary: OsString,
 }
 
 /// Returns the engine configuration of a sandbox process. It is the same for compiling and for

@@ -110,10 +110,7 @@ fn confine(rules: &Rules, support: Support) -> Result<Confined, Box<dyn Error>> 
             .try_for_each(|it| chown(it, Some(user.as_raw()), Some(group.as_raw())))?;
     }
     let mounted = if support.has_namespaces { namespaces::isolate(rules)? } else { Vec::new() };
-    // Without it, only the absolute paths of the author do not work.
-    let root =
-        (support.has_namespaces && rules.has_own_root).then(|| root::make(rules, &mounted).ok());
-    let has_own_root = root.flatten().map(|root| root::enter(&root)).transpose()?.is_some();
+    let has_own_root = support.has_namespaces && rules.has_own_root && root::enter(rules, &mounted);
     let guards = |rights: Rights| {
         let deputy = support.has_deputy.then(|| rights.deputy(rules, mounted)).transpose()?;
         Ok::<_, Box<dyn Error>>((rights.with(&rules.devices)?, deputy, rights))

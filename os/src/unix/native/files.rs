@@ -6,9 +6,12 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{Dir, Mode, OFlags};
+
 use super::super::channel::{ToParent, send};
 use super::super::confine::unprivileged;
 use crate::confine::is_root;
+use crate::file::name_of_bytes;
 use crate::private::{can_create_in, is_own_folder, user_name};
 
 /// Returns the path of this user's folder for native programs in `parent`, or else where the system
@@ -84,6 +87,20 @@ pub fn send_file(mut parent: &ToParent, bytes: &[u8], file: &File) -> io::Result
 /// Returns a path that leads to an open file or folder, whatever happens to its names.
 pub fn path_of(file: &impl AsRawFd) -> String {
     format!("/proc/self/fd/{}", file.as_raw_fd())
+}
+
+/// Returns the paths in a folder. Its time of access stays, by which Python's calls notice what machine code has listed.
+pub fn list_unnoticed(folder: &Path) -> Vec<PathBuf> {
+    let open =
+        |more| rustix::fs::open(folder, OFlags::DIRECTORY | OFlags::CLOEXEC | more, Mode::empty());
+    // The flag is only for the folder's owner.
+    let entries = open(OFlags::NOATIME).or_else(|_| open(OFlags::empty())).and_then(Dir::new);
+    let entries = entries
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter(|it| ![c".", c".."].contains(&it.file_name()));
+    entries.map(|it| folder.join(name_of_bytes(it.file_name().to_bytes()))).collect()
 }
 
 /// True if some users may not read a file.

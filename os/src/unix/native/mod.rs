@@ -12,8 +12,8 @@ mod tree;
 
 pub use confinement::Confined;
 pub use files::{
-    create_file, create_folder, hand_over, is_private, open_scratch, path_of, remove_all,
-    scratch_path, send_file, share_new_files, stamp,
+    create_file, create_folder, hand_over, is_private, list_unnoticed, open_scratch, path_of,
+    remove_all, scratch_path, send_file, share_new_files, stamp,
 };
 pub use keeper::{dismiss, keep, support, was_terminated};
 pub use running::Running;

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 use rustix::mount::{
-    MountFlags, MountPropagationFlags, mount, mount_bind_recursive, mount_change, mount_move,
+    MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_bind_recursive, mount_change,
+    mount_move, unmount,
 };
 
 use super::hand_over;
@@ -16,14 +17,26 @@ use crate::native::Rules;
 /// File by which programs recognize such a root.
 const MARK: &str = ".essaim-root";
 
-/// Makes a root folder, and returns its path. The process must have mounts of its own, among them `mounted`.
-pub(super) fn make(rules: &Rules, mounted: &[PathBuf]) -> io::Result<PathBuf> {
+/// Gives this process such a root, and returns false if the system refuses that. The process must have mounts of its own,
+/// among them `mounted`.
+pub(super) fn enter(rules: &Rules, mounted: &[PathBuf]) -> bool {
     let root = rules.temporary.with_file_name("root");
-    fs::create_dir(&root)?;
+    let enter = || {
+        make(&root, rules, mounted)?;
+        env::set_current_dir(&root)?;
+        // Below the keeper's folder, Landlock would let programs read all of it.
+        mount_move(".", "/")?;
+        chroot(".")
+    };
+    enter().inspect_err(|_| _ = unmount(&root, UnmountFlags::DETACH)).is_ok()
+}
+
+fn make(root: &Path, rules: &Rules, mounted: &[PathBuf]) -> io::Result<()> {
+    fs::create_dir(root)?;
     let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
-    mount("tmpfs", &root, "tmpfs", flags, c"size=1m,nr_inodes=4k")?;
+    mount("tmpfs", root, "tmpfs", flags, c"size=1m,nr_inodes=4k")?;
     // It would otherwise contain itself.
-    mount_change(&root, MountPropagationFlags::UNBINDABLE)?;
+    mount_change(root, MountPropagationFlags::UNBINDABLE)?;
     let inside = |path: &Path| root.join(path.strip_prefix("/").unwrap_or(path));
     // Links of the system lead through /run.
     let system = ["/dev", "/run"].map(Path::new);
@@ -42,7 +55,7 @@ pub(super) fn make(rules: &Rules, mounted: &[PathBuf]) -> io::Result<PathBuf> {
         }
     }
     fs::write(root.join(MARK), "")?;
-    hand_over(&root)?;
+    hand_over(root)?;
     for path in shown {
         if path.is_dir() {
             fs::create_dir(inside(path))?;
@@ -51,13 +64,5 @@ pub(super) fn make(rules: &Rules, mounted: &[PathBuf]) -> io::Result<PathBuf> {
         }
         mount_bind_recursive(*path, inside(path))?;
     }
-    Ok(root)
-}
-
-/// Makes the result of [`make`] the root folder of this process. Below the keeper's folder, Landlock would let programs
-/// read all of it.
-pub(super) fn enter(root: &Path) -> io::Result<()> {
-    env::set_current_dir(root)?;
-    mount_move(".", "/")?;
-    chroot(".")
+    Ok(())
 }

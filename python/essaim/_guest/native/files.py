@@ -15,6 +15,7 @@ import io
 import itertools
 import os
 import pathlib
+import re
 import stat
 import sys
 import types
@@ -36,6 +37,8 @@ _STARTING = {"os.fork", "os.forkpty", "os.posix_spawn", "os.system", "subprocess
 _MARK = b"This file was not sent; name it in the option `files` of essaim.\n"
 # Maximum number of the files in the home folder that are watched.
 _AT_HOME = 1_000
+# True if the worker leaves the times of access as they are when it measures the folders.
+_KEEPS_ATIME = "ESSAIM_KEEPS_ATIME" in os.environ
 RELATIVE = (
     "on that machine, machine code and other programs find these paths of `files` and `outputs` only if they are relative; "
     "write os.path.relpath(path) before you submit the call"
@@ -275,6 +278,14 @@ def install(scratch: str, tree: str, temporary: str) -> None:
                 setattr(owner, name, led[found])
 
 
+def note_missing(error: str) -> None:
+    """Notes the absolute paths in the text of an error by which machine code reports a missing file."""
+    if re.search("FileNotFound|No ?such ?file|does not exist|paths were empty", error, re.IGNORECASE):
+        for path in re.findall(r"""(?<=[ '"])/[^\s'"*:,]+""", error)[:3]:
+            if not exists(_led(path)):
+                notices.note("missed", _led(path))
+
+
 def _marked(path: str) -> bytes:
     """Returns the content of a file. Creates a missing one with a mark, which outlasts an append and nothing else."""
     if not exists(path):
@@ -306,11 +317,29 @@ class Scratch(paths.Tree):
         self._reopened = list(handles.reopen())
         if _has_children():
             self._expect_others()
+        # Folders in which the host may have more.
+        listing = self._before.items() if _KEEPS_ATIME and (files or outputs) else ()
+        self._partial = [path for path, identity in listing if identity == (0, 0, 0)]
+        self._forget_listings()
+
+    def _forget_listings(self) -> None:
+        for folder in self._partial:
+            with contextlib.suppress(OSError):
+                _utime(folder, ns=(0, _lstat(folder).st_mtime_ns))
+
+    def _note_listings(self) -> None:
+        """Notes the folders that machine code has listed, which only their times of access show."""
+        # An interpreter that a call starts looks for modules in the working folder.
+        known = [*notices.State.notes.get("listed", ()), *([] if self._found is None else [self._places.folder])]
+        for folder in self._partial:
+            if folder not in known and (not exists(folder) or _lstat(folder).st_atime_ns):
+                notices.note("listed", folder)
 
     @contextlib.contextmanager
     def reading(self, found: list[str]) -> Iterator[None]:
         """Adds a text to `found` that has a checksum and some names of the sent files that the block reads, if any."""
         before = {path: _lstat(path).st_atime_ns for path, *_ in _at_home(self.root)}
+        self._forget_listings()
         yield
         read, checksum = [], 0
         for path in before:
@@ -359,6 +388,7 @@ class Scratch(paths.Tree):
     def changes(self, buffers: list[Any]) -> list[list[object]]:
         """Returns the changes as `Tree.changes` does, and gives them and the notes the paths of the host."""
         self._is_watching = False
+        self._note_listings()
         for path in handles.lost():
             notices.differs(
                 f"a call has written to {_on_host(path)!r}, which an earlier batch has opened, so the change is lost\n"

@@ -170,16 +170,18 @@ class _Process:
         values = main.make(call, arguments, seed, numbers, output)
         seconds = time.perf_counter() - began + _CHUNK_SECONDS if is_warm and modules == len(sys.modules) else None
         values = output.with_host_paths(values)
-        report = {"values": values, **output.notices(tree)}
-        for warning in report.get("warnings", ()):
-            warning[3] = os.path.basename(warning[3])
-        for value in values:
+        for notices.State.call, value in enumerate(values):
             if type(value) is list and value[0] == "raise":
+                files.note_missing(value[1])
                 value[2] = value[2].replace(self._startup.tree, "")
                 if any(path in value[1] for path in tree.unreached):
                     value[2] += f"  hint: {files.RELATIVE}"
                 elif os.strerror(errno.ENETDOWN) in value[1]:
                     value[2] += "  hint: calls have a network with Swarm(allow_network=True), and `essaim join --allow-network`"
+        notices.State.call = -1
+        report = {"values": values, **output.notices(tree)}
+        for warning in report.get("warnings", ()):
+            warning[3] = os.path.basename(warning[3])
         return report, output.buffers, seconds
 
 

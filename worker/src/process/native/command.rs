@@ -24,6 +24,9 @@ const CORES: [&str; 9] = [
     "PYTHON_CPU_COUNT",
 ];
 
+/// Variable that tells an interpreter that only itself changes the times of access of its folders. The releases do, too.
+const KEEPS_ATIME: &str = "ESSAIM_KEEPS_ATIME";
+
 /// What the commands of one sandbox process have in common.
 pub(super) struct Commands {
     pub(super) native: Native,
@@ -70,6 +73,7 @@ impl Commands {
             )
             .envs([("HOME", &self.temporary), ("TMPDIR", &self.temporary)])
             .env("LANG", "C.UTF-8")
+            .envs(environment.map(|_| (KEEPS_ATIME, "1")))
             .envs(CORES.map(|name| (name, cores.to_string())))
             .envs(gpus::variables(&self.gpus(share)))
             .envs(job.env.iter().map(|(name, value)| {

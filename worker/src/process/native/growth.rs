@@ -1,7 +1,6 @@
 //! Growth of the environment of a running program. If a job has the same layers and further ones behind them, the node
 //! adds their files, so that an interpreter keeps what it has loaded. The sandbox process itself cannot write there.
 
-use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,23 +8,14 @@ use std::path::{Path, PathBuf};
 use essaim_jobs::native::Origin;
 use essaim_os::file::{FileId, identify, identify_open};
 use essaim_os::native::path_of;
-use serde::{Deserialize, Serialize};
 
 use super::command::Commands;
 use super::host::Order;
 use super::layers;
+use crate::process::child::Folders;
 
 /// Temporary file by which a program says that it has missed a part of its environment, and so must start anew.
 const LACKING: &str = ".essaim-lacking";
-
-/// Folders of a sandbox process, as it reports them before it runs any program.
-#[derive(Debug, Serialize, Deserialize)]
-pub(in crate::process) struct Folders {
-    tree: OsString,
-    /// Identity of the tree. The folder around it belongs to the user of the programs.
-    identity: (u64, u64),
-    temporary: OsString,
-}
 
 impl Folders {
     /// Returns the folders, unless the program ends with each chunk.

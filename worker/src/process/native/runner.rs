@@ -25,7 +25,6 @@ use essaim_wasi::{
 };
 
 use super::command::{Commands, with_slot};
-use super::growth::Folders;
 use super::host::Order;
 use super::scratch::{self, Scratch};
 use super::watch::{self, Streams, THREADS, Watch};
@@ -33,7 +32,7 @@ use super::{advice, gpus, layers, losses, outputs};
 use crate::error::{Failure, bounded};
 use crate::message::{Report, Request};
 use crate::meter::Spent;
-use crate::process::child::{Broken, Message, next_request};
+use crate::process::child::{Broken, Folders, Message, next_request};
 use crate::process::frame;
 
 pub(crate) use super::host::CHECK;

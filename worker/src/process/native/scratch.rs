@@ -12,7 +12,7 @@ use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::tree::Kind;
 use essaim_os::file::{FileId, bytes_on_disk, identify_open, symlink, try_lock};
-use essaim_os::native::{create_file, remove_all, stamp};
+use essaim_os::native::{create_file, list_unnoticed, remove_all, stamp};
 use essaim_wasi::{DataFile, Given, Input};
 
 /// Beginning of the name of each sandbox process's folder.
@@ -252,10 +252,10 @@ pub(super) fn empty(folder: &Path) -> io::Result<()> {
 pub(super) fn size(folder: &Path) -> u64 {
     let (mut bytes, mut left) = (0, vec![folder.to_owned()]);
     while let Some(folder) = left.pop() {
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-            let Ok(about) = entry.metadata() else { continue };
-            bytes += bytes_on_disk(&entry.path(), &about);
-            left.extend(about.is_dir().then(|| entry.path()));
+        for path in list_unnoticed(&folder) {
+            let Ok(about) = fs::symlink_metadata(&path) else { continue };
+            bytes += bytes_on_disk(&path, &about);
+            left.extend(about.is_dir().then_some(path));
         }
     }
     bytes
