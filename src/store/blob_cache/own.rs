@@ -8,7 +8,7 @@ use std::io::{self, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use essaim_base::blob::{Blob, HEAVY_BYTES, Pieces};
+use essaim_base::blob::{Blob, Pieces};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, SHORT_BYTES};
@@ -18,7 +18,6 @@ use tempfile::NamedTempFile;
 
 use super::{BlobCache, CachedBlob, Space};
 use crate::sealed_output::{self, Written};
-use crate::write_behind::write_behind;
 use crate::{CompleteBlob, PartialBlob};
 
 /// Beginning of the names of the files that are being written.
@@ -63,9 +62,6 @@ impl NewBlob {
         };
         let mut rest = (copied..bytes.len()).step_by(COPIED);
         rest.try_for_each(|at| file.write_all(&bytes.read(at, COPIED)?))?;
-        if payer.is_some() && len / (2 * HEAVY_BYTES) > self.len / (2 * HEAVY_BYTES) {
-            write_behind(file.try_clone()?, 0, len);
-        }
         self.len = len;
         Ok(())
     }
