@@ -55,8 +55,9 @@ def noise(megabytes: int) -> Any:
     return np.random.default_rng().integers(-(2**63), 2**63, megabytes * MB // 8)
 
 
-def counters() -> tuple[float, int, int]:
+def counters(pause: float = 0) -> tuple[float, int, int]:
     """Returns the time, the bytes that the author has sent, and those that all workers have received."""
+    time.sleep(pause)
     lines = [line.replace(":", " ").split() for line in Path("/proc/net/dev").read_text().splitlines()[2:]]
     own, workers = (sum(int(line[9]) for line in lines if line[0].startswith(name)) for name in ["eth0", "to-"])
     return time.perf_counter(), own, workers
@@ -68,7 +69,11 @@ def compare(case: Callable[[Any, Any], None], make: Callable[[], Any], systems: 
     for name, system in [*systems.items()] * (1 + ROUNDS):
         data, before = make(), counters()
         case(system, data)
-        runs[name].append(np.subtract(counters(), before))
+        ended, *moved = counters()
+        # Ray goes on sending after its results.
+        while moved[1] + MB < (later := counters(0.5))[2]:
+            _, *moved = later
+        runs[name].append(np.subtract([ended, *moved], before))
     for name, figures in runs.items():
         seconds, sent, received = map(statistics.median, zip(*figures[1:]))
         print(f"{case.__name__}, {name}: {seconds:.2f} s; {sent / MB:.1f} MB sent, {received / MB / HOSTS:.1f} MB per worker")
