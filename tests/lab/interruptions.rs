@@ -113,14 +113,13 @@ fn interrupt(internet: &Internet, what: Interruption) -> Duration {
 
 /// Stops a node and its sandbox processes for a while, like a machine that sleeps.
 fn suspend(node: u32, time: Duration) {
-    let children = process::children(node);
-    let all = || std::iter::once(node).chain(children.iter().map(|(child, _)| *child));
-    for id in all() {
-        assert!(process::signal(id, "STOP"));
-    }
+    assert!(process::signal(node, "STOP"));
+    // A child, such as the compiler, may just have ended.
+    let children = process::children(node).into_iter().map(|(child, _)| child);
+    let stopped: Vec<_> = children.filter(|child| process::signal(*child, "STOP")).collect();
     thread::sleep(time);
     // The node comes last, as it may end a sandbox process at once.
-    for id in all().rev() {
+    for id in stopped.into_iter().chain([node]) {
         assert!(process::signal(id, "CONT"));
     }
 }
