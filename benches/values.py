@@ -104,7 +104,7 @@ def infer(seed: int) -> float:
 
 
 def model(systems: dict[str, Any]) -> None:
-    """Prints the time of 24 calls of a network of 34 MB after a minute's pause, and that of the same calls right behind them."""
+    """Prints the time of 24 calls of a network of 34 MB after a minute's pause, and that of the same calls at once."""
     weights = [
         onnx.numpy_helper.from_array(np.random.default_rng(n).random((1_024,) * 2, "f") / 512, f"w{n}") for n in range(8)
     ]
@@ -124,9 +124,8 @@ def model(systems: dict[str, Any]) -> None:
                 assert system.gather([system.submit(lambda n, _: infer(n), n, began) for n in range(24)]) == expected
             runs[name].append(time.perf_counter() - began)
     for name, times in runs.items():
-        print(
-            f"model, {name}: {statistics.median(times[2::2]):.2f} s after a minute, {statistics.median(times[3::2]):.2f} s at once"
-        )
+        late, early = (statistics.median(times[first::2]) for first in [2, 3])
+        print(f"model, {name}: {late:.2f} s after a minute, {early:.2f} s at once")
 
 
 @functools.cache
