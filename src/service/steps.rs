@@ -183,6 +183,8 @@ async fn open(
         let mut opened = host.submit(work, Continuing::Transient, cores).await?;
         let job = opened.id;
         tokio::spawn(async move {
+            // A step that was cancelled meanwhile has not entered the job under its kind.
+            host.open_jobs.lock().await.insert(BlobId(job.0), job);
             let _ = (&mut opened.job.ended).await;
             host.forget(job);
             host.open_jobs.lock().await.retain(|_, other| *other != job);
