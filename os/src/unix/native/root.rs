@@ -35,7 +35,7 @@ fn make(root: &Path, rules: &Rules, mounted: &[PathBuf]) -> io::Result<()> {
     fs::create_dir(root)?;
     let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
     mount("tmpfs", root, "tmpfs", flags, c"size=1m,nr_inodes=4k")?;
-    // It would otherwise contain itself.
+    // The new root lies in the keeper's folder, so binding that folder would copy the root into itself.
     mount_change(root, MountPropagationFlags::UNBINDABLE)?;
     let inside = |path: &Path| root.join(path.strip_prefix("/").unwrap_or(path));
     // Links of the system lead through /run.

@@ -24,7 +24,7 @@ const CORES: [&str; 9] = [
     "PYTHON_CPU_COUNT",
 ];
 
-/// Variable that tells an interpreter that only itself changes the times of access of its folders. The releases do, too.
+/// Variable that tells an interpreter that the worker keeps the access times of its folders. The releases change them.
 const KEEPS_ATIME: &str = "ESSAIM_KEEPS_ATIME";
 
 /// What the commands of one sandbox process have in common.
