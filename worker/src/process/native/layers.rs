@@ -146,23 +146,24 @@ pub fn remove_layers(parent: Option<&Path>, is_dry: bool) -> u64 {
     scratch.map_or(0, |scratch| evict(&scratch.join(LAYERS), &[], 0, is_dry))
 }
 
+/// Creates a folder, and those between it and one that is `known`, to which it adds them.
+pub(super) fn create_folders(folder: &Path, known: &mut HashSet<PathBuf>) -> io::Result<()> {
+    let new: Vec<_> = folder.ancestors().take_while(|it| known.insert((*it).to_owned())).collect();
+    new.into_iter().rev().try_for_each(|folder| create_folder(folder, false))
+}
+
 /// Links the files of unpacked layers into the folder `tree`. Of two with one path, the first counts.
 ///
 /// # Errors
 /// Returns [`ErrorKind::NotFound`] if a layer has to be unpacked again.
 pub(super) fn link(layers: &[PathBuf], tree: &Path) -> io::Result<()> {
-    let mut folders = HashSet::new();
+    let mut folders = HashSet::from([tree.to_owned()]);
+    create_folder(tree, false)?;
     for layer in layers {
         for (number, entry) in read_whole_index(layer)?.0.iter().enumerate() {
             let (folder, name) =
                 entry.path.as_str().rsplit_once('/').unwrap_or(("", entry.path.as_str()));
-            let new: Vec<_> = Path::new(folder)
-                .ancestors()
-                .take_while(|it| folders.insert(it.to_path_buf()))
-                .collect();
-            new.into_iter()
-                .rev()
-                .try_for_each(|folder| create_folder(&tree.join(folder), false))?;
+            create_folders(&tree.join(folder), &mut folders)?;
             match fs::hard_link(layer.join(number.to_string()), tree.join(folder).join(name)) {
                 Err(error) if name.is_empty() || error.kind() == ErrorKind::AlreadyExists => {}
                 linked => linked?,

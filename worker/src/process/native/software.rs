@@ -15,7 +15,7 @@ use essaim_os::file::{name_of_bytes, set_executable, symlink, try_lock_shared};
 use essaim_os::native::{create_file, create_folder};
 use essaim_os::private::temporary_folder;
 
-use super::layers::read_whole_index;
+use super::layers::{create_folders, read_whole_index};
 use super::scratch::{MADE, TREES, remove_tree, sweep_trees};
 
 /// Number of the unused trees that stay.
@@ -77,9 +77,7 @@ fn fill(tree: &Path, layers: &[PathBuf], root: &[u8]) -> io::Result<()> {
             }
             let (path, is_folder) =
                 (tree.join(entry.path.as_str()), entry.path.as_str().ends_with('/'));
-            let above = path.ancestors().skip((!is_folder).into());
-            let new: Vec<_> = above.take_while(|it| folders.insert((*it).to_owned())).collect();
-            new.into_iter().rev().try_for_each(|folder| create_folder(folder, false))?;
+            create_folders(path.parent().filter(|_| !is_folder).unwrap_or(&path), &mut folders)?;
             let content = || {
                 adapted(&numbered(number), entry.len, &about, root)
                     .map_err(|it| named(entry.path.as_str(), &it))
