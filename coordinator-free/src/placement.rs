@@ -136,6 +136,15 @@ impl Step {
         self.inputs.bytes > 0 && self.inputs.held.len() <= 1
     }
 
+    /// True if another run may follow a failure.
+    fn may_retry(&self, note: &FailureNote) -> bool {
+        match (Blame::of(note, true), self.retries) {
+            (Blame::Machine, _) => true,
+            (_, Some(left)) => left > 0,
+            (blame, None) => blame == Blame::Either && self.tries + 1 < TRIES,
+        }
+    }
+
     /// Counts a run that has failed. Returns true if another one may follow.
     fn use_try(&mut self) -> bool {
         self.tries += 1;
@@ -309,6 +318,19 @@ impl Placer {
         step.use_try()
     }
 
+    /// True if a step that has failed at a node would be tried again at another member, but there is none.
+    #[must_use]
+    pub fn lacks_member(
+        &self,
+        number: u64,
+        node: NodeId,
+        note: &FailureNote,
+        seats: &Seats,
+    ) -> bool {
+        let is_alone = |step: &Step| step.seats(seats).all(|(other, _)| other == node);
+        self.steps.get(&number).is_some_and(|step| step.may_retry(note) && is_alone(step))
+    }
+
     /// Notes that a step has failed at a node. Returns true if it is tried again, because the machine may be at fault.
     pub fn on_failure(
         &mut self,
@@ -322,10 +344,10 @@ impl Placer {
         let Some(step) = self.steps.get_mut(&number) else { return false };
         step.runs.remove(&node);
         match (Blame::of(note, true), step.retries) {
+            _ if !step.may_retry(note) => return false,
             (Blame::Machine, _) => {}
-            (_, Some(left @ 1..)) => step.retries = Some(left - 1),
-            (Blame::Either, None) if step.use_try() => {}
-            _ => return false,
+            (_, Some(left)) => step.retries = Some(left - 1),
+            (_, None) => step.tries += 1,
         }
         if is_crowded
             && !step.is_alone
@@ -478,6 +500,17 @@ mod tests {
         assert!(placer.on_failure(0, B, &note, &both));
         assert_eq!(nodes(placer.place(&one, NOW)), [(0, B)]);
         assert!(!placer.on_failure(0, B, &note, &one));
+    }
+
+    #[test]
+    fn a_step_lacks_a_member_while_it_has_a_retry_and_nobody_else_could_run_it() {
+        let note = FailureNote::new(FailureKind::Limit, "", "");
+        let (mut placer, both, one) = (with(&[&[]]), seats(&[(A, 1), (B, 1)]), seats(&[(A, 1)]));
+        assert!(!placer.lacks_member(0, A, &note, &one));
+        placer.set_retries(0, 1);
+        assert!(placer.lacks_member(0, A, &note, &one) && !placer.lacks_member(0, A, &note, &both));
+        assert!(placer.on_failure(0, A, &note, &both));
+        assert!(!placer.lacks_member(0, B, &note, &both) && !placer.on_failure(0, B, &note, &both));
     }
 
     #[test]

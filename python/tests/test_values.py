@@ -151,6 +151,19 @@ def test_an_interpreter_stays_for_a_new_package_but_not_for_a_changed_or_missed_
     assert run(text) == ["(1, None) (2, None)", "(3, 1) (1, 22) (1, 5)"]
 
 
+@linux
+def test_an_installed_package_that_is_edited_and_reloaded_is_sent_again(run, tmp_path):
+    write(tmp_path, {"site-packages/edited.py": "def value(): return 1"})
+    text = """
+        import edited, importlib, pathlib
+        with swarm() as s:
+            print(s.submit(edited.value).result())
+            pathlib.Path(edited.__file__).write_text("def value(): return 22")
+            print(s.submit(importlib.reload(edited).value).result())
+    """
+    assert run(text) == ["1", "22"]
+
+
 def test_live_lines_appear_while_a_call_runs_and_not_again(private, capsys):
     def talk(then):
         print("out\x1b[2J")
@@ -189,6 +202,18 @@ def test_steps_go_through_the_running_node_and_keep_to_their_retries(key, start,
                 pool = swarm.options(retries=retries, timeout=4)
                 late = pool.submit(lambda path, _: os.system(f"echo >>{path}; sleep 99"), runs.name, bytes(MIB))
                 assert isinstance(late.exception(), CallFailed) and len(runs.read()) == 1 + retries
+
+
+@linux
+def test_a_step_with_a_retry_waits_for_a_peer_that_is_joining(key, start, tmp_path):
+    words = f"join --native --json --cpus 1 --nice 0 --on-battery --swarm {key} --home {tmp_path}/home".split()
+    worker = start(essaim._connection.command(), *words)
+    joined = json.loads(worker.stderr.readline())
+    # The peer needs some seconds for the interpreter.
+    options = {"peers": joined["addresses"][:1], "node_options": ["--no-mdns", "--upload", "10MiB"]}
+    with Swarm(key, python="native", cpus=1, **options) as swarm:
+        until(swarm.peers)
+        assert joined["peer"][:8] in str(swarm.options(retries=1, timeout=1).submit(forever, bytes(MIB)).exception())
 
 
 def test_memory_grows_unless_it_is_given(key):

@@ -71,8 +71,8 @@ pub struct Host {
     socket: Mutex<Option<Server>>,
     /// Workers that this node has started by ssh.
     hosts: Mutex<Vec<Hosts>>,
-    /// Open job for each kind of step, by the hash of all that such steps share.
-    pub open_jobs: tokio::sync::Mutex<HashMap<BlobId, JobId>>,
+    /// Open jobs, oldest first, each behind the hash of all that its steps share. The list is locked while one is opened.
+    pub open_jobs: Arc<tokio::sync::Mutex<Vec<(BlobId, JobId)>>>,
     /// Places for the steps that are jobs of their own.
     pub single_steps: Semaphore,
 }
@@ -413,13 +413,14 @@ impl Host {
         }
     }
 
-    /// Cancels the open jobs of steps, and waits until they are deleted.
+    /// Opens no further job, cancels the open jobs of steps, and waits until they are deleted.
     pub async fn end_steps(&self) {
-        let jobs: Vec<JobId> = self.open_jobs.lock().await.values().copied().collect();
-        for job in &jobs {
-            self.node.cancel(*job).await;
+        self.finish();
+        let jobs = self.open_jobs.lock().await.clone();
+        for (_, job) in jobs {
+            self.node.cancel(job).await;
         }
-        while self.open_jobs.lock().await.values().any(|job| jobs.contains(job)) {
+        while !self.open_jobs.lock().await.is_empty() {
             tokio::time::sleep(POLL).await;
         }
     }

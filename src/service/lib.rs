@@ -319,7 +319,7 @@ pub impl Service {
         let mut running = self.step(work, order).await?.ok_or_else(gone)?;
         loop {
             match running.next().await.ok_or_else(gone)? {
-                StepUpdate::News(next) => drop(news.try_send(next)),
+                StepUpdate::News(next) => drop(news.send(next).await),
                 StepUpdate::Ended(end) => return end.map(|end| blocking(|| take(end))),
             }
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use coordinator_free::io::Notice;
 use essaim_base::description::Description;
 use essaim_jobs::step::Step;
-use essaim_jobs::{BlobRef, FailureNote, JobId, NodeId, decode, encode};
+use essaim_jobs::{BlobId, BlobRef, FailureNote, JobId, NodeId, decode, encode};
 use essaim_node::{End, LogReader, NewJob, Progress, StepEnd, StepNews, SubmitError};
 use essaim_store::{
     ChunkSizeKey, Code, Draft, DraftParcel, DraftParcelExt, Home, IndexPart, JobFiles, StoreError,
@@ -104,11 +104,15 @@ pub enum Call {
 }
 
 /// Part of a step that is not in its [`NewJob`]. That has one chunk, with a tree, and neither arguments nor output files.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct StepOrder {
     /// Name of the step for people.
     pub name: String,
     pub step: Step,
+    /// Number of the further runs after failures that may be the step's own fault, if its user has chosen one.
+    pub retries: Option<u32>,
+    /// Key that all steps of an open job have in common, beside their [`NewJob`].
+    pub group: Option<BlobId>,
 }
 
 /// Message to a client that waits for a step.

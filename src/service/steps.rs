@@ -11,7 +11,7 @@ use essaim_jobs::{BlobId, JobId, encode};
 use essaim_node::{NewJob, NewStep, NodeExt, StepEnd, StepNews, SubmitError, save_output};
 use essaim_store::{Draft, DraftExt, DraftParcelExt, Inputs, InputsExt, StoreError};
 use tokio::io::AsyncReadExt;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
 use super::blocking;
 use super::host::Host;
@@ -80,7 +80,7 @@ fn refusal(news: &StepNews) -> Option<Error> {
 async fn push(
     host: &Arc<Host>,
     mut work: NewJob,
-    StepOrder { name, step }: StepOrder,
+    StepOrder { name, step, retries, group }: StepOrder,
     cores: u16,
     news: mpsc::Sender<StepNews>,
 ) -> Result<(StepEnd, Draft), Error> {
@@ -106,22 +106,23 @@ async fn push(
             &work.description,
             work.program.blob(),
             work.draft.demands(),
-            cores,
+            (cores, group),
         )));
         let job = {
-            let mut jobs = host.open_jobs.lock().await;
-            match jobs.get(&kind).filter(|job| closed != Some(**job)) {
-                Some(job) => *job,
-                None => {
-                    *jobs.entry(kind).insert_entry(open(host, &work, &inputs, cores).await?).get()
-                }
+            let jobs = Arc::clone(&host.open_jobs).lock_owned().await;
+            let latest = jobs.iter().rfind(|(its, _)| *its == kind).map(|(_, job)| *job);
+            match latest.filter(|job| closed != Some(*job)) {
+                Some(job) => job,
+                None => open(host, (jobs, kind), &work, &inputs, cores).await?,
             }
         };
         let ((end, ended), (to, heard)) = (oneshot::channel(), mpsc::channel(NEWS));
         let (inputs, folder) =
             ((Arc::clone(&inputs), blobs.clone()), work.draft.folder().to_owned());
         let (name, entry) = (name.clone(), entry.clone());
-        host.node.push_step(NewStep { job, name, entry, inputs, folder, news: to, end }).await;
+        host.node
+            .push_step(NewStep { job, name, entry, retries, inputs, folder, news: to, end })
+            .await;
         match follow(host, (heard, &news), ended).await {
             Ok(Some(end)) => return Ok((end, work.draft)),
             Ok(None) => closed = Some(job),
@@ -157,9 +158,11 @@ async fn follow(
     }
 }
 
-/// Opens a job for steps like `work`, whose inputs are `inputs`. It is deleted when the node has closed it.
+/// Opens a job for steps like `work`, whose inputs are `inputs`, and adds it to `jobs` with its `kind`. It is deleted
+/// when the node has closed it.
 async fn open(
     host: &Arc<Host>,
+    (mut jobs, kind): (OwnedMutexGuard<Vec<(BlobId, JobId)>>, BlobId),
     work: &NewJob,
     inputs: &Inputs,
     cores: u16,
@@ -182,12 +185,11 @@ async fn open(
     let opening = tokio::spawn(async move {
         let mut opened = host.submit(work, Continuing::Transient, cores).await?;
         let job = opened.id;
+        jobs.push((kind, job));
         tokio::spawn(async move {
-            // A step that was cancelled meanwhile has not entered the job under its kind.
-            host.open_jobs.lock().await.insert(BlobId(job.0), job);
             let _ = (&mut opened.job.ended).await;
             host.forget(job);
-            host.open_jobs.lock().await.retain(|_, other| *other != job);
+            host.open_jobs.lock().await.retain(|(_, other)| *other != job);
             blocking(|| Draft::sweep(host.node.home()));
         });
         Ok(job)

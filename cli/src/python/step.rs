@@ -28,10 +28,11 @@ pub struct PushedStep {
 /// Removes from a request what its step does not share with others.
 pub fn order_of(job: &mut JobRequest) -> StepOrder {
     // An open job reads its data at their first paths, which the client deletes some time.
-    let kind = BlobId::of(format!("{:?} {:?}", job.argv, job.data).as_bytes()).to_string();
-    let step = Step { argv: std::mem::replace(&mut job.argv, vec![kind]), ..Step::default() };
+    let group = Some(BlobId::of(format!("{:?} {:?}", job.argv, job.data).as_bytes()));
+    let step = Step { argv: std::mem::take(&mut job.argv), ..Step::default() };
     job.trees.resize(1, Vec::new());
-    StepOrder { name: std::mem::replace(&mut job.name, "python".to_owned()), step }
+    let name = std::mem::replace(&mut job.name, "python".to_owned());
+    StepOrder { name, step, retries: Some(job.retries), group }
 }
 
 impl PushedStep {

@@ -26,6 +26,8 @@ pub struct NewStep {
     /// Name of the step for people.
     pub name: String,
     pub entry: Entry,
+    /// Number of the further runs after failures that may be the step's own fault, if its user has chosen one.
+    pub retries: Option<u32>,
     /// Files of the step, and the blobs in them that a member fetches.
     pub inputs: (Arc<Inputs>, Vec<BlobRef>),
     /// Folder for the output.

@@ -8,7 +8,6 @@ use std::time::Duration;
 use coordinator_free::io::Input;
 use coordinator_free::placement::{Inputs, Move, Placer, Seats};
 use essaim_jobs::logs::Pieces;
-use essaim_jobs::native::Origin;
 use essaim_jobs::step::{NEAR_BYTES, RUNS};
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, encode};
 use essaim_net::HandleExt;
@@ -34,6 +33,8 @@ const OPEN_JOBS: usize = 10;
 const REPEAT: Duration = Duration::from_secs(2);
 /// Time in which a peer joins a job, or says why it does not.
 const ANSWERED: Duration = Duration::from_secs(15);
+/// Maximum time for which a step that has failed at all members waits for a peer that is joining.
+const JOINING: Duration = Duration::from_secs(60);
 
 /// Job and chunk of a run.
 type RunId = (JobId, ChunkIndex);
@@ -61,7 +62,8 @@ struct OpenJob {
     /// Number of the chunks that runs have taken, and of the unfinished steps.
     runs: u32,
     steps: u32,
-    /// Time at which the job last had a step, and at which it last had a member that takes steps.
+    /// Time at which the job got its first step, at which it last had one, and at which it last had a member that takes steps.
+    opened: Duration,
     used: Duration,
     seated: Duration,
     /// Time at which its steps were last told that there is no such member.
@@ -77,6 +79,8 @@ struct Run {
     is_queued: bool,
     /// Handle that stops the transfer of the output, once the result has arrived.
     fetch: Option<AbortHandle>,
+    /// Failure with its time, while the step waits for a further member.
+    failure: Option<(FailureNote, Duration)>,
     shown: StepRun,
 }
 
@@ -92,10 +96,11 @@ impl Steps {
     /// Takes a step, unless its job has closed, or must keep its chunks for further runs of earlier steps.
     pub(super) fn push(&mut self, ctx: &Context, step: NewStep) {
         let (Some(_), now) = (ctx.jobs.author(&step.job), ctx.node.now()) else { return };
-        let job = self
-            .jobs
-            .entry(step.job)
-            .or_insert_with(|| OpenJob { seated: now, ..OpenJob::default() });
+        let job = self.jobs.entry(step.job).or_insert_with(|| OpenJob {
+            opened: now,
+            seated: now,
+            ..OpenJob::default()
+        });
         if job.runs + job.steps >= RUNS / 2 {
             return;
         }
@@ -109,12 +114,7 @@ impl Steps {
         let bytes = step.inputs.1.iter().map(|blob| blob.len).sum();
         held.insert(ctx.node.me, bytes);
         self.placer.add(self.pushed, step.job, Inputs { bytes, held }, now);
-        // Of all doors, only Python has such programs, and an option for the retries of steps.
-        if let Some(state) = ctx.jobs.get(&step.job)
-            && state.description.native.as_ref().is_some_and(|it| it.origin == Origin::Environment)
-        {
-            self.placer.set_retries(self.pushed, state.manifest.options.retries);
-        }
+        step.retries.inspect(|retries| self.placer.set_retries(self.pushed, *retries));
         self.steps.insert(self.pushed, step);
         self.pushed += 1;
     }
@@ -183,8 +183,11 @@ impl Steps {
             bytes_in,
             ..StepRun::default()
         };
-        self.runs
-            .insert(id, Run { step: number, worker, ordered: now, is_queued, fetch: None, shown });
+        let (fetch, failure) = (None, None);
+        self.runs.insert(
+            id,
+            Run { step: number, worker, ordered: now, is_queued, fetch, failure, shown },
+        );
         order(ctx, id, worker, step);
     }
 
@@ -212,11 +215,11 @@ impl Steps {
         run.take_turn(ctx);
         (run.shown.ran, self.is_changed) = (Some(ctx.node.now().as_secs_f64()), true);
         let most = ctx.jobs.get(&id.0).map_or(0, |state| state.spec.limits.output_bytes);
+        self.placer.on_result(run.step, worker);
         match leaf {
             Leaf::Failed(note) => {
-                let number = run.step;
-                let goes_on = self.placer.on_failure(number, worker, &note, &self.seats(ctx));
-                return self.fail(ctx, id, note, goes_on);
+                run.failure = Some((note, ctx.node.now()));
+                return self.judge(ctx, id);
             }
             Leaf::Blob(name) if name.len > most => {
                 return self.on_output(
@@ -228,13 +231,34 @@ impl Steps {
             Leaf::Blob(name) if worker != ctx.node.me => run.shown.bytes_out = name.len,
             Leaf::Blob(_) | Leaf::Inline(_) => {}
         }
-        self.placer.on_result(run.step, worker);
         let source = Source::only(&ctx.node.blobs, &ctx.node.net, worker, None);
         let (fetch, stop) = abortable(fetch_output(source, worker, leaf, step.folder.clone()));
         run.fetch = Some(stop);
         ctx.tasks.spawn_event(async move {
             Some(TaskEvent::StepOutput { job: id.0, chunk: id.1, saved: fetch.await.ok()? })
         });
+    }
+
+    /// Decides if the step of a failed run goes on, unless that depends on a peer that is still joining.
+    fn judge(&mut self, ctx: &mut Context, id: RunId) {
+        let Some(&Run { step, worker, failure: Some((ref note, at)), .. }) = self.runs.get(&id)
+        else {
+            return;
+        };
+        let (note, seats, now) = (note.clone(), self.seats(ctx), ctx.node.now());
+        let is_new = self.jobs.get(&id.0).is_some_and(|job| now < job.opened + ANSWERED);
+        let is_joining = |peer: &NodeId| {
+            let notice = ctx.jobs.author(&id.0).and_then(|it| it.evidence.notice_of(peer));
+            let is_seated = seats.get(&id.0).is_some_and(|members| members.contains_key(peer));
+            !is_seated && notice.map_or(is_new, |it| it.cause == Cause::Preparing)
+        };
+        let waits = now < at + JOINING
+            && self.placer.lacks_member(step, worker, &note, &seats)
+            && ctx.peers.connected().iter().any(is_joining);
+        if !waits {
+            let goes_on = self.placer.on_failure(step, worker, &note, &seats);
+            self.fail(ctx, id, note, goes_on);
+        }
     }
 
     /// Takes the output of a run, or the reason why it has not arrived.
@@ -352,6 +376,8 @@ impl Steps {
         };
         let over: Vec<_> = self.steps.iter().filter_map(is_over).collect();
         over.into_iter().for_each(|(number, end)| self.end(ctx, number, end));
+        let failed = self.runs.iter().filter(|(_, run)| run.failure.is_some()).map(|(id, _)| *id);
+        failed.collect::<Vec<_>>().into_iter().for_each(|id| self.judge(ctx, id));
         let is_due =
             |(_, run): &(_, &mut Run)| run.shown.ran.is_none() && now >= run.ordered + REPEAT;
         for (id, run) in self.runs.iter_mut().filter(is_due) {
@@ -361,6 +387,7 @@ impl Steps {
         // The first step of a job may have been cancelled before it was pushed.
         for state in ctx.jobs.states().filter(|state| state.is_open() && state.author.is_some()) {
             self.jobs.entry(state.location.job).or_insert_with(|| OpenJob {
+                opened: now,
                 used: now,
                 seated: now,
                 ..OpenJob::default()

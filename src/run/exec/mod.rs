@@ -188,9 +188,8 @@ impl Exec {
                 "unless it has said why, run the command again",
             ))
         };
-        let Some(mut running) =
-            service.step(work, StepOrder { name: self.name.clone(), step }).await?
-        else {
+        let order = StepOrder { name: self.name.clone(), step, ..StepOrder::default() };
+        let Some(mut running) = service.step(work, order).await? else {
             return if has_read { Err(gone()) } else { Ok(None) };
         };
         let (mut streams, mut waited) = (Streams::new(&self.reporter)?, 0);
