@@ -91,6 +91,8 @@ def attributes(kind: type) -> Iterator[tuple[str, object]]:
 
 
 _records: dict[str, Record] = {}
+# Files of all modules that were imported since essaim, in that order. That of a reloaded module comes again.
+origins: list[object] = []
 # Number of the modules at the last look for those that the hook has missed.
 _known = [0]
 # While a thread imports a module of the user: `earlier`, and the modules that were `unseen` so far.
@@ -176,9 +178,14 @@ def sources() -> dict[str, bytes]:
     }
 
 
+def _on_import(spec: importlib.machinery.ModuleSpec) -> bool:
+    origins.append(spec.origin)
+    return _is_own(spec.name, spec.origin)
+
+
 def install() -> None:
     """Remembers the modules that are imported by now, and lets each later import remember its module."""
     # A native worker imports this package, too.
     if "ESSAIM_TMPDIR" not in os.environ:
         records()
-        imports.Hook(lambda _: True, _load, lambda spec: _is_own(spec.name, spec.origin))
+        imports.Hook(lambda _: True, _load, _on_import)

@@ -30,6 +30,7 @@ _PER_FOLDER, _REMEMBERED = 10, 10_000
 _SEND = "name it in Swarm(files=[…])"
 _FETCH = "name it, or its folder, in Swarm(outputs=[…])"
 _SEND_OR_FETCH = "if the call reads your file, name it in Swarm(files=[…]); to save changes, in Swarm(outputs=[…])"
+_UNSEEN = f"if a call does, {_SEND}; a worker can tell if its essaim is new, and its --scratch has no `noatime`"
 _TOO_LATE = "the calls of one map do not see the files of other calls; write what they share, such as a heading, before it"
 # Text and hint for each kind of note about a path.
 _PATHS = {
@@ -38,6 +39,7 @@ _PATHS = {
     "removed": ("a call has deleted or renamed {}, but only in the sandbox", "do that after the call has ended"),
     "missed": ("a call has looked for {}, which exists only on this machine", _SEND),
     "listed": ("a call has listed the folder {}, which has more in it on this machine", _SEND),
+    "maybe-listed": ("a worker cannot tell if machine code has listed {}, which has more in it on this machine", _UNSEEN),
 }
 
 
@@ -78,7 +80,7 @@ def _matters(kind: str, path: str, sent: Sequence[str], own: Set[str]) -> bool:
         return True
     if not _system.is_local(here := _system.host_path(path)):
         return False
-    if kind == "listed":
+    if kind in ("listed", "maybe-listed"):
         roots = list(map(_system.guest_path, sent))
         with contextlib.suppress(OSError, ValueError), os.scandir(os.path.abspath(here)) as entries:
             return not all(is_below(one := _system.guest_path(entry.path), roots) or one in own for entry in entries)

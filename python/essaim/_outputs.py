@@ -70,11 +70,12 @@ def save(output: bytes, roots: Sequence[str], peer: str, created: set[str]) -> N
     listings: dict[str, set[str]] = {}
     for path, way, content in files:
         here = _system.host_path(path)
+        is_by_call = path in created
         (created.discard if os.path.exists(here) else created.add)(path)
         try:
             if _system.IGNORES_CASE and (content is not None or path not in named):
                 _check_spelling(path, named, listings)
-            _save(Path(os.path.realpath(here)), None if way == UNKNOWN else way, content)
+            _save(Path(os.path.realpath(here)), None if way == UNKNOWN else way, content, is_by_call)
         except OSError as error:
             hint = "check the free space, your rights to the folder, and that no other program locks the file"
             raise SwarmError(f"cannot save {here!r}: {error.strerror}", hint) from None
@@ -102,7 +103,7 @@ def _check_spelling(path: str, roots: Sequence[str], listings: dict[str, set[str
         _check_spelling(parent, roots, listings)
 
 
-def _save(path: Path, way: object, content: memoryview | None) -> None:
+def _save(path: Path, way: object, content: memoryview | None, is_by_call: bool) -> None:
     (path if content is None else path.parent).mkdir(parents=True, exist_ok=True)
     if content is None:
         return
@@ -119,6 +120,9 @@ def _save(path: Path, way: object, content: memoryview | None) -> None:
     is_same = way == "" and bytes(content) == present
     if way not in (None, "" if present is None else hashlib.sha256(present).hexdigest()) and not is_same:
         message = f"a call has changed {str(path)!r} without seeing its present content, so the change was not saved"
+        if way or is_by_call:
+            hint = "name it in `files`, too, and wait for each call that changes it; or let each call write a file of its own"
+            raise SwarmError(f"{message}; another call or program has written it", hint)
         raise SwarmError(message, "delete it first, or name it in `files`, too; only one call at a time can change it")
     draft = path.with_name(f".essaim-{secrets.token_hex(8)}")
     try:

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import io
 import os
 import stat
@@ -17,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from . import _files, _system
-from ._errors import CannotSend
+from ._errors import CannotSend, tell
 from ._files import DataFile
 from ._wasm import unsigned
 
@@ -42,6 +43,11 @@ def _folder(path: str) -> _Entry:
     return _Entry(_system.guest_path(path).rstrip("/") + "/")
 
 
+@functools.lru_cache(maxsize=1_024)
+def _tell_of_unsent(folder: str) -> None:
+    tell(f"pipes, sockets, devices and broken links in {folder!r} are not sent\n  hint: replace those that calls need by files")
+
+
 def _entries(path: str, has_files: bool, above: tuple[tuple[int, int], ...] = ()) -> Iterator[_Entry]:
     """Lists a file or a folder. Follows links, except those that lead nowhere or to a folder that contains them."""
     about = os.stat(path)
@@ -52,6 +58,8 @@ def _entries(path: str, has_files: bool, above: tuple[tuple[int, int], ...] = ()
             for entry in list(os.scandir(path)):
                 if entry.is_dir() or (has_files and entry.is_file()):
                     yield from _entries(entry.path, has_files, (*above, identity))
+                elif has_files:
+                    _tell_of_unsent(path)
     elif stat.S_ISREG(about.st_mode):
         _files.check_file(about.st_size + (8 << 10), path)
         yield _Entry(_system.guest_path(path), about.st_size, (about.st_ino, about.st_mtime_ns, about.st_ctime_ns))

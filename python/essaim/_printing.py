@@ -45,9 +45,9 @@ class Printer:
 
     def finish(self, stdout: str, stderr: str) -> None:
         """Prints the streams of a batch that has ended."""
-        stdout, stderr = printable(stdout), printable(stderr)
-        _write(stdout if (new := self._new(stdout)) != stdout and not _is_screen(sys.stdout) else new, sys.stdout)
-        _write(self._new(stderr), sys.stderr)
+        new = self._new(stdout := printable(stdout))
+        _write(new if _is_screen(sys.stdout) else stdout, sys.stdout)
+        _write(self._new(printable(stderr)), sys.stderr)
 
     def _new(self, text: str) -> str:
         if not self._shown:

@@ -15,7 +15,7 @@ from concurrent.futures import Future, InvalidStateError
 from . import _files, _notices, _settings, _system
 from ._calls import Context, Mapped
 from ._dispatcher import Dispatcher
-from ._errors import BrokenSwarm, tell
+from ._errors import BrokenSwarm, CannotSend, tell
 from ._files import DataFile, Store
 from ._notices import Notices
 from ._options import Options
@@ -75,6 +75,8 @@ class Session:
         try:
             folder = os.getcwd()
         except FileNotFoundError:
+            if options.files or options.outputs:
+                raise CannotSend("the working folder was deleted", "go to another one with os.chdir") from None
             folder = "/"
         return Context(_notices.filters(), folder, self._reader.now(options))
 

@@ -3,6 +3,7 @@
 import os
 import sqlite3
 import subprocess
+import sys
 import tempfile
 import time
 import warnings
@@ -121,8 +122,30 @@ def test_machine_code_that_lists_a_partial_folder_or_misses_a_file_gives_a_warni
         assert native.submit(pd.read_parquet, tmp_path / "set").exception()
 
 
+def test_a_program_that_lists_the_working_folder_gives_a_warning_unless_it_is_python(native, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write(tmp_path, {"a": "1", "b": "2"})
+    pool = native.options(files=["a"])
+    assert "has more in it" in str(pool.submit(shell, "cat *").exception())
+    assert pool.submit(shell, "cat a").result() == "1"
+    assert pool.submit(lambda: subprocess.call([sys.executable, "-c", "import json"])).result() == 0
+
+
+@as_root
+def test_a_worker_that_cannot_notice_listings_says_so(key, request, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write(tmp_path, {"set/a": "1", "set/b": "2", "other": ""})
+    disk = folder_in(request, "/var/tmp")
+    subprocess.check_call(["mount", "-t", "tmpfs", "-o", "noatime", "disk", disk])
+    request.addfinalizer(lambda: subprocess.check_call(["umount", "--lazy", disk]))
+    with Swarm(key, python="native", cpus=1, scratch=disk) as swarm:
+        assert swarm.options(files=["set"]).submit(shell, "cat set/*").result() == "12"
+        assert swarm.options(files=["set/a"]).submit(Path("set/a").read_text).result() == "1"
+        assert "cannot tell" in str(swarm.options(files=["set/a"]).submit(shell, "cat set/*").exception())
+
+
 @pytest.mark.parametrize("kind", ["swarm", "native"])
-@pytest.mark.parametrize("name", ["base", "file:base?mode=ro"])
+@pytest.mark.parametrize("name", ["base", "file:base?mode=ro", "file:b%61se#part"])
 def test_a_database_without_its_log_gives_a_warning(kind, name, request, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (base := sqlite3.connect("base")).executescript("create table t (a); pragma journal_mode=wal; insert into t values (1)")

@@ -140,6 +140,8 @@ def test_a_file_is_changed_only_from_its_present_content(swarm):
         swarm.options(outputs=["db"]).submit(insert, 2).result()
     assert swarm.options(outputs=["db"], files=["db"]).submit(insert, 2).result() == 2
     assert insert(3) == 3
+    with pytest.raises(SwarmError, match="another call or program has written it.*\n.*a file of its own"):
+        list(swarm.map(insert, [4, 5], outputs=["db"], files=["db"], chunksize=1))
 
 
 def add_member(name):
@@ -257,6 +259,23 @@ def test_files_that_cannot_be_sent_are_refused(swarm):
     for name, reason in [("nowhere", "No such file"), ("pipe", "neither a file"), ("in", "not UTF-8")]:
         with pytest.raises(CannotSend, match=f"{reason}.*\n  hint"):
             swarm.map(abs, [1], files=[name])
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux: a pipe in a folder")
+@pytest.mark.parametrize("make", [lambda path: os.mkfifo(path), lambda path: os.symlink("nowhere", path)])
+def test_the_user_learns_of_what_a_folder_cannot_send(swarm, capsys, make):
+    make("in/odd")
+    assert swarm.options(files="in").submit(os.path.lexists, "in/odd").result() is False
+    assert capsys.readouterr().err.count("are not sent") == 1
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux: a working folder that can be deleted")
+def test_files_need_a_working_folder(swarm):
+    pool = swarm.options(files="in")
+    os.mkdir("gone"), os.chdir("gone"), os.rmdir("../gone")
+    with pytest.raises(CannotSend, match="working folder"):
+        pool.map(abs, [1])
+    assert list(swarm.map(abs, [-1])) == [1]
 
 
 def test_wrong_paths_are_refused(swarm):

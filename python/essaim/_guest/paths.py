@@ -139,6 +139,15 @@ def _asks_for_position() -> bool:
     return "tell" in frame.f_code.co_names
 
 
+def _database(name: str) -> str:
+    """Returns the path in the name of a database of SQLite, which may be a URI."""
+    if not name.startswith("file:") or "mode=memory" in name:
+        return name
+    from urllib.parse import unquote, urlsplit
+
+    return unquote(urlsplit(name).path, errors="surrogateescape")
+
+
 def _content(path: str, start: int = 0) -> bytes:
     with io.FileIO(path) as file:
         file.seek(start)
@@ -194,7 +203,8 @@ class Tree:
     def _audit(self, event: str, args: tuple[Any, ...]) -> None:
         if event not in EVENTS or not self._is_watching or isinstance(args[0], int):
             return
-        path, way = os.path.abspath(os.fsdecode(args[0])), EVENTS[event]
+        name, way = os.fsdecode(args[0]), EVENTS[event]
+        path = self._located(_database(name) if event == "sqlite3.connect" else name)
         if event == "open":
             # These flags are bits in WASI, and numbers in Linux.
             access = args[2] & (os.O_RDWR | os.O_WRONLY)
@@ -208,15 +218,17 @@ class Tree:
         is_read |= event == "open" and way == "update" and access == os.O_RDWR and not args[2] & os.O_EXCL
         if is_read and is_below(path, [self.root]) and not _identity(path):
             notices.note("missed", path)
-        if event == "sqlite3.connect":
-            # The latest changes to an open database are in its log.
-            name = os.fsdecode(args[0])
-            log = f"{os.path.abspath(name[5:].partition('?')[0]) if name.startswith('file:') else path}-wal"
-            if not _identity(log):
-                notices.note("missed", log)
-        self._touch(path, way)
+        # The latest changes to an open database are in its log.
+        if event == "sqlite3.connect" and not _identity(f"{path}-wal"):
+            notices.note("missed", f"{path}-wal")
+        if event != "sqlite3.connect" or "mode=ro" not in name:
+            self._touch(path, way)
         if event == "os.rename":
-            self._touch(os.path.abspath(os.fsdecode(args[1])), way)
+            self._touch(self._located(os.fsdecode(args[1])), way)
+
+    def _located(self, path: str) -> str:
+        """Returns the absolute path in the tree to which a path leads."""
+        return os.path.abspath(path)
 
     def _touch(self, path: str, way: str) -> None:
         if path in self._touched:

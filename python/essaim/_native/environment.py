@@ -82,6 +82,9 @@ class Environment:
         self._own: dict[str, tuple[int, ...]] = {}
         # Texts with which the files among them were imported.
         self._sources: dict[str, bytes] = {}
+        # Files of installed packages in the layers, by their paths, and the number of the imports that were compared with them.
+        self._installed: dict[object, File] = {}
+        self._imports = 0
         self._maps: weakref.WeakSet[Any] = weakref.WeakSet()
         self._layers: list[list[str]] = []
         # Layers of the latest success, their files, and the number of their settings, of which the last count.
@@ -140,7 +143,7 @@ class Environment:
         }
 
     def _has_changed(self) -> bool:
-        """True if `sys.path`, the modules in it, or the user's own files differ from those in the layers."""
+        """True if `sys.path`, its modules, the user's own files or a newly imported one differ from those in the layers."""
         path, has_changed = packages.search_path(), False
         folders = {folder: _version(folder) for folder in path}
         if path != self._path or folders != self._folders:
@@ -149,6 +152,10 @@ class Environment:
             if has_changed:
                 self._packages, self._layers = Packages(paths), []
             self._path, self._folders = path, folders
+        origins = _imported.origins[self._imports :]
+        self._imports += len(origins)
+        if any([file] != list(layers.listed(file.path)) for file in filter(None, map(self._installed.get, origins))):
+            self._layers = []
         imported = _imported.sources()
         is_reloaded = any(imported.get(file, source) != source for file, source in self._sources.items())
         return not self._layers or is_reloaded or any(_version(file) != version for file, version in self._own.items())
@@ -160,6 +167,7 @@ class Environment:
         wanted = self._wanted | packages.imported_by("__main__") | known.at_start()
         places, units = known.closure(wanted, self._learned)
         own = units.pop("", [])
+        self._installed = {file.path: file for files in units.values() for file in files}
         roots = [root for place in places.values() for root in place.folders or () if not packages.is_installed(root)]
         folders = {*roots, *(os.path.dirname(file.path) for file in own if is_below(file.path, roots))}
         self._own = {path: _version(path) for path in folders} | {file.path: (*file.version, file.length) for file in own}

@@ -39,6 +39,8 @@ _MARK = b"This file was not sent; name it in the option `files` of essaim.\n"
 _AT_HOME = 1_000
 # True if the worker leaves the times of access as they are when it measures the folders.
 _KEEPS_ATIME = "ESSAIM_KEEPS_ATIME" in os.environ
+# Modules whose machine code takes the files in a folder for one table.
+_LISTING = ("duckdb", "polars", "pyarrow._dataset")
 RELATIVE = (
     "on that machine, machine code and other programs find these paths of `files` and `outputs` only if they are relative; "
     "write os.path.relpath(path) before you submit the call"
@@ -61,10 +63,7 @@ class _Process:
 
 
 def exists(path: str) -> bool:
-    try:
-        return bool(_lstat(path))
-    except (OSError, ValueError):
-        return False
+    return links.about(path) is not None
 
 
 def _is_readable(path: str) -> bool:
@@ -315,10 +314,12 @@ class Scratch(paths.Tree):
         if mistaken:
             notices.differs(f"a worker has another file at {mistaken!r}, which machine code would read\n  hint: {RELATIVE}")
         self._reopened = list(handles.reopen())
-        if _has_children():
+        # True if another interpreter may run, which looks for modules in the working folder.
+        self._has_python = _has_children()
+        if self._has_python:
             self._expect_others()
         # Folders in which the host may have more.
-        listing = self._before.items() if _KEEPS_ATIME and (files or outputs) else ()
+        listing = self._before.items() if files or outputs else ()
         self._partial = [path for path, identity in listing if identity == (0, 0, 0)]
         self._forget_listings()
 
@@ -329,11 +330,17 @@ class Scratch(paths.Tree):
 
     def _note_listings(self) -> None:
         """Notes the folders that machine code has listed, which only their times of access show."""
-        # An interpreter that a call starts looks for modules in the working folder.
-        known = [*notices.State.notes.get("listed", ()), *([] if self._found is None else [self._places.folder])]
-        for folder in self._partial:
-            if folder not in known and (not exists(folder) or _lstat(folder).st_atime_ns):
-                notices.note("listed", folder)
+        known = [*notices.State.notes.get("listed", ()), *[self._places.folder] * self._has_python]
+        folders = [folder for folder in self._partial if folder not in known]
+        if _KEEPS_ATIME and not os.statvfs(self.root).f_flag & (os.ST_NOATIME | os.ST_NODIRATIME):
+            for folder in folders:
+                if not exists(folder) or _lstat(folder).st_atime_ns:
+                    notices.note("listed", folder)
+        elif self._found is not None or not sys.modules.keys().isdisjoint(_LISTING):
+            above = set(map(os.path.dirname, self._places.files))
+            for folder in folders:
+                if is_below(folder, self._places.outputs) or (folder in above and not is_below(self._places.folder, [folder])):
+                    notices.note("maybe-listed", folder)
 
     @contextlib.contextmanager
     def reading(self, found: list[str]) -> Iterator[None]:
@@ -357,10 +364,13 @@ class Scratch(paths.Tree):
 
     def _audit(self, event: str, args: tuple[Any, ...]) -> None:
         if event in _STARTING:
+            self._has_python |= "fork" in event or "python" in str(args[:2])
             self._expect_others()
-        elif isinstance(args[0], (str, bytes, os.PathLike)) and is_below(path := os.fsdecode(args[0]), _Process.links.made):
-            args = self.root + path, *args[1:]
         super()._audit(event, args)
+
+    def _located(self, path: str) -> str:
+        path = super()._located(path)
+        return self.root + path if is_below(path, _Process.links.made) else path
 
     def _expect_others(self) -> None:
         """Lets the host check the files that other processes write. Nothing tells if they replace a file or add to it."""

@@ -19,10 +19,11 @@ _lstat, _listdir, _readlink, _unlink = os.lstat, os.listdir, os.readlink, os.unl
 _MARK = "/.essaim-root"
 
 
-def _about(path: str) -> os.stat_result | None:
+def about(path: str) -> os.stat_result | None:
+    """Returns the attributes of a file, a folder or a link, if there is one."""
     try:
         return _lstat(path)
-    except OSError:
+    except (OSError, ValueError):
         return None
 
 
@@ -30,15 +31,19 @@ class Links:
     """Links of a process with the folders `scratch` and `temporary`."""
 
     def __init__(self, scratch: str, temporary: str) -> None:
-        self._scratch, self._root = scratch, _about(_MARK)
-        self._has_tmp = (about := _about("/tmp")) is not None and os.path.samestat(about, _lstat(temporary))
+        self._scratch, self._root = scratch, about(_MARK)
+        self._has_tmp = (tmp := about("/tmp")) is not None and os.path.samestat(tmp, _lstat(temporary))
         self.made: set[str] = set()
-        # Versions of the sent files that were compared with those of this machine, and true for those that differ.
-        self._differs: dict[tuple[str, int, int], bool] = {}
+        # Versions of each sent file and of this machine's at their latest comparison, and true if they have differed.
+        self._compared: dict[str, tuple[tuple[int, int], bool]] = {}
+
+    def _is_in_tmp(self, path: str) -> bool:
+        """True if a path is in a /tmp that only this process has."""
+        return self._has_tmp and is_below(path, ["/tmp"])
 
     def _is_private(self, folder: str) -> bool:
         is_in_root = self._root is not None and _lstat(folder).st_dev == self._root.st_dev
-        return is_in_root or (self._has_tmp and is_below(folder, ["/tmp"]))
+        return is_in_root or self._is_in_tmp(folder)
 
     def add(self, path: str) -> bool:
         """Lets a path of the host lead into the scratch folder. Returns false if that is not possible for all of it."""
@@ -46,7 +51,7 @@ class Links:
             for part in [*map(str, reversed(PurePosixPath(path).parents)), path]:
                 if part in self.made:
                     return True
-                if not _about(part) and self._is_private(os.path.dirname(part)):
+                if not about(part) and self._is_private(os.path.dirname(part)):
                     os.symlink(self._scratch + part, part)
                     self.made.add(part)
                     return True
@@ -56,7 +61,7 @@ class Links:
 
     def clear(self) -> None:
         """Removes the links in /tmp. What a call has put in the place of one stays."""
-        for link in [link for link in self.made if self._has_tmp and is_below(link, ["/tmp"])]:
+        for link in list(filter(self._is_in_tmp, self.made)):
             self.made.remove(link)
             with contextlib.suppress(OSError):
                 if _readlink(link):
@@ -69,9 +74,10 @@ class Links:
                 for name in _listdir(path):
                     yield from self.mistaken(f"{path}/{name}")
                 return
-            if (key := (path, _lstat(sent).st_ctime_ns, _lstat(path).st_ctime_ns)) not in self._differs:
+            versions = _lstat(sent).st_ctime_ns, _lstat(path).st_ctime_ns
+            if path not in self._compared or self._compared[path][0] != versions:
                 # All sent files have the same time, and `files.py` leaves such a path as it is.
                 filecmp.clear_cache()
-                self._differs[key] = not filecmp.cmp(sent, f"/proc/self/root{path}", shallow=False)
-            if self._differs[key]:
+                self._compared[path] = versions, not filecmp.cmp(sent, f"/proc/self/root{path}", shallow=False)
+            if self._compared[path][1]:
                 yield path
