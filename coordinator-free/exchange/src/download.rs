@@ -83,10 +83,11 @@ impl Exchange {
         }
         let rate = session.meter.rate(self.now).filter(|_| session.is_proven);
         let Some(rate) = rate else { return least as usize };
-        let ahead = session.latency.unwrap_or_default() + self.tuning.pipeline;
-        let pieces = rate * ahead.as_secs_f64() / self.layout.bytes(0) as f64;
-        // The answers may all wait in this node's memory.
+        let during = |time: Duration| rate * time.as_secs_f64() / self.layout.bytes(0) as f64;
+        // The answers that are not on the line wait in this node's memory if its disk is slower.
         let most = most / self.layout.bytes(0).div_ceil(PIECE_BYTES).max(1) as u32;
+        let waiting = during(self.tuning.pipeline).min(f64::from(most) / 2.0);
+        let pieces = during(session.latency.unwrap_or_default()) + waiting;
         (pieces as u32).saturating_add(1).min(most).max(least) as usize
     }
 

@@ -12,9 +12,9 @@ pub struct Tuning {
     pub banned: usize,
     /// Minimum and maximum number of open requests to one peer. The maximum is for pieces of the usual size.
     pub window: (u32, u32),
-    /// Amount of data to request from each peer in advance, expressed as transfer time. The peer's
-    /// latency is added. Too little leaves the source idle; too much queues pieces at one source
-    /// that another could send.
+    /// Amount of data to request from each peer in advance, expressed as transfer time, and at most
+    /// half the largest window. The peer's latency is added. Too little leaves the source idle; too
+    /// much queues pieces at one source that another could send.
     pub pipeline: Duration,
     /// Time constant for averaging a peer's throughput.
     pub meter_time: Duration,

@@ -1,5 +1,6 @@
 //! Rules of a single exchange, driven by hand.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use blob_exchange::{
@@ -86,6 +87,29 @@ fn unverified_bytes_do_not_win_a_source_more_requests() {
     assert_eq!(wants(&mut downloader, source), []);
     downloader.handle(now, Input::PieceReceived { from: source, piece: wanted[0], valid: true });
     assert!(wants(&mut downloader, source).len() > 1, "the source is fast");
+}
+
+#[test]
+fn only_a_distant_source_gets_the_largest_window() {
+    // The source sends one piece per millisecond.
+    let most_open = |latency: u64| {
+        let (from, mut downloader) = (id(1), downloader(4_000));
+        downloader.handle(Duration::ZERO, Input::Connected(from));
+        downloader.handle(Duration::ZERO, has(from, 0..4_000));
+        let (mut open, mut most) = (VecDeque::new(), 0);
+        for ms in 0..3_000 {
+            open.extend(wants(&mut downloader, from).into_iter().map(|it| (ms + latency, it)));
+            most = most.max(open.len());
+            if let Some((_, piece)) = open.pop_front_if(|(due, _)| *due <= ms + 1) {
+                let now = Duration::from_millis(ms + 1);
+                downloader.handle(now, Input::BytesReceived { from, bytes: PIECE_BYTES });
+                downloader.handle(now, Input::PieceReceived { from, piece, valid: true });
+            }
+        }
+        most
+    };
+    assert!((17..=19).contains(&most_open(1)), "{}", most_open(1));
+    assert_eq!(most_open(50), 32);
 }
 
 #[test]
