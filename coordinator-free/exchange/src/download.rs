@@ -70,7 +70,7 @@ impl Exchange {
             return None;
         }
         let picked = if session.degraded { self.last_resort(peer) } else { self.rarest(peer) };
-        picked.or_else(|| self.endgame(peer))
+        picked.or_else(|| self.endgame(peer)).or_else(|| self.probe(peer))
     }
 
     /// Returns the maximum number of open requests to a peer, based on its throughput and latency.
@@ -158,6 +158,20 @@ impl Exchange {
             }
         }
         latest.map(|(_, piece)| piece)
+    }
+
+    /// Chooses a piece for measuring a new source, if all its pieces are stuck at others. A source counts as slow
+    /// only beside a faster one.
+    fn probe(&self, peer: NodeId) -> Option<u32> {
+        let is_new = |it: &&Session| {
+            it.meter.rate(self.now).is_none() && it.failures == 0 && it.requested.is_empty()
+        };
+        self.sessions.get(&peer).filter(is_new)?;
+        self.requested_at.keys().copied().find(|piece| {
+            self.could_send(peer, *piece)
+                && usize::from(self.open_requests[*piece as usize].1) < self.tuning.endgame_sources
+                && self.soonest(*piece).is_some_and(|wait| wait > self.tuning.stuck)
+        })
     }
 
     fn could_send(&self, peer: NodeId, piece: u32) -> bool {

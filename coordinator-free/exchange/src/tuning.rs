@@ -35,6 +35,8 @@ pub struct Tuning {
     /// Maximum number of peers asked for the same piece at the end of a download (endgame).
     /// Degraded peers do not count.
     pub endgame_sources: usize,
+    /// Expected wait for a piece above which it is also requested from an idle peer of unknown speed.
+    pub stuck: Duration,
     /// Maximum number of concurrent uploads, in total and per peer. Few, because a piece that is
     /// complete sooner is passed on sooner; more than one, because of latency and slow disks.
     pub upload_slots: (usize, usize),
@@ -77,6 +79,7 @@ impl Default for Tuning {
             retry: (ms(10_000), ms(160_000)),
             endgame: (3.0, ms(300)),
             endgame_sources: 2,
+            stuck: ms(30_000),
             upload_slots: (3, 2),
             slow_upload: (ms(1_000), 4),
             announce_interval: (ms(100), ms(300)),

@@ -133,29 +133,38 @@ async fn within<T>(what: impl Future<Output = T>) -> T {
 async fn a_download_completes_with_a_killed_a_lying_and_a_trickling_source() {
     let bytes = bytes(40);
     let name = BlobRef::of(&bytes);
-    let [honest, killed, trickling] = [(); 3].map(|()| Counted::new(&bytes, false));
+    let [honest, trickling] = [(); 2].map(|()| Counted::new(&bytes, false));
     let liar = Counted::new(&bytes, true);
-    let one = giving(honest.clone(), Some(4_000_000)).await;
-    let dying = giving(killed.clone(), Some(4_000_000)).await;
+    // The download cannot end before the kill, as that source has only half of the pieces.
+    let half = place(name);
+    for piece in 0..20 {
+        half.pieces.write(piece, &honest.encode(piece).unwrap()).unwrap();
+    }
+    let one = giving(honest, None).await;
+    let dying = giving(half.pieces.clone(), Some(2_000_000)).await;
     let slow = giving(trickling.clone(), Some(1_000)).await;
     let false_one = giving(liar.clone(), None).await;
     let taker = Node::new(config()).await;
     let into = place(name);
-    let sources = sources(&taker, &[&one, &dying, &slow, &false_one]).await;
+    let (named, sources) = mpsc::channel(4);
+    let add = async |node: &Node| {
+        taker.net.add_address(node.id(), node.net.addresses()).await;
+        named.send(node.id()).await.unwrap();
+    };
     let downloading = tokio::spawn({
         let (net, into) = (taker.net.clone(), into.pieces.clone());
         async move { net.download(name, into, sources).await }
     });
-    eventually("all sources have been asked", || async {
-        killed.given() > 2
-            && trickling.given() > 0
-            && liar.given() > 0
-            && into.pieces.have().len() >= 5
-    })
-    .await;
+    add(&slow).await;
+    eventually("the trickling source has been asked", || async { trickling.given() > 0 }).await;
+    add(&false_one).await;
+    eventually("the liar has been asked", || async { liar.given() > 0 }).await;
+    add(&dying).await;
+    eventually("five pieces have arrived", || async { into.pieces.have().len() >= 5 }).await;
     assert!(!into.pieces.is_complete(), "the source was killed during the download");
     // Without a shutdown: the sockets are closed, as by a kill.
     drop(dying);
+    add(&one).await;
     within(downloading).await.unwrap().unwrap();
     assert!(content(&into) == bytes);
     // The liar is banned with its first wrong piece, apart from requests that were already sent.

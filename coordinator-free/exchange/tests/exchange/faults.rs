@@ -196,6 +196,40 @@ fn trickling_lying_and_silent_sources_do_not_delay_completion() {
     assert!(time < 2.0, "{time}");
 }
 
+/// Returns the seconds for a download from complete sources. Each has a rate, and the second in which it connects.
+fn from_sources(seed: u64, pieces: u64, sources: &[(u64, f64)]) -> f64 {
+    let layout = Layout::of(pieces * PIECE_BYTES).unwrap();
+    let mut world = World::new(seed, layout, Tuning::default(), crate::speed::fair(10));
+    let one = world.add(IntervalSet::new(), Manner::Honest, Link::new(RATE, RATE, None));
+    for (rate, begins) in sources {
+        let all = (0..layout.pieces()).into();
+        let other = world.add(all, Manner::Honest, Link::new(*rate, RATE, None));
+        world.nodes[other].complete = Some(Duration::ZERO);
+        world.at(secs(*begins), Event::Connect { one, other });
+    }
+    world.healed = true;
+    world.run(Duration::from_secs(40_000));
+    world.nodes[one].complete.unwrap().as_secs_f64()
+}
+
+#[test]
+fn a_trickling_source_that_answers_first_holds_up_no_blob() {
+    for (seed, pieces) in (0..20).flat_map(|seed| [1, 2, 3, 40].map(|pieces| (seed, pieces))) {
+        // The first source needs 262 s for one piece.
+        let took = from_sources(seed, pieces, &[(1_000, 0.0), (RATE, 1.0)]);
+        assert!(took < 5.0, "seed {seed}, {pieces} pieces: {took}");
+    }
+}
+
+#[test]
+fn four_complete_sources_are_nearly_four_times_as_fast_as_one() {
+    for seed in 0..10 {
+        let [one, four] =
+            [1, 4].map(|count| from_sources(seed, 256, &vec![(RATE / 5, 0.0); count]));
+        assert!(one / four > 3.6, "seed {seed}: {one} s against {four} s");
+    }
+}
+
 #[test]
 fn the_only_source_is_kept_even_if_it_is_slow() {
     let (time, world) = beside(&[], 1_000);

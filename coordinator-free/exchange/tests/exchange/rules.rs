@@ -65,11 +65,16 @@ fn a_lone_peer_gets_the_pieces_in_order_and_never_waits_for_an_offer() {
     while let Some(output) = seed.poll().filter(|_| offered.len() < 16) {
         if let Output::Send { message: Message::Have(pieces), .. } = output {
             offered.extend(pieces.iter());
+            // The first piece arrives after two offers of two pieces.
+            if offered.len() == 4 {
+                seed.handle(Duration::ZERO, has(from, offered[0]..offered[0] + 1));
+            }
             let message = Message::Request(pieces.iter().collect());
             seed.handle(Duration::ZERO, Input::Message { from, message });
         }
     }
-    assert_eq!(offered, Vec::from_iter(0..16));
+    let (first, further) = offered.split_at(4);
+    assert_eq!(further[..12], Vec::from_iter((0..).filter(|it| !first.contains(it)).take(12)));
 }
 
 #[test]
