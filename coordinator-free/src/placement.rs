@@ -136,19 +136,14 @@ impl Step {
         self.inputs.bytes > 0 && self.inputs.held.len() <= 1
     }
 
-    /// True if another run may follow a failure.
-    fn may_retry(&self, note: &FailureNote) -> bool {
+    /// Returns the step's `tries` and `retries` after a failure, if another run may follow it.
+    fn after(&self, note: &FailureNote) -> Option<(usize, Option<u32>)> {
         match (Blame::of(note, true), self.retries) {
-            (Blame::Machine, _) => true,
-            (_, Some(left)) => left > 0,
-            (blame, None) => blame == Blame::Either && self.tries + 1 < TRIES,
+            (Blame::Machine, left) => Some((self.tries, left)),
+            (_, Some(left)) => Some((self.tries, Some(left.checked_sub(1)?))),
+            (Blame::Either, None) if self.tries + 1 < TRIES => Some((self.tries + 1, None)),
+            (_, None) => None,
         }
-    }
-
-    /// Counts a run that has failed. Returns true if another one may follow.
-    fn use_try(&mut self) -> bool {
-        self.tries += 1;
-        self.tries < TRIES
     }
 
     fn send(&mut self, step: u64, node: NodeId, is_queued: bool) -> Move {
@@ -315,7 +310,8 @@ impl Placer {
     pub fn on_loss(&mut self, number: u64, node: NodeId) -> bool {
         let Some(step) = self.steps.get_mut(&number) else { return false };
         step.runs.remove(&node);
-        step.use_try()
+        step.tries += 1;
+        step.tries < TRIES
     }
 
     /// True if a step that has failed at a node would be tried again at another member, but there is none.
@@ -328,7 +324,7 @@ impl Placer {
         seats: &Seats,
     ) -> bool {
         let is_alone = |step: &Step| step.seats(seats).all(|(other, _)| other == node);
-        self.steps.get(&number).is_some_and(|step| step.may_retry(note) && is_alone(step))
+        self.steps.get(&number).is_some_and(|step| step.after(note).is_some() && is_alone(step))
     }
 
     /// Notes that a step has failed at a node. Returns true if it is tried again, because the machine may be at fault.
@@ -343,12 +339,8 @@ impl Placer {
             self.steps.iter().any(|(at, it)| *at != number && it.runs.contains_key(&node));
         let Some(step) = self.steps.get_mut(&number) else { return false };
         step.runs.remove(&node);
-        match (Blame::of(note, true), step.retries) {
-            _ if !step.may_retry(note) => return false,
-            (Blame::Machine, _) => {}
-            (_, Some(left)) => step.retries = Some(left - 1),
-            (_, None) => step.tries += 1,
-        }
+        let Some(counts) = step.after(note) else { return false };
+        (step.tries, step.retries) = counts;
         if is_crowded
             && !step.is_alone
             && matches!(note.kind, FailureKind::DiskFull | FailureKind::PeerMemory)

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coordinator_free::Tuning;
 use coordinator_free::io::Input;
 use coordinator_free::placement::{Inputs, Move, Placer, Seats};
 use essaim_jobs::logs::Pieces;
@@ -33,8 +34,6 @@ const OPEN_JOBS: usize = 10;
 const REPEAT: Duration = Duration::from_secs(2);
 /// Time in which a peer joins a job, or says why it does not.
 const ANSWERED: Duration = Duration::from_secs(15);
-/// Maximum time for which a step that has failed at all members waits for a peer that is joining.
-const JOINING: Duration = Duration::from_secs(60);
 
 /// Job and chunk of a run.
 type RunId = (JobId, ChunkIndex);
@@ -57,7 +56,6 @@ pub(super) struct Steps {
     chronicle: Chronicle,
 }
 
-#[derive(Default)]
 struct OpenJob {
     /// Number of the chunks that runs have taken, and of the unfinished steps.
     runs: u32,
@@ -68,6 +66,12 @@ struct OpenJob {
     seated: Duration,
     /// Time at which its steps were last told that there is no such member.
     told: Duration,
+}
+
+impl OpenJob {
+    fn new(now: Duration) -> OpenJob {
+        OpenJob { runs: 0, steps: 0, opened: now, used: now, seated: now, told: now }
+    }
 }
 
 struct Run {
@@ -96,11 +100,7 @@ impl Steps {
     /// Takes a step, unless its job has closed, or must keep its chunks for further runs of earlier steps.
     pub(super) fn push(&mut self, ctx: &Context, step: NewStep) {
         let (Some(_), now) = (ctx.jobs.author(&step.job), ctx.node.now()) else { return };
-        let job = self.jobs.entry(step.job).or_insert_with(|| OpenJob {
-            opened: now,
-            seated: now,
-            ..OpenJob::default()
-        });
+        let job = self.jobs.entry(step.job).or_insert(OpenJob::new(now));
         if job.runs + job.steps >= RUNS / 2 {
             return;
         }
@@ -158,7 +158,7 @@ impl Steps {
             self.settle(ctx, *id, false);
         }
         let (Some(step), now) = (self.steps.get(&number), ctx.node.now()) else { return };
-        let job = self.jobs.entry(step.job).or_default();
+        let job = self.jobs.entry(step.job).or_insert(OpenJob::new(now));
         // The job would end with its last chunk.
         if job.runs + 1 == RUNS {
             let note = FailureNote::new(
@@ -252,7 +252,7 @@ impl Steps {
             let is_seated = seats.get(&id.0).is_some_and(|members| members.contains_key(peer));
             !is_seated && notice.map_or(is_new, |it| it.cause == Cause::Preparing)
         };
-        let waits = now < at + JOINING
+        let waits = now < at + Tuning::default().lone_failure
             && self.placer.lacks_member(step, worker, &note, &seats)
             && ctx.peers.connected().iter().any(is_joining);
         if !waits {
@@ -386,12 +386,7 @@ impl Steps {
         }
         // The first step of a job may have been cancelled before it was pushed.
         for state in ctx.jobs.states().filter(|state| state.is_open() && state.author.is_some()) {
-            self.jobs.entry(state.location.job).or_insert_with(|| OpenJob {
-                opened: now,
-                used: now,
-                seated: now,
-                ..OpenJob::default()
-            });
+            self.jobs.entry(state.location.job).or_insert(OpenJob::new(now));
         }
         let idle = if self.jobs.len() > OPEN_JOBS { REPEAT / 10 } else { IDLE };
         for (id, job) in &mut self.jobs {
