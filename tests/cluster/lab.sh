@@ -66,8 +66,8 @@ clean_up() {
     for host in "${hosts[@]}"; do
         processes "$host" | xargs -r kill -9
         ip netns delete "${lab##*/}-$host"
-        umount --lazy "$lab/uts-$host" "$lab/$host"
     done 2>/dev/null
+    findmnt --list --noheadings --output TARGET | grep "^$lab/" | xargs -r umount --lazy 2>/dev/null
     wait 2>/dev/null
     rm -rf --one-file-system "$lab"
 }
