@@ -181,6 +181,8 @@ def test_an_interrupted_workflow_repeats_no_finished_step(workflow, sent):
             shell: "date +%N >{output}"
     """
     command = workflow(text, "--nolock", "--rerun-incomplete", "--config")
+    # A shell lets the processes in its background ignore Ctrl-C, and their children would inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     with subprocess.Popen([*command, "seconds=600"], stdout=subprocess.PIPE, text=True, start_new_session=True) as first:
         assert first.stdout.readline() == "waits 42\n"
         while len(os.listdir(".snakemake/incomplete")) > 1:
