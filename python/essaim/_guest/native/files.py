@@ -143,6 +143,14 @@ def _has_children() -> bool:
     return True
 
 
+def _starts_python(event: str, args: tuple[Any, ...]) -> bool:
+    """True if an audit event starts Python, as its program or as a command of a shell."""
+    words = [os.fsdecode(word) for word in (("sh", "-c", args[0]) if event == "os.system" else args[1])]
+    is_shell = len(words) > 2 and words[0].endswith("sh") and words[1] == "-c"
+    line = words[2] if is_shell else os.path.basename(os.fsdecode(args[0]))
+    return bool(re.search(r"""(^|[;&|(\n])\s*(\w+=\S*\s+)*(\S*/)?python[\d.]*t?['"]?(\s|$)""", line))
+
+
 def _note(kind: str, path: object, is_probe: bool = False) -> None:
     """Notes a path for the host, unless a library has only looked for something that it can do without."""
     frame = sys._getframe(2)
@@ -364,7 +372,7 @@ class Scratch(paths.Tree):
 
     def _audit(self, event: str, args: tuple[Any, ...]) -> None:
         if event in _STARTING:
-            self._has_python |= "fork" in event or "python" in str(args[:2])
+            self._has_python |= "fork" in event or _starts_python(event, args)
             self._expect_others()
         super()._audit(event, args)
 
