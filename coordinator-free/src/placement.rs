@@ -136,12 +136,16 @@ impl Step {
         self.inputs.bytes > 0 && self.inputs.held.len() <= 1
     }
 
+    fn is_last_try(&self) -> bool {
+        self.tries + 1 >= TRIES
+    }
+
     /// Returns the step's `tries` and `retries` after a failure, if another run may follow it.
     fn after(&self, note: &FailureNote) -> Option<(usize, Option<u32>)> {
         match (Blame::of(note, true), self.retries) {
             (Blame::Machine, left) => Some((self.tries, left)),
             (_, Some(left)) => Some((self.tries, Some(left.checked_sub(1)?))),
-            (Blame::Either, None) if self.tries + 1 < TRIES => Some((self.tries + 1, None)),
+            (Blame::Either, None) if !self.is_last_try() => Some((self.tries + 1, None)),
             (_, None) => None,
         }
     }
@@ -310,8 +314,9 @@ impl Placer {
     pub fn on_loss(&mut self, number: u64, node: NodeId) -> bool {
         let Some(step) = self.steps.get_mut(&number) else { return false };
         step.runs.remove(&node);
+        let is_repeated = !step.is_last_try();
         step.tries += 1;
-        step.tries < TRIES
+        is_repeated
     }
 
     /// True if a step that has failed at a node would be tried again at another member, but there is none.

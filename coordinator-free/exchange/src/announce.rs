@@ -109,6 +109,9 @@ impl Exchange {
             let others = self.have.without(&session.theirs).filter(is_news);
             candidates.extend(others.filter(|it| !is_fetched(it)).take(CHOICE).map(with_cost));
         }
-        self.draw(candidates.into_iter())
+        // Several sources that offered in order would all offer the same pieces.
+        let is_sole_source =
+            session.theirs.len() > 0 && session.theirs.is_within(&session.ever_requested);
+        if is_sole_source { self.pick(candidates) } else { self.draw(candidates) }
     }
 }

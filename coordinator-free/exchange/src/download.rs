@@ -100,7 +100,7 @@ impl Exchange {
             (self.open_requests[piece as usize].0 > 0, self.availability[piece as usize])
         };
         let costed: Vec<_> = candidates.into_iter().map(|piece| (cost(piece), piece)).collect();
-        self.draw(costed.into_iter())
+        self.pick(costed)
     }
 
     /// Chooses a piece to request from a slow or silent peer: one that no healthy peer has.
@@ -113,7 +113,7 @@ impl Exchange {
         let cost =
             |piece: u32| (self.open_requests[piece as usize].0, self.availability[piece as usize]);
         let costed: Vec<_> = candidates.into_iter().map(|piece| (cost(piece), piece)).collect();
-        self.draw(costed.into_iter())
+        self.pick(costed)
     }
 
     /// Returns the first missing pieces that can be requested from a peer and match the filter `open`.
@@ -137,15 +137,12 @@ impl Exchange {
         let session = self.sessions.get(&peer).filter(|session| !session.degraded)?;
         let here = self.expected(session, session.requested.len() + 1)?
             + session.latency.unwrap_or_default();
-        let endgame_sources = self.tuning.endgame_sources as u16;
         let mut latest: Option<(Duration, u32)> = None;
         for session in
             self.sessions.iter().filter(|(other, _)| **other != peer).map(|(_, session)| session)
         {
             for (at, piece) in session.requested.iter().enumerate() {
-                if self.open_requests[*piece as usize].1 >= endgame_sources
-                    || !self.could_send(peer, *piece)
-                {
+                if !self.may_ask_too(peer, *piece) {
                     continue;
                 }
                 // With several sources for one piece, the soonest counts.
@@ -168,17 +165,18 @@ impl Exchange {
         };
         self.sessions.get(&peer).filter(is_new)?;
         self.requested_at.keys().copied().find(|piece| {
-            self.could_send(peer, *piece)
-                && usize::from(self.open_requests[*piece as usize].1) < self.tuning.endgame_sources
+            self.may_ask_too(peer, *piece)
                 && self.soonest(*piece).is_some_and(|wait| wait > self.tuning.stuck)
         })
     }
 
-    fn could_send(&self, peer: NodeId, piece: u32) -> bool {
+    /// True if a piece that is requested elsewhere may also be requested from a peer.
+    fn may_ask_too(&self, peer: NodeId, piece: u32) -> bool {
         let could = |session: &Session| {
             session.theirs.contains(piece) && !session.requested.contains(&piece)
         };
-        self.sessions.get(&peer).is_some_and(could)
+        usize::from(self.open_requests[piece as usize].1) < self.tuning.endgame_sources
+            && self.sessions.get(&peer).is_some_and(could)
     }
 
     fn soonest(&self, piece: u32) -> Option<Duration> {

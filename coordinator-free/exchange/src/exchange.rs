@@ -294,20 +294,17 @@ impl Exchange {
         self.output(Output::Send { to, message });
     }
 
-    /// Picks a random candidate among those with the lowest cost (reservoir sampling). Between two nodes
-    /// alone, it is the first: no piece can become rare, and disks read and write fastest in order.
-    pub(super) fn draw<K: Ord>(
-        &mut self,
-        candidates: impl Iterator<Item = (K, u32)>,
-    ) -> Option<u32> {
-        // Several sources that offered in order would all offer the same pieces.
-        let is_fed_here =
-            |peer: &Session| peer.theirs.len() > 0 && peer.theirs.is_within(&peer.ever_requested);
-        if self.sessions.len() == 1
-            && (!self.super_seeds || self.sessions.values().all(is_fed_here))
-        {
-            return candidates.min().map(|(_, piece)| piece);
+    /// Picks a candidate among those with the lowest cost. Between two nodes alone, it is the first: no piece can become
+    /// rare, and disks read and write fastest in order.
+    pub(super) fn pick<K: Ord>(&mut self, candidates: Vec<(K, u32)>) -> Option<u32> {
+        match self.sessions.len() {
+            1 => candidates.into_iter().min().map(|(_, piece)| piece),
+            _ => self.draw(candidates),
         }
+    }
+
+    /// Picks a random candidate among those with the lowest cost (reservoir sampling).
+    pub(super) fn draw<K: Ord>(&mut self, candidates: Vec<(K, u32)>) -> Option<u32> {
         let mut best: Option<(K, u32, u64)> = None;
         for (cost, piece) in candidates {
             match &mut best {

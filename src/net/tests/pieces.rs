@@ -75,10 +75,14 @@ async fn giving(pieces: Arc<dyn Pieces>, upload: Option<u64>) -> Node {
 async fn sources(taker: &Node, from: &[&Node]) -> mpsc::Receiver<NodeId> {
     let (named, sources) = mpsc::channel(from.len().max(1));
     for node in from {
-        taker.net.add_address(node.id(), node.net.addresses()).await;
-        named.send(node.id()).await.unwrap();
+        add_source(taker, node, &named).await;
     }
     sources
+}
+
+async fn add_source(taker: &Node, node: &Node, named: &mpsc::Sender<NodeId>) {
+    taker.net.add_address(node.id(), node.net.addresses()).await;
+    named.send(node.id()).await.unwrap();
 }
 
 struct Place {
@@ -130,6 +134,20 @@ async fn within<T>(what: impl Future<Output = T>) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn several_complete_sources_send_few_pieces_twice() {
+    let bytes = bytes(80);
+    let name = BlobRef::of(&bytes);
+    let counted = Counted::new(&bytes, false);
+    let givers = [(); 3].map(|()| giving(counted.clone(), Some(4_000_000)));
+    let givers = futures::future::join_all(givers).await;
+    let (taker, into) = (Node::new(config()).await, place(name));
+    let sources = sources(&taker, &givers.iter().collect::<Vec<_>>()).await;
+    within(taker.net.download(name, into.pieces.clone(), sources)).await.unwrap();
+    assert!(content(&into) == bytes);
+    assert!(counted.given() < 120, "{} pieces for 80", counted.given());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_download_completes_with_a_killed_a_lying_and_a_trickling_source() {
     let bytes = bytes(40);
     let name = BlobRef::of(&bytes);
@@ -147,10 +165,7 @@ async fn a_download_completes_with_a_killed_a_lying_and_a_trickling_source() {
     let taker = Node::new(config()).await;
     let into = place(name);
     let (named, sources) = mpsc::channel(4);
-    let add = async |node: &Node| {
-        taker.net.add_address(node.id(), node.net.addresses()).await;
-        named.send(node.id()).await.unwrap();
-    };
+    let add = async |node: &Node| add_source(&taker, node, &named).await;
     let downloading = tokio::spawn({
         let (net, into) = (taker.net.clone(), into.pieces.clone());
         async move { net.download(name, into, sources).await }

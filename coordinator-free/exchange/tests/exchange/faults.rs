@@ -148,24 +148,34 @@ fn the_same_seed_gives_the_same_simulation() {
     assert_ne!(story(3), story(14));
 }
 
+/// Adds a node that has all `pieces`, and uploads at `rate`.
+fn add_complete(world: &mut World, pieces: u32, manner: Manner, rate: u64) -> usize {
+    let number = world.add((0..pieces).into(), manner, Link::new(rate, RATE, None));
+    world.nodes[number].complete = Some(Duration::ZERO);
+    number
+}
+
+/// Runs a world without faults, and returns the second in which a node is complete.
+fn seconds_of(world: &mut World, number: usize) -> f64 {
+    world.healed = true;
+    world.run(Duration::from_secs(40_000));
+    world.nodes[number].complete.unwrap().as_secs_f64()
+}
+
 /// Runs one downloader beside an author and other complete nodes of given manners; returns the time
 /// relative to the ideal.
 fn beside(others: &[(Manner, u64)], author_rate: u64) -> (f64, World) {
     let layout = Layout::of(32 * PIECE_BYTES).unwrap();
     let mut world = World::new(1, layout, Tuning::default(), crate::speed::fair(10));
-    let all: IntervalSet = (0..layout.pieces()).into();
-    world.add(all.clone(), Manner::Honest, Link::new(author_rate, RATE, None));
+    add_complete(&mut world, layout.pieces(), Manner::Honest, author_rate);
     world.add(IntervalSet::new(), Manner::Honest, Link::new(RATE, RATE, None));
     for (manner, rate) in others {
-        world.add(all.clone(), *manner, Link::new(*rate, RATE, None));
+        add_complete(&mut world, layout.pieces(), *manner, *rate);
     }
     for number in (0..world.nodes.len()).filter(|number| *number != 1) {
-        world.nodes[number].complete = Some(Duration::ZERO);
         world.connect(1, number);
     }
-    world.healed = true;
-    world.run(Duration::from_secs(40_000));
-    let took = world.nodes[1].complete.unwrap().as_secs_f64();
+    let took = seconds_of(&mut world, 1);
     (took / (layout.len() as f64 / author_rate as f64), world)
 }
 
@@ -202,14 +212,10 @@ fn from_sources(seed: u64, pieces: u64, sources: &[(u64, f64)]) -> f64 {
     let mut world = World::new(seed, layout, Tuning::default(), crate::speed::fair(10));
     let one = world.add(IntervalSet::new(), Manner::Honest, Link::new(RATE, RATE, None));
     for (rate, begins) in sources {
-        let all = (0..layout.pieces()).into();
-        let other = world.add(all, Manner::Honest, Link::new(*rate, RATE, None));
-        world.nodes[other].complete = Some(Duration::ZERO);
+        let other = add_complete(&mut world, layout.pieces(), Manner::Honest, *rate);
         world.at(secs(*begins), Event::Connect { one, other });
     }
-    world.healed = true;
-    world.run(Duration::from_secs(40_000));
-    world.nodes[one].complete.unwrap().as_secs_f64()
+    seconds_of(&mut world, one)
 }
 
 #[test]
