@@ -144,11 +144,13 @@ def _has_children() -> bool:
 
 
 def _starts_python(event: str, args: tuple[Any, ...]) -> bool:
-    """True if an audit event starts Python, as its program or as a command of a shell."""
+    """True if an audit event starts Python, as its program, as a command of a shell, or through a wrapper such as `env`."""
     words = [os.fsdecode(word) for word in (("sh", "-c", args[0]) if event == "os.system" else args[1])]
     is_shell = len(words) > 2 and words[0].endswith("sh") and words[1] == "-c"
-    line = words[2] if is_shell else os.path.basename(os.fsdecode(args[0]))
-    return bool(re.search(r"""(^|[;&|(\n])\s*(\w+=\S*\s+)*(\S*/)?python[\d.]*t?['"]?(\s|$)""", line))
+    plain = [os.fsdecode(args[0]), *words[1:]]
+    line = words[2] if is_shell else " ".join(re.sub(r"[\s;&|(]", "_", word) for word in plain)
+    before = r"(\w+=\S*|(\S*/)?(env|exec|nice|nohup|time|timeout)(\s+[-\d]\S*)*)\s+"
+    return bool(re.search(rf"""(^|[;&|(\n])\s*({before})*(\S*/)?python[\d.]*t?['"]?(\s|$)""", line))
 
 
 def _note(kind: str, path: object, is_probe: bool = False) -> None:
