@@ -58,6 +58,16 @@ fn outputs_are_printed_in_order_before_the_input_ends() {
 }
 
 #[test]
+fn an_output_without_a_line_end_is_printed_before_the_input_ends() {
+    let world = World::new("stream");
+    let mut run = Streamed::start(command(&world, &guest("through")).args(["--recend", ";"]));
+    run.write(b"one;two;");
+    run.prints(|out| out.starts_with(b"one;"));
+    assert_eq!(run.is_done().0, 0);
+    assert_eq!(run.out, b"one;two;");
+}
+
+#[test]
 fn a_line_written_in_parts_is_one_line() {
     let world = World::new("stream");
     let mut run = Streamed::start(&mut command(&world, &guest("echo")));

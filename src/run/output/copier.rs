@@ -78,7 +78,8 @@ impl Copier {
             let (part, mut live) =
                 (part.map_err(|Lost| OutputError::JobEnded)?, live.map(Locking::locked));
             self.copy_part(segment, chunk, &part, live.as_deref_mut())?;
-            if live.is_some() {
+            // On a terminal, an incomplete line would hide the progress bar.
+            if live.is_some() || !self.to.is_terminal() {
                 self.to.flush().map_err(not_written)?;
             }
         }

@@ -124,6 +124,10 @@ impl Sink {
         }
     }
 
+    pub(super) fn is_terminal(&self) -> bool {
+        matches!(self, Sink::Stream(to) if to.filter.is_some())
+    }
+
     /// Writes all buffered bytes, and renames a new output file to its final name.
     ///
     /// # Errors
