@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::login::Login;
-use super::session::{End, Sessions, Ssh};
+use super::session::{End, LOGINS, Sessions, Ssh};
 use crate::report::{Error, Reporter};
 
 /// Maximum number of hosts. Each has a process and a connection here.
@@ -20,7 +20,7 @@ const HOSTS: usize = 256;
 /// Number of logins after which a host without a worker is given up. sshd refuses some at random
 /// while it has too many.
 const TRIES: u32 = 3;
-/// First and longest time before another login to a host whose worker was lost.
+/// Shortest and longest time before another login to a host.
 const AGAIN: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 
 /// State of the worker on a host.
@@ -66,12 +66,12 @@ impl Hosts {
         }
         let sessions = Arc::new(Sessions::new(net.clone(), ssh));
         let states = watch::Sender::new(vec![State::Starting(None); logins.len()]);
-        let mut tasks = JoinSet::new();
+        let (mut tasks, pause) = (JoinSet::new(), first_pause(logins.len()));
         for (at, login) in logins.iter().cloned().enumerate() {
             let (sessions, states, reporter) = (sessions.clone(), states.clone(), reporter.clone());
             tasks.spawn(async move {
                 let set = |state| states.send_modify(|all| all[at] = state);
-                keep(&sessions, &login, &reporter, set).await;
+                keep(&sessions, &login, pause, &reporter, set).await;
                 set(State::Ended);
             });
         }
@@ -128,9 +128,21 @@ impl Hosts {
     }
 }
 
+/// Returns the time before the second login to one of `hosts` hosts. The start of many may overload a gateway or this
+/// machine, and a host's tries must outlast that.
+fn first_pause(hosts: usize) -> Duration {
+    (AGAIN.0 * hosts.div_ceil(LOGINS) as u32).min(AGAIN.1)
+}
+
 /// Keeps a worker on a host. Returns if the worker leaves by itself, or if it has never worked.
-async fn keep(sessions: &Sessions, login: &Login, reporter: &Reporter, set: impl Fn(State)) {
-    let (mut has_worked, mut wait) = (false, AGAIN.0);
+async fn keep(
+    sessions: &Sessions,
+    login: &Login,
+    mut wait: Duration,
+    reporter: &Reporter,
+    set: impl Fn(State),
+) {
+    let mut has_worked = false;
     for tried in 1.. {
         let mut has_joined = false;
         let on_joined = |worker: NodeId| {
@@ -149,13 +161,14 @@ async fn keep(sessions: &Sessions, login: &Login, reporter: &Reporter, set: impl
                 set(State::Lost);
                 (has_worked, wait) = (true, AGAIN.0);
             }
-            _ if has_worked => wait = (2 * wait).min(AGAIN.1),
+            _ if has_worked => {}
             End::Unreached(error) if tried < TRIES => set(State::Starting(Some(error))),
             End::Failed(error) | End::Unreached(error) => {
                 return report(reporter, login, &error, "host-failed");
             }
         }
         sleep(wait.mul_f64(rand::random_range(0.5..1.0))).await;
+        wait = (2 * wait).min(AGAIN.1);
     }
 }
 

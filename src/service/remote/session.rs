@@ -28,7 +28,7 @@ use crate::report::Error;
 
 /// Number of logins that are begun at once. sshd refuses some beyond 10 (`MaxStartups`), and all
 /// hosts may be behind one gateway.
-const LOGINS: usize = 8;
+pub(super) const LOGINS: usize = 8;
 /// Time after which a login no longer holds up others. The host may be dead.
 const LOGIN_TURN: Duration = Duration::from_secs(5);
 /// Timeout for each answer of a host, and for each megabyte of a copy.
