@@ -39,6 +39,8 @@ mod tests {
         assert!(here.starts_with("cd "), "{here}");
         assert!(in_this_folder(&here).starts_with("essaim"), "{here}");
         assert_eq!(in_this_folder(there), there);
-        assert_eq!(quoted(["run", "a b.wasm", ":::", "$1"]), "run 'a b.wasm' ::: '$1'");
+        let typed =
+            if cfg!(windows) { r#"run "a b.wasm" ::: "$1""# } else { "run 'a b.wasm' ::: '$1'" };
+        assert_eq!(quoted(["run", "a b.wasm", ":::", "$1"]), typed);
     }
 }

@@ -2,7 +2,6 @@
 //! three things: no panic; memory in proportion to the input; and that a decoded value is the same
 //! after it is encoded and decoded.
 
-use std::cell::OnceCell;
 use std::fmt::Debug;
 use std::io::{self, Read};
 use std::num::NonZeroU64;
@@ -220,16 +219,13 @@ fn exchange_message(bytes: &[u8]) {
 
 /// Runs an asynchronous stream decoder until it has finished.
 fn block_on<T>(decoder: impl Future<Output = T>) -> T {
-    thread_local! {
-        static RUNTIME: OnceCell<tokio::runtime::Runtime> = const { OnceCell::new() };
-    }
-    RUNTIME.with(|runtime| {
-        let runtime = runtime.get_or_init(|| {
-            let mut builder = tokio::runtime::Builder::new_current_thread();
-            builder.enable_time().build().expect("a runtime")
-        });
-        runtime.block_on(decoder)
-    })
+    // A thread's own runtime would wait for its threads while that one ends, which deadlocks on Windows.
+    static RUNTIME: OnceLock<tokio::runtime::Runtime> = OnceLock::new();
+    let runtime = RUNTIME.get_or_init(|| {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.enable_time().build().expect("a runtime")
+    });
+    runtime.block_on(decoder)
 }
 
 /// Fuzzes the decoder of a stream of direct messages. The stream begins with greetings.

@@ -69,6 +69,7 @@ fn built(language: &str) -> Option<PathBuf> {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "a shell script builds it")]
 fn c() {
     if let Some(program) = built("c") {
         is_alike(&program, &[]);
@@ -76,6 +77,7 @@ fn c() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "a shell script builds it")]
 fn zig() {
     if let Some(program) = built("zig") {
         is_alike(&program, &[]);
@@ -83,6 +85,7 @@ fn zig() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "a shell script builds it")]
 fn go() {
     if let Some(program) = built("go") {
         is_alike(&program, &[]);
@@ -90,6 +93,7 @@ fn go() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "a shell script builds it")]
 fn assemblyscript() {
     if let Some(program) = built("assemblyscript") {
         is_alike(&program, &[]);

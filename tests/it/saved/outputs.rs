@@ -1,6 +1,7 @@
 //! Outputs that could be taken for others: those with the same name, of earlier runs, and parts.
 
 use std::fs;
+use std::path::MAIN_SEPARATOR as S;
 
 use essaim_test_support::saved::Person;
 use essaim_test_support::{Ran, Worker, run};
@@ -42,11 +43,11 @@ fn no_input_hides_another_file_from_the_program() {
     person.save("n", "own");
     person.is_refused(
         "--per-file --data liver/n @args n -- {}",
-        &["the input n and the data file liver/n"],
+        &[&format!("the input n and the data file liver{S}n")],
     );
     person.is_refused(
         "--per-file --data heart=liver @args heart/n -- {}",
-        &["data file liver/n as heart/n"],
+        &[&format!("data file liver{S}n as heart/n")],
     );
     person.prints("--dry-run --per-file --data liver @args liver/n -- {}");
     let mut command = person.command("--per-file @args n ../n -- {}");
@@ -63,10 +64,13 @@ fn files_of_an_earlier_run_among_the_results_are_named() {
     person.prints("--results all @echo ::: a b");
     person.save("all/README", "");
     let said = person.told("--results all @echo ::: a").1;
-    assert!(said.contains("has not written: all/000001-b\n"), "{said}");
+    assert!(said.contains(&format!("has not written: all{S}000001-b\n")), "{said}");
     person.prints("--collect some/{#}=/ @scribe ::: old");
     person.prints("--collect some/{#}=/ @scribe ::: old");
-    person.is_warned("--collect some/{#}=/ @scribe ::: new", &["has not written: some/1/old\n"]);
+    person.is_warned(
+        "--collect some/{#}=/ @scribe ::: new",
+        &[&format!("has not written: some{S}1{S}old\n")],
+    );
 }
 
 #[test]
