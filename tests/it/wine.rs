@@ -84,11 +84,12 @@ fn paired_machines_of_both_systems_give_the_bytes_of_linux() {
     let programs = ["odd", "files"].map(|it| root().join(format!("tests/alike/{it}.wat")));
     let [odd, files] = programs.each_ref().map(|it| it.to_str().unwrap());
     let (readme, data) = (root().join("README.md"), root().join("docs"));
+    // `odd` prints whether its memory can grow, and the default limit is higher in a private swarm.
     let jobs: [&[&str]; 5] = [
         &["mandelbrot", "0..90", "--", "160", "90"],
         &["--block", "1KiB", "wordcount", readme.to_str().unwrap()],
-        &["--strict", "--fuel", "1000000000", odd, ":::", "1", "2"],
-        &["--data", data.to_str().unwrap(), odd, ":::", "1"],
+        &["--memory=1GiB", "--strict", "--fuel", "1000000000", odd, ":::", "1", "2"],
+        &["--memory=1GiB", "--data", data.to_str().unwrap(), odd, ":::", "1"],
         &[files, ":::", "1"],
     ];
     for pair in PAIRS {
