@@ -20,6 +20,8 @@ _PROBING = 0.200
 # Processor time from which on a batch shows the cost of its calls, in seconds. The first wave needs `_LONGEST`,
 # because the first chunk of a new process can take as long as this.
 _MEASURABLE = 0.040
+# Minimum ratio of that time to the time of a single call, which may all be the chunk's own cost: Windows copies an image for each.
+_ABOVE_SINGLE = 2
 # Number of batches per core in a wave, and in a job that is long enough for it.
 _WAVE, _BALANCED = 2, 16
 # Maximum ratio of the size of a batch in the last wave to the number of calls in all earlier waves.
@@ -43,6 +45,8 @@ class Sizer:
         self._seconds = _PROBING
         # Number of the calls of all waves that have ended.
         self._sampled = 0
+        # Shortest processor time of a batch of the first wave.
+        self._single = _LONGEST
         self._begin_wave()
 
     def _begin_wave(self) -> None:
@@ -99,7 +103,10 @@ class Sizer:
         self._finished, self._sampled = self._finished + 1, self._sampled + calls
         is_first_wave = self._sampled == self._finished
         self._claims[stranger] = max(self._claims.get(stranger, 0), per_call)
-        if seconds is not None and seconds >= (_LONGEST if is_first_wave else _MEASURABLE):
+        if is_first_wave:
+            self._single = min(self._single, per_call)
+        measurable = max(_MEASURABLE, min(_ABOVE_SINGLE * self._single, _LONGEST)) if calls > 1 else _MEASURABLE
+        if seconds is not None and seconds >= (_LONGEST if is_first_wave else measurable):
             self._measured.add(stranger)
         is_alone = self._finished >= self._sent and len(self._claims) == 1
         if "" in self._measured or len(self._measured) > (0 if is_alone else 1):

@@ -77,6 +77,17 @@ def test_single_calls_of_a_later_wave_show_their_cost():
     assert not sizer.is_probing
 
 
+@pytest.mark.parametrize(("start", "call", "batches"), [(0.060, 1e-5, range(100)), (0.001, 0.060, range(19_900, 20_001))])
+def test_a_slow_start_of_each_chunk_is_told_from_the_cost_of_its_calls(start, call, batches):
+    sizer, waiting, counts = Sizer(), 20_000, []
+    while waiting > 0:
+        size, count = sizer.plan(waiting, 2, 0)
+        waiting, counts = waiting - size * count, [*counts, count]
+        for _ in range(count):
+            sizer.record(size, start + size * call)
+    assert sum(counts) in batches and len(counts) < 10
+
+
 def test_futures_work_with_wait_and_as_completed(swarm):
     futures = [swarm.submit(divmod, 7, n) for n in range(300)]
     assert set(concurrent.futures.as_completed(futures)) == set(futures)
