@@ -20,7 +20,7 @@ _PROBING = 0.200
 # Processor time from which on a batch shows the cost of its calls, in seconds. The first wave needs `_LONGEST`,
 # because the first chunk of a new process can take as long as this.
 _MEASURABLE = 0.040
-# Minimum ratio of that time to the time of a single call, which may all be the chunk's own cost: Windows copies an image for each.
+# Minimum ratio of that time to that of a single call, which may all be the chunk's own cost: Windows copies an image for each.
 _ABOVE_SINGLE = 2
 # Number of batches per core in a wave, and in a job that is long enough for it.
 _WAVE, _BALANCED = 2, 16
