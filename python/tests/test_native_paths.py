@@ -130,8 +130,8 @@ def test_a_program_that_lists_the_working_folder_gives_a_warning_unless_it_is_py
     assert pool.submit(shell, "cat a").result() == "1"
     assert pool.submit(lambda: subprocess.call([sys.executable, "-c", "import json"])).result() == 0
     assert pool.submit(lambda: os.system(f"true && A=1 '{sys.executable}' -c 'import json'")).result() == 0
-    wrapped = ["timeout", "60", "env", "A=1", sys.executable, "-c", "import json"]
-    assert pool.submit(subprocess.call, wrapped).result() == 0
+    wrappers = ["timeout", "60", "env", "A=1"]
+    assert pool.submit(lambda: subprocess.call([*wrappers, sys.executable, "-c", "import json"])).result() == 0
     for line in ["grep -v python *", "timeout 60 grep -v python *", "cat * | tee /dev/null # /data/python/a"]:
         assert "has more in it" in str(pool.submit(shell, line).exception())
     assert "has more in it" in str(pool.submit(subprocess.call, ["grep", "-r", "python", "."]).exception())
