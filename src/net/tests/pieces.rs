@@ -147,7 +147,7 @@ async fn several_complete_sources_send_few_pieces_twice() {
     assert!(counted.given() < 120, "{} pieces for 80", counted.given());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_download_completes_with_a_killed_a_lying_and_a_trickling_source() {
     let bytes = bytes(40);
     let name = BlobRef::of(&bytes);
