@@ -181,6 +181,10 @@ class Decoder:
         """Returns a buffer. Each can be used once."""
         return self._buffers.pop(number)
 
+    def release(self) -> None:
+        """Drops the unused buffers, which may keep a file open. A decoder itself lasts until the next garbage collection."""
+        self._buffers.clear()
+
     def decode(self, tree: object, is_operand: bool = False, is_expanded: bool = False) -> object:
         """Returns the value of a tree. Raises any `Exception` if the tree is malformed.
 

@@ -350,7 +350,8 @@ class Dispatcher:
     def _handle(self, event: dict) -> None:
         name, tag = event["event"], event.get("tag")
         if "file" in event:
-            event["data"] = self._values.adopt(event["file"])
+            # The connection holds its latest event, which must not keep the file.
+            event = event | {"data": self._values.adopt(event["file"])}
         if tag in self._unnoted:
             note = self._unnoted.pop(tag)
             if name == "started":

@@ -1,11 +1,13 @@
 """Large arguments and results, and interpreters that stay warm."""
 
+import gc
 import json
 import os
 import pickle
 import sys
 import tempfile
 import time
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -40,6 +42,13 @@ def test_each_call_gets_its_own_copy_of_a_large_value_as_it_was(private):
     assert list(private.map(str.upper, [text, "a"])) == [text.upper(), "A"]
 
 
+def kept_values(swarm):
+    """Returns the files of values that take disk space. A deleted one does so while it is mapped."""
+    folder = swarm._session.packer.values.store.folder
+    mapped = Path("/proc/self/maps").read_text().splitlines() if sys.platform == "linux" else []
+    return {*os.listdir(folder), *(line for line in mapped if str(folder) in line)} - {".lock"}
+
+
 def test_a_result_is_passed_on_unread_and_its_file_ends_with_its_future(private, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(essaim._unpack, "_Unpickler", None)
@@ -48,7 +57,14 @@ def test_a_result_is_passed_on_unread_and_its_file_ends_with_its_future(private,
     bump(last.result())
     assert private.submit(max, last).result() == 3
     del last
-    until(lambda: not [*private._session.packer.values.store.folder.glob("*")])
+    until(lambda: not kept_values(private))
+
+
+def test_a_result_frees_its_disk_space_without_a_further_call_or_the_collector(private, request):
+    gc.disable()
+    request.addfinalizer(gc.enable)
+    assert len(private.submit(bytearray, 2 * MIB).result()) == 2 * MIB
+    until(lambda: not kept_values(private))
 
 
 def test_a_large_result_of_an_own_class_is_passed_on(private):
