@@ -19,6 +19,7 @@ import pytest
 import essaim
 from essaim import Swarm, _session
 from essaim._connection import command
+from essaim._sizer import Sizer
 
 # The cache keeps the compiled interpreters from one run of the tests to the next.
 CACHE = Path(os.environ.get("ESSAIM_TEST_CACHE") or Path(__file__).parents[2] / "target" / "python-cache")
@@ -162,6 +163,17 @@ def script(start, tmp_path):
         return start(sys.executable, "-u", path, creationflags=subprocess.CREATE_NO_WINDOW if IS_WINDOWS else 0)
 
     return script
+
+
+def waves(calls, cores, answer):
+    """Returns the number of batches in each wave. `answer` gives the seconds and the stranger for a batch's number and size."""
+    sizer, counts = Sizer(), []
+    while calls > 0:
+        size, count = sizer.plan(calls, cores, 0)
+        calls, counts = calls - size * count, [*counts, count]
+        for nth in range(count):
+            sizer.record(size, *answer(nth, size))
+    return counts
 
 
 def until(condition):

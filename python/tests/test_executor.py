@@ -14,7 +14,7 @@ from pathlib import Path
 
 import joblib
 import pytest
-from conftest import forever, spin, until
+from conftest import forever, spin, until, waves
 
 import essaim
 from essaim import BrokenSwarm, CallFailed, CannotSend, Swarm
@@ -79,12 +79,7 @@ def test_single_calls_of_a_later_wave_show_their_cost():
 
 @pytest.mark.parametrize(("start", "call", "batches"), [(0.060, 1e-5, range(100)), (0.001, 0.060, range(19_900, 20_001))])
 def test_a_slow_start_of_each_chunk_is_told_from_the_cost_of_its_calls(start, call, batches):
-    sizer, waiting, counts = Sizer(), 20_000, []
-    while waiting > 0:
-        size, count = sizer.plan(waiting, 2, 0)
-        waiting, counts = waiting - size * count, [*counts, count]
-        for _ in range(count):
-            sizer.record(size, start + size * call)
+    counts = waves(20_000, 2, lambda nth, size: (start + size * call, ""))
     assert sum(counts) in batches and len(counts) < 10
 
 

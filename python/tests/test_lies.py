@@ -12,11 +12,11 @@ import sys
 import traceback
 
 import pytest
+from conftest import waves
 
 from essaim import BadResult, RemoteError
 from essaim._decode import _BUILDERS
 from essaim._guest import sections
-from essaim._sizer import Sizer
 from essaim._unpack import Unpacker
 
 
@@ -188,20 +188,9 @@ def test_a_text_that_the_terminal_cannot_show_spoils_no_result(monkeypatch):
     assert outcome(None, text='{"values": [1], "stdout": "é", "stderr": ""}').value == 1
 
 
-def batches(cores, claim):
-    """Returns the number of batches for a million calls of 1 µs. A liar answers first, and claims `claim` seconds."""
-    sizer, waiting, total = Sizer(), 10**6, 0
-    while waiting > 0:
-        size, count = sizer.plan(waiting, cores, 0)
-        waiting, total = waiting - size * count, total + count
-        for nth in range(count):
-            sizer.record(size, 1e-3 + size * 1e-6) if nth % 2 else sizer.record(size, claim, "liar")
-    return total
-
-
 @pytest.mark.parametrize(("cores", "claim"), [(4, 1e9), (4, 0.1), (4, None), (10**6, 1e-3)])
 def test_a_false_claim_of_time_or_of_cores_does_not_force_batches_of_one(cores, claim):
-    assert batches(cores, claim) < 10_000
+    assert sum(waves(10**6, cores, lambda nth, size: (1e-3 + size * 1e-6, "") if nth % 2 else (claim, "liar"))) < 10_000
 
 
 def test_a_pickle_is_not_loaded(tmp_path):
