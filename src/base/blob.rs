@@ -15,6 +15,17 @@ pub const PIECE: usize = 256 << 10;
 
 pub use essaim_jobs::bounds::HEAVY_BYTES;
 
+/// Gives a buffer room for `capacity` bytes in all. A long buffer returns its memory to the system when it is dropped; in the
+/// heap, it would leave a multiple of its length behind.
+pub fn reserve_transient(buffer: &mut Vec<u8>, capacity: usize) {
+    const LONG: usize = 1 << 20;
+    /// Size of a block that glibc always maps. Its unused pages cost no memory.
+    const MAPPED: usize = 32 << 20;
+    if capacity <= LONG || buffer.try_reserve_exact(capacity.max(MAPPED) - buffer.len()).is_err() {
+        buffer.reserve_exact(capacity - buffer.len());
+    }
+}
+
 /// The bytes of a blob, in memory or in a file. A file is read on demand.
 #[derive(Clone, Debug)]
 pub enum Blob {

@@ -3,9 +3,10 @@
 
 use std::fs::File;
 use std::io::{Read, Write};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
-use essaim_test_support::{Process, Worker, World, example, guest, process::peak_bytes, run};
+use essaim_test_support::process::{anonymous_bytes, peak_bytes};
+use essaim_test_support::{Process, Worker, World, example, guest, run, spawn, wait_for};
 
 const FILES: usize = 4;
 const FILE_BYTES: u64 = 48 << 20;
@@ -55,6 +56,24 @@ fn large_inputs_and_outputs_are_not_held_in_memory() {
     assert!((1..MAX_MIB).contains(&author), "the author had {author} MiB");
     let worker = peak_mib(worker.process()).unwrap();
     assert!((1..MAX_MIB).contains(&worker), "the worker had {worker} MiB");
+}
+
+#[test]
+fn the_pieces_of_the_trial_runs_do_not_stay_in_memory() {
+    let world = World::new("pieces");
+    let text = world.file("text", "a line of a text that goes on\n".repeat(3 << 20));
+    let after_submitting = |options: &[&str]| {
+        let mut command = world.alone("run");
+        command.args(["--json", "--cpus", "0"]).args(options).arg(guest("nothing"));
+        // An input of unknown length gets the longest trial.
+        let mut cat =
+            Process(Command::new("cat").arg(&text).stdout(Stdio::piped()).spawn().unwrap());
+        let (child, events) = spawn(command.stdin(cat.stdout.take().unwrap()));
+        wait_for(&events, "submitted");
+        anonymous_bytes(&child.id().to_string()).unwrap() >> 20
+    };
+    let (tried, untried) = (after_submitting(&[]), after_submitting(&["--block", "16MiB"]));
+    assert!(tried < untried + 12, "{tried} MiB with a trial, {untried} MiB without");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use coordinator_free::Standing;
+use essaim_base::blob::reserve_transient;
 use essaim_jobs::{NodeId, bounds, printable_line};
 use essaim_net::link_of;
 use serde::{Deserialize, Serialize};
@@ -181,12 +182,6 @@ impl Tab {
     }
 }
 
-/// Length above which an output gets the capacity [`MAPPED`], in bytes.
-const LONG: usize = 1 << 20;
-/// Size of a block that glibc always maps, and returns to the system afterwards. Its unused pages cost no memory.
-/// Outputs that grow in the heap would leave as much again behind.
-const MAPPED: usize = 32 << 20;
-
 /// Output of a chunk from a tab, or its beginning. It counts for the tab until it is dropped.
 #[derive(Debug)]
 pub struct Answer {
@@ -326,10 +321,7 @@ impl Roster {
         }
         answer.account.fetch_add(more, Ordering::Relaxed);
         answer.counted += more;
-        let had = answer.output.len();
-        if len <= LONG || answer.output.try_reserve_exact(MAPPED - had).is_err() {
-            answer.output.reserve_exact(capacity - had);
-        }
+        reserve_transient(&mut answer.output, capacity);
         answer.output.extend_from_slice(part);
         Some(answer)
     }

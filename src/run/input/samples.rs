@@ -4,7 +4,7 @@ use std::io;
 use std::num::NonZeroU64;
 
 use bytes::Bytes;
-use essaim_base::blob::Blob;
+use essaim_base::blob::{Blob, reserve_transient};
 use essaim_jobs::split::{Block, Items, Records, TextSplitter};
 
 use super::MAX_CHUNK_BYTES;
@@ -37,8 +37,13 @@ pub fn sample(text: &Blob, layout: &Layout, at: u64, len: u64) -> io::Result<Opt
     // Behind the last record of a text there is none.
     let begin = begin.filter(|begin| *begin < body.len()).unwrap_or(0);
     let Some(end) = end(&body, records, begin, len)? else { return Ok(None) };
-    let piece = [text.read(0, heading as usize)?, body.read(begin, (end - begin) as usize)?];
-    Ok(Some((piece.concat().into(), end - begin)))
+    let (mut piece, total) = (Vec::new(), (heading + end - begin) as usize);
+    reserve_transient(&mut piece, total);
+    piece.resize(total, 0);
+    let (first, rest) = piece.split_at_mut(heading as usize);
+    text.read_at(first, 0)?;
+    body.read_at(rest, begin)?;
+    Ok(Some((piece.into(), end - begin)))
 }
 
 /// Returns the end of the fewest records from `begin` on that have at least `len` bytes.

@@ -86,6 +86,12 @@ pub fn resident_bytes(process: &str) -> Option<u64> {
     memory(process, "status", "VmRSS:")
 }
 
+/// Returns the resident memory of a process without its code and other files, in bytes; `None` if the process does not exist.
+#[must_use]
+pub fn anonymous_bytes(process: &str) -> Option<u64> {
+    memory(process, "status", "RssAnon:")
+}
+
 /// Returns the highest resident memory that a process has had, in bytes; `None` if the process does
 /// not exist.
 #[must_use]
