@@ -196,7 +196,7 @@ def test_an_interrupted_workflow_repeats_no_finished_step(workflow, sent):
 
 @pytest.mark.skipif(not shutil.which("conda"), reason="optional: needs conda, and conda-forge")
 def test_a_conda_environment_is_built_here_and_used_there(workflow):
-    Path("jq.yaml").write_text("channels: [conda-forge, nodefaults]\ndependencies: [jq=1.7.1]\n")
+    Path("jq.yaml").write_text("channels: [conda-forge]\ndependencies: [jq=1.7.1]\n")
     text = """
         rule:
             output: "out"
