@@ -15,8 +15,8 @@ pub const PIECE: usize = 256 << 10;
 
 pub use essaim_jobs::bounds::HEAVY_BYTES;
 
-/// Gives a buffer room for `capacity` bytes in all. A long buffer returns its memory to the system when it is dropped; in the
-/// heap, it would leave a multiple of its length behind.
+/// Gives a buffer room for `capacity` bytes in all, which must be at least its length. A long buffer returns its memory to the
+/// system when it is dropped; in the heap, it would leave a multiple of its length behind.
 pub fn reserve_transient(buffer: &mut Vec<u8>, capacity: usize) {
     const LONG: usize = 1 << 20;
     /// Size of a block that glibc always maps. Its unused pages cost no memory.
