@@ -162,28 +162,10 @@ class Decoder:
     ) -> None:
         self._buffers, self._sent_class, self._sent = dict(enumerate(buffers)), sent_class, functools.cache(sent)
         self._keys_seconds = _KEYS_SECONDS + length * _KEYS_SECONDS_PER_BYTE
-        self._containers = {
-            "list": list,
-            "tuple": tuple,
-            "set": lambda items: self._filled(set(), items, items),
-            "frozenset": lambda items: frozenset(items if self._filled(set(), items, items) else ()),
-            "dict": lambda parts: self._filled({}, parts[::2], list(zip(parts[::2], parts[1::2], strict=True))),
-        }
-        self._builders = _BUILDERS | {
-            "bytes": (lambda number: bytes(self.buffer(number)), "int"),
-            "bytearray": (lambda number: bytearray(self.buffer(number)), "int"),
-            "member": (self._member, "str *"),
-            "instance": (self._instance, "str * dict"),
-            "exception": (self._exception, "str tuple dict"),
-        }
 
     def buffer(self, number: int) -> memoryview:
         """Returns a buffer. Each can be used once."""
         return self._buffers.pop(number)
-
-    def release(self) -> None:
-        """Drops the unused buffers, which may keep a file open. A decoder itself lasts until the next garbage collection."""
-        self._buffers.clear()
 
     def decode(self, tree: object, is_operand: bool = False, is_expanded: bool = False) -> object:
         """Returns the value of a tree. Raises any `Exception` if the tree is malformed.
@@ -201,14 +183,14 @@ class Decoder:
         for at, part in enumerate(parts):
             if type(part) in (list, dict):
                 parts[at] = self.decode(part, computes or (name == "dict" and at % 2 == 0), expands)
-        if name in self._containers:
-            return self._containers[name](parts)
-        build, kinds = self._builders[name]
+        if name in _CONTAINERS:
+            return _CONTAINERS[name](self, parts)
+        build, kinds = _METHODS.get(name) or _BUILDERS[name]
         if not all(_fits(*pair) for pair in zip(parts, kinds.split(), strict=True)):
             raise ValueError(f"an argument of `{name}` has a wrong type")
         if name in _ZONED and type(parts[1]) is str and _system.refusal(f"/zones/{parts[1]}"):
             raise ValueError("the name of a time zone is not valid")
-        value = build(*parts)
+        value = build(self, *parts) if name in _METHODS else build(*parts)
         if is_operand and name == "int" and value.bit_length() > _OPERAND_BITS:
             raise ValueError("an integer has too many digits for its place")
         if is_expanded and name in ("range", "range_index") and len(value) > _EXPANDED_ITEMS:
@@ -272,3 +254,21 @@ class Decoder:
         if notes is not None:
             vars(made)["__notes__"] = notes if _fits(notes, "[str]") else []
         return made
+
+
+# These tables are not part of a decoder: that cycle would keep its buffers, and so their file, until a garbage collection.
+_CONTAINERS: dict[str, Callable[[Decoder, list], object]] = {
+    "list": lambda _, items: items,
+    "tuple": lambda _, items: tuple(items),
+    "set": lambda decoder, items: decoder._filled(set(), items, items),
+    "frozenset": lambda decoder, items: frozenset(items if decoder._filled(set(), items, items) else ()),
+    "dict": lambda decoder, parts: decoder._filled({}, parts[::2], list(zip(parts[::2], parts[1::2], strict=True))),
+}
+# Builders that get the decoder before their arguments.
+_METHODS: dict[str, tuple[Callable, str]] = {
+    "bytes": (lambda decoder, number: bytes(decoder.buffer(number)), "int"),
+    "bytearray": (lambda decoder, number: bytearray(decoder.buffer(number)), "int"),
+    "member": (Decoder._member, "str *"),
+    "instance": (Decoder._instance, "str * dict"),
+    "exception": (Decoder._exception, "str tuple dict"),
+}

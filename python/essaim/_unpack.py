@@ -81,7 +81,6 @@ class Unpacker:
             stray, parts = sections.split(content(output))
             read = functools.partial(self._in_file, output, list(itertools.accumulate(map(len, [stray, *parts])))[1:], defers)
         outcomes = [read(tree, decoder, peer) if type(tree) in (list, dict) else Outcome(tree) for tree in report["values"]]
-        decoder.release()
         for position, (name, here) in native.items():
             try:
                 if found := _check.difference(here, outcomes[position]):

@@ -2,6 +2,7 @@
 
 import enum
 import functools
+import gc
 import io
 import itertools
 import json
@@ -83,6 +84,17 @@ def raised(name, *args, **attributes):
 
 def group(inner):
     return raised("builtins:ExceptionGroup", "group", ["list", inner])[3]
+
+
+def test_a_malformed_output_is_freed_without_the_collector(request):
+    gc.disable()
+    request.addfinalizer(gc.enable)
+    parts = [json.dumps({"values": [1], "stdout": "", "stderr": "", "warnings": 1}).encode(), bytes(8)]
+    output = b"".join([*parts, sections.trailer(parts)])
+    references = sys.getrefcount(output)
+    (only,) = Unpacker(SENT, allows_pickle=False).outcomes(output, 1, "liar")
+    remaining = sys.getrefcount(output)
+    assert (type(only.error), remaining) == (BadResult, references)
 
 
 def test_honest_outputs_are_read():
