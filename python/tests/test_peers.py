@@ -174,8 +174,9 @@ def test_a_worker_that_lies_is_outvoted(worker, tmp_path, capsys):
             assert swarm.submit(read, 0).result() == "right"
     with Swarm(cpus=0, trust="own", data=data, peers=[liar.address]) as swarm:
         assert swarm.submit(read, 0).result() == "right"
-        change_copy()
-        assert swarm.submit(read, 0).result() == "wrong", "the worker does not lie"
+        # A worker notices the change if 30 seconds have passed since it fetched the file. Compiling can take that long.
+        answers = (change_copy() or swarm.submit(read, 0).result() for _ in range(3))
+        assert "wrong" in answers, "the worker does not lie"
     with Swarm(cpus=0, trust="quorum", data=data, peers=[one.address for one in [liar, *honest]]) as swarm:
         assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
     # To another author, it is right in one map, and lies in the next.
