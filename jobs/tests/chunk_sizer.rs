@@ -153,6 +153,21 @@ fn one_expensive_item_after_a_cheap_one_does_not_end_the_trials() {
 }
 
 #[test]
+fn one_delayed_run_does_not_make_the_chunks_tiny() {
+    for (start, delay) in [(MILLI / 20, 35), (3 * MILLI, 35), (MILLI / 20, 140), (3 * MILLI, 140)] {
+        for delayed in 0..10 {
+            let mut sizer = ChunkSizer::new(InputSize::range(10_000_000));
+            let mut delays = (0..).map(|run| if run == delayed { delay * MILLI } else { 0 });
+            while let Some((_, len)) = sizer.next_trial() {
+                sizer.measured(len, start + 20 * len + delays.next().unwrap(), 8);
+            }
+            let size = sizer.choose(2);
+            assert!(size.block.get() >= 8_192, "{start} ns, {delay} ms in run {delayed}: {size:?}");
+        }
+    }
+}
+
+#[test]
 fn trials_are_a_small_part_of_a_short_job() {
     for (total, nanos) in [(2_000, MILLI), (1_000_000, 1_000), (20_000, 100_000), (500_000, 10_000)]
     {

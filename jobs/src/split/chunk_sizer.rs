@@ -316,9 +316,16 @@ impl ChunkSizer {
 
     /// Returns the CPU time used by trial runs and the time allowed for them, in nanoseconds. The
     /// time of one item per trial does not count.
+    ///
+    /// A run counts only as far as the one before it explains its time. Otherwise, a single delay,
+    /// such as that of a cold start, would end the trial while the pieces are too short.
     fn spent_and_budget(&self) -> (u64, u64) {
         let one = self.one_item_nanos();
-        let work = self.trials.iter().map(|piece| piece.nanos.saturating_sub(one)).sum();
+        let beyond = |piece: &Trial| piece.nanos.saturating_sub(one);
+        let work = sum(self.trials.array_windows().map(|[before, piece]| {
+            let grown = beyond(before).saturating_mul(piece.len.div_ceil(before.len));
+            beyond(piece).min(grown.saturating_mul(2).saturating_add(one))
+        }));
         let Some(total) = self.input.total else { return (work, BUDGET_NANOS) };
         let covered = sum(self.trials.iter().map(|piece| piece.len));
         let all = work as f64 * total as f64 / covered.max(1) as f64;
@@ -525,7 +532,7 @@ impl ChunkSizer {
     }
 }
 
-/// Adds lengths. Pieces of a range can be nearly as long as the largest integer.
-fn sum(lengths: impl Iterator<Item = u64>) -> u64 {
-    lengths.fold(0, u64::saturating_add)
+/// Adds lengths or times. Pieces of a range can be nearly as long as the largest integer.
+fn sum(numbers: impl Iterator<Item = u64>) -> u64 {
+    numbers.fold(0, u64::saturating_add)
 }
