@@ -177,3 +177,14 @@ fn report(reporter: &Reporter, login: &Login, error: &Error, name: &'static str)
     let fields = json!({ "host": login.to_string(), "message": message, "hint": hint });
     reporter.report(format!("essaim: host {login}: {error}"), name, fields);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pause_before_a_second_login_grows_with_the_hosts_up_to_a_minute() {
+        let seconds = [1, 8, 9, 50, HOSTS].map(|hosts| first_pause(hosts).as_secs());
+        assert_eq!(seconds, [2, 2, 4, 14, 60]);
+    }
+}
