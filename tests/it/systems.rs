@@ -147,12 +147,6 @@ fn is_running(process: u32) -> bool {
     system.process(id).is_some_and(|it| it.status() != ProcessStatus::Zombie)
 }
 
-fn has_stopped(process: u32) -> bool {
-    let threads = fs::read_dir(format!("/proc/{process}/task")).unwrap().flatten();
-    let mut states = threads.flat_map(|thread| fs::read_to_string(thread.path().join("status")));
-    states.all(|text| text.contains("State:\tT"))
-}
-
 fn status(world: &World, home: &Path) -> Value {
     let ran = run(world.at(home, "status").arg("--json"), b"");
     ran.values().pop().unwrap_or_default()
@@ -176,7 +170,7 @@ fn a_sandbox_process_ends_with_its_killed_node_even_if_it_is_suspended() {
         assert!(is_running(sandbox) && (!is_suspended || process::signal(sandbox, "STOP")));
         // The plain build relies on SIGHUP, which Linux sends only if all threads have stopped already.
         if is_suspended && cfg!(all(target_os = "linux", not(linux))) {
-            until("the sandbox process stops", || has_stopped(sandbox));
+            until("the sandbox process stops", || process::has_stopped(sandbox));
         }
         worker.kill();
         until("the sandbox process ends", || !is_running(sandbox));

@@ -29,6 +29,16 @@ pub fn is_running(process: u32) -> bool {
     stat(&process.to_string()).first().is_some_and(|state| state != "Z")
 }
 
+/// True if a process exists, and a signal has stopped all its threads.
+#[must_use]
+pub fn has_stopped(process: u32) -> bool {
+    let Ok(threads) = std::fs::read_dir(format!("/proc/{process}/task")) else { return false };
+    threads
+        .flatten()
+        .map(|thread| stat(&format!("{process}/task/{}", thread.file_name().display())))
+        .all(|fields| fields.first().is_none_or(|state| state == "T"))
+}
+
 /// Returns the parent of a process, or of the process to which a thread belongs.
 #[must_use]
 pub fn parent(process: u32) -> Option<u32> {
