@@ -154,7 +154,7 @@ def test_a_forked_process_does_not_keep_the_node_alive(script):
     assert script(text).stdout.readline() == "ended\n"
 
 
-def test_a_worker_that_lies_is_outvoted(worker, tmp_path, capsys):
+def test_a_worker_that_lies_is_outvoted(worker, start, tmp_path, capsys):
     """The liar is a real node whose copy of a data file is changed after it has been verified."""
 
     def read(_):
@@ -166,19 +166,26 @@ def test_a_worker_that_lies_is_outvoted(worker, tmp_path, capsys):
             with copy.open("r+b") as file:
                 file.write(b"wrong")
 
+    def outvoted():
+        listed, _ = start(command(), "peers", "--json", "--home", home, "--peer", liar.address).communicate()
+        return [one["peer"][:8] for one in map(json.loads, listed.splitlines()) if one["outvoted"]]
+
     liar, *honest = (worker(stranger=True) for _ in range(3))
-    data = {"truth": b"right" * 100_000}
+    data, home = {"truth": b"right" * 100_000}, tmp_path / "author"
     for one in honest:
         # A result is believed unchecked if no other worker is ready within ten seconds.
         with Swarm(cpus=0, trust="own", data=data, peers=[one.address]) as swarm:
             assert swarm.submit(read, 0).result() == "right"
-    with Swarm(cpus=0, trust="own", data=data, peers=[liar.address]) as swarm:
+    with Swarm(cpus=0, trust="own", home=home, data=data, peers=[liar.address]) as swarm:
         assert swarm.submit(read, 0).result() == "right"
         # A worker notices the change if 30 seconds have passed since it fetched the file. Compiling can take that long.
         answers = (change_copy() or swarm.submit(read, 0).result() for _ in range(3))
         assert "wrong" in answers, "the worker does not lie"
-    with Swarm(cpus=0, trust="quorum", data=data, peers=[one.address for one in [liar, *honest]]) as swarm:
-        assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
+    with Swarm(cpus=0, trust="quorum", home=home, data=data, peers=[one.address for one in [liar, *honest]]) as swarm:
+        while not (caught := outvoted()):
+            change_copy()
+            assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
+        assert caught == [liar.peer]
     # To another author, it is right in one map, and lies in the next.
     with Swarm(cpus=1, home=tmp_path / "other", data=data, peers=[liar.address]) as swarm:
         while not swarm.bound():
