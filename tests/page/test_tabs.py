@@ -167,11 +167,18 @@ def test_a_tab_behind_a_proxy_with_tls_returns_after_a_freeze_a_locked_screen_an
         session = context.new_cdp_session(screen.page)
         session.send("Debugger.enable")
 
-        def event(name):
-            return lambda: screen.page.evaluate(f"document.dispatchEvent(new Event('{name}'))")
+        def freeze():
+            # The event alone stops no timers, and the page would connect again at the next answer to its regular request.
+            with screen.page.expect_event("requestfailed", lambda request: request.url.endswith("/about")):
+                screen.page.route("**/about", lambda route: route.abort())
+            screen.page.evaluate("document.dispatchEvent(new Event('freeze'))")
+
+        def resume():
+            screen.page.evaluate("document.dispatchEvent(new Event('resume'))")
+            screen.page.unroute("**/about")
 
         for interrupt, end in [
-            (event("freeze"), event("resume")),
+            (freeze, resume),
             # A locked screen stops the page without an event.
             (lambda: session.send("Debugger.pause"), lambda: session.send("Debugger.resume")),
             (proxy.change_network, None),
