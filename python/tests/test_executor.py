@@ -14,7 +14,7 @@ from pathlib import Path
 
 import joblib
 import pytest
-from conftest import forever, spin, until, waves
+from conftest import IS_WINDOWS, forever, spin, until, waves
 
 import essaim
 from essaim import BrokenSwarm, CallFailed, CannotSend, Swarm
@@ -23,7 +23,11 @@ from essaim._sizer import Sizer
 
 
 def saved_jobs(swarm):
-    return list(Path(swarm._session.dispatcher.node["home"], "jobs").iterdir())
+    jobs = Path(swarm._session.dispatcher.node["home"], "jobs")
+    if IS_WINDOWS:
+        # All jobs link to one program. While any has it open, Wine keeps its deleted names, and with them the folders.
+        return [folder for folder, _, files in os.walk(jobs) if set(files) - {"program"}]
+    return list(jobs.iterdir())
 
 
 def test_a_map_returns_all_results_in_order_and_leaves_nothing_behind(swarm):
