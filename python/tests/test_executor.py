@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import ctypes
 import gc
 import http.client
 import itertools
@@ -24,7 +25,7 @@ from essaim._sizer import Sizer
 
 def saved_jobs(swarm):
     jobs = Path(swarm._session.dispatcher.node["home"], "jobs")
-    if IS_WINDOWS:
+    if IS_WINDOWS and hasattr(ctypes.windll.ntdll, "wine_get_version"):
         # All jobs link to one program. While any has it open, Wine keeps its deleted names, and with them the folders.
         return [folder for folder, _, files in os.walk(jobs) if set(files) - {"program"}]
     return list(jobs.iterdir())
