@@ -15,13 +15,16 @@ import math
 
 # Range of the processor time that a batch should take, in seconds.
 _SHORTEST, _LONGEST = 0.020, 0.100
-# Processor time that a batch of a wave takes at most, in seconds. Most take far less.
+# Processor time that a batch of a wave should take at most, in seconds. Most take far less.
 _PROBING = 0.200
 # Processor time from which on a batch shows the cost of its calls, in seconds. The first wave needs `_LONGEST`,
 # because the first chunk of a new process can take as long as this.
 _MEASURABLE = 0.040
 # Minimum ratio of that time to that of a single call, which may all be the chunk's own cost: Windows copies an image for each.
 _ABOVE_SINGLE = 2
+# A batch may be slow by chance. If it takes less than `_CERTAIN` seconds, and would lead to more than `_MANY` batches per core,
+# it is doubted: a wave of larger batches follows. This happens to at most `_DOUBTS` batches per core.
+_CERTAIN, _MANY, _DOUBTS = 0.400, 256, 16
 # Number of batches per core in a wave, and in a job that is long enough for it.
 _WAVE, _BALANCED = 2, 16
 # Maximum ratio of the size of a batch in the last wave to the number of calls in all earlier waves.
@@ -47,6 +50,10 @@ class Sizer:
         self._sampled = 0
         # Shortest processor time of a batch of the first wave.
         self._single = _LONGEST
+        # Number of cores, and of waiting calls per core, in the last plan.
+        self._cores = self._per_core = 1
+        # Number of doubted batches, and minimum size of the batches of further waves.
+        self._doubted, self._least = 0, 1
         self._begin_wave()
 
     def _begin_wave(self) -> None:
@@ -71,9 +78,11 @@ class Sizer:
             self._seconds = self._confirmed()
             self._begin_wave()
         target = _PROBING if self.is_probing else min(max(waiting * self._seconds / (cores * _BALANCED), _SHORTEST), _LONGEST)
+        self._cores, self._per_core = cores, math.ceil(waiting / cores)
         # The number of cores is a claim of peers, too.
-        share = max(math.ceil(waiting / cores), int(_SHORTEST / self._seconds))
-        size = max(1, min(int(target / self._seconds), share, _MOST_CALLS))
+        share = max(self._per_core, int(_SHORTEST / self._seconds))
+        size = max(int(target / self._seconds), self._least if self.is_probing else 1)
+        size = max(1, min(size, share, _MOST_CALLS))
         count = math.ceil(waiting / size)
         if self.is_probing:
             count = max(0, min(count, self._wave_length(size, count, cores, now) - self._sent))
@@ -107,7 +116,11 @@ class Sizer:
             self._single = min(self._single, per_call)
         measurable = max(_MEASURABLE, min(_ABOVE_SINGLE * self._single, _LONGEST)) if calls > 1 else _MEASURABLE
         if seconds is not None and seconds >= (_LONGEST if is_first_wave else measurable):
-            self._measured.add(stranger)
+            batches = self._per_core / max(1, int(_LONGEST / per_call))
+            if seconds < _CERTAIN and batches > _MANY and self._doubted < _DOUBTS * self._cores:
+                self._doubted, self._least = self._doubted + 1, max(self._least, 2 * calls)
+            else:
+                self._measured.add(stranger)
         is_alone = self._finished >= self._sent and len(self._claims) == 1
         if "" in self._measured or len(self._measured) > (0 if is_alone else 1):
             self.is_probing, self._seconds = False, self._confirmed()

@@ -55,8 +55,9 @@ def after_first_wave(calls, seconds):
     return sizer
 
 
-def test_long_calls_do_not_share_chunks():
-    assert after_first_wave(1_004, 0.150).plan(1_000, 2, 0) == (1, 1_000)
+@pytest.mark.parametrize(("calls", "seconds"), [(500, 0.150), (10**6, 0.500)])
+def test_long_calls_do_not_share_chunks(calls, seconds):
+    assert after_first_wave(calls + 4, seconds).plan(calls, 2, 0) == (1, calls)
 
 
 def test_a_slow_start_of_the_first_chunk_is_not_taken_for_the_cost_of_a_call():
@@ -82,7 +83,25 @@ def test_single_calls_of_a_later_wave_show_their_cost():
     assert not sizer.is_probing
 
 
-@pytest.mark.parametrize(("start", "call", "batches"), [(0.060, 1e-5, range(100)), (0.001, 0.060, range(19_900, 20_001))])
+def test_many_slow_batches_of_an_overdue_wave_let_all_calls_be_sent():
+    sizer = Sizer()
+    assert [sizer.plan(20_000, 2, now) for now in [0, 2]] == [(1, 4), (1, 2_044)]
+    for _ in range(40):
+        sizer.record(1, 0.150)
+    assert sizer.plan(18_000, 2, 5) == (1, 18_000)
+
+
+@pytest.mark.parametrize("start", [0.001, 0.050])
+@pytest.mark.parametrize("slow", range(0, 20, 4))
+def test_one_slow_batch_does_not_cause_thousands_of_chunks(start, slow):
+    numbers = itertools.count()
+    assert sum(waves(20_000, 2, lambda nth, size: (0.300 if next(numbers) == slow else start + size * 1e-5, ""))) < 600
+
+
+@pytest.mark.parametrize(
+    ("start", "call", "batches"),
+    [(0.060, 1e-5, range(100)), (0.150, 1e-5, range(600)), *((0.001, call, range(19_900, 20_001)) for call in [0.060, 0.150])],
+)
 def test_a_slow_start_of_each_chunk_is_told_from_the_cost_of_its_calls(start, call, batches):
     counts = waves(20_000, 2, lambda nth, size: (start + size * call, ""))
     assert sum(counts) in batches and len(counts) < 10
