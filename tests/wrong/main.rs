@@ -1,7 +1,8 @@
 //! Tests of the messages for wrong arguments and inputs. The `*.trycmd` files beside this file
 //! contain them as a person sees them.
 //!
-//! Text that differs from run to run is written as `[..]`. After a message has changed, run
+//! Text that differs from run to run is written as `[..]`. A line `...` at the start of a job
+//! stands for the reports of progress that a slow machine adds. After a message has changed, run
 //! `TRYCMD=overwrite cargo test --test wrong` and read the changes.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
