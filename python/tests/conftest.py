@@ -1,6 +1,7 @@
 """Swarms and workers for the tests. They use loopback, and folders of their own."""
 
 import contextlib
+import ctypes
 import importlib.util
 import json
 import os
@@ -174,6 +175,15 @@ def waves(calls, cores, answer):
         for nth in range(count):
             sizer.record(size, *answer(nth, size))
     return counts
+
+
+def jobs_in(home):
+    """Returns the folders of the jobs that are saved in a home."""
+    jobs = Path(home, "jobs")
+    if IS_WINDOWS and hasattr(ctypes.windll.ntdll, "wine_get_version"):
+        # All jobs link to one program. While any has it open, Wine keeps its deleted names, and with them the folders.
+        return [folder for folder, _, files in os.walk(jobs) if set(files) - {"program"}]
+    return list(jobs.iterdir())
 
 
 def until(condition):

@@ -3,7 +3,6 @@
 import asyncio
 import concurrent.futures
 import contextlib
-import ctypes
 import gc
 import http.client
 import itertools
@@ -11,11 +10,10 @@ import os
 import random
 import uuid
 from os import urandom
-from pathlib import Path
 
 import joblib
 import pytest
-from conftest import IS_WINDOWS, forever, spin, until, waves
+from conftest import forever, jobs_in, spin, until, waves
 
 import essaim
 from essaim import BrokenSwarm, CallFailed, CannotSend, Swarm
@@ -24,11 +22,7 @@ from essaim._sizer import Sizer
 
 
 def saved_jobs(swarm):
-    jobs = Path(swarm._session.dispatcher.node["home"], "jobs")
-    if IS_WINDOWS and hasattr(ctypes.windll.ntdll, "wine_get_version"):
-        # All jobs link to one program. While any has it open, Wine keeps its deleted names, and with them the folders.
-        return [folder for folder, _, files in os.walk(jobs) if set(files) - {"program"}]
-    return list(jobs.iterdir())
+    return jobs_in(swarm._session.dispatcher.node["home"])
 
 
 def test_a_map_returns_all_results_in_order_and_leaves_nothing_behind(swarm):

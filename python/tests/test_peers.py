@@ -7,7 +7,7 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from conftest import CTRL_C, forever, interrupt, spin, unix, until
+from conftest import CTRL_C, forever, interrupt, jobs_in, spin, unix, until
 
 from essaim import BrokenSwarm, Swarm, SwarmError, _files, _journal, _modules, _system
 from essaim._connection import command
@@ -145,7 +145,7 @@ def test_calls_that_nobody_can_attach_end_with_their_process(script, tmp_path):
     process = script(f"import essaim\ndef f():\n  while True: pass\nessaim.Swarm(cpus=1, home=r'{home}').submit(f).result()")
     until(lambda: list(home.glob("jobs/[0-9a-f]*")))
     process.kill()
-    until(lambda: not list(home.glob("jobs/*")))
+    until(lambda: not jobs_in(home))
 
 
 @unix("fork")
