@@ -6,6 +6,7 @@ import re
 
 _SPELLINGS = {
     "--block": "chunksize=…",
+    "--copies 2": "copies=2",
     "--copies": "copies=…",
     "--cores": "cores=…",
     "--cpus 1": "Swarm(cpus=1)",

@@ -172,16 +172,13 @@ def test_a_worker_that_lies_is_outvoted(worker, start, tmp_path, capsys):
 
     liar, *honest = (worker(stranger=True) for _ in range(3))
     data, home = {"truth": b"right" * 100_000}, tmp_path / "author"
-    for one in honest:
-        # A result is believed unchecked if no other worker is ready within ten seconds.
-        with Swarm(cpus=0, trust="own", data=data, peers=[one.address]) as swarm:
-            assert swarm.submit(read, 0).result() == "right"
     with Swarm(cpus=0, trust="own", home=home, data=data, peers=[liar.address]) as swarm:
         assert swarm.submit(read, 0).result() == "right"
         # A worker notices the change if 30 seconds have passed since it fetched the file. Compiling can take that long.
         answers = (change_copy() or swarm.submit(read, 0).result() for _ in range(3))
         assert "wrong" in answers, "the worker does not lie"
-    with Swarm(cpus=0, trust="quorum", home=home, data=data, peers=[one.address for one in [liar, *honest]]) as swarm:
+    # A quorum would believe the liar if no other worker were ready within ten seconds.
+    with Swarm(cpus=0, copies=2, home=home, data=data, peers=[one.address for one in [liar, *honest]]) as swarm:
         while not (caught := outvoted()):
             change_copy()
             assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
@@ -236,6 +233,15 @@ def test_the_command_runs_scripts_with_the_interpreter_of_the_wheel(tmp_path, st
     (tmp_path / "six.py").write_text("print(6 * int(input()))")
     printed, messages = start(command(), "run", "--no-mdns", tmp_path / "six.py", ":::", "7").communicate()
     assert printed == "42\n", messages
+
+
+@pytest.mark.parametrize(("trust", "cpus", "warnings"), [("quorum", 0, 1), ("audit", 0, 1), ("audit", 1, 0), ("own", 0, 0)])
+def test_results_that_nobody_could_check_come_with_one_warning(worker, capsys, trust, cpus, warnings):
+    with Swarm(cpus=cpus, trust=trust, peers=[worker(stranger=True).address]) as swarm:
+        for expected in [warnings, 0]:
+            assert swarm.submit(abs, -1).result() == 1
+            told = capsys.readouterr().err
+            assert told.count("believed unchecked") == told.count("cpus=1), this machine checks; copies=2") == expected, told
 
 
 def test_a_map_among_strangers_earns_the_bound_that_is_asked_for(worker):

@@ -28,8 +28,12 @@ const LONG_BYTES: u64 = 1 << 20;
 const LOOK: Duration = Duration::from_millis(100);
 
 impl Observer for Client {
-    /// Passes the warning on that a liar has returned results in other jobs.
-    fn event(&self, Event { fields, .. }: Event) {
+    /// Passes a warning on. The one about a liar's results in other jobs gets the words of Python.
+    fn event(&self, Event { name, fields, .. }: Event) {
+        if name != "doubted" {
+            self.send("warning", 0, fields, &[]);
+            return;
+        }
         let message = format!(
             "earlier results may be wrong: a machine that was caught with a wrong result had returned {} of calls",
             count(fields["results"].as_u64().unwrap_or_default(), "other group")

@@ -78,6 +78,8 @@ pub struct Jobs {
     events: SelectAll<BoxStream<'static, Event>>,
     /// Sources that wait for the permission to open a job, the earliest first.
     asking: Vec<(Source, oneshot::Sender<oneshot::Sender<Added>>)>,
+    /// True if the warning about unchecked results is still to be given here. The follower of a run gives its own.
+    warns_of_unchecked: bool,
 }
 
 impl Jobs {
@@ -92,13 +94,15 @@ impl Jobs {
             requests,
             runtime: Handle::current(),
         };
-        (Jobs { steps: Steps::default(), service, reporter, events, asking: Vec::new() }, step)
+        let (steps, asking) = (Steps::default(), Vec::new());
+        (Jobs { steps, service, reporter, events, asking, warns_of_unchecked: false }, step)
     }
 
     /// Starts a run that consists of pushed jobs alone. Its task ends when the entrance is dropped, and
     /// all jobs are deleted or left. The reporter gets the warnings that concern several jobs.
     pub fn start(service: &Service, reporter: Reporter) -> (Step, JoinHandle<()>) {
         let (mut jobs, step) = Jobs::new(service, reporter);
+        jobs.warns_of_unchecked = true;
         let run = async move {
             while !jobs.events.is_empty() {
                 if let News::Failed(_, error) = jobs.next().await {
@@ -193,6 +197,10 @@ impl Jobs {
                 let own = self.steps.entry(id)?.job.opened.outputs.bound();
                 let doubts = self.steps.on_end(id, End::clone(&end), &own);
                 doubts.into_iter().for_each(|doubt| report_doubt(&self.reporter, doubt));
+                if end.progress.checks.unchecked > 0 && std::mem::take(&mut self.warns_of_unchecked)
+                {
+                    report_unchecked(&self.reporter);
+                }
                 let (bounds, job) = ((own, self.steps.bound), &mut self.steps.entry(id)?.job);
                 let end = JobEnd { end: *end, fatal: job.fatal.take(), bounds };
                 // The holder may have gone.
@@ -269,6 +277,13 @@ impl Drop for Jobs {
     fn drop(&mut self) {
         self.steps.take_all().iter().for_each(|entry| entry.job.opened.outputs.close());
     }
+}
+
+fn report_unchecked(reporter: &Reporter) {
+    let message =
+        "results of a peer were believed unchecked, because no other machine could check them";
+    let hint = "with --cpus 1, this machine checks; --copies 2 waits for a second peer";
+    reporter.warn(&Diagnostic::new(message, hint), "unchecked");
 }
 
 /// Warns that a peer with a wrong result has returned `results` results in other jobs of the run.
