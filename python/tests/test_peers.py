@@ -12,6 +12,8 @@ from conftest import CTRL_C, forever, interrupt, jobs_in, spin, unix, until
 from essaim import BrokenSwarm, Swarm, SwarmError, _files, _journal, _modules, _system
 from essaim._connection import command
 
+UNCHECKED = "no other machine can check the results of a peer"
+
 # Prints the identifier of a map when some of its calls have ended, and then waits for all.
 SLOW_MAP = f"""{CTRL_C}
 import dataclasses, time, essaim
@@ -166,7 +168,7 @@ def test_a_worker_that_lies_is_outvoted(worker, start, tmp_path, capsys):
             with copy.open("r+b") as file:
                 file.write(b"wrong")
 
-    def outvoted():
+    def outvoted(home):
         listed, _ = start(command(), "peers", "--json", "--home", home, "--peer", liar.address).communicate()
         return [one["peer"][:8] for one in map(json.loads, listed.splitlines()) if one["outvoted"]]
 
@@ -177,12 +179,17 @@ def test_a_worker_that_lies_is_outvoted(worker, start, tmp_path, capsys):
         # A worker notices the change if 30 seconds have passed since it fetched the file. Compiling can take that long.
         answers = (change_copy() or swarm.submit(read, 0).result() for _ in range(3))
         assert "wrong" in answers, "the worker does not lie"
-    # A quorum would believe the liar if no other worker were ready within ten seconds.
-    with Swarm(cpus=0, copies=2, home=home, data=data, peers=[one.address for one in [liar, *honest]]) as swarm:
-        while not (caught := outvoted()):
-            change_copy()
-            assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
-        assert caught == [liar.peer]
+    for author, checks in [(home, {"copies": 2}), (tmp_path / "quorum", {"trust": "quorum"})]:
+        with Swarm(cpus=0, **checks, home=author, data=data, peers=[one.address for one in [liar, *honest]]) as swarm:
+            told = ""
+            while not (caught := outvoted(author)):
+                change_copy()
+                results = set(swarm.map(read, range(40), chunksize=1))
+                told += capsys.readouterr().err
+                # A quorum believes the liar, with a warning, if no other worker is ready within ten seconds.
+                assert results == {"right"} or ("trust" in checks and UNCHECKED in told)
+            assert caught == [liar.peer]
+    capsys.readouterr()
     # To another author, it is right in one map, and lies in the next.
     with Swarm(cpus=1, home=tmp_path / "other", data=data, peers=[liar.address]) as swarm:
         while not swarm.bound():
@@ -241,7 +248,15 @@ def test_results_that_nobody_could_check_come_with_one_warning(worker, capsys, t
         for expected in [warnings, 0]:
             assert swarm.submit(abs, -1).result() == 1
             told = capsys.readouterr().err
-            assert told.count("believed unchecked") == told.count("cpus=1), this machine checks; copies=2") == expected, told
+            assert told.count(UNCHECKED) == told.count("cpus=1), this machine checks; copies=2") == expected, told
+
+
+def test_the_warning_about_unchecked_results_comes_while_the_map_runs(worker, capsys):
+    with Swarm(cpus=0, peers=[worker(stranger=True).address]) as swarm:
+        results = swarm.map(lambda is_last: is_last and forever(), [False, True], chunksize=1)
+        assert next(results) is False
+        until(lambda: UNCHECKED in capsys.readouterr().err)
+        swarm.shutdown(cancel_futures=True)
 
 
 def test_a_map_among_strangers_earns_the_bound_that_is_asked_for(worker):

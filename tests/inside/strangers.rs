@@ -55,3 +55,21 @@ fn a_run_says_that_nobody_checks_its_only_stranger() {
     let hint = &wait_for(&events, "unchecked")["hint"];
     assert!(hint.as_str().unwrap().contains("--cpus 1"), "{hint}");
 }
+
+// The runtime has one thread, so that the subscriber gets the events of all tasks.
+#[tokio::test]
+async fn the_library_says_once_that_nobody_checks_its_only_stranger() {
+    let world = World::new("library-stranger");
+    let worker = Worker::start(world.alone("join"));
+    let log = world.dir.path().join("log");
+    let subscriber = tracing_subscriber::fmt().with_writer(std::fs::File::create(&log).unwrap());
+    let _subscribed = tracing::subscriber::set_default(subscriber.finish());
+    let swarm = crate::host::join(&world, 0, &[&worker]).await;
+    let program = swarm.program(guest("echo")).await.unwrap();
+    for number in [1, 2] {
+        assert_eq!(swarm.map::<_, u64>(&program, [number]).await.unwrap(), [number]);
+    }
+    swarm.shutdown().await;
+    let log = std::fs::read_to_string(log).unwrap();
+    assert_eq!(log.matches("no other machine can check the results").count(), 1, "{log}");
+}

@@ -33,7 +33,6 @@ pub struct ProgressView {
     /// Time at which a peer was last seen getting ready, or else the start.
     prepared: Instant,
     reported_alone: bool,
-    reported_unchecked: bool,
     /// True if a peer has worked on the job.
     has_had_peers: bool,
     template: &'static str,
@@ -58,7 +57,6 @@ impl ProgressView {
             last_line: now,
             prepared: now,
             reported_alone: false,
-            reported_unchecked: false,
             has_had_peers: false,
             template: "",
             rate: Rate::default(),
@@ -83,11 +81,6 @@ impl ProgressView {
         if is_alone && !self.reported_alone && self.prepared.elapsed() > ALONE_AFTER {
             self.reported_alone = true;
             self.report_alone(state);
-        }
-        if state.is_unchecked && !std::mem::replace(&mut self.reported_unchecked, true) {
-            let message = "no other machine can check the results of a peer, so they are believed";
-            let hint = "with --cpus 1, this machine checks; --trust own does not wait for a check";
-            self.console.warn(&Diagnostic::new(message, hint), "unchecked");
         }
         if !self.console.shows_bar() && self.last_line.elapsed() > LINE_INTERVAL {
             self.last_line = Instant::now();

@@ -50,6 +50,8 @@ enum Event {
     /// A source has opened a job, or has failed to.
     Opened(Source, Option<Box<Added>>),
     Notice(JobId, Notice),
+    /// A job has believed a result that nobody could check.
+    Unchecked,
     /// A job has ended, or its node has.
     Ended(JobId, Option<Box<End>>),
     /// The holder of a job wants it deleted, or has gone.
@@ -78,8 +80,7 @@ pub struct Jobs {
     events: SelectAll<BoxStream<'static, Event>>,
     /// Sources that wait for the permission to open a job, the earliest first.
     asking: Vec<(Source, oneshot::Sender<oneshot::Sender<Added>>)>,
-    /// True if the warning about unchecked results is still to be given here. The follower of a run gives its own.
-    warns_of_unchecked: bool,
+    reported_unchecked: bool,
 }
 
 impl Jobs {
@@ -95,14 +96,13 @@ impl Jobs {
             runtime: Handle::current(),
         };
         let (steps, asking) = (Steps::default(), Vec::new());
-        (Jobs { steps, service, reporter, events, asking, warns_of_unchecked: false }, step)
+        (Jobs { steps, service, reporter, events, asking, reported_unchecked: false }, step)
     }
 
     /// Starts a run that consists of pushed jobs alone. Its task ends when the entrance is dropped, and
     /// all jobs are deleted or left. The reporter gets the warnings that concern several jobs.
     pub fn start(service: &Service, reporter: Reporter) -> (Step, JoinHandle<()>) {
         let (mut jobs, step) = Jobs::new(service, reporter);
-        jobs.warns_of_unchecked = true;
         let run = async move {
             while !jobs.events.is_empty() {
                 if let News::Failed(_, error) = jobs.next().await {
@@ -125,11 +125,16 @@ impl Jobs {
         debug!(parent: &span, "job added");
         let mut notices = std::mem::replace(&mut opened.notices, mpsc::channel(1).1);
         let mut ended = Some(std::mem::replace(&mut opened.ended, oneshot::channel().1));
-        let mut end = None;
+        let (mut end, mut progress) = (None, opened.progress.clone());
+        let unchecked = async move { progress.wait_for(has_unchecked).await.is_ok() };
+        let mut unchecked = unchecked.boxed().fuse();
         let events = stream::poll_fn(move |context| {
             if let Some(Poll::Ready(last)) = ended.as_mut().map(|it| Pin::new(it).poll(context)) {
                 (ended, end) = (None, Some(Event::Ended(id, last.ok().map(Box::new))));
                 notices.close();
+            }
+            if unchecked.poll_unpin(context) == Poll::Ready(true) {
+                return Poll::Ready(Some(Event::Unchecked));
             }
             // All notices come before the end.
             match std::task::ready!(notices.poll_recv(context)) {
@@ -184,6 +189,7 @@ impl Jobs {
                 }
                 return Some(News::Notice(id, notice));
             }
+            Event::Unchecked => self.report_unchecked(),
             Event::Ended(id, None) => {
                 let job = &mut self.steps.entry(id)?.job;
                 job.opened.outputs.close();
@@ -197,9 +203,8 @@ impl Jobs {
                 let own = self.steps.entry(id)?.job.opened.outputs.bound();
                 let doubts = self.steps.on_end(id, End::clone(&end), &own);
                 doubts.into_iter().for_each(|doubt| report_doubt(&self.reporter, doubt));
-                if end.progress.checks.unchecked > 0 && std::mem::take(&mut self.warns_of_unchecked)
-                {
-                    report_unchecked(&self.reporter);
+                if has_unchecked(&end.progress) {
+                    self.report_unchecked();
                 }
                 let (bounds, job) = ((own, self.steps.bound), &mut self.steps.entry(id)?.job);
                 let end = JobEnd { end: *end, fatal: job.fatal.take(), bounds };
@@ -261,6 +266,14 @@ impl Jobs {
         }
     }
 
+    fn report_unchecked(&mut self) {
+        if !std::mem::replace(&mut self.reported_unchecked, true) {
+            let message = "no other machine can check the results of a peer, so they are believed";
+            let hint = "with --cpus 1, this machine checks; --copies 2 waits for a second peer";
+            self.reporter.warn(&Diagnostic::new(message, hint), "unchecked");
+        }
+    }
+
     fn expect(&mut self, event: impl Future<Output = Event> + Send + 'static) {
         self.events.push(stream::once(event).boxed());
     }
@@ -279,11 +292,8 @@ impl Drop for Jobs {
     }
 }
 
-fn report_unchecked(reporter: &Reporter) {
-    let message =
-        "results of a peer were believed unchecked, because no other machine could check them";
-    let hint = "with --cpus 1, this machine checks; --copies 2 waits for a second peer";
-    reporter.warn(&Diagnostic::new(message, hint), "unchecked");
+fn has_unchecked(progress: &Progress) -> bool {
+    progress.checks.unchecked > 0
 }
 
 /// Warns that a peer with a wrong result has returned `results` results in other jobs of the run.
