@@ -1,15 +1,15 @@
 //! Timers that a test can change, so that it need not wait for their usual values.
 //!
 //! The environment variable `ESSAIM_TEST_TIMERS` lists changes, such as
-//! `Transfers.stall=2s,Nat.forward_after=1s`. A name is that of a struct in `net/tuning.rs` or
-//! `node/tuning.rs`, and of one of its fields.
+//! `Transfers.stall=2s,Nat.forward_after=1s`. A name is that of a struct that `timers!` creates,
+//! as in `net/tuning.rs`, and of one of its fields.
 
 use std::any::Any;
 use std::time::Duration;
 
 const VARIABLE: &str = "ESSAIM_TEST_TIMERS";
 /// Names of the structs of timers.
-const GROUPS: [&str; 9] = [
+const GROUPS: [&str; 10] = [
     "Connections",
     "Dht",
     "Discovery",
@@ -17,6 +17,7 @@ const GROUPS: [&str; 9] = [
     "Nat",
     "Pairing",
     "Removal",
+    "Reports",
     "Transfers",
     "Tuning",
 ];

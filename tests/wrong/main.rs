@@ -1,8 +1,7 @@
 //! Tests of the messages for wrong arguments and inputs. The `*.trycmd` files beside this file
 //! contain them as a person sees them.
 //!
-//! Text that differs from run to run is written as `[..]`. A line `...` at the start of a job
-//! stands for the reports of progress that a slow machine adds. After a message has changed, run
+//! Text that differs from run to run is written as `[..]`. After a message has changed, run
 //! `TRYCMD=overwrite cargo test --test wrong` and read the changes.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -28,6 +27,8 @@ fn messages_name_the_fault_and_a_remedy() {
             .env("XDG_CONFIG_HOME", path("config"))
             .env("XDG_CACHE_HOME", path("cache"))
             .env("NO_COLOR", "1")
+            // A slow machine would add reports of progress.
+            .env("ESSAIM_TEST_TIMERS", "Reports.line_every=1h,Reports.alone_after=1h")
             .case(format!("../tests/wrong/{topic}.trycmd"))
             .run();
     }

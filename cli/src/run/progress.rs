@@ -1,7 +1,9 @@
 //! Display of a run's progress: a bar on a terminal, otherwise plain lines or JSON events.
 
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use essaim_base::timers;
 use essaim_jobs::Diagnostic;
 use essaim_run::{JobView, preparation, summary};
 use indicatif::ProgressBar;
@@ -12,10 +14,16 @@ use crate::format::{count, duration, rate, size};
 use crate::rate::Rate;
 use crate::terminal::{bar_style, bar_width};
 
-/// Interval between two progress reports if there is no progress bar.
-const LINE_INTERVAL: Duration = Duration::from_secs(5);
-/// Time to wait for peers before a run reports that there are none.
-const ALONE_AFTER: Duration = Duration::from_secs(2);
+/// Timers of the reports of progress.
+struct Reports {
+    /// Interval between two reports if there is no progress bar.
+    line_every: Duration,
+    /// Time to wait for peers before a run reports that there are none.
+    alone_after: Duration,
+}
+
+static REPORTS: LazyLock<Reports> =
+    timers!(Reports { line_every: Duration::from_secs(5), alone_after: Duration::from_secs(2) });
 
 /// Layout of the progress bar.
 const BAR: &str = "{wide_bar:.cyan/black.bright} {pos}/{len} · {elapsed} · {msg}";
@@ -78,11 +86,11 @@ impl ProgressView {
         }
         let is_alone =
             state.workers == 0 && state.browser_cores == 0 && state.sealed < state.chunks;
-        if is_alone && !self.reported_alone && self.prepared.elapsed() > ALONE_AFTER {
+        if is_alone && !self.reported_alone && self.prepared.elapsed() > REPORTS.alone_after {
             self.reported_alone = true;
             self.report_alone(state);
         }
-        if !self.console.shows_bar() && self.last_line.elapsed() > LINE_INTERVAL {
+        if !self.console.shows_bar() && self.last_line.elapsed() > REPORTS.line_every {
             self.last_line = Instant::now();
             self.report_line(state);
         }
