@@ -24,7 +24,7 @@ _MEASURABLE = 0.040
 _ABOVE_SINGLE = 2
 # A batch may be slow by chance. If it takes less than `_CERTAIN` seconds, and would lead to more than `_MANY` batches per core,
 # it is doubted: a wave of larger batches follows. This happens to at most `_DOUBTS` batches per core.
-_CERTAIN, _MANY, _DOUBTS = 0.400, 256, 16
+_CERTAIN, _MANY, _DOUBTS = 0.400, 512, 16
 # Number of batches per core in a wave, and in a job that is long enough for it.
 _WAVE, _BALANCED = 2, 16
 # Maximum ratio of the size of a batch in the last wave to the number of calls in all earlier waves.
