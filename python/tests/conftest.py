@@ -64,7 +64,11 @@ def _folders():
     with (
         tempfile.TemporaryDirectory(dir=CACHE, ignore_cleanup_errors=IS_WINDOWS) as data,
         tempfile.TemporaryDirectory(ignore_cleanup_errors=IS_WINDOWS) as runtime,
+        tempfile.TemporaryDirectory(dir=None if IS_WINDOWS else "/var/tmp") as scratch,
     ):
+        # The native programs of root run as another user.
+        os.chmod(scratch, 0o711)
+        os.environ["ESSAIM_SCRATCH"] = scratch
         settings = Path(data, "config", "essaim", "essaim.toml")
         settings.parent.mkdir(parents=True)
         settings.write_text('listen = ["127.0.0.1:0"]\n')
