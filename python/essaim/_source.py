@@ -15,11 +15,11 @@ import linecache
 import os
 import re
 import sys
-import warnings
 from collections.abc import Iterator
 from types import CodeType
 from typing import NamedTuple
 
+from . import _quiet
 from ._errors import CannotSend
 from ._guest import rebuild
 
@@ -116,10 +116,9 @@ def _search(code: CodeType, text: str) -> tuple[rebuild.Source, ast.AST] | None:
         scopes = [imported_by_file, _imported_names(statement)]
         # That of `super()` differs if the top level of the file names `super`.
         for imported in scopes + [names | {"super"} for names in scopes]:
-            with warnings.catch_warnings():
-                warnings.simplefilter("ignore")
+            with _quiet.compiling():
                 try:
-                    again = rebuild.compiled(source, sorted(imported))
+                    again = rebuild.compiled(source._replace(file=_quiet.FILE), sorted(imported))
                 except SyntaxError:
                     continue
             if _is_same(again, code) or _is_rewritten_by_pytest(code, node):
@@ -138,10 +137,9 @@ def _first_line(node: ast.AST) -> int:
 @functools.lru_cache(maxsize=64)
 def _parsed(text: str) -> tuple[ast.Module, dict[str, list[_Candidate]]]:
     """Returns the syntax tree of a text, and its functions by name. A text with errors has none."""
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")
+    with _quiet.compiling():
         try:
-            tree = ast.parse(text)
+            tree = ast.parse(text, _quiet.FILE)
         except (SyntaxError, ValueError):
             tree = ast.Module([], [])
     candidates: dict[str, list[_Candidate]] = {}
@@ -201,10 +199,9 @@ def _check_syntax(source: rebuild.Source, version: tuple[int, int], where: str) 
         return
     text = source.text
     text = f"({text}\n)" if text.startswith("lambda") else f"if 1:\n{text}" if text[0].isspace() else text
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")
+    with _quiet.compiling():
         try:
-            ast.parse(text, feature_version=version)
+            ast.parse(text, _quiet.FILE, feature_version=version)
         except SyntaxError as error:
             message = f"{where} needs a newer Python than the sandbox has, {version[0]}.{version[1]}: {error.msg}"
             raise CannotSend(message, 'write it in the older syntax, or use Swarm(python="scientific")') from None

@@ -3,10 +3,12 @@
 import datetime
 import json
 import math
+import runpy
 import sys
 import time
 import timeit
 import warnings
+from concurrent.futures import ThreadPoolExecutor
 from time import time as now
 
 import numpy as np
@@ -51,6 +53,22 @@ def test_warnings_and_their_filters_travel(swarm, kind):
         ]
         assert swarm.submit(warn, kind).result() == "raised"
     assert not seen
+
+
+def test_threads_that_submit_leave_the_filters_alone(swarm, tmp_path, request):
+    # Both the parser and the compiler warn of each function.
+    lines = [rf"    lambda: ('\d' is {number}) or warnings.warn('careful')," for number in range(60)]
+    (path := tmp_path / "many.py").write_text("\n".join(["import warnings", "functions = [", *lines, "]"]))
+    with pytest.warns((SyntaxWarning, DeprecationWarning)):
+        functions = runpy.run_path(str(path), run_name="__main__")["functions"]
+    request.addfinalizer(lambda interval=sys.getswitchinterval(): sys.setswitchinterval(interval))
+    sys.setswitchinterval(1e-4)
+    with warnings.catch_warnings(), ThreadPoolExecutor(8) as threads:
+        warnings.simplefilter("error")
+        before = list(warnings.filters)
+        futures = list(threads.map(swarm.submit, functions))
+        assert [type(future.exception()) for future in futures] == [UserWarning] * 60
+        assert warnings.filters == before
 
 
 def test_filters_of_the_initializer_take_precedence():

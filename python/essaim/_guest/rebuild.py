@@ -17,6 +17,7 @@ import pickle
 import sys
 import types
 import typing
+import warnings
 import weakref
 
 from . import notices
@@ -171,10 +172,18 @@ def cell(number=None):
     return cells[number] if number in cells else types.CellType()
 
 
+@functools.cache
+def _compiled_quietly(source: tuple[object, ...]) -> types.CodeType:
+    # The host's compiler has given its warnings already. The sandbox has no other thread whose filters this could change.
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        return compiled(source)
+
+
 def function(source, variables, cells):
     """Returns a function without defaults and attributes. Its cells, by the names of their variables, are empty."""
     remember(source)
-    code = compiled(source)
+    code = _compiled_quietly(source)
     return types.FunctionType(code, variables, None, None, tuple(cells.get(name, cell()) for name in code.co_freevars))
 
 

@@ -16,12 +16,11 @@ import shutil
 import stat
 import sys
 import tempfile
-import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, BinaryIO, NamedTuple
+from typing import BinaryIO, NamedTuple
 
-from .. import _files
+from .. import _files, _quiet
 from .._errors import CannotSend
 from .._paths import archive_end
 
@@ -173,13 +172,8 @@ def _bytecode(file: File) -> bytes | None:
             if known.read(16) == header and os.fstat(known.fileno()).st_mtime_ns >= file.version[1]:
                 return _UNCHECKED + known.read()
     try:
-        return _UNCHECKED + marshal.dumps(_compile_quietly(b"".join(_blocks(file))))
+        # The import corrects the name of the file.
+        with _quiet.compiling():
+            return _UNCHECKED + marshal.dumps(compile(b"".join(_blocks(file)), _quiet.FILE, "exec", dont_inherit=True))
     except (SyntaxError, ValueError, RecursionError):
         return None
-
-
-def _compile_quietly(source: bytes) -> Any:
-    """Compiles a module without the warnings that its import gives. The import also corrects the name of its file."""
-    # `catch_warnings` would change the filters of all threads.
-    warnings.filterwarnings("ignore", module="<essaim>")
-    return compile(source, "<essaim>", "exec", dont_inherit=True)
