@@ -1,6 +1,8 @@
 """Where the sandbox gives another answer than this interpreter, a warning says so."""
 
+import ast
 import datetime
+import gc
 import json
 import math
 import runpy
@@ -69,6 +71,15 @@ def test_threads_that_submit_leave_the_filters_alone(swarm, tmp_path, request):
         futures = list(threads.map(swarm.submit, functions))
         assert [type(future.exception()) for future in futures] == [UserWarning] * 60
         assert warnings.filters == before
+
+
+def test_a_source_is_read_although_other_code_parses_during_a_collection(swarm, tmp_path, request):
+    (path := tmp_path / "long.py").write_text("number = 1\n" * 5_000 + "def function(): return 7")
+    function = runpy.run_path(str(path), run_name="__main__")["function"]
+    gc.callbacks.append(parse := lambda *_: ast.parse("1"))
+    request.addfinalizer(lambda: gc.callbacks.remove(parse))
+    assert swarm.submit(function).result() == 7
+    assert gc.isenabled()
 
 
 def test_filters_of_the_initializer_take_precedence():
