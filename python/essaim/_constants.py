@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from . import _quiet
+from ._guest import quiet
 from ._source import GLOBAL_ACCESS, nested
 
 # Classes whose constructors depend only on their arguments.
@@ -21,9 +21,9 @@ _CONSTRUCTORS = "dict frozenset list set tuple Decimal Fraction Namespace Path S
 def unlike(source: bytes, module: types.ModuleType, present: Mapping[str, object]) -> Iterator[str]:
     """Returns the paths of the functions and constants among the `present` variables that differ from those in `source`."""
     try:
-        with _quiet.compiling():
-            tree = ast.parse(source, _quiet.FILE)
-            codes = set(nested(compile(tree, _quiet.FILE, "exec", dont_inherit=True)))
+        with quiet.compiling():
+            tree = ast.parse(source, quiet.FILE)
+            codes = set(nested(compile(tree, quiet.FILE, "exec", dont_inherit=True)))
     except (SyntaxError, ValueError):
         return
     for path, value in present.items():

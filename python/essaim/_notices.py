@@ -15,9 +15,9 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import Any
 
-from . import _quiet, _system
+from . import _system
 from ._errors import DifferenceWarning, printable
-from ._guest import logs
+from ._guest import logs, quiet
 from ._guest.notices import MOST, Filter
 from ._guest.paths import is_below
 from ._guest.windows import has_root
@@ -57,7 +57,7 @@ def _portable(present: tuple[Any, ...]) -> tuple[Filter, ...]:
 
     return tuple(
         (action, pattern(text), (kind.__module__, kind.__qualname__), pattern(module), line)
-        for action, text, kinds, module, line in (one for one in present if one is not _quiet.FILTER)
+        for action, text, kinds, module, line in (one for one in present if one != quiet.filter_of(quiet.FILE))
         for kind in (kinds if isinstance(kinds, tuple) else [kinds])
     )
 

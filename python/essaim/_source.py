@@ -19,9 +19,8 @@ from collections.abc import Iterator
 from types import CodeType
 from typing import NamedTuple
 
-from . import _quiet
 from ._errors import CannotSend
-from ._guest import rebuild
+from ._guest import quiet, rebuild
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 GLOBAL_ACCESS = {"LOAD_GLOBAL", "STORE_GLOBAL", "DELETE_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS"}
@@ -116,11 +115,10 @@ def _search(code: CodeType, text: str) -> tuple[rebuild.Source, ast.AST] | None:
         scopes = [imported_by_file, _imported_names(statement)]
         # That of `super()` differs if the top level of the file names `super`.
         for imported in scopes + [names | {"super"} for names in scopes]:
-            with _quiet.compiling():
-                try:
-                    again = rebuild.compiled(source._replace(file=_quiet.FILE), sorted(imported))
-                except SyntaxError:
-                    continue
+            try:
+                again = rebuild.compiled(source._replace(file=quiet.FILE), tuple(sorted(imported)))
+            except SyntaxError:
+                continue
             if _is_same(again, code) or _is_rewritten_by_pytest(code, node):
                 return source, node
     return None
@@ -137,9 +135,9 @@ def _first_line(node: ast.AST) -> int:
 @functools.lru_cache(maxsize=64)
 def _parsed(text: str) -> tuple[ast.Module, dict[str, list[_Candidate]]]:
     """Returns the syntax tree of a text, and its functions by name. A text with errors has none."""
-    with _quiet.compiling():
+    with quiet.compiling():
         try:
-            tree = ast.parse(text, _quiet.FILE)
+            tree = ast.parse(text, quiet.FILE)
         except (SyntaxError, ValueError):
             tree = ast.Module([], [])
     candidates: dict[str, list[_Candidate]] = {}
@@ -199,9 +197,9 @@ def _check_syntax(source: rebuild.Source, version: tuple[int, int], where: str) 
         return
     text = source.text
     text = f"({text}\n)" if text.startswith("lambda") else f"if 1:\n{text}" if text[0].isspace() else text
-    with _quiet.compiling():
+    with quiet.compiling():
         try:
-            ast.parse(text, _quiet.FILE, feature_version=version)
+            ast.parse(text, quiet.FILE, feature_version=version)
         except SyntaxError as error:
             message = f"{where} needs a newer Python than the sandbox has, {version[0]}.{version[1]}: {error.msg}"
             raise CannotSend(message, 'write it in the older syntax, or use Swarm(python="scientific")') from None

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
-from ._guest import rebuild, windows
+from ._guest import quiet, rebuild, windows
 
 T = TypeVar("T")
 
@@ -50,6 +50,9 @@ if sys.platform != "win32":
     REDUCERS: list[Callable[[Any], Any]] = []
     # Future whose `result` Ctrl-C can interrupt.
     Future = concurrent.futures.Future
+
+    # A child must not begin while another thread compiles: it would keep the lock, and never collect garbage.
+    os.register_at_fork(before=quiet.LOCK.acquire, after_in_parent=quiet.LOCK.release, after_in_child=quiet.LOCK.release)
 
     def _usual_cache() -> Path:
         return Path.home() / ".cache" / "essaim"

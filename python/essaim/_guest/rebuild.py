@@ -17,10 +17,9 @@ import pickle
 import sys
 import types
 import typing
-import warnings
 import weakref
 
-from . import notices
+from . import notices, quiet
 
 # Text of a `def` or `lambda`, with its surroundings: the variables of enclosing functions (`free`), and the name of the
 # enclosing class (`owner`). `lazy` is true if annotations are not evaluated.
@@ -55,12 +54,15 @@ _stored = {}
 root = ""
 
 
+@functools.cache
 def compiled(source, imported=()):
     """Returns the code object of a function. `imported` names the global variables that come from `import` statements."""
-    return _compiled(Source(*source), tuple(imported))
+    source = Source(*source)
+    # The compiler gave its warnings when the program defined the function.
+    with quiet.compiling(source.file):
+        return _compiled(source, imported)
 
 
-@functools.cache
 def _compiled(source, imported):
     # The enclosing statement lets the text keep its indentation, on which strings of several lines depend.
     is_lambda = source.text.startswith("lambda")
@@ -172,18 +174,10 @@ def cell(number=None):
     return cells[number] if number in cells else types.CellType()
 
 
-@functools.cache
-def _compiled_quietly(source: tuple[object, ...]) -> types.CodeType:
-    # The host's compiler has given its warnings already. The sandbox has no other thread whose filters this could change.
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")
-        return compiled(source)
-
-
 def function(source, variables, cells):
     """Returns a function without defaults and attributes. Its cells, by the names of their variables, are empty."""
     remember(source)
-    code = _compiled_quietly(source)
+    code = compiled(source)
     return types.FunctionType(code, variables, None, None, tuple(cells.get(name, cell()) for name in code.co_freevars))
 
 

@@ -20,8 +20,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
-from .. import _files, _quiet
+from .. import _files
 from .._errors import CannotSend
+from .._guest import quiet
 from .._paths import archive_end
 
 # Total length of the cache from which on the least recently used layers are deleted, in bytes.
@@ -171,9 +172,10 @@ def _bytecode(file: File) -> bytes | None:
             # The header misses a change within the same second.
             if known.read(16) == header and os.fstat(known.fileno()).st_mtime_ns >= file.version[1]:
                 return _UNCHECKED + known.read()
+    source = b"".join(_blocks(file))
     try:
         # The import corrects the name of the file.
-        with _quiet.compiling():
-            return _UNCHECKED + marshal.dumps(compile(b"".join(_blocks(file)), _quiet.FILE, "exec", dont_inherit=True))
+        with quiet.compiling():
+            return _UNCHECKED + marshal.dumps(compile(source, quiet.FILE, "exec", dont_inherit=True))
     except (SyntaxError, ValueError, RecursionError):
         return None
