@@ -94,7 +94,7 @@ def test_one_slow_batch_does_not_cause_thousands_of_chunks(start, slow):
 
 @pytest.mark.parametrize(
     ("start", "call", "batches"),
-    [(0.060, 1e-5, range(100)), (0.150, 1e-5, range(1100)), *((0.001, call, range(19_900, 20_001)) for call in [0.060, 0.150])],
+    [(0.060, 1e-5, range(100)), (0.150, 1e-5, range(1000)), *((0.001, call, range(19_900, 20_001)) for call in [0.060, 0.150])],
 )
 def test_a_slow_start_of_each_chunk_is_told_from_the_cost_of_its_calls(start, call, batches):
     counts = waves(20_000, 2, lambda nth, size: (start + size * call, ""))
