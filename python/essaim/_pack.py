@@ -44,6 +44,14 @@ _HEAP_TYPE = 1 << 9
 _DISPATCHER_CODE = functools.singledispatch(len).__code__
 # Types that `pickle` cannot find by name, each with its name in the module `types`.
 _UNNAMED_TYPES = {kind: name for name, kind in vars(types).items() if isinstance(kind, type) and kind.__module__ == "builtins"}
+# Standard modules that the guest's version of Python may lack, each with the module that exports their objects in all versions.
+_PUBLIC_MODULES = {
+    "_py_warnings": "warnings",
+    "annotationlib": "inspect",
+    "importlib._common": "importlib.resources",
+    "pathlib._abc": "pathlib",
+    "pathlib._local": "pathlib",
+}
 _MEMMAP = (
     "a writable memmap arrives as a copy that is read-only, because changes would not reach its file\n"
     '  hint: return the values, or write files under Swarm(outputs=[…]); if calls only read it, open it with mode="r"'
@@ -231,6 +239,9 @@ class Pickler(pickle.Pickler):
         for reduce in _system.REDUCERS:
             if (reduced := reduce(value)) is not NotImplemented:
                 return reduced
+        if issubclass(kind, (type, types.FunctionType)):
+            if (public := _PUBLIC_MODULES.get(str(getattr(value, "__module__", "")))) and _is_named(value, public):
+                return operator.attrgetter(value.__qualname__), (sys.modules[public],)
         if kind is types.FunctionType:
             return NotImplemented if self._is_sent_by_name(value) else self._reduce_function(value)
         if issubclass(kind, type):
@@ -283,8 +294,6 @@ class Pickler(pickle.Pickler):
     def _reduce_class(self, kind: type) -> object:
         if kind.__module__ == "builtins" and not _is_named(kind, "builtins") and kind in _UNNAMED_TYPES:
             return getattr, (types, _UNNAMED_TYPES[kind])
-        if kind.__module__.startswith("pathlib"):
-            return getattr, (sys.modules["pathlib"], kind.__name__)
         if self._is_sent_by_name(kind):
             self._packer.modules.interpreter.check_version(kind.__module__)
             return NotImplemented

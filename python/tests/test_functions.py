@@ -1,9 +1,12 @@
 """Functions reach the guest, whatever their form, and compute there what they compute here."""
 
 import functools
-import importlib
+import importlib.resources
+import inspect
+import pathlib
 import sys
 import textwrap
+import warnings
 
 import pytest
 from functions import CASES, Refused
@@ -123,15 +126,28 @@ def test_a_module_that_is_passed_on_travels_whole_and_one_with_a_known_name_is_r
             swarm.submit(module("colorsys", "def rgb_to_hsv(): pass").rgb_to_hsv)
 
 
+@pytest.mark.parametrize(
+    "moved",
+    [pathlib.PurePath, warnings.catch_warnings, warnings.simplefilter, importlib.resources.files, inspect.get_annotations],
+)
+def test_a_standard_object_is_found_although_versions_define_it_in_different_modules(swarm, moved):
+    assert swarm.submit(lambda: moved.__name__).result() == moved.__name__
+
+
+def test_a_class_of_the_user_is_not_taken_for_that_of_pathlib(swarm, module):
+    own = module("pathlib_tools", "class Path(str):\n    def __str__(self): return self.upper()\n")
+    assert swarm.submit(lambda: str(own.Path("a"))).result() == "A"
+
+
 def test_only_the_function_is_sent_and_not_its_file(swarm, module, tmp_path):
     secretive = module("secretive", "PASSWORD = 'hunter2'\ndef f(x):\n    return x\n")
     sent = swarm._session.packer.pack(secretive.f).data
     assert b"return x" in sent and b"hunter2" not in sent and tmp_path.name.encode() not in sent
 
 
-@pytest.mark.skipif(sys.version_info < (3, 13), reason="optional: the guest knows all syntax of this version")
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="optional: the guest knows all syntax of this version")
 def test_newer_syntax_is_refused(swarm, module):
-    newer = module("newer", "def f():\n    def g[T = int](): pass\n")
+    newer = module("newer", "def f():\n    try: pass\n    except KeyError, TypeError: pass\n")
     with pytest.raises(CannotSend, match="needs a newer Python"):
         swarm.submit(newer.f)
 

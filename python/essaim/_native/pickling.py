@@ -62,7 +62,7 @@ def _reduce_other(value: Any) -> object:
     """Returns how pickle rebuilds objects that cloudpickle refuses, or would copy although a copy behaves differently."""
     if type(value) in Pickler.dispatch_table and type(value) is not types.CellType:
         return NotImplemented
-    if str(type(value).__module__).startswith("numpy"):
+    if str(type(value).__module__).partition(".")[0] == "numpy":
         if value is getattr(sys.modules.get("numpy.random.mtrand"), "_rand", None):
             return arrays.global_generator, ()
         if isinstance(value, sys.modules["numpy"].ndarray) and _pack.is_writable_memmap(value):
