@@ -121,8 +121,8 @@ impl Workers {
         }
     }
 
-    /// True if the compiled program is in the cache on this machine's disk. Threads of this process
-    /// have no such cache.
+    /// True if the compiled program is loaded, or in the cache on this machine's disk. Always false
+    /// for threads of this process, which have no such cache.
     #[must_use]
     pub fn is_compiled(&self, program: ProgramId) -> bool {
         match self {

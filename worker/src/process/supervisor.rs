@@ -158,10 +158,12 @@ impl Processes {
         Some(Compilation { percent: Some(loading.cancel.percent()) })
     }
 
-    /// True if the compiled program is in the cache on the disk.
+    /// True if the compiled program is loaded, or in the cache on the disk.
     #[must_use]
     pub fn is_compiled(&self, program: ProgramId) -> bool {
-        is_compiled(&self.shared.config.cache, program)
+        let is_loaded =
+            self.shared.queue().programs.get(&program).is_some_and(|it| it.compiled.is_some());
+        is_loaded || is_compiled(&self.shared.config.cache, program)
     }
 
     fn load(&self, program: ProgramId, bytes: Input) {
