@@ -63,6 +63,8 @@ pub struct Tuning {
     // Jobs of other people.
     /// Time without contact after which an author counts as absent.
     pub absent_after: Duration,
+    /// Minimum time that a job is kept for an absent author, whatever the owner has set.
+    pub least_kept: Duration,
     /// Age of a job's latest announcement from which on its author counts as absent. The clocks of
     /// two machines may differ by less.
     pub silent_after: Duration,
@@ -147,6 +149,7 @@ pub static TUNING: LazyLock<Tuning> = timers!(Tuning {
     next_confirmation_within: Duration::from_secs(1),
     distrusted_for: Duration::from_secs(30 * 24 * 3_600),
     absent_after: Duration::from_secs(6),
+    least_kept: crate::wire::LEAST_KEPT,
     silent_after: Duration::from_secs(60),
     joining_for: Duration::from_secs(5),
     preparing_after: Duration::from_secs(1),

@@ -83,7 +83,12 @@ impl AuthorLocation {
     /// Returns true if this location is newer than `other`.
     #[must_use]
     pub fn is_after(&self, other: &AuthorLocation) -> bool {
-        (self.term, self.seq) > (other.term, other.seq)
+        self.rank() > other.rank()
+    }
+
+    /// Returns a value that is greater for each later announcement of the job.
+    pub(crate) fn rank(&self) -> (u64, u64) {
+        (self.term, self.seq)
     }
 
     /// True if the announcement has ended. `now` is the time since 1970 by this node's clock, which
@@ -422,7 +427,7 @@ pub(super) mod tests {
     pub const END: Duration = Duration::from_secs(1_800_000_000);
 
     /// Creates an announcement as a peer can record and replay it.
-    fn recorded() -> Announcement {
+    pub(crate) fn recorded() -> Announcement {
         announced(&Keypair::from_seed(&[7; 32]), 1)
     }
 

@@ -399,3 +399,31 @@ fn a_followed_job_can_be_cancelled_on_another_machine() {
     assert_eq!(author.child.wait().unwrap().code(), Some(130));
     assert!(begun.listed().is_empty());
 }
+
+#[test]
+#[cfg(linux)]
+fn a_worker_returns_to_a_job_that_it_has_dropped_while_the_author_slept() {
+    let world = World::new("overslept");
+    let mut join = world.alone("join");
+    join.args(["-v", "--max-keep", "1s"]).env("ESSAIM_TEST_TIMERS", "Tuning.least_kept=5s");
+    let mut worker = Worker::start(join);
+    let mut author = world.alone("run");
+    author.args(["--json", "--cpus", "0", "--peer", &worker.address]).arg(guest("slow"));
+    author.arg(":::").args((0..CHUNKS).map(|n| n.to_string()));
+    let (mut author, events) = spawn(author.stdout(Stdio::piped()));
+    let (mut stdout, mut printed) = (author.stdout.take().unwrap(), vec![0]);
+    stdout.read_exact(&mut printed).unwrap();
+    // The worker must not finish the job meanwhile.
+    until("a sandbox is stopped", || {
+        worker.sandboxes().iter().any(|(sandbox, _)| process::signal(*sandbox, "STOP"))
+    });
+    assert!(process::signal(author.id(), "STOP"));
+    worker.logs(&["job closed", "Cancelled"]);
+    for (sandbox, _) in worker.sandboxes() {
+        process::signal(sandbox, "CONT");
+    }
+    assert!(process::signal(author.id(), "CONT"));
+    assert_eq!(wait_for(&events, "done")["by"][&worker.peer], CHUNKS);
+    stdout.read_to_end(&mut printed).unwrap();
+    assert_eq!(printed, whole());
+}

@@ -74,8 +74,10 @@ impl EventLoop {
         if state.author.is_some() && reason.is_some() {
             self.announcer.offer_waiting_job(&self.ctx, &self.ctx.peers.connected_members(&state));
         }
-        if reason.is_some() {
+        if let Some(statement) = statement {
             self.ends.remember_end(job, statement, keep_time(&state.manifest.options));
+        } else if reason.is_some() {
+            self.ends.remember_leaving(&state.location);
         }
         self.logs.on_close(&self.ctx, job, state.author.is_some()).await;
         let segment = state.segment().filter(|_| state.is_of_user());
@@ -132,7 +134,7 @@ impl EventLoop {
             }
             None => {
                 let longest = Duration::from_secs(bounds::KEEP_SECONDS.into());
-                self.ends.remember_end(job, Some(statement.clone()), longest);
+                self.ends.remember_end(job, statement.clone(), longest);
             }
         }
         self.ends.revoke(&self.ctx, statement, count);

@@ -15,7 +15,7 @@ use tracing::info;
 
 use super::context::Context;
 use crate::job::AuthorSide;
-use crate::wire::{CLOCK_TOLERANCE, Direct, VerifiedAnnouncement, keep_time};
+use crate::wire::{AuthorLocation, CLOCK_TOLERANCE, Direct, VerifiedAnnouncement, keep_time};
 use crate::{since_1970, write_to_disk};
 
 /// Maximum number of ended jobs that a node remembers. A late announcement does not open a
@@ -63,9 +63,12 @@ impl UnknownCloses {
 /// Record of the jobs that have ended.
 #[derive(Default)]
 pub(super) struct Ends {
-    /// Ended jobs, each with the author's signed statement that the job has ended. The statement is
-    /// `None` if this node has not received one. The oldest job comes first.
-    ended: VecDeque<(JobId, Option<Signed<Close>>)>,
+    /// Ended jobs, each with the author's signed statement that the job has ended. The oldest job
+    /// comes first.
+    ended: VecDeque<(JobId, Signed<Close>)>,
+    /// Jobs that this node has left without such a statement, at most [`MAX_ENDED`]. Each has the
+    /// [rank](AuthorLocation::rank) of its last known announcement.
+    left: VecDeque<(JobId, (u64, u64))>,
     /// Jobs that were running when the owner blocked their authors.
     blocked: Vec<(AuthorId, JobId)>,
     /// Closed jobs that are not stored on the disk yet, at most [`MAX_ENDED`].
@@ -82,23 +85,19 @@ impl Ends {
     pub(super) fn new(closed: Vec<ClosedJob>) -> Ends {
         let statement =
             |closed: &ClosedJob| decode::<Signed<Close>>(&closed.statement, CLOSE_BYTES).ok();
-        let ended = closed.iter().map(|closed| (closed.job, statement(closed))).collect();
+        let ended =
+            closed.iter().filter_map(|closed| Some((closed.job, statement(closed)?))).collect();
         Ends { ended, ..Ends::default() }
     }
 
     /// Remembers that a job has ended. Later messages about the job are ignored, or answered with
-    /// `statement`. A job with a statement is also to be remembered on the disk, as long as a
-    /// recorded announcement of the job can be valid. Peers keep the job for the time `keep`.
-    pub(super) fn remember_end(
-        &mut self,
-        job: JobId,
-        statement: Option<Signed<Close>>,
-        keep: Duration,
-    ) {
-        if let Some(statement) = statement.as_ref().filter(|_| self.unsaved.len() < MAX_ENDED) {
+    /// `statement`. The job is also to be remembered on the disk, as long as a recorded
+    /// announcement of the job can be valid. Peers keep the job for the time `keep`.
+    pub(super) fn remember_end(&mut self, job: JobId, statement: Signed<Close>, keep: Duration) {
+        if self.unsaved.len() < MAX_ENDED {
             // The author's clock may be fast, and this node's clock may be slow.
             let until = since_1970() + keep + 2 * CLOCK_TOLERANCE;
-            let (until_ms, statement) = (until.as_millis() as u64, encode(statement));
+            let (until_ms, statement) = (until.as_millis() as u64, encode(&statement));
             self.unsaved.push(ClosedJob { job, until_ms, statement });
         }
         if self.ended.len() >= MAX_ENDED {
@@ -107,15 +106,29 @@ impl Ends {
         self.ended.push_back((job, statement));
     }
 
+    /// Remembers that this node has left a job that may go on, as after a long silence of its author.
+    pub(super) fn remember_leaving(&mut self, last: &AuthorLocation) {
+        if self.left.len() >= MAX_ENDED {
+            self.left.pop_front();
+        }
+        self.left.push_back((last.job, last.rank()));
+    }
+
+    /// Lets this node return to a job that it has left, if the author has announced it since.
+    pub(super) fn on_announced(&mut self, location: &AuthorLocation) {
+        self.left.retain(|(job, last)| *job != location.job || location.rank() <= *last);
+    }
+
     /// Returns the closed jobs that are to be stored on the disk now.
     fn take_unsaved(&mut self) -> Vec<ClosedJob> {
         std::mem::take(&mut self.unsaved)
     }
 
-    /// Forgets that a job has ended. Returns true if the end was remembered.
+    /// Forgets that a job has ended. Returns true if its author had closed it.
     fn forget_end(&mut self, job: &JobId) -> bool {
         let before = self.ended.len();
         self.ended.retain(|(ended, _)| ended != job);
+        self.left.retain(|(left, _)| left != job);
         self.unsaved.retain(|closed| closed.job != *job);
         self.ended.len() < before
     }
@@ -128,20 +141,19 @@ impl Ends {
     /// Lets this node join the jobs again that it has left because their author was blocked.
     pub(super) fn on_allow(&mut self, author: AuthorId) {
         for (_, job) in self.blocked.extract_if(.., |(other, _)| *other == author) {
-            self.ended.retain(|(ended, statement)| *ended != job || statement.is_some());
+            self.left.retain(|(left, _)| *left != job);
         }
     }
 
-    /// True if a job has ended.
+    /// True if a job has ended, or this node has left it.
     pub(super) fn has_ended(&self, job: &JobId) -> bool {
         self.ended.iter().any(|(ended, _)| ended == job)
+            || self.left.iter().any(|(left, _)| left == job)
     }
 
     /// Returns the author's signed statement that a job has ended, if this node has received one.
     pub(super) fn close_statement(&self, job: &JobId) -> Option<Signed<Close>> {
-        // A node that has left a job may receive the statement later.
-        let mut ended = self.ended.iter().filter(|(ended, _)| ended == job);
-        ended.find_map(|(_, statement)| statement.clone())
+        self.ended.iter().find(|(ended, _)| ended == job).map(|(_, statement)| statement.clone())
     }
 
     /// Tells all peers that the user has cancelled a job, and counts their confirmations.
@@ -208,7 +220,7 @@ impl Ends {
     pub(super) fn end_of(&mut self, announcement: &VerifiedAnnouncement) -> Option<Signed<Close>> {
         let (job, manifest) = (announcement.location().job, announcement.manifest());
         if let Some(statement) = self.unknown_closes.take(job, manifest.signer()) {
-            self.remember_end(job, Some(statement), keep_time(&manifest.options));
+            self.remember_end(job, statement, keep_time(&manifest.options));
         }
         self.close_statement(&job)
     }
@@ -274,6 +286,27 @@ mod tests {
 
     use super::*;
 
+    fn location(job: JobId, term: u64, seq: u64) -> AuthorLocation {
+        AuthorLocation { job, term, seq, ..crate::wire::tests::recorded().location.body }
+    }
+
+    #[test]
+    fn only_a_later_announcement_leads_back_to_a_job_that_was_left() {
+        let (job, another) = (JobId([1; 32]), JobId([2; 32]));
+        for (of, term, seq, returns) in [
+            (job, 2, 5, false),
+            (job, 1, 9, false),
+            (another, 2, 6, false),
+            (job, 2, 6, true),
+            (job, 3, 0, true),
+        ] {
+            let mut ends = Ends::default();
+            ends.remember_leaving(&location(job, 2, 5));
+            ends.on_announced(&location(of, term, seq));
+            assert_eq!(!ends.has_ended(&job), returns, "{term}, {seq}");
+        }
+    }
+
     #[test]
     fn a_closed_job_stays_closed_after_a_restart() {
         let home = tempfile::tempdir().unwrap();
@@ -284,9 +317,9 @@ mod tests {
         let keep = Duration::from_secs(60);
 
         let mut ends = Ends::new(Vec::new());
-        ends.remember_end(job, Some(close.clone()), keep);
+        ends.remember_end(job, close.clone(), keep);
         // Without a statement of its author, a job may go on elsewhere, and the node may return.
-        ends.remember_end(another, None, keep);
+        ends.remember_leaving(&location(another, 1, 1));
         assert!(ends.has_ended(&job) && ends.has_ended(&another));
         let store = Store::open(&path).unwrap();
         store.put_closed_jobs(&ends.take_unsaved()).unwrap();

@@ -62,6 +62,7 @@ impl EventLoop {
         if self.ctx.jobs.contains(&job) {
             return absent_author::on_author_location(&mut self.ctx, announcement);
         }
+        self.ends.on_announced(announcement.location());
         if self.ends.contradict(&mut self.ctx, from, &announcement) || !self.may_join(&job) {
             return;
         }

@@ -8,7 +8,8 @@ use essaim_worker::native::Host;
 
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
-use crate::wire::{LEAST_KEPT, keep_time};
+use crate::tuning::TUNING;
+use crate::wire::keep_time;
 
 /// Default maximum number of jobs of one author on which a node works at the same time.
 pub const JOBS_PER_AUTHOR: u16 = 16;
@@ -89,7 +90,7 @@ impl Admission {
     /// Returns the time for which the node keeps a job while its author is absent.
     pub(crate) fn keep(&self, options: &JobOptions) -> Duration {
         let wanted = keep_time(options);
-        self.max_keep.map_or(wanted, |most| most.min(wanted)).max(LEAST_KEPT)
+        self.max_keep.map_or(wanted, |most| most.min(wanted)).max(TUNING.least_kept)
     }
 }
 
@@ -160,6 +161,6 @@ mod tests {
             let max_keep = Some(Duration::from_secs(seconds));
             Admission { max_keep, ..Admission::default() }.keep(&options)
         });
-        assert_eq!((hour, second), (Duration::from_secs(3_600), LEAST_KEPT));
+        assert_eq!((hour, second), (Duration::from_secs(3_600), crate::wire::LEAST_KEPT));
     }
 }
