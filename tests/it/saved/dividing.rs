@@ -140,10 +140,11 @@ fn one_record_beyond_the_limit_fails_with_its_line() {
 fn the_parts_are_kept_if_no_chunk_has_succeeded_as_a_whole() {
     let person = Person::new();
     let good = "1\n".repeat(1_000);
-    person.save("text", format!("{good}!\nend\n"));
+    // The trial run fails at the first line, so the chunk size depends on no measured time.
+    person.save("text", format!("?\n!\n{good}end\n"));
     let ran = person.run(&format!("{FUEL} --json --halt never @uneven text"), "");
     let submitted = ran.event("submitted");
-    assert_eq!(submitted["chunks"], 1);
+    assert_eq!((&submitted["chunks"], &submitted["cut"]["size"]), (&1.into(), &"blind".into()));
     let mut results = person.0.at(&person.0.dir.path().join("home"), "results");
     let again = run(results.arg(submitted["job"].as_str().unwrap()), b"");
     assert!(again.stdout == format!("{good}end\n").as_bytes(), "{}", again.stderr);
