@@ -27,16 +27,12 @@ pub fn guest(name: &str) -> PathBuf {
 /// Cargo puts it into the folder above that of the test, and names it in the environment.
 #[must_use]
 pub fn essaim() -> PathBuf {
-    if let Some(path) = std::env::var_os("CARGO_BIN_EXE_essaim") {
-        return path.into();
-    }
-    let test = std::env::current_exe().unwrap();
-    let path = test
-        .ancestors()
-        .nth(2)
-        .unwrap()
-        .join("essaim")
-        .with_extension(std::env::consts::EXE_EXTENSION);
-    assert!(path.exists(), "no command at {}: build the package `essaim-cli`", path.display());
+    let above_test = || {
+        let test = std::env::current_exe().unwrap();
+        test.ancestors().nth(2).unwrap().join(format!("essaim{}", std::env::consts::EXE_SUFFIX))
+    };
+    let path = std::env::var_os("CARGO_BIN_EXE_essaim").map_or_else(above_test, PathBuf::from);
+    // trycmd would skip all cases of a command that is missing.
+    assert!(path.is_file(), "no command at {}: build the package `essaim-cli`", path.display());
     path
 }
