@@ -427,7 +427,7 @@ pub(super) mod tests {
     pub const END: Duration = Duration::from_secs(1_800_000_000);
 
     /// Creates an announcement as a peer can record and replay it.
-    pub(crate) fn recorded() -> Announcement {
+    fn recorded() -> Announcement {
         announced(&Keypair::from_seed(&[7; 32]), 1)
     }
 

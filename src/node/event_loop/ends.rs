@@ -285,9 +285,10 @@ mod tests {
     use essaim_store::Store;
 
     use super::*;
+    use crate::wire::tests::announced;
 
     fn location(job: JobId, term: u64, seq: u64) -> AuthorLocation {
-        AuthorLocation { job, term, seq, ..crate::wire::tests::recorded().location.body }
+        AuthorLocation { job, term, ..announced(&Keypair::from_seed(&[7; 32]), seq).location.body }
     }
 
     #[test]
