@@ -10,6 +10,7 @@ _SPELLINGS = {
     "--copies": "copies=…",
     "--cores": "cores=…",
     "--cpus 1": "Swarm(cpus=1)",
+    "--cpus there": "the machine's cores: Swarm(cpus=…) on this one, `essaim join --cpus` on another",
     "--cpus": "Swarm(cpus=…)",
     "--home": "Swarm(home=…)",
     "--needs": "needs=[…]",

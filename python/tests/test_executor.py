@@ -18,6 +18,7 @@ from conftest import forever, jobs_in, spin, until, waves
 import essaim
 from essaim import BrokenSwarm, CallFailed, CannotSend, Swarm
 from essaim._connection import command
+from essaim._hints import in_python
 from essaim._sizer import Sizer
 
 
@@ -369,6 +370,11 @@ def test_without_any_core_the_user_learns_why_nothing_happens(capsys):
         told = until(lambda: capsys.readouterr().err)
         future.cancel()
     assert "essaim join" in told and "Swarm(cpus=…)" in told and "--" not in told
+
+
+def test_a_hint_on_another_machine_names_the_option_of_its_command():
+    hint = "lower cores=…, or raise the machine's cores: Swarm(cpus=…) on this one, `essaim join --cpus` on another"
+    assert in_python("lower --cores, or raise --cpus there") == hint
 
 
 @pytest.mark.parametrize(
