@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import concurrent.futures
+import types
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from dask.core import flatten, reverse_dict, toposort
@@ -18,6 +19,8 @@ from ._guest.tasks import Task
 _PER_CORE, _LEAST = 4, 256
 # Number of the blocks of a collection below which different work on one block stays parallel.
 _BLOCKS = 4
+# Functions of `dask.array.store` that use its target. On another machine, they would get a copy of it.
+_OF_TARGET = {f"dask.array.core.{name}" for name in ["store_chunk", "load_store_chunk", "load_chunk"]}
 
 
 def _read(value: Any) -> Any:
@@ -27,9 +30,46 @@ def _read(value: Any) -> Any:
     return value.result() if isinstance(value, Future) else value
 
 
+def _function(task: Any) -> Any:
+    return task[0] if type(task) is tuple and task else getattr(task, "func", None)
+
+
+def _name(task: Any) -> str:
+    """Returns the module and the name of a task's function."""
+    function = _function(task)
+    return f"{function.__module__}.{function.__name__}" if isinstance(function, types.FunctionType) else ""
+
+
+def _parts(task: Any) -> dict[Any, Any]:
+    """Returns the tasks that Dask has fused into this one, by their keys."""
+    return task.args[0] if _name(task) == "dask._task_spec._execute_subgraph" else {}
+
+
+def _uses_target(task: Any) -> bool:
+    """True if a task, or a part of it, writes or reads the target of `dask.array.store`."""
+    return _name(task) in _OF_TARGET or any(map(_uses_target, _parts(task).values()))
+
+
+def _unfused(key: Any, task: Any) -> Iterator[tuple[Any, Any]]:
+    """Yields a task with its key, or its parts if one uses a target. The others can then run on the swarm."""
+    from dask._task_spec import DataNode, GraphNode, TaskRef
+
+    # Dask 2024.12 names the inputs in another way. Its task stays whole.
+    if not any(map(_uses_target, _parts(task).values())) or type(task.args[2]) is not tuple:
+        yield key, task
+        return
+    parts, last, names, *inputs = task.args
+    new = {name: (f"{key_split(name)}-{number}", key) for number, name in enumerate(parts)} | {last: key}
+    # `substitute` takes keys and nodes.
+    for name, one in zip(names, inputs):
+        new[name] = one.key if isinstance(one, TaskRef) else one if isinstance(one, GraphNode) else DataNode(None, one)
+    for name, part in parts.items():
+        yield from _unfused(new[name], part.substitute(new, key=new[name]))
+
+
 def _uses_disk(task: Any, data: dict[Any, Any]) -> bool:
     """True if a task belongs to a shuffle through a folder of `partd`, which all its tasks must share."""
-    function = task[0] if type(task) is tuple and task else getattr(task, "func", None)
+    function = _function(task)
     kinds = [function if isinstance(function, type) else type(function), *map(type, data.values())]
     return any(str(kind.__module__).startswith("partd.") or kind.__name__ == "maybe_buffered_partd" for kind in kinds)
 
@@ -45,10 +85,11 @@ def _fused(graph: Any, keys: Any, cores: int) -> Any:
         return graph
     wanted = set(flatten([keys]))
     tasks = cull(convert_legacy_graph(dict(graph if isinstance(graph, Mapping) else graph.__dask_graph__())), wanted)
+    tasks = dict(pair for key, task in tasks.items() for pair in _unfused(key, task))
     needs = {key: task.dependencies & tasks.keys() for key, task in tasks.items()}
     users, blocks = reverse_dict(needs), Counter(key[0] for key in tasks if type(key) is tuple)
     at_home = {one for key, task in tasks.items() if _uses_disk(task, {}) for one in [key, *users[key]]}
-    apart = at_home | {key for key, task in tasks.items() if task.key != key}
+    apart = at_home | {key for key, task in tasks.items() if task.key != key or _uses_target(task)}
 
     def belongs_to(key: Any, user: Any) -> bool:
         is_of_block = type(key) is type(user) is tuple and key[1:] == user[1:] and blocks[user[0]] >= max(cores, _BLOCKS)
@@ -84,7 +125,7 @@ def compute(swarm: concurrent.futures.Executor, cores: int, graph: Any, keys: An
             except BaseException as error:
                 answer.set_exception(error)
 
-        if _uses_disk(task, data):
+        if _uses_disk(task, data) or _uses_target(task):
             future = here.submit(lambda: call({name: _read(value) for name, value in data.items()}))
         else:
             future = swarm.submit(call, data)

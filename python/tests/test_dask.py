@@ -1,5 +1,7 @@
 """The collections of Dask on a swarm."""
 
+import os
+
 import numpy as np
 import pandas as pd
 import pytest
@@ -47,3 +49,20 @@ def test_a_chain_of_tasks_is_one_call_and_all_processes_hash_alike(native, key):
         assert len(ended) == 9 + 5 + 1
     with Swarm(key, python="native", cpus=1) as other:
         assert other.submit(hash, "a").result() == native.submit(hash, "a").result()
+
+
+@linux
+@pytest.mark.parametrize("blocks", [1, 2, 6])
+def test_an_array_is_computed_on_the_swarm_and_stored_in_your_object(native, blocks, tmp_path):
+    # A block that is computed in this process has only zeros.
+    home = os.getpid()
+    array = dask.array.arange(6, chunks=6 // blocks).map_blocks(lambda block: block * (os.getpid() != home), dtype=int)
+    # Dask makes a task of its own of a large target.
+    plain, mapped = np.zeros(MIB, int), np.memmap(tmp_path / "sums", int, "w+", shape=6)
+    with dask.config.set(scheduler=native):
+        dask.array.store(array * array + 1, plain, regions=(slice(1, 7),))
+        assert plain[:8].tolist() == [0, 1, 2, 5, 10, 17, 26, 0]
+        dask.array.store(array.cumsum(0), mapped, compute=False).compute()
+        assert mapped.tolist() == [0, 1, 3, 6, 10, 15]
+        assert (dask.array.store(array, plain[2:8], return_stored=True) + 1).compute().tolist() == [1, 2, 3, 4, 5, 6]
+        assert plain[:8].tolist() == [0, 1, 0, 1, 2, 3, 4, 5]
