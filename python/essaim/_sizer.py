@@ -29,8 +29,9 @@ _CERTAIN, _MANY, _DOUBTS = 0.400, 512, 16
 _WAVE, _BALANCED = 2, 16
 # Maximum ratio of the size of a batch in the last wave to the number of calls in all earlier waves.
 _LEAP = 16
-# Seconds after which a wave counts as overdue, and the number of batches that it may then have.
-_OVERDUE_SECONDS, _OVERDUE_WAVE = 1.0, 2_048
+# Seconds after which a wave counts as overdue, its growth in each second, and the number of batches that it may reach.
+# It grows in steps, because it may only be waiting for a process to start, with batches that are far too small.
+_OVERDUE_SECONDS, _GROWTH, _OVERDUE_WAVE = 1.0, 4, 2_048
 # Maximum number of calls in a batch.
 _MOST_CALLS = 50_000
 # Number of machines whose last claims are kept after the waves.
@@ -92,7 +93,8 @@ class Sizer:
     def _wave_length(self, size: int, wanted: int, cores: int, now: float) -> int:
         """Returns the maximum number of batches of the present wave. The waiting calls need `wanted` batches of `size`."""
         if now > self._began + _OVERDUE_SECONDS:
-            return _OVERDUE_WAVE
+            # The bound keeps the power small.
+            return min(_WAVE * cores * _GROWTH ** min(int(now - self._began), 8), _OVERDUE_WAVE)
         # A further wave would take longer than the few chunks that it could save.
         is_last = not self._sent and wanted <= _BALANCED * cores and size <= max(1, _LEAP * self._sampled)
         return min(wanted if is_last else _WAVE * cores, _OVERDUE_WAVE)

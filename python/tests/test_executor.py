@@ -78,9 +78,14 @@ def test_single_calls_of_a_later_wave_show_their_cost():
     assert not sizer.is_probing
 
 
+def test_a_wave_that_is_a_little_late_does_not_become_thousands_of_single_calls():
+    sizer = Sizer()
+    assert [sizer.plan(20_000, 2, now)[1] for now in [0, 1.4, 1.9, 2, 3, 4, 5, 10**6]] == [4, 12, 0, 48, 192, 768, 1_024, 0]
+
+
 def test_many_slow_batches_of_an_overdue_wave_let_all_calls_be_sent():
     sizer = Sizer()
-    assert [sizer.plan(20_000, 2, now) for now in [0, 2]] == [(1, 4), (1, 2_044)]
+    assert [sizer.plan(20_000, 2, now) for now in [0, 5]] == [(1, 4), (1, 2_044)]
     for _ in range(40):
         sizer.record(1, 0.150)
     assert sizer.plan(18_000, 2, 5) == (1, 18_000)
