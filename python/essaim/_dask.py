@@ -21,6 +21,8 @@ _PER_CORE, _LEAST = 4, 256
 _BLOCKS = 4
 # Functions of `dask.array.store` that use its target. On another machine, they would get a copy of it.
 _OF_TARGET = {f"dask.array.core.{name}" for name in ["store_chunk", "load_store_chunk", "load_chunk"]}
+# Function of a task that Dask has fused. Its first argument has the parts, by their keys.
+_FUSED = "dask._task_spec._execute_subgraph"
 
 
 def _read(value: Any) -> Any:
@@ -40,24 +42,20 @@ def _name(task: Any) -> str:
     return f"{function.__module__}.{function.__name__}" if isinstance(function, types.FunctionType) else ""
 
 
-def _parts(task: Any) -> dict[Any, Any]:
-    """Returns the tasks that Dask has fused into this one, by their keys."""
-    return task.args[0] if _name(task) == "dask._task_spec._execute_subgraph" else {}
-
-
 def _uses_target(task: Any) -> bool:
     """True if a task, or a part of it, writes or reads the target of `dask.array.store`."""
-    return _name(task) in _OF_TARGET or any(map(_uses_target, _parts(task).values()))
+    name = _name(task)
+    return any(map(_uses_target, task.args[0].values())) if name == _FUSED else name in _OF_TARGET
 
 
 def _unfused(key: Any, task: Any) -> Iterator[tuple[Any, Any]]:
     """Yields a task with its key, or its parts if one uses a target. The others can then run on the swarm."""
-    from dask._task_spec import DataNode, GraphNode, TaskRef
-
     # Dask 2024.12 names the inputs in another way. Its task stays whole.
-    if not any(map(_uses_target, _parts(task).values())) or type(task.args[2]) is not tuple:
+    if _name(task) != _FUSED or type(task.args[2]) is not tuple or not _uses_target(task):
         yield key, task
         return
+    from dask._task_spec import DataNode, GraphNode, TaskRef
+
     parts, last, names, *inputs = task.args
     new = {name: (f"{key_split(name)}-{number}", key) for number, name in enumerate(parts)} | {last: key}
     # `substitute` takes keys and nodes.
@@ -74,6 +72,11 @@ def _uses_disk(task: Any, data: dict[Any, Any]) -> bool:
     return any(str(kind.__module__).startswith("partd.") or kind.__name__ == "maybe_buffered_partd" for kind in kinds)
 
 
+def _runs_at_home(task: Any, data: dict[Any, Any]) -> bool:
+    """True if a task needs something that only this process has."""
+    return _uses_disk(task, data) or _uses_target(task)
+
+
 def _fused(graph: Any, keys: Any, cores: int) -> Any:
     """Makes one task of each chain, and of the work on one block if there are blocks for all cores."""
     try:
@@ -88,8 +91,9 @@ def _fused(graph: Any, keys: Any, cores: int) -> Any:
     tasks = dict(pair for key, task in tasks.items() for pair in _unfused(key, task))
     needs = {key: task.dependencies & tasks.keys() for key, task in tasks.items()}
     users, blocks = reverse_dict(needs), Counter(key[0] for key in tasks if type(key) is tuple)
-    at_home = {one for key, task in tasks.items() if _uses_disk(task, {}) for one in [key, *users[key]]}
-    apart = at_home | {key for key, task in tasks.items() if task.key != key or _uses_target(task)}
+    at_home = {key for key, task in tasks.items() if _runs_at_home(task, {})}
+    # A user of such a task may get the folder of a shuffle from it, and then runs at home, too.
+    apart = at_home.union(*(users[key] for key in at_home), (key for key, task in tasks.items() if task.key != key))
 
     def belongs_to(key: Any, user: Any) -> bool:
         is_of_block = type(key) is type(user) is tuple and key[1:] == user[1:] and blocks[user[0]] >= max(cores, _BLOCKS)
@@ -125,7 +129,7 @@ def compute(swarm: concurrent.futures.Executor, cores: int, graph: Any, keys: An
             except BaseException as error:
                 answer.set_exception(error)
 
-        if _uses_disk(task, data) or _uses_target(task):
+        if _runs_at_home(task, data):
             future = here.submit(lambda: call({name: _read(value) for name, value in data.items()}))
         else:
             future = swarm.submit(call, data)
