@@ -25,11 +25,13 @@ _ABOVE_SINGLE = 2
 # A batch may be slow by chance. If it takes less than `_CERTAIN` seconds, and would lead to more than `_MANY` batches per core,
 # it is doubted: a wave of larger batches follows. This happens to at most `_DOUBTS` batches per core.
 _CERTAIN, _MANY, _DOUBTS = 0.400, 512, 16
+# Replaces `_LONGEST` if the waves end without a batch that settles the doubt. The measured time may be the chunk's own cost.
+_IN_DOUBT = 2.0
 # Number of batches per core in a wave, and in a job that is long enough for it.
 _WAVE, _BALANCED = 2, 16
 # Maximum ratio of the size of a batch in the last wave to the number of calls in all earlier waves.
 _LEAP = 16
-# Seconds after which a wave counts as overdue, its growth in each second, and the number of batches that it may reach.
+# Seconds without a result after which a wave is overdue, its growth per second, and the number of batches that it may reach.
 # It grows in steps, because it may only be waiting for a process to start, with batches that are far too small.
 _OVERDUE_SECONDS, _GROWTH, _OVERDUE_WAVE = 1.0, 4, 2_048
 # Maximum number of calls in a batch.
@@ -55,11 +57,13 @@ class Sizer:
         self._cores = self._per_core = 1
         # Number of doubted batches, and minimum size of the batches of further waves.
         self._doubted, self._least = 0, 1
+        self._longest = _LONGEST
         self._begin_wave()
 
     def _begin_wave(self) -> None:
         self._sent = self._finished = 0
-        self._began = math.inf
+        # Time of the first plan of the wave, or of the first one after its latest result.
+        self._silent_since = math.inf
         # Time per call by stranger: the highest of the wave, and later the last one. Trusted machines have the name "".
         self._claims: dict[str, float] = {}
         # Names of those whose batch was long enough to be measured.
@@ -73,12 +77,13 @@ class Sizer:
         """Returns the size and the number of the batches that are to be sent now, of `waiting` calls."""
         if self.fixed:
             return self.fixed, math.ceil(waiting / self.fixed)
-        is_overdue = now > self._began + _OVERDUE_SECONDS
+        is_overdue = now > self._silent_since + _OVERDUE_SECONDS
         # One call that never ends must not hold back the others.
         if self.is_probing and self._finished and self._finished >= self._sent * (0.5 if is_overdue else 1):
             self._seconds = self._confirmed()
             self._begin_wave()
-        target = _PROBING if self.is_probing else min(max(waiting * self._seconds / (cores * _BALANCED), _SHORTEST), _LONGEST)
+        balanced = waiting * self._seconds / (cores * _BALANCED)
+        target = _PROBING if self.is_probing else min(max(balanced, _SHORTEST), self._longest)
         self._cores, self._per_core = cores, math.ceil(waiting / cores)
         # The number of cores is a claim of peers, too.
         share = max(self._per_core, int(_SHORTEST / self._seconds))
@@ -87,14 +92,15 @@ class Sizer:
         count = math.ceil(waiting / size)
         if self.is_probing:
             count = max(0, min(count, self._wave_length(size, count, cores, now) - self._sent))
-            self._sent, self._began = self._sent + count, min(self._began, now) if count else self._began
+            self._sent += count
+            self._silent_since = min(self._silent_since, now) if self._sent else math.inf
         return size, count
 
     def _wave_length(self, size: int, wanted: int, cores: int, now: float) -> int:
         """Returns the maximum number of batches of the present wave. The waiting calls need `wanted` batches of `size`."""
-        if now > self._began + _OVERDUE_SECONDS:
+        if now > self._silent_since + _OVERDUE_SECONDS:
             # The bound keeps the power small.
-            return min(_WAVE * cores * _GROWTH ** min(int(now - self._began), 8), _OVERDUE_WAVE)
+            return min(_WAVE * cores * _GROWTH ** min(int(now - self._silent_since), 8), _OVERDUE_WAVE)
         # A further wave would take longer than the few chunks that it could save.
         is_last = not self._sent and wanted <= _BALANCED * cores and size <= max(1, _LEAP * self._sampled)
         return min(wanted if is_last else _WAVE * cores, _OVERDUE_WAVE)
@@ -112,6 +118,7 @@ class Sizer:
             self._seconds += (min(per_call, self._confirmed()) - self._seconds) / 4
             return
         self._finished, self._sampled = self._finished + 1, self._sampled + calls
+        self._silent_since = math.inf
         is_first_wave = self._sampled == self._finished
         self._claims[stranger] = max(self._claims.get(stranger, 0), per_call)
         if is_first_wave:
@@ -123,6 +130,7 @@ class Sizer:
                 self._doubted, self._least = self._doubted + 1, max(self._least, 2 * calls)
             else:
                 self._measured.add(stranger)
+                self._longest = _IN_DOUBT if self._doubted and seconds < _CERTAIN else _LONGEST
         is_alone = self._finished >= self._sent and len(self._claims) == 1
         if "" in self._measured or len(self._measured) > (0 if is_alone else 1):
             self.is_probing, self._seconds = False, self._confirmed()

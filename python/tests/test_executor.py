@@ -83,12 +83,22 @@ def test_a_wave_that_is_a_little_late_does_not_become_thousands_of_single_calls(
     assert [sizer.plan(20_000, 2, now)[1] for now in [0, 1.4, 1.9, 2, 3, 4, 5, 10**6]] == [4, 12, 0, 48, 192, 768, 1_024, 0]
 
 
-def test_many_slow_batches_of_an_overdue_wave_let_all_calls_be_sent():
+def test_a_wave_does_not_grow_while_its_results_arrive():
+    sizer = Sizer()
+    assert [sizer.plan(20_000, 2, now) for now in [0, 2]] == [(1, 4), (1, 60)]
+    for nth in range(1, 64):
+        sizer.record(1, 0.060)
+        assert sizer.plan(19_936, 2, 2 + nth / 10)[1] == 0
+    # The last call never ends.
+    assert sizer.plan(19_936, 2, 10) == (3, 4)
+
+
+def test_many_slow_batches_of_an_overdue_wave_let_all_calls_be_sent_in_batches_of_two_seconds():
     sizer = Sizer()
     assert [sizer.plan(20_000, 2, now) for now in [0, 5]] == [(1, 4), (1, 2_044)]
     for _ in range(40):
         sizer.record(1, 0.150)
-    assert sizer.plan(18_000, 2, 5) == (1, 18_000)
+    assert sizer.plan(18_000, 2, 5) == (13, 1_385)
 
 
 @pytest.mark.parametrize("start", [0.001, 0.050])
@@ -100,7 +110,7 @@ def test_one_slow_batch_does_not_cause_thousands_of_chunks(start, slow):
 
 @pytest.mark.parametrize(
     ("start", "call", "batches"),
-    [(0.060, 1e-5, range(100)), (0.150, 1e-5, range(1000)), *((0.001, call, range(19_900, 20_001)) for call in [0.060, 0.150])],
+    [(0.060, 1e-5, range(100)), (0.150, 1e-5, range(100)), *((0.001, call, range(19_900, 20_001)) for call in [0.060, 0.150])],
 )
 def test_a_slow_start_of_each_chunk_is_told_from_the_cost_of_its_calls(start, call, batches):
     counts = waves(20_000, 2, lambda nth, size: (start + size * call, ""))
