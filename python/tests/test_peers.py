@@ -192,8 +192,10 @@ def test_a_worker_that_lies_is_outvoted(worker, start, tmp_path, capsys):
     capsys.readouterr()
     # To another author, it is right in one map, and lies in the next.
     with Swarm(cpus=1, home=tmp_path / "other", data=data, peers=[liar.address]) as swarm:
-        while not swarm.bound():
-            assert set(swarm.map(spin, [50_000] * 40, chunksize=1)) == {25_000}
+        job = None
+        # The author finds the honest workers, too, and they may get all the work of a map.
+        while not job or liar.peer not in [peer[:8] for peer in job.machines()]:
+            assert set(job := swarm.map(spin, [50_000] * 40, chunksize=1)) == {25_000}
         while "earlier results may be wrong" not in capsys.readouterr().err:
             # A worker fetches the file anew for each author, and whenever it has noticed the change.
             change_copy()
