@@ -3,6 +3,7 @@
 #![cfg_attr(not(linux), allow(unused, reason = "many tests need Linux"))]
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod alike;
 mod bare_net;
 #[cfg(linux)]
 mod claims;
@@ -19,7 +20,6 @@ mod names;
 mod one_node;
 mod places;
 mod replay;
-#[cfg(linux)]
 mod sandbox;
 mod sources;
 mod speed;

@@ -81,7 +81,7 @@ fn the_first_job_of_the_readme_runs_and_tcp_serves_without_quic() {
 #[test]
 #[ignore = "needs Wine"]
 fn paired_machines_of_both_systems_give_the_bytes_of_linux() {
-    let programs = ["odd", "files"].map(|it| root().join(format!("tests/alike/{it}.wat")));
+    let programs = ["odd", "files"].map(|it| root().join(format!("tests/inside/alike/{it}.wat")));
     let [odd, files] = programs.each_ref().map(|it| it.to_str().unwrap());
     let (readme, data) = (root().join("README.md"), root().join("docs"));
     // `odd` prints whether its memory can grow, and the default limit is higher in a private swarm.

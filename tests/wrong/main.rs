@@ -2,7 +2,7 @@
 //! contain them as a person sees them.
 //!
 //! Text that differs from run to run is written as `[..]`. After a message has changed, run
-//! `TRYCMD=overwrite cargo test --test wrong` and read the changes.
+//! `TRYCMD=overwrite tests/run --test it messages_name` and read the changes.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 #[test]

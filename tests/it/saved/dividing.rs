@@ -185,7 +185,7 @@ fn a_program_that_starts_slowly_gets_few_chunks() {
             let ran = person.run(&format!("--json --dry-run @uneven {input} -- slow"), "").well();
             ran.event("dry-run")["chunks"].as_u64().unwrap()
         };
-        // The plan rests on measured times. jobs/tests/chunk_sizer.rs shows which noise it bears.
+        // The plan rests on measured times. jobs/tests/jobs/chunk_sizer.rs shows which noise it bears.
         assert!((0..4).map(chunks).any(|count| count <= 64), "{input}");
     }
 }

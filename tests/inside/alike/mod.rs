@@ -2,11 +2,6 @@
 //! the same fuel. The number of threads, the cache of compiled programs and optimization make no
 //! difference.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-#[path = "../inside/sandbox.rs"]
-mod sandbox;
-
 use std::fs;
 use std::path::Path;
 use std::sync::mpsc::sync_channel;
@@ -17,7 +12,8 @@ use essaim_worker::{
     Chunk, Engine, EngineConfig, Mode, ProgramId, ProgramSpec, Report, Request, Role, Sandbox,
     Workers,
 };
-use sandbox::sandbox_processes;
+
+use crate::sandbox::sandbox_processes;
 
 const PLAIN: Mode = Mode { metered: false, strict: false };
 const METERED: Mode = Mode { metered: true, strict: false };

@@ -1,7 +1,5 @@
 //! Tests that members with the same knowledge take over chunks without a conflict.
 
-#![allow(clippy::unwrap_used, reason = "tests stop where something is off")]
-
 use std::time::Duration;
 
 use coordinator_free::message::{Contact, Record, Seal};

@@ -1,7 +1,6 @@
 //! Tests of encoding and decoding. Encoded values decode to themselves, and no bytes make decoding
 //! panic or use more memory than its bound allows.
 #![allow(unsafe_code, reason = "a counting allocator is what measures the bound")]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;

@@ -1,7 +1,5 @@
 //! Test that members receive work at once when a job begins, in simulated time.
 
-#![allow(clippy::unwrap_used, reason = "tests stop where something is off")]
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -1,14 +1,12 @@
 //! Comparison with GNU parallel: the same placeholders and lists of parameters give the same
 //! arguments.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-#[path = "../../tests/support/src/skip.rs"]
-mod skip;
 
 use std::process::{Command, Stdio};
 
 use essaim_jobs::placeholder::replace_placeholders;
 use essaim_jobs::split::{Parameters, Source, parameter_lists};
+
+use crate::skip;
 
 /// Command line with parameters, and the arguments that its programs get.
 struct Case {

@@ -1,5 +1,4 @@
 //! `IntervalSet` compared with a slow and obvious oracle, a `BTreeSet`.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -1,5 +1,4 @@
 //! Tests that splitting an input loses and repeats nothing. Chunks end at the documented offsets.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::num::NonZeroU64;
 use std::ops::Range;

@@ -1,8 +1,6 @@
 //! Tests of jobs whose author leaves and comes back, at its node or at another one. Every result is
 //! kept by two members, and nothing is lost.
 
-#![allow(clippy::unwrap_used, reason = "tests stop where something is off")]
-
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 

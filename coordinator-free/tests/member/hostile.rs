@@ -1,7 +1,5 @@
 //! Tests of members that receive forged, misplaced, too long or too frequent messages.
 
-#![allow(clippy::unwrap_used, reason = "tests stop where something is off")]
-
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::Duration;

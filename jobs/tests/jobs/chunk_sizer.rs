@@ -1,6 +1,5 @@
 //! Tests of the choice of the chunk length. For any cost of items, chunks are neither too short nor
 //! too long, and consist of whole items.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use essaim_jobs::split::{ChunkSize, ChunkSizer, InputSize};
 use proptest::prelude::*;

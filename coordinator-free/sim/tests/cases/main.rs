@@ -1,0 +1,5 @@
+//! Tests of chosen worlds in the simulator. The test `sim` draws its worlds at random.
+
+mod forecast;
+mod lines;
+mod newcomers;
