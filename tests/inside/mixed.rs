@@ -84,7 +84,8 @@ fn old_and_new_workers_work_for_authors_of_either_kind() {
     let private = world.file("mixed.swarm", key).display().to_string();
     let values: Vec<String> = (0..120).map(|n| format!("{n}")).collect();
     let worlds = || [World::new("mixed"), World::new("").in_swarm(&private)];
-    let releases = ["81c17053", "069a2dda"].map(|release| worlds().map(|world| (release, world)));
+    let releases =
+        ["81c17053", "069a2dda", "69f0fbff"].map(|release| worlds().map(|world| (release, world)));
     for (release, world) in releases.into_iter().flatten() {
         let old = |command: Command| of_release(release, &command);
         let joins = [old(world.alone("join")), old(world.alone("join")), world.alone("join")];
@@ -154,14 +155,14 @@ fn a_worker_of_a_release_takes_no_part_in_a_native_job() {
 #[cfg(linux)]
 fn jobs_that_need_abilities_pass_between_this_version_and_a_release_that_has_them() {
     let long = "v".repeat(300);
-    for is_worker_old in [true, false] {
-        let (world, worker) = native_worker(is_worker_old);
+    for [of_author, of_worker] in PAIRS {
+        let (world, worker) = native_worker(of_worker);
         for (program, words, output) in [
             ("echo".into(), &["--native", "--", "{}", ":::", "a"][..], "a\n".to_owned()),
             (guest("linker"), &[":::", "a"], String::new()),
             (guest("args"), &["--", "{}", ":::", &long], format!("args\n{long}\n{long}")),
         ] {
-            let mut author = version(!is_worker_old, world.author("run"));
+            let mut author = version(of_author, world.author("run"));
             author.args(["--cpus", "0", "--peer", &worker.address]).arg(program).args(words);
             let ran = run(&mut author, b"").well();
             assert_eq!(String::from_utf8_lossy(&ran.stdout), output);
@@ -191,27 +192,39 @@ fn the_newer_node_names_both_versions_if_two_cannot_work_together() {
 fn large_files_pass_between_this_version_and_a_release() {
     // Only the second half is compressed on its way.
     let bytes = [essaim_test_support::noise(20 << 20), b"essaim\n".repeat(3 << 20)].concat();
-    for is_worker_old in [true, false] {
-        let (world, worker) = native_worker(is_worker_old);
+    for [of_author, of_worker] in PAIRS {
+        let (world, worker) = native_worker(of_worker);
         let file = world.file("large", &bytes);
-        let mut author = version(!is_worker_old, world.author("run"));
+        let mut author = version(of_author, world.author("run"));
         author.args(["--native", "--cpus", "0", "--peer", &worker.address, "--per-file", "cat"]);
         assert!(run(author.arg(file), b"").well().stdout == bytes);
     }
 }
 
-/// Returns a command of the release 069a2dda if it `is_old`.
+/// Releases of an author and a worker that both have abilities. `None` is this version.
 #[cfg(linux)]
-fn version(is_old: bool, command: std::process::Command) -> std::process::Command {
-    if is_old { of_release("069a2dda", &command) } else { command }
+const PAIRS: [[Option<&str>; 2]; 4] = [
+    [None, Some("069a2dda")],
+    [Some("069a2dda"), None],
+    [None, Some("69f0fbff")],
+    [Some("69f0fbff"), None],
+];
+
+/// Returns the same command for a release, or else for this version.
+#[cfg(linux)]
+fn version(release: Option<&str>, command: Command) -> Command {
+    match release {
+        Some(release) => of_release(release, &command),
+        None => command,
+    }
 }
 
 /// Starts a worker for native programs in a private swarm.
 #[cfg(linux)]
-fn native_worker(is_old: bool) -> (World, Worker) {
+fn native_worker(release: Option<&str>) -> (World, Worker) {
     let world = essaim_test_support::native::private();
     let mut join = world.alone("join");
     join.arg("--native");
-    let worker = Worker::start(version(is_old, join));
+    let worker = Worker::start(version(release, join));
     (world, worker)
 }

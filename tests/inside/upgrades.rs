@@ -10,7 +10,7 @@ use essaim_jobs::NodeId;
 use essaim_test_support::{Ran, Worker, World, root, run, spawn, tell, until, wait_for};
 use serde_json::Value;
 
-const RELEASES: [&str; 3] = ["ac0d169", "81c17053", "069a2dda"];
+const RELEASES: [&str; 4] = ["ac0d169", "81c17053", "069a2dda", "69f0fbff"];
 
 /// Files of a user of a release, and what that release has reported about them.
 struct Sample {
@@ -90,13 +90,14 @@ fn a_killed_job_ends_under_its_identifier_and_no_sealed_chunk_runs_again() {
 #[test]
 #[cfg(linux)]
 fn killed_jobs_that_need_abilities_end_with_their_outputs() {
-    let sample = Sample::of("069a2dda");
-    essaim_test_support::native::open_folder(&sample.world, "");
-    let listed = sample.run("jobs", &[]).well().unfinished_jobs();
-    for (job, id, output) in sample.jobs("with abilities") {
-        let found = listed.iter().find(|listed| listed["job"] == id).unwrap();
-        assert_eq!((&found["sealed"], &found["chunks"]), (&job["sealed"], &job["chunks"]));
-        assert_eq!(sample.run("attach", &[id]).well().stdout, output);
+    for sample in ["069a2dda", "69f0fbff"].map(Sample::of) {
+        essaim_test_support::native::open_folder(&sample.world, "");
+        let listed = sample.run("jobs", &[]).well().unfinished_jobs();
+        for (job, id, output) in sample.jobs("with abilities") {
+            let found = listed.iter().find(|listed| listed["job"] == id).unwrap();
+            assert_eq!((&found["sealed"], &found["chunks"]), (&job["sealed"], &job["chunks"]));
+            assert_eq!(sample.run("attach", &[id]).well().stdout, output);
+        }
     }
 }
 
@@ -142,7 +143,7 @@ fn keys_settings_and_bans_are_kept() {
 
 #[test]
 fn the_swarm_file_installed_programs_and_the_account_are_kept() {
-    for sample in ["81c17053", "069a2dda"].map(Sample::of) {
+    for sample in ["81c17053", "069a2dda", "69f0fbff"].map(Sample::of) {
         assert_eq!(sample.run("run", &["echo", ":::", "a"]).well().stdout, b"a\n");
         let given = Home::open(&sample.home()).unwrap().account().total();
         assert!(given.values().any(|millis| *millis > 0), "{given:?}");
