@@ -17,7 +17,7 @@ use essaim_run::{Settings, words};
 use toml::Value;
 
 /// Commands that can have their own section (TOML table) in the settings file.
-const VERBS: [&str; 3] = ["join", "run", "peers"];
+pub const VERBS: [&str; 3] = ["join", "run", "peers"];
 /// Earlier and present name of an option of `essaim run`. The settings file may contain both.
 const RENAMED: (&str, &str) = ("output", "max-output");
 
@@ -31,13 +31,12 @@ pub struct Config {
 }
 
 impl Config {
-    /// Reads the settings file.
+    /// Takes the values of the settings file.
     ///
     /// # Errors
-    /// Returns a message if the file cannot be read, is not TOML, or has a key that is no option
-    /// of `command`.
-    pub fn read(command: &Command) -> Result<Config, String> {
-        let Settings { path, table } = Settings::read().map_err(|error| error.to_string())?;
+    /// Returns a message if the file has a key that is no option of `command`.
+    pub fn of(settings: Settings, command: &Command) -> Result<Config, String> {
+        let Settings { path, table } = settings;
         let Some(path) = path else { return Ok(Config::default()) };
         let mut values = BTreeMap::new();
         let mut insert = |verb: Option<&'static str>, of: &Command, key: String, value: Value| {

@@ -181,7 +181,7 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
             invite::thank(console, &options.homes()?, file).await
         }
         Command::Invite(args) => invite::invite(console, &options.homes()?, args.terms()).await,
-        Command::New { path } => new::new(console, &path),
+        Command::New(args) => new::new(console, &args.path),
         Command::Install(install) => programs::install(console, options, &install).await,
         Command::Programs(_) => programs::list(console, options),
         Command::Uninstall(program) => programs::uninstall(console, options, &program.name),
@@ -194,7 +194,7 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
         Command::Swarm(keys) => swarm::manage(console, options, &keys.action).await,
         Command::Logs(logs) => logs::logs(console, options, &logs).await,
         Command::Explain(explain) => explain::explain(console, options, &explain).await,
-        Command::Doctor { repair } => doctor::doctor(console, options, repair).await,
+        Command::Doctor(args) => doctor::doctor(console, options, args.repair).await,
         Command::Top => top::top(console, options).await,
         Command::Shell(setup) => shell::set_up(console, &args::manual(), setup.print),
         Command::Bench(bench) => bench::bench(console, options, *bench).await,

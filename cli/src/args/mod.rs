@@ -3,6 +3,7 @@
 pub mod bench;
 mod convert;
 pub mod correction;
+mod definition;
 mod exec;
 mod global;
 mod help;
@@ -22,13 +23,12 @@ mod values;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::{NonEmptyStringValueParser, OsStr as ClapOsStr, Resettable};
-use clap::{Arg, ArgAction, Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand, ValueEnum};
 use essaim_node::card::NAME_BYTES;
 use essaim_node::{HourRange, JOBS_PER_AUTHOR};
 
 use self::bench::Bench;
-use self::global::GENERAL;
 use self::http::{HttpArgs, Open};
 use self::invite::{Invite, InviteArgs};
 pub use self::native::NativeArgs;
@@ -40,6 +40,7 @@ use self::values::{chunk_time, keep, memory, parsed, search_time, tags};
 use crate::shell;
 
 pub use self::convert::{Typed, job_options};
+pub use self::definition::{command, manual};
 pub use self::exec::Exec;
 pub use self::global::Global;
 pub use self::hosts::{ClusterArgs, SshArgs};
@@ -55,39 +56,17 @@ const JOIN_NATIVE: (&str, &str) = (
 /// Heading of the conditions for jobs of other people.
 const GUESTS: &str = "Jobs of other people";
 
-/// Run a program on many machines at once, without a central server.
-#[derive(Debug, Parser)]
-#[command(
-    name = "essaim",
-    bin_name = "essaim",
-    version,
-    about = "Run a program on many machines at once, without a central server.",
-    after_help = "\
-Examples:
-  essaim join                            lend this machine's cores to others
-  essaim run wordcount.wasm corpus.txt   run a program on the lines of a text
-  essaim run primes 0..1000000           run an example that is built in
-  essaim run simulate.wasm ::: 1 2 3 4   run a program once for each value
-  essaim new hello                       create a Rust program to start from
-  essaim pair                            create a swarm of your own machines
-  essaim peers                           list the machines that lend cores
-  essaim top                             watch the progress of jobs
-  essaim serve                           submit and watch jobs in a browser
-  essaim explain                         find out why a job is stuck
-
-`essaim run -h` summarizes a command, and `essaim help run` has all details.
-Options that you always use can be set in essaim.toml (see `essaim config`)."
-)]
+/// Parsed command line.
+#[derive(Debug)]
 pub struct Cli {
-    #[command(flatten)]
     pub global: Global,
-    #[command(subcommand)]
     pub command: Command,
 }
 
 // A variant without a text has the help text of its struct. A text here would replace all
-// paragraphs of the struct's text.
+// paragraphs of the struct's text. Each such struct has a line in `definition::with_options`.
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Command {
     #[command(alias = "lend")]
     Join(Box<Join>),
@@ -95,14 +74,7 @@ pub enum Command {
     #[command(alias = "submit")]
     Run(Box<Run>),
     Exec(Box<Exec>),
-    /// Create a folder with a small Rust program to run and extend
-    New {
-        /// Name of the new program, and of the folder to create for it
-        ///
-        /// NAME can also be a path. The last part of the path is then the name of the program.
-        #[arg(value_name = "NAME")]
-        path: PathBuf,
-    },
+    New(New),
     Install(Install),
     Programs(ListPrograms),
     Uninstall(Uninstall),
@@ -122,17 +94,7 @@ pub enum Command {
     Swarm(SwarmKeys),
     Explain(Explain),
     Logs(Logs),
-    /// Check this machine for problems, and suggest solutions
-    ///
-    /// The command checks the keys, disk, network, sandbox, limits and clock of this machine.
-    Doctor {
-        /// First repair a damaged home folder, such as one with a truncated database
-        ///
-        /// Keys, installed programs, and unfinished jobs with their outputs are kept. Nothing is
-        /// deleted: files that cannot be used any more move to the folder `lost` in the home.
-        #[arg(long)]
-        repair: bool,
-    },
+    Doctor(Doctor),
     /// Watch the progress of jobs
     ///
     /// The command shows your own jobs, and other people's jobs that this machine works on. If
@@ -176,6 +138,29 @@ pub enum Command {
     /// `essaim serve` then exits. Your own jobs on that node are left as after Ctrl-C.
     #[command(name = "stop", alias = "finish")]
     Finish,
+}
+
+/// Create a folder with a small Rust program to run and extend.
+#[derive(Debug, Args)]
+pub struct New {
+    /// Name of the new program, and of the folder to create for it
+    ///
+    /// NAME can also be a path. The last part of the path is then the name of the program.
+    #[arg(value_name = "NAME")]
+    pub path: PathBuf,
+}
+
+/// Check this machine for problems, and suggest solutions
+///
+/// The command checks the keys, disk, network, sandbox, limits and clock of this machine.
+#[derive(Debug, Args)]
+pub struct Doctor {
+    /// First repair a damaged home folder, such as one with a truncated database
+    ///
+    /// Keys, installed programs, and unfinished jobs with their outputs are kept. Nothing is
+    /// deleted: files that cannot be used any more move to the folder `lost` in the home.
+    #[arg(long)]
+    pub repair: bool,
 }
 
 /// Free the disk space of ended jobs and of caches.
@@ -555,33 +540,4 @@ pub struct Peers {
     #[arg(long, value_name = "PEER", conflicts_with_all = ["forgive", "mine"])]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub not_mine: Option<String>,
-}
-
-/// Returns the definition of all commands and their options.
-pub fn command() -> clap::Command {
-    // clap would list these two under a heading of their own, before all other options.
-    let help = Arg::new("help").short('h').long("help").action(ArgAction::Help).global(true);
-    let help = help
-        .help("Print help (see more with '--help')")
-        .long_help("Print help (see a summary with '-h')");
-    let version = Arg::new("version").short('V').long("version").action(ArgAction::Version);
-    let own = [help, version.help("Print version")].map(|arg| arg.help_heading(GENERAL));
-    let command = Cli::command().disable_help_flag(true).disable_version_flag(true).args(own);
-    let unless_empty = |command: clap::Command| command.mut_args(without_empty_variable);
-    unless_empty(command).mut_subcommands(unless_empty)
-}
-
-/// Returns the definition of the command line for man pages and completions.
-pub fn manual() -> clap::Command {
-    help::manual(command())
-}
-
-/// Ignores an environment variable that is set to an empty text.
-fn without_empty_variable(arg: Arg) -> Arg {
-    let value = arg.get_env().and_then(std::env::var_os);
-    if value.is_some_and(|value| value.is_empty()) {
-        arg.env(Resettable::<ClapOsStr>::Reset)
-    } else {
-        arg
-    }
 }

@@ -3,18 +3,19 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::FromArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
+use clap::{ArgMatches, FromArgMatches};
 use essaim_jobs::Diagnostic;
 use essaim_net::SwarmName;
+use essaim_run::Settings;
 use essaim_store::Home;
 
 use super::bench::Own;
 use super::correction::Words;
 use super::service::{ServiceAction, ServiceArgs};
-use super::{Cli, Command, Typed, command, correction, help, mistakes};
-use crate::config::Config;
+use super::{Cli, Command, Global, Typed, command, correction, definition, help, mistakes};
+use crate::config::{self, Config};
 
 /// Kinds of clap's errors that are help texts.
 const HELP: [ErrorKind; 2] =
@@ -49,6 +50,77 @@ fn texts(
     })
 }
 
+/// Values of the options that the command line leaves out.
+struct Defaults {
+    config: Config,
+    /// Key file of the user's own private swarm, which `essaim pair` has written.
+    swarm_file: Option<PathBuf>,
+}
+
+impl Defaults {
+    /// Returns the defaults for the command line `words`, which `command` defines.
+    fn of(
+        settings: Settings,
+        command: &mut clap::Command,
+        words: &[OsString],
+    ) -> Result<Defaults, clap::Error> {
+        let config =
+            Config::of(settings, command).map_err(|error| command.error(ErrorKind::Io, error))?;
+        let is_used =
+            |file: &PathBuf| SwarmName::read(file).is_ok() || !leaves_swarm(command, words);
+        let swarm_file = Home::swarm_file().ok().filter(|file| file.is_file() && is_used(file));
+        Ok(Defaults { config, swarm_file })
+    }
+
+    fn apply(&self, mut command: clap::Command) -> clap::Command {
+        if let Some(file) = self.swarm_file.clone() {
+            command = command.mut_arg("swarm", |swarm| swarm.default_value(file.into_os_string()));
+        }
+        self.config.apply(command)
+    }
+
+    /// Returns the text that `essaim config` prints.
+    fn show(&self, matches: &ArgMatches) -> String {
+        let mut command = self.apply(command());
+        let is_private = matches.get_one("swarm").is_some_and(SwarmName::is_private);
+        if is_private && !self.config.has(Some("run"), "trust") {
+            let own = |run: clap::Command| run.mut_arg("trust", |trust| trust.default_value("own"));
+            command = command.mut_subcommand("run", own);
+        }
+        self.config.show(&command, matches)
+    }
+}
+
+/// Returns a definition with the verbs that the command line or the settings file can concern.
+fn needed_verbs(words: &[OsString], settings: &Settings) -> clap::Command {
+    let has_settings = !settings.table.is_empty();
+    definition::with_verbs(|verb| {
+        words.iter().any(|word| word == verb) || has_settings && config::VERBS.contains(&verb)
+    })
+}
+
+/// Returns the help or the message for a command line that was not accepted. Both can name any verb.
+fn refusal(typed: &Words, defaults: &Defaults, error: clap::Error) -> clap::Error {
+    let words = &typed.options;
+    if error.kind() == ErrorKind::DisplayVersion {
+        return error;
+    }
+    let whole = defaults.apply(command());
+    let mut command = whole.clone();
+    let error = command.try_get_matches_from_mut(words).err().unwrap_or(error);
+    if HELP.contains(&error.kind()) {
+        return help::requested(whole, words).unwrap_or(error);
+    }
+    if error.kind() == ErrorKind::UnknownArgument
+        && let Some(hint) = correction::hint(typed)
+    {
+        let text = Diagnostic::new("the program's own arguments go after `--`", hint);
+        return mistakes::of_verb(&mut command, words, error.kind(), text);
+    }
+    let error = mistakes::explain(&mut command, words, typed.lists.is_some(), without_key(error));
+    defaults.config.explain(&mut command, error)
+}
+
 /// Parses the command line.
 ///
 /// # Errors
@@ -56,49 +128,28 @@ fn texts(
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let typed = Words::of(words);
     let words = &typed.options;
-    let mut command = command();
-    let config = Config::read(&command).map_err(|error| command.error(ErrorKind::Io, error))?;
-    // After `essaim pair`, the default is the user's own private swarm.
-    let is_used = |file: &PathBuf| SwarmName::read(file).is_ok() || !leaves_swarm(&command, words);
-    if let Some(file) = Home::swarm_file().ok().filter(|file| file.is_file() && is_used(file)) {
-        command = command.mut_arg("swarm", |swarm| swarm.default_value(file.into_os_string()));
-    }
-    command = config.apply(command);
-    let mut defaults = command.clone();
-    let mut matches = match command.try_get_matches_from_mut(words) {
-        Ok(matches) => matches,
-        Err(error) if HELP.contains(&error.kind()) => {
-            return Err(help::requested(defaults, words).unwrap_or(error));
-        }
-        Err(error) => {
-            if error.kind() == ErrorKind::UnknownArgument
-                && let Some(hint) = correction::hint(&typed)
-            {
-                let text = Diagnostic::new("the program's own arguments go after `--`", hint);
-                return Err(mistakes::of_verb(&mut command, words, error.kind(), text));
-            }
-            let error =
-                mistakes::explain(&mut command, words, typed.lists.is_some(), without_key(error));
-            return Err(config.explain(&mut command, error));
-        }
-    };
-    let is_private = matches.get_one("swarm").is_some_and(SwarmName::is_private);
-    if is_private && !config.has(Some("run"), "trust") {
-        let own = |run: clap::Command| run.mut_arg("trust", |trust| trust.default_value("own"));
-        defaults = defaults.mut_subcommand("run", own);
-    }
+    let settings = Settings::read().map_err(|error| command().error(ErrorKind::Io, error))?;
+    let mut command = needed_verbs(words, &settings);
+    let defaults = Defaults::of(settings, &mut command, words)?;
+    let mut command = defaults.apply(command);
+    let mut matches = command
+        .try_get_matches_from_mut(words)
+        .map_err(|error| refusal(&typed, &defaults, error))?;
     let is_shown = matches.subcommand_name() == Some("config");
-    let configured = if is_shown { config.show(&defaults, &matches) } else { String::new() };
+    let configured = if is_shown { defaults.show(&matches) } else { String::new() };
     let with_run = matches.subcommand_matches("bench").unwrap_or(&matches);
     let of_run = with_run.subcommand_matches("run").cloned().unwrap_or_default();
     let is_join = matches!(matches.subcommand_name(), Some("join" | "service"));
     let of_join = if is_join { Typed::of(&command, &matches) } else { Typed::default() };
     let peers_from = matches.value_source("peers");
-    let is_disk_chosen =
-        matches.value_source("disk") != Some(ValueSource::DefaultValue) || config.has(None, "disk");
+    let is_disk_chosen = matches.value_source("disk") != Some(ValueSource::DefaultValue)
+        || defaults.config.has(None, "disk");
     let swarm_file =
         matches.get_raw("swarm").and_then(|mut words| words.next_back()).map(PathBuf::from);
-    let mut cli = Cli::from_arg_matches_mut(&mut matches)?;
+    let mut cli = Cli {
+        global: Global::from_arg_matches_mut(&mut matches)?,
+        command: Command::from_arg_matches_mut(&mut matches)?,
+    };
     cli.global.swarm_file = swarm_file.filter(|file| file.is_file());
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
     cli.global.is_disk_chosen = is_disk_chosen;
