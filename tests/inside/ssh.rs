@@ -107,6 +107,7 @@ fn a_bare_host_gets_a_copy_once_and_bad_hosts_cost_a_message() {
     assert_eq!(String::from_utf8_lossy(&ran.stdout), numbers(9));
     assert!(failure(&ran, "dead").contains("No route to host"));
     assert!(failure(&ran, "other").contains("does not run on Linux riscv64"));
+    assert_eq!(ran.event("host-copying")["host"], "bare");
     lab.is_left_clean("bare");
     assert_eq!(fs::read_dir(lab.path("bare/.cache/essaim/nodes")).unwrap().count(), 0);
 
@@ -118,7 +119,9 @@ fn a_bare_host_gets_a_copy_once_and_bad_hosts_cost_a_message() {
     );
     // Another copy would fail.
     script(lab.path("bare/bin/gzip"), "#!/bin/sh\nexit 1");
-    assert_eq!(run(&mut lab.count("bare", 12), b"").well().stdout, numbers(12).as_bytes());
+    let ran = run(&mut lab.count("bare", 12), b"").well();
+    assert_eq!(ran.stdout, numbers(12).as_bytes());
+    assert!(!ran.stderr.contains("host-copying"), "{}", ran.stderr);
     assert_ne!(fs::read_to_string(lab.path("author/occasion.swarm")).unwrap(), key);
 }
 
@@ -139,7 +142,9 @@ fn a_host_whose_home_is_read_only_or_full_runs_a_temporary_copy() {
     lab.0.file("closed/.cache", "");
     let mut join = lab.verb("join");
     let (mut child, events) = spawn(join.args(["--json", "--cpus", "1", "--ssh", "closed,full"]));
-    for event in events.iter().filter(|it| it.get("host").is_some()).take(2) {
+    let is_outcome =
+        |event: &Value| event.get("host").is_some() && event["event"] != "host-copying";
+    for event in events.iter().filter(is_outcome).take(2) {
         assert_eq!(event["event"], "host-joined", "{event}");
     }
     assert!(process::signal(child.id(), "INT") && child.wait().unwrap().success());

@@ -64,7 +64,7 @@ impl Hosts {
                 "leave out -S, or start the job anew with `essaim run -S`",
             ));
         }
-        let sessions = Arc::new(Sessions::new(net.clone(), ssh));
+        let sessions = Arc::new(Sessions::new(net.clone(), ssh, reporter.clone()));
         let states = watch::Sender::new(vec![State::Starting(None); logins.len()]);
         let (mut tasks, pause) = (JoinSet::new(), first_pause(logins.len()));
         for (at, login) in logins.iter().cloned().enumerate() {

@@ -15,6 +15,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
+use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
@@ -24,7 +25,7 @@ use tokio::time::timeout;
 
 use super::login::Login;
 use super::worker::{JOINED, Order, READY};
-use crate::report::Error;
+use crate::report::{Error, Reporter, format};
 
 /// Number of logins that are begun at once. sshd refuses some beyond 10 (`MaxStartups`), and all
 /// hosts may be behind one gateway.
@@ -91,6 +92,7 @@ pub(super) enum End {
 pub(super) struct Sessions {
     net: net::Handle,
     ssh: Ssh,
+    reporter: Reporter,
     turns: Semaphore,
     /// The command, packed by gzip.
     packed: OnceCell<Vec<u8>>,
@@ -116,8 +118,8 @@ enum Stage {
 }
 
 impl Sessions {
-    pub(super) fn new(net: net::Handle, ssh: Ssh) -> Sessions {
-        Sessions { net, ssh, turns: Semaphore::new(LOGINS), packed: OnceCell::new() }
+    pub(super) fn new(net: net::Handle, ssh: Ssh, reporter: Reporter) -> Sessions {
+        Sessions { net, ssh, reporter, turns: Semaphore::new(LOGINS), packed: OnceCell::new() }
     }
 
     /// Runs a worker on a host until it ends. `on_joined` gets its identity once it is connected.
@@ -208,6 +210,7 @@ impl Sessions {
                 Ok(packed) => packed,
                 Err(refusal) => return Ok(Err(refusal)),
             };
+            self.report_copy(login, packed.len() as u64);
             streams.to.write_all(format!("{}\n", packed.len()).as_bytes()).await?;
             for piece in packed.chunks(1 << 20) {
                 timeout(ANSWER, streams.to.write_all(piece)).await??;
@@ -258,6 +261,16 @@ impl Sessions {
             _ = pump => Ok(Ok(())),
             () = self.net.hold(&end) => Ok(Err(Error::new("its worker no longer answers", ""))),
         }
+    }
+
+    /// Tells the user why a host takes time to start.
+    fn report_copy(&self, login: &Login, bytes: u64) {
+        let size = format::size(bytes);
+        self.reporter.report(
+            format!("essaim: copying essaim to host {login} ({size})"),
+            "host-copying",
+            json!({ "host": login.to_string(), "bytes": bytes }),
+        );
     }
 
     /// Returns the packed command for a host whose `uname -sm` prints `system`.
