@@ -148,6 +148,33 @@ async fn several_complete_sources_send_few_pieces_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_download_from_good_and_bad_complete_sources_at_once_completes() {
+    let bytes = bytes(80);
+    let name = BlobRef::of(&bytes);
+    let [honest, killed, trickling] = [(); 3].map(|()| Counted::new(&bytes, false));
+    let liar = Counted::new(&bytes, true);
+    let one = giving(honest.clone(), Some(4_000_000)).await;
+    let dying = giving(killed.clone(), Some(4_000_000)).await;
+    let slow = giving(trickling.clone(), Some(1_000)).await;
+    let false_one = giving(liar.clone(), None).await;
+    let taker = Node::new(config()).await;
+    let into = place(name);
+    let sources = sources(&taker, &[&one, &dying, &slow, &false_one]).await;
+    let downloading = tokio::spawn({
+        let net = taker.net.clone();
+        let into = into.pieces.clone();
+        async move { net.download(name, into, sources).await }
+    });
+    let both_send = || async { honest.given() > 2 && killed.given() > 2 };
+    eventually("both fast sources send pieces", both_send).await;
+    drop(dying);
+    within(downloading).await.unwrap().unwrap();
+    assert!(content(&into) == bytes);
+    assert!(liar.given() <= 2, "the liar sent {} pieces", liar.given());
+    assert!(trickling.given() <= 2, "the trickling source sent {} pieces", trickling.given());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_download_completes_with_a_killed_a_lying_and_a_trickling_source() {
     let bytes = bytes(40);
     let name = BlobRef::of(&bytes);

@@ -1,8 +1,9 @@
 //! Tests of `essaim exec`.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -319,43 +320,49 @@ fn both_streams_are_live_and_a_signal_ends_the_command() {
 }
 
 #[test]
-fn many_steps_share_one_node_and_all_machines() {
+fn many_steps_share_one_node_and_fill_each_core_once() {
+    const STEPS: usize = 40;
     let pipeline = Pipeline::new(2);
-    // Two steps must run at once before any ends, and never three. Different commands have different open jobs.
-    let script = r#"exec 8>"$SIGNS/.a" 9>"$SIGNS/.b"; flock -n 8 || flock -n 9 || exit 9
-        mkdir -p "$SIGNS/$1"; until [ $(ls "$SIGNS" | wc -l) -ge 2 ]; do sleep 0.05; done; echo $1 >$1"#;
+    // Each start adds a line. A step ends when the test lets it, so no queued step is taken over while it begins.
+    let script =
+        r#"echo $1 >>"$SIGNS/begun"; until [ -e "$SIGNS/$1" ]; do sleep 0.02; done; echo $1 >$1"#;
+    let begun_file = pipeline.world.file("signs/begun", "");
+    fs::set_permissions(&begun_file, fs::Permissions::from_mode(0o666)).unwrap();
+    let begun = || -> Vec<String> {
+        fs::read_to_string(&begun_file).unwrap().lines().map(str::to_owned).collect()
+    };
     let start = |number: usize| {
         let name = format!("out{number}");
-        Process(
-            pipeline
-                .exec(&[
-                    "--out",
-                    &name,
-                    "--",
-                    ["sh", "bash"][number % 2],
-                    "-c",
-                    script,
-                    "sh",
-                    &name,
-                ])
-                .spawn()
-                .unwrap(),
-        )
+        // Different commands have different open jobs.
+        let shell = ["sh", "bash"][number % 2];
+        let mut step = pipeline.exec(&["--out", &name, "--", shell, "-c", script, "sh", &name]);
+        let process = Process(step.spawn().unwrap());
+        (name, process)
     };
-    let steps: Vec<_> = (0..40).map(start).collect();
-    for (number, mut step) in steps.into_iter().enumerate() {
-        assert!(step.0.wait().unwrap().success());
-        assert_eq!(pipeline.read(&format!("out{number}")), format!("out{number}\n"));
+    let mut steps: BTreeMap<String, Process> = (0..STEPS).map(start).collect();
+    for ended in 0..STEPS {
+        let expected = STEPS.min(ended + 2);
+        until("both cores have a step", || begun().len() >= expected);
+        let names = begun();
+        assert_eq!(names.len(), expected, "{names:?}");
+        let name = &names[ended];
+        let mut step = steps.remove(name).unwrap_or_else(|| panic!("{name} has begun twice"));
+        fs::write(pipeline.signs.join(name), "").unwrap();
+        assert!(step.wait().unwrap().success());
+        assert_eq!(pipeline.read(name), format!("{name}\n"));
     }
     assert_eq!(pipeline.nodes().len(), 1);
     let timeline = pipeline.timeline();
     let runs = timeline["runs"].as_array().unwrap();
-    assert_eq!(timeline["ended"], 40);
-    let machines: BTreeSet<_> = runs.iter().map(|run| run["machine"].as_str().unwrap()).collect();
-    assert_eq!(
-        (runs.iter().filter(|run| run["has_failed"] == false).count(), machines.len()),
-        (40, 2)
-    );
+    assert_eq!(timeline["ended"], STEPS);
+    assert_eq!(runs.len(), STEPS);
+    let machine = |name: &str| &runs.iter().find(|run| run["name"] == name).unwrap()["machine"];
+    let names = begun();
+    assert_eq!(names.len(), STEPS, "{names:?}");
+    // Each step has run beside the one that has begun before it.
+    for pair in names.windows(2) {
+        assert_ne!(machine(&pair[0]), machine(&pair[1]), "{pair:?}");
+    }
     assert_eq!(pipeline.world.jobs(&pipeline.home()), [Value::Null; 0]);
 }
 

@@ -1,6 +1,6 @@
 //! Rules of a single exchange, driven by hand.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use blob_exchange::{
@@ -57,12 +57,13 @@ fn the_rarest_pieces_are_requested_first_and_ties_are_broken_at_random() {
     assert!(firsts.len() > 1, "always {firsts:?}");
 }
 
-#[test]
-fn a_lone_peer_gets_the_pieces_in_order_and_never_waits_for_an_offer() {
-    let (mut seed, from) = (exchange(0, 0, layout(99), (0..99).into(), Tuning::default()), id(1));
+/// Returns all offers of a complete node to a lone peer that requests each of them at once. The clock stands still.
+fn offers_to_lone_peer(life: u64, pieces: u32) -> Vec<u32> {
+    let mut seed = exchange(0, life, layout(pieces), (0..pieces).into(), Tuning::default());
+    let from = id(1);
     seed.handle(Duration::ZERO, Input::Connected(from));
     let mut offered = Vec::new();
-    while let Some(output) = seed.poll().filter(|_| offered.len() < 16) {
+    while let Some(output) = seed.poll() {
         if let Output::Send { message: Message::Have(pieces), .. } = output {
             offered.extend(pieces.iter());
             // The first piece arrives after two offers of two pieces.
@@ -73,8 +74,22 @@ fn a_lone_peer_gets_the_pieces_in_order_and_never_waits_for_an_offer() {
             seed.handle(Duration::ZERO, Input::Message { from, message });
         }
     }
-    let (first, further) = offered.split_at(4);
-    assert_eq!(further[..12], Vec::from_iter((0..).filter(|it| !first.contains(it)).take(12)));
+    offered
+}
+
+#[test]
+fn a_lone_peer_gets_the_pieces_in_order_and_never_waits_for_an_offer() {
+    let mut beginnings = BTreeSet::new();
+    for life in 0..20 {
+        let offered = offers_to_lone_peer(life, 16);
+        // Until a piece has arrived, the node cannot know that it is the only source, and draws its offers.
+        let (drawn, further) = offered.split_at(4);
+        let others: Vec<u32> = (0..16).filter(|piece| !drawn.contains(piece)).collect();
+        assert_eq!(others.len(), 12, "life {life}: {offered:?}");
+        assert_eq!(further, others, "life {life}: {offered:?}");
+        beginnings.insert(drawn.to_vec());
+    }
+    assert!(beginnings.len() > 10, "several sources would offer the same: {beginnings:?}");
 }
 
 #[test]
