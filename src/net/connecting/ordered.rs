@@ -191,6 +191,7 @@ mod tests {
             }
             streams.push(stream);
         }
+        tokio::time::pause();
         assert!(timeout(Duration::from_secs(60), muxer.close()).await.is_ok());
     }
 }

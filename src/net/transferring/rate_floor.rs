@@ -93,8 +93,6 @@ impl RateFloor {
 
 #[cfg(test)]
 mod tests {
-    use std::future::pending;
-
     use tokio::time::sleep;
 
     use super::*;
@@ -132,20 +130,25 @@ mod tests {
         assert!(!survives([(64 << 20, Duration::ZERO), (1, TRANSFERS.patience + SECOND)]));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_slow_transfer_fails_only_while_all_places_are_taken() {
         let places = Arc::new(Semaphore::new(1));
-        let impatient = || RateFloor { places: Arc::clone(&places), patience: Duration::ZERO };
-        let slow = async {
-            sleep(Duration::from_millis(5)).await;
-            Ok(1)
+        let outcome_after = async |delay: Duration| {
+            let step = async {
+                sleep(delay).await;
+                Ok(1)
+            };
+            RateFloor::new(&places).wait_for(step).await.map_err(|error| error.kind())
         };
-        assert_eq!(impatient().wait_for(slow).await.unwrap(), 1);
+        let longest = TRANSFERS.grace + TRANSFERS.stall;
+        assert_eq!(outcome_after(longest - SECOND).await, Ok(1));
+        assert_eq!(outcome_after(longest + SECOND).await, Err(io::ErrorKind::TimedOut));
         let _taken = places.acquire().await.unwrap();
-        let late = impatient().wait_for(pending()).await.unwrap_err();
-        assert_eq!(late.kind(), io::ErrorKind::TimedOut);
+        assert_eq!(outcome_after(TRANSFERS.grace - SECOND).await, Ok(1));
+        assert_eq!(outcome_after(TRANSFERS.grace + SECOND).await, Err(io::ErrorKind::TimedOut));
+        let mut impatient = RateFloor { places: Arc::clone(&places), patience: Duration::ZERO };
         let mut bytes = [0; 3];
-        impatient().read_exact(&mut &b"abc"[..], &mut bytes).await.unwrap();
+        impatient.read_exact(&mut &b"abc"[..], &mut bytes).await.unwrap();
         assert_eq!(&bytes, b"abc", "bytes that have arrived need no patience");
     }
 }
