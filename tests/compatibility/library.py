@@ -32,9 +32,9 @@ class Library:
         rustdoc.chmod(0o755)
         flags = "-Zunstable-options --output-format=json --document-hidden-items"
         env = os.environ | {"RUSTDOC": str(rustdoc), "RUSTDOCFLAGS": flags}
-        document = ["cargo", "doc", "--quiet", "--locked", "--workspace", "--no-deps", "--lib"]
+        document = [checkout / "tests/cargo", "doc", "--quiet", "--no-deps", "--lib"]
         subprocess.run(document, cwd=checkout, env=env, check=True)
-        self.docs = checkout / env.get("CARGO_TARGET_DIR", "target") / "doc"
+        self.docs = checkout / env.get("CARGO_TARGET_DIR", "target") / "tests/doc"
         self.outer = self.listing("essaim")
         self.shared = [item for crate in SHARED for item in self.listing(crate)]
         self.names = MOVED | dict(self.aliases())
@@ -136,7 +136,7 @@ class Library:
                 lines.add(f"let _ = {path};")
         source = self.folder / "uses.rs"
         source.write_text("#![allow(warnings)]\nfn main() {\n" + "\n".join(sorted(lines)) + "\n}\n")
-        command = ["cargo", "check", "--quiet", "--locked", "--workspace", "--lib", "--message-format", "json"]
+        command = [self.checkout / "tests/cargo", "check", "--quiet", "--lib", "--message-format", "json"]
         built = map(json.loads, subprocess.check_output(command, cwd=self.checkout).splitlines())
         files = {one["target"]["name"]: file for one in built for file in one.get("filenames", []) if file.endswith(".rmeta")}
         crates = [f"--extern={crate}={files[crate]}" for crate in ["essaim", *SHARED]]

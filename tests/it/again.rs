@@ -3,7 +3,7 @@
 
 use std::process::{Command, Stdio};
 
-use essaim_test_support::{Ran, Worker, World, example, guest, run, spawn, submitted, wait_for};
+use essaim_test_support::{Ran, Worker, World, guest, run, spawn, submitted, wait_for};
 
 /// Author whose node is the only one in its swarm.
 struct Author(World);
@@ -83,9 +83,8 @@ fn a_repeated_job_runs_nothing_and_prints_the_same() {
 #[test]
 fn cached_outputs_are_reduced_like_new_ones() {
     let author = Author(World::new("folds"));
-    let primes = example("primes").display().to_string();
-    let first = author.on("1", &[&primes, "0..300_000"]);
-    let again = author.on("0", &[&primes, "0..300_000"]);
+    let first = author.on("1", &["primes", "0..300_000"]);
+    let again = author.on("0", &["primes", "0..300_000"]);
     assert_eq!(counts(&again).1, 0);
     assert_eq!(again.stdout, first.stdout);
 }

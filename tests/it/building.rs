@@ -1,10 +1,12 @@
-//! Tests of the build on a machine whose Rust lacks the target for WebAssembly. Scripts stand in for
+//! Tests of the build. On a machine whose Rust lacks the target for WebAssembly, scripts stand in for
 //! such a `rustc`, and for `rustup`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
 use essaim_test_support::{Ran, World, root, run, script, with_path};
+use serde_json::{Value, json};
 
 /// Compiler that looks for the target's standard library in the test's folder.
 const RUSTC: &str = r#"#!/bin/sh
@@ -39,4 +41,35 @@ fn rustup_adds_the_target() {
     cargo(&world, adds, "build --release --package rustc-std-workspace-core").well();
     let words = fs::read_to_string(world.dir.path().join("library/libstd-0.rlib")).unwrap();
     assert_eq!(words, "target add wasm32-wasip1\n");
+}
+
+/// Returns all that a command of cargo would compile of other people's crates, each with its features and settings.
+fn dependencies(words: &str) -> BTreeSet<String> {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(words.split(' ')).args([
+        "--release",
+        "--frozen",
+        "--unit-graph",
+        "-Zunstable-options",
+    ]);
+    let ran = run(cargo.env("RUSTC_BOOTSTRAP", "1").current_dir(root()), b"").well();
+    let graph: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let describe = |unit: &Value| {
+        let (_, package) = unit["pkg_id"].as_str()?.strip_prefix("registry+")?.split_once('#')?;
+        Some(format!("{package} {}", json!([unit["mode"], unit["features"], unit["profile"]])))
+    };
+    graph["units"].as_array().unwrap().iter().filter_map(describe).collect()
+}
+
+#[test]
+fn the_tests_and_the_installation_use_what_the_first_build_has_compiled() {
+    let built = dependencies("build");
+    assert!(built.len() > 400, "{built:?}");
+    assert_eq!(dependencies("build --package essaim-cli"), built);
+    let tested = dependencies("test --workspace --config .cargo/tests.toml");
+    // Tests need more features of these small crates, on which no large one depends.
+    let small = ["flate2@", "serde_spanned@", "toml_", "winnow@", "zlib-rs@"];
+    let is_large = |unit: &&String| !small.iter().any(|name| unit.starts_with(name));
+    let again: Vec<&String> = built.difference(&tested).filter(is_large).collect();
+    assert!(again.is_empty(), "hint: give them their features in cli/Cargo.toml\n{again:#?}");
 }

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use essaim_test_support::full::{CHUNKS, Disk, job, whole};
-use essaim_test_support::{Ran, Worker, World, example, guest, run, spawn, tell, until, wait_for};
+use essaim_test_support::{Ran, Worker, World, guest, run, spawn, tell, until, wait_for};
 
 fn attach(world: &World, worker: &Worker, home: &Path, job: &str) -> Command {
     let mut command = world.bare("attach");
@@ -241,7 +241,7 @@ fn a_reduced_output_to_a_full_disk_is_not_lost() {
     disk.fill(300);
     let mut command = world.bare("run");
     command.args(["--no-mdns", "--cpus", "1"]).arg("--home").arg(&home);
-    command.arg(example("wordcount")).arg(world.file("text", &text));
+    command.arg("wordcount").arg(world.file("text", &text));
     let out = disk.path("out");
     cannot_print_to(&out, &mut command);
     let name = world.jobs(&home)[0]["job"].as_str().unwrap().to_owned();

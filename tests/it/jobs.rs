@@ -58,10 +58,7 @@ fn two_workers_count_the_words_of_a_real_text_exactly() {
     // again.
     let both_worked = (0..5).any(|_| {
         let mut command = world.alone("run");
-        command
-            .args(["--json", "--cpus", "0", "--peer", &two.address])
-            .arg(example("wordcount"))
-            .arg(&text);
+        command.args(["--json", "--cpus", "0", "--peer", &two.address]).arg("wordcount").arg(&text);
         let ran = run(&mut command, b"").well();
         assert!(ran.stdout == expected, "the counts differ");
         let done = ran.event("done");

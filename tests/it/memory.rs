@@ -6,7 +6,7 @@ use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 
 use essaim_test_support::process::{anonymous_bytes, peak_bytes};
-use essaim_test_support::{Process, Worker, World, example, guest, run, spawn, wait_for};
+use essaim_test_support::{Process, Worker, World, guest, run, spawn, wait_for};
 
 const FILES: usize = 4;
 const FILE_BYTES: u64 = 48 << 20;
@@ -96,9 +96,7 @@ fn a_program_holds_its_input_in_memory_once() {
     // A buffer that doubled as the input arrives would need 64 MiB beside 32 MiB.
     let text = world.file("text", " ".repeat(40 << 20) + "bee");
     let mut command = world.alone("run");
-    let ran = run(
-        command.args(["--memory", "64MiB", "--per-file"]).arg(example("wordcount")).arg(text),
-        b"",
-    );
+    let ran =
+        run(command.args(["--memory", "64MiB", "--per-file"]).arg("wordcount").arg(text), b"");
     assert_eq!(ran.well().stdout, b"bee\t1\n");
 }

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use essaim_test_support::{Streamed, Worker, World, example, guest, process, run, wait_for};
+use essaim_test_support::{Streamed, Worker, World, guest, process, run, wait_for};
 
 /// Returns the command `essaim run`, which reads standard input and uses one core.
 fn command(world: &World, program: &Path) -> Command {
@@ -135,7 +135,7 @@ fn chunks_are_numbered_through_all_jobs() {
 #[test]
 fn a_reduction_covers_all_of_the_input() {
     let world = World::new("stream");
-    let mut run = Streamed::start(&mut command(&world, &example("wordcount")));
+    let mut run = Streamed::start(&mut command(&world, Path::new("wordcount")));
     // Input that is written during a job belongs to another job.
     for part in ["a b a\n", "b a\n", "c a\n"] {
         run.write(part.as_bytes());

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use essaim_test_support::{
-    Ran, Worker, World, example, guest, process, run, spawn, submitted, until, wait_for,
+    Ran, Worker, World, guest, process, run, spawn, submitted, until, wait_for,
 };
 
 /// Author that keeps its home folder between runs.
@@ -240,7 +240,7 @@ fn an_example_gives_the_same_result_with_and_without_combining() {
         .file("text", (0..2_000).map(|n| format!("word{} and {n}\n", n % 97)).collect::<String>());
     let words = |how: &str| {
         let mut command = author.verb("run");
-        run(command.args([how, "--lines", "20"]).arg(example("wordcount")).arg(&text), b"").well()
+        run(command.args([how, "--lines", "20"]).arg("wordcount").arg(&text), b"").well()
     };
     let (tree, here) = (words("--reduce=tree"), words("--reduce=here"));
     assert_eq!(tree.stdout, here.stdout);

@@ -1,6 +1,6 @@
 //! Chunk sizes for programs that start slowly, and chunks that are divided at a limit.
 
-use essaim_test_support::{Streamed, Worker, example, guest, run};
+use essaim_test_support::{Streamed, Worker, guest, run};
 
 use essaim_test_support::saved::Person;
 
@@ -108,10 +108,9 @@ fn the_limit_on_the_output_divides_a_text_that_is_folded() {
     };
     let rare: String = (0..2_000).map(|number| word(number) + "\n").collect();
     person.save("text", "bee\n".repeat(500_000) + &rare);
-    let program = example("wordcount").display().to_string();
-    let whole = person.told(&format!("--block 16MiB {program} text")).0;
+    let whole = person.told("--block 16MiB wordcount text").0;
     for place in ["here", "auto"] {
-        let line = format!("--reduce={place} --max-output 2KiB {program} text");
+        let line = format!("--reduce={place} --max-output 2KiB wordcount text");
         let (output, messages) = person.told(&line);
         assert_eq!(output, whole);
         assert!(messages.contains("smaller parts"), "{messages}");

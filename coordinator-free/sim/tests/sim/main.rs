@@ -41,10 +41,12 @@ cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] 
     compares the core with other schedulers; without a name, prints all tables except `trust`
     and `joining`";
 
-/// Number of seeds of the test that are simulated once more, each with chunks that fail at every
+/// Number of seeds of the short test.
+const FEW: &str = "100";
+/// Number of seeds of the long test that are simulated once more, each with chunks that fail at every
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
-/// Seeds of rare worlds that belong to the test.
+/// Seeds of rare worlds that belong to the long test.
 const RARE: [&str; 26] = [
     // A partition outlasts the job.
     "46462869126",
@@ -103,9 +105,9 @@ fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let flag = |name: &str| args.iter().any(|arg| arg == name);
     if flag("--list") {
-        // Test runners first ask for a list of tests: the simulator is a single test.
+        // Test runners first ask for a list of tests: the simulator has a short and a long one.
         if !flag("--ignored") {
-            println!("sim: test");
+            println!("few_worlds: test\nmany_worlds: test");
         }
         return ExitCode::SUCCESS;
     }
@@ -119,7 +121,10 @@ fn main() -> ExitCode {
     if flag("attacks") {
         return attacks::run(args.get(1));
     }
-    // A run without arguments is the test. nextest names it.
+    if flag("few_worlds") {
+        return simulate(&["--seeds", FEW].map(str::to_owned));
+    }
+    // A run without arguments is the long test. nextest names it.
     if args.is_empty() || flag("--exact") {
         let failing = ["--seeds", FAILING, "--with", "doomed"].map(str::to_owned);
         let rare = RARE.map(|seed| simulate(&["--from", seed, "--seeds", "1"].map(str::to_owned)));
