@@ -100,21 +100,10 @@ fn the_first_screen_installs_runs_and_tests() {
     let job = first.strip_prefix("cargo run --release -- ").expect(first);
     assert_eq!(words(install), "cargo install --locked --path cli");
     let checks = fs::read_to_string(root().join(".ci/run")).unwrap();
-    assert!(
-        checks.contains(&format!(
-            " {}
-",
-            words(test)
-        )),
-        "{test}"
-    );
+    assert!(checks.contains(&format!("step_tests() {{ {}; }}", words(test))), "{test}");
 
     let machine = Machine::new();
-    assert_eq!(
-        machine.runs(&format!("essaim {job}")).stdout,
-        b"664579
-"
-    );
+    assert_eq!(machine.runs(&format!("essaim {job}")).stdout, b"664579\n");
     for line in runs {
         machine.runs(line);
     }
