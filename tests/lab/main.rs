@@ -1,5 +1,5 @@
 //! Tests on simulated networks, in which each machine is a network namespace. They need Linux and
-//! root. `tests/run` runs the short ones. `cargo lab` runs all, which takes many minutes; part of a
+//! root. `tests/run --group lab` runs the short ones. `cargo lab` runs all, which takes many minutes; part of a
 //! test's name after it selects that test.
 //!
 //! In the simulated internet (`internet`), machines are behind routers of all kinds:

@@ -1,7 +1,7 @@
 """Fixtures for the tests of the page and of the HTTP API: real nodes, and a real browser.
 
     pip install -r tests/page/requirements.txt
-    ESSAIM=target/debug/essaim pytest tests/page
+    tests/run --no-run && pytest tests/page
 
 The tests of the page use the `chromium` on the PATH, and are skipped if there is none.
 """
@@ -20,7 +20,7 @@ expect.set_options(timeout=PATIENCE * 1000)
 
 def pytest_sessionstart():
     if not ESSAIM.is_file():
-        raise pytest.UsageError(f"{ESSAIM} does not exist\nhint: run `cargo build`, or name the command in the variable ESSAIM")
+        raise pytest.UsageError(f"{ESSAIM} does not exist\nhint: run `tests/run --no-run`, or name the command in ESSAIM")
 
 
 @pytest.fixture

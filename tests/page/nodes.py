@@ -10,7 +10,7 @@ import urllib.request
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-ESSAIM = Path(os.environ.get("ESSAIM", ROOT / "target/debug/essaim")).resolve()
+ESSAIM = Path(os.environ.get("ESSAIM", ROOT / "target/tests/release/essaim")).resolve()
 GUESTS = ROOT / "tests/it/guests"
 FUSSY = Path(__file__).with_name("fussy.wat")
 # Maximum number of seconds that a test waits for anything. Only a failing test waits so long.
