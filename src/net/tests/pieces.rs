@@ -165,8 +165,9 @@ async fn a_download_from_good_and_bad_complete_sources_at_once_completes() {
         let into = into.pieces.clone();
         async move { net.download(name, into, sources).await }
     });
-    let both_send = || async { honest.given() > 2 && killed.given() > 2 };
-    eventually("both fast sources send pieces", both_send).await;
+    // On a busy machine, one source may connect only after the other has sent everything.
+    let is_time = || async { honest.given().min(killed.given()) > 2 || into.pieces.is_complete() };
+    eventually("both fast sources send pieces", is_time).await;
     drop(dying);
     within(downloading).await.unwrap().unwrap();
     assert!(content(&into) == bytes);
