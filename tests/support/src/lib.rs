@@ -3,6 +3,7 @@
 //! Of the product's crates, they use only `essaim-os`.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+pub mod cases;
 mod command;
 mod events;
 #[cfg(unix)]
