@@ -30,7 +30,7 @@ step() {
 }
 
 # Prints the facts about this machine on which all steps depend.
-describe_machine() { id -u && uname -srm; }
+describe_machine() { id -u && uname -srm && rustc --version && { python3 --version 2>/dev/null || true; }; }
 
 # Prints the path of the file that says that a step has passed with the present contents of its inputs, as git's index has them.
 # Fails if one of the inputs does not exist.
