@@ -218,13 +218,17 @@ impl FastqSearch {
             let more = &piece[at..found.map_or(piece.len(), |found| at + found)];
             if let (Some(first), Some(last)) = (more.first(), more.last()) {
                 let (len, first, _) = self.line.unwrap_or((0, *first, 0));
+                let behind_mark = || more.iter().copied().find(|byte| !MARK.contains(byte));
+                let first =
+                    if MARK.contains(&first) { behind_mark().unwrap_or(first) } else { first };
                 self.line = Some((len + more.len() as u64, first, *last));
             }
             at += found? + 1;
             let (len, first, last) = self.line.take().unwrap_or_default();
             let len = len - u64::from(last == b'\r');
             match self.part {
-                FastqPart::Name if len == 0 => {}
+                // Comments and empty lines go with the next record.
+                FastqPart::Name if first != b'@' => {}
                 FastqPart::Name => self.part = FastqPart::Sequence,
                 FastqPart::Sequence if first == b'+' => self.part = FastqPart::Quality,
                 FastqPart::Sequence => self.letters += len,

@@ -1,15 +1,15 @@
 //! Recognition of a text's format by its name and its first bytes.
 
 use std::ffi::OsStr;
+use std::num::NonZeroU64;
 use std::str::FromStr;
 
 use easy_ext::ext;
-use essaim_jobs::split::{Items, Records};
+use essaim_jobs::split::{Block, Items, Records, TextSplitter};
 use serde::de::IgnoredAny;
 
 use super::packing::Packing;
-use super::table::{self, FaultKind};
-use super::{heading, text};
+use super::{heading, table, text};
 
 /// Number of bytes that show the format of a text.
 pub const SAMPLE_BYTES: usize = 64 << 10;
@@ -19,6 +19,8 @@ const MAGIC_BYTES: usize = 12;
 const TEXT_PER_ODD: usize = 200;
 /// Maximum number of names without a sequence at the beginning of a pipe with FASTA.
 const NAMES: usize = 8;
+/// Number of whole rows that show the form of a text, however long they are.
+const TELLING_ROWS: usize = 16;
 
 /// Format of a text, which determines where it may be cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,21 +102,84 @@ pub fn is_text(start: &[u8]) -> bool {
 /// Names the format of a text whose records have several lines, but no ends that essaim knows.
 /// Returns it with a hint.
 pub fn document(start: &[u8]) -> Option<(&'static str, &'static str)> {
-    let text = start.strip_prefix(text::MARK).unwrap_or(start).trim_ascii_start();
-    let line = text.split(|byte| *byte == b'\n').next()?;
-    let is_open = |text| serde_json::from_slice::<IgnoredAny>(text).is_err_and(|it| it.is_eof());
-    let first = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>().next();
+    let text = below_comments(start.strip_prefix(text::MARK).unwrap_or(start)).trim_ascii_start();
     if text.starts_with(b"<?xml") {
         Some(("XML", "--recend '</NAME>' cuts it behind each element NAME"))
-    } else if matches!(text, [b'[' | b'{', ..])
-        && line.len() < text.len()
-        && is_open(line)
-        && first?.map_or_else(|error| error.is_eof(), |_| true)
-    {
+    } else if has_json_over_lines(text) {
         Some(("JSON over several lines", "`jq -c` converts it to JSON Lines"))
     } else {
         None
     }
+}
+
+/// True if a text begins with values of JSON, one of which has several lines.
+fn has_json_over_lines(text: &[u8]) -> bool {
+    let mut rest = text;
+    while !rest.is_empty() {
+        let mut values = serde_json::Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
+        let end = match values.next() {
+            Some(Ok(_)) => values.byte_offset(),
+            Some(Err(error)) if !error.is_eof() => return false,
+            _ if rest.len() == text.len() => rest.len(),
+            // The last of several lines may have been cut off.
+            _ => rest.trim_ascii_end().len(),
+        };
+        if rest[..end].contains(&b'\n') {
+            return true;
+        }
+        rest = rest[end..].trim_ascii_start();
+    }
+    false
+}
+
+/// Returns a text without the comments and empty lines at its beginning.
+fn below_comments(text: &[u8]) -> &[u8] {
+    let lines = text.split_inclusive(|byte| *byte == b'\n');
+    let is_comment = |line: &&[u8]| matches!(line.trim_ascii(), [] | [b'#', ..] | [b'/', b'/', ..]);
+    heading::below(text, lines.take_while(is_comment).count())
+}
+
+/// Returns the lines of a text from its first name of a sequence on, without empty lines and comments.
+/// A title may stand above that name.
+fn sequence_lines(text: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
+    let lines = below_comments(text).split(|byte| *byte == b'\n');
+    let mut lines = lines.filter(|line| !matches!(line, [] | [b';' | b'#', ..])).peekable();
+    lines.next_if(|line| !matches!(line, [b'>' | b'@', ..]));
+    lines
+}
+
+/// Returns the format of a text whose content shows that it has sequences.
+fn sequence_format(text: &[u8]) -> Option<Format> {
+    let mut lines = sequence_lines(text);
+    match lines.next()? {
+        [b'>', ..] => {
+            let mut letters = lines.filter(|line| !line.starts_with(b">")).peekable();
+            (letters.peek().is_some() && letters.all(is_sequence)).then_some(Format::Fasta)
+        }
+        [b'@', ..] => {
+            lines.find(|line| !is_sequence(line))?.starts_with(b"+").then_some(Format::Fastq)
+        }
+        _ => None,
+    }
+}
+
+/// Returns the format of a text whose content shows that it is a table.
+fn table_format(text: &[u8]) -> Option<Format> {
+    let is_table =
+        |fit: &&table::Fit| fit.is_sound() && fit.alike > 1 && 4 * (fit.alike + 1) >= 3 * fit.rows;
+    match table::separators(text).iter().find(is_table).map(|fit| fit.separator) {
+        Some(b'\t') => Some(Format::Tsv),
+        Some(_) => Some(Format::Csv),
+        None => table::has_cell_over_lines(text).then_some(Format::Csv),
+    }
+}
+
+/// True if a text ends inside one of its first rows.
+fn ends_in_first_rows(text: &[u8]) -> bool {
+    let rows = Records::Table { line_end: b'\n' };
+    let mut splitter = TextSplitter::of(&rows, Block::Items(NonZeroU64::MIN), u64::MAX);
+    let are_few = splitter.push(text).is_ok_and(|ends| ends.len() < TELLING_ROWS);
+    are_few && splitter.finish().is_some()
 }
 
 /// True if `start` is too short to show the format or the heading of its text.
@@ -123,14 +188,17 @@ pub fn needs_more(start: &[u8]) -> bool {
         return false;
     }
     let text = text::with_line_feeds(start.to_vec());
-    let lines = text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-    let mut lines = lines.skip_while(|line| line.starts_with(b";"));
-    !text.trim_ascii_start().contains(&b'\n')
+    let body = below_comments(&text);
+    let mut lines = sequence_lines(&text);
+    let is_long = start.len() >= SAMPLE_BYTES;
+    !body.contains(&b'\n')
+        || is_long && ends_in_first_rows(body)
         || heading::is_open(&text)
         || match lines.next() {
             Some([b'>', ..]) => lines.enumerate().all(|(nth, it)| nth < NAMES && it[0] == b'>'),
             Some([b'@', ..]) => lines.all(is_sequence),
-            _ => false,
+            Some(_) => false,
+            None => is_long && body.starts_with(b";"),
         }
 }
 
@@ -160,43 +228,34 @@ impl Format {
     #[must_use]
     pub fn of(name: &OsStr, start: &[u8]) -> Format {
         let text = text::with_line_feeds(start.to_vec());
-        let mut lines = text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-        let is_name = |line: &&[u8]| line.starts_with(b">") || line.starts_with(b";");
-        match (Format::of_name(name), lines.find(|line| !line.starts_with(b";"))) {
-            // Their quotation marks protect nothing.
-            _ if heading::marked_lines(&text) > 0 || document(&text).is_some() => {
-                return Format::Lines;
-            }
-            (Some(named @ (Format::Lines | Format::Csv | Format::Tsv | Format::JsonLines)), _)
-            | (Some(named @ Format::Fasta), Some([b'>', ..]))
-            | (Some(named @ Format::Fastq), Some([b'@', ..])) => return named,
-            (_, Some([b'>', ..])) => {
-                let mut letters = lines.filter(|line| !is_name(line)).peekable();
-                if letters.peek().is_some() && letters.all(is_sequence) {
-                    return Format::Fasta;
-                }
-            }
-            (_, Some([b'@', ..]))
-                if lines.clone().find(|it| !is_sequence(it)).is_some_and(|it| it[0] == b'+') =>
-            {
-                return Format::Fastq;
-            }
-            (_, Some(first @ [b'{' | b'[', ..]))
-                if serde_json::from_slice::<IgnoredAny>(first).is_ok() =>
-            {
-                return Format::JsonLines;
-            }
-            _ => {}
-        }
-        // The sample can end inside a cell.
-        let is_table = |fit: &&table::Fit| {
-            let is_sound = fit.fault.is_none_or(|fault| fault == FaultKind::Unclosed);
-            is_sound && fit.alike > 1 && 4 * (fit.alike + 1) >= 3 * fit.rows
+        let has_line_with =
+            |mark| text.split(|byte| *byte == b'\n').any(|line| line.first() == Some(&mark));
+        let named = Format::of_name(name).filter(|format| match format {
+            Format::Fasta => has_line_with(b'>'),
+            Format::Fastq => has_line_with(b'@'),
+            _ => true,
+        });
+        let body = below_comments(&text);
+        let first = body.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        let is_json = matches!(first, [b'{' | b'[', ..])
+            && serde_json::from_slice::<IgnoredAny>(first).is_ok();
+        let format = match named {
+            // Files of sequences often have the extension of the other format.
+            Some(Format::Fasta | Format::Fastq) => sequence_format(&text).or(named),
+            Some(_) => named,
+            None if is_json => Some(Format::JsonLines),
+            None => sequence_format(&text)
+                .or_else(|| table_format(body))
+                .or_else(|| table_format(&text)),
         };
-        match table::separators(&text).iter().find(is_table).map(|fit| fit.separator) {
-            Some(b'\t') => Format::Tsv,
-            Some(_) => Format::Csv,
-            None => Format::Lines,
+        // The quotation marks of documents, VCF and SAM protect nothing.
+        let is_marked_table = heading::marked_lines(&text) > 0
+            && (text.starts_with(b"@") || !table::has_cell_over_lines(body))
+            && named != Some(Format::Csv);
+        match format {
+            Some(format @ (Format::Fasta | Format::Fastq)) => format,
+            Some(format) if !is_marked_table && document(&text).is_none() => format,
+            _ => Format::Lines,
         }
     }
 
@@ -240,7 +299,11 @@ pub impl Format {
         let is_unknown = format == Format::Lines && Format::of_name(name).is_none();
         let text = text::with_line_feeds(start.to_vec());
         let is_other = || heading::marked_lines(&text) > 0 || document(&text).is_some();
-        if is_unknown && table::may_begin(&text) && !is_other() { Format::Csv } else { format }
+        if is_unknown && table::may_begin(below_comments(&text)) && !is_other() {
+            Format::Csv
+        } else {
+            format
+        }
     }
 }
 

@@ -210,21 +210,51 @@ pub struct Fit {
     pub fault: Option<FaultKind>,
 }
 
+impl Fit {
+    /// Measures a separator. Also returns true if it shows a quoted cell with several lines, and no wrong one.
+    fn of(text: &[u8], separator: u8) -> (Fit, bool) {
+        let mut fault = None;
+        let mut widths = Vec::new();
+        let mut joins_lines = false;
+        let is_empty =
+            |row: &Result<Row, Fault>| row.as_ref().is_ok_and(|row| row.cells.is_empty());
+        for row in Rows::new(text, separator).filter(|row| !is_empty(row)).take(SAMPLE_ROWS) {
+            match row {
+                Ok(row) => {
+                    widths.push(row.cells.len());
+                    joins_lines |= row.cells.iter().any(|cell| cell.contains(&b'\n'));
+                }
+                Err(wrong) => fault = Some(wrong.kind),
+            }
+        }
+        let alike = most_frequent(widths.iter().copied().filter(|cells| *cells > 1));
+        let alike = alike.map_or(0, |(_, count)| count);
+        let fit = Fit { separator, alike, rows: widths.len(), fault };
+        (fit, joins_lines && fit.is_sound())
+    }
+
+    /// True if no cell is wrong. A sample can end inside one.
+    pub(super) fn is_sound(&self) -> bool {
+        self.fault.is_none_or(|fault| fault == FaultKind::Unclosed)
+    }
+}
+
+/// True if the first rows of a text are quoted as those of a table are, and a cell has several lines.
+pub(super) fn has_cell_over_lines(text: &[u8]) -> bool {
+    SEPARATORS.into_iter().any(|separator| Fit::of(text, separator).1)
+}
+
 /// Returns the separators that divide most rows of a text alike. Several are equally good.
 #[must_use]
 pub fn separators(text: &[u8]) -> Vec<Fit> {
-    let fit = |separator| {
-        let mut fault = None;
-        let rows = Rows::new(text, separator);
-        let rows = rows.map_while(|row| row.map_err(|it| fault = Some(it.kind)).ok());
-        let widths = rows.map(|row| row.cells.len()).filter(|cells| *cells > 0);
-        let widths: Vec<usize> = widths.take(SAMPLE_ROWS).collect();
-        let alike = most_frequent(widths.iter().copied().filter(|cells| *cells > 1));
-        Fit { separator, alike: alike.map_or(0, |(_, count)| count), rows: widths.len(), fault }
-    };
-    let mut fits: Vec<Fit> =
-        SEPARATORS.into_iter().filter(|it| text.contains(it)).map(fit).collect();
-    fits.retain(|fit| fit.alike > 0 && 2 * fit.alike >= fit.rows);
+    let present = SEPARATORS.into_iter().filter(|separator| text.contains(separator));
+    let (joining, others): (Vec<_>, Vec<_>) = present
+        .map(|separator| Fit::of(text, separator))
+        .filter(|(fit, _)| fit.alike > 0 && 2 * fit.alike >= fit.rows)
+        .partition(|(_, joins_lines)| *joins_lines);
+    // A wrong separator takes the lines of a quoted cell for rows, and they can outnumber the real ones.
+    let likely = if joining.is_empty() { others } else { joining };
+    let mut fits: Vec<Fit> = likely.into_iter().map(|(fit, _)| fit).collect();
     let best = fits.iter().map(|fit| fit.alike).max();
     fits.retain(|fit| Some(fit.alike) == best);
     fits

@@ -158,11 +158,23 @@ fn no_text(shown: &str, start: &[u8], len: Option<u64>) -> Result<Option<Form>, 
     Err(Error::new(message, format!("{first}; {NO_TEXT}")).wrong_use())
 }
 
+/// Describes a heading of which `--header :` has `found` fewer lines than it seems to have.
+fn partial_heading(shown: &str, found: usize, lines: usize) -> Diagnostic {
+    let message = format!("{shown}, line {found}: this does not look like the whole heading");
+    let rest = if found == 1 { "only this one" } else { "those up to this one" };
+    let hint = format!(
+        "--header {lines} gives each chunk the first {lines} lines, and --header {found} {rest}"
+    );
+    Diagnostic::new(message, hint)
+}
+
 /// First lines of a text, as far as they can be its heading.
 struct Top {
     is_table: bool,
     /// Number of lines in a heading that the format marks.
     marked: usize,
+    /// True if the last of these lines names the columns, as `#CHROM` does.
+    marks_names: bool,
     /// Number of first lines that are comments, if others follow.
     comments: usize,
     /// First rows of a table, and those behind the marked lines or the comments.
@@ -180,40 +192,40 @@ impl Top {
         Top {
             is_table,
             marked,
+            marks_names: !heading::below(start, marked.saturating_sub(1)).starts_with(b"##"),
             comments,
-            rows: [rows(start, is_table), rows(below, is_table || marked > 0)],
+            rows: [rows(start, is_table), rows(below, is_table || marked + comments > 0)],
         }
     }
 
     /// Returns the number of lines that `--header :` stands for.
     fn found(&self, shown: &str, doubts: &mut Vec<Doubt>) -> Result<usize, Error> {
         let [rows, below] = &self.rows;
-        if self.marked > 0 {
-            return Ok(self.marked + usize::from(begins_with_names(below)));
+        // Number of the lines below the comments, up to the end of the first row.
+        let first_row = below.first().map_or(0, |row| row.line);
+        let has_names = self.comments > 0 && may_have_names(below);
+        if self.marked > 0 && begins_with_names(below) {
+            return Ok(self.marked + first_row);
+        } else if self.marked > 0 {
+            if has_names && !self.marks_names {
+                let text = partial_heading(shown, self.marked, self.marked + first_row);
+                doubts.push(Doubt { name: "heading", text, needs_cut: true });
+            }
+            return Ok(self.marked);
         }
         let title = rows.get(table::title_rows(rows)).map_or(1, |row| row.line);
-        let has_names = self.is_table && self.comments > 0 && may_have_names(below);
-        let width = |rows: &[Row]| rows.first().map(Row::filled);
-        let is_only_row = self.comments == 1 && width(rows) == width(below);
-        let comments = if is_only_row { 0 } else { self.comments + usize::from(has_names) };
+        let comments = self.comments + if has_names { first_row } else { 0 };
         // A row of units, for example.
         let second = rows.get(1).filter(|_| begins_with_names(&rows[1..])).map_or(1, |it| it.line);
         let lines = if title > 1 { title.max(comments) } else { comments.max(second) };
         if lines <= 1 {
             return Ok(1);
         }
-        let message = format!("{shown}, line 1: this does not look like the whole heading");
-        let hint = format!(
-            "--header {lines} gives each chunk the first {lines} lines, and --header 1 only this one"
-        );
+        let text = partial_heading(shown, 1, lines);
         if title > 1 {
-            return Err(Error::new(message, hint).wrong_use());
+            return Err(Error::new(text.message, text.hint).wrong_use());
         }
-        doubts.push(Doubt {
-            name: "heading",
-            text: Diagnostic::new(message, hint),
-            needs_cut: true,
-        });
+        doubts.push(Doubt { name: "heading", text, needs_cut: true });
         Ok(1)
     }
 

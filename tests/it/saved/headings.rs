@@ -99,3 +99,12 @@ fn a_heading_of_any_length_is_printed_once_and_a_difference_is_shown() {
         ran.stderr
     );
 }
+
+#[test]
+fn a_plain_heading_may_stand_above_a_long_cell() {
+    let person = Person::new();
+    let row = format!("1,\"{}\"\n", "one line, of a book; and so on\n".repeat(4_000));
+    person.save("books.csv", format!("id,text\n{}", row.repeat(3)));
+    let chunk = format!("id,text\n{row}").into_bytes();
+    assert!(person.chunks("--header : --lines 1 books.csv", "") == vec![chunk; 3]);
+}

@@ -3,6 +3,7 @@
 mod braces;
 mod dividing;
 mod formats;
+mod generated;
 mod headings;
 mod hints;
 mod lists;
