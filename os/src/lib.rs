@@ -24,10 +24,10 @@ pub mod file {
     use tempfile::NamedTempFile;
 
     pub use crate::system::file::{
-        allow_holes, begin_sync, bytes_on_disk, copy_range, free_bytes, identify, identify_open,
-        is_device, is_executable, is_of_this_process, is_pipe, is_regular, lock_holder, make_hole,
-        open_shared, read_within, remove_folder, rename, set_executable, stamp, successor, symlink,
-        sync, sync_open, touched, try_lock, try_lock_shared, unlock,
+        allow_holes, begin_sync, bytes_on_disk, copy_range, free_bytes, has_reliable_times,
+        identify, identify_open, is_device, is_executable, is_of_this_process, is_pipe, is_regular,
+        lock_holder, make_hole, open_shared, read_within, remove_folder, rename, set_executable,
+        stamp, successor, symlink, sync, sync_open, touched, try_lock, try_lock_shared, unlock,
     };
     pub use crate::system::names::{
         bytes_of_name, name_of_bytes, quoted, refusal, wildcard_matches, with_slashes,
@@ -310,7 +310,7 @@ pub mod native {
         Confined, Running, create_file, create_folder, dismiss, end_descendants,
         files_being_written, hand_over, is_private, keep, list_unnoticed, open_scratch, path_of,
         reaped_cpu, remove_all, scratch_path, send_file, share_new_files, stamp, support,
-        suspend_descendants, usage, was_terminated,
+        suspend_descendants, usage, was_terminated, why_no_landlock,
     };
 
     /// Protection that a system has.

@@ -21,6 +21,11 @@ pub fn support() -> Result<Support, &'static str> {
     Err(REASON)
 }
 
+/// Returns the reason why Landlock cannot be used.
+pub fn why_no_landlock() -> &'static str {
+    "only Linux has Landlock"
+}
+
 /// Confined process. There is none.
 #[derive(Debug)]
 pub struct Confined(Infallible);

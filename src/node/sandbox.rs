@@ -152,8 +152,7 @@ pub fn gaps(protection: &Protection) -> Vec<Diagnostic> {
     let mut gaps = Vec::new();
     if protection.landlock.is_none() {
         let message = "sandbox processes are confined by seccomp, but not by Landlock";
-        let hint = "use Linux 5.13 or later, with `landlock` in /sys/kernel/security/lsm";
-        gaps.push(Diagnostic::new(message, hint));
+        gaps.push(Diagnostic::new(message, essaim_os::native::why_no_landlock()));
     }
     if protection.is_root {
         let message = "sandbox processes run as root, because this container allows no other user";

@@ -15,7 +15,7 @@ use essaim_base::blob::{Blob, HEAVY_BYTES};
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, SHORT_BYTES, TABLE_BYTES};
 use essaim_jobs::{BlobRef, decode, encode};
-use essaim_os::file::{FileId, Stamp, identify_open, persist, stamp};
+use essaim_os::file::{FileId, Stamp, has_reliable_times, identify_open, persist, stamp};
 use rayon::prelude::*;
 use tempfile::NamedTempFile;
 
@@ -64,7 +64,9 @@ impl Hashes {
             return blob.name();
         }
         let record = self.record_path(id);
-        if let Some((_, name)) = recorded(&record).filter(|(known, _)| *known == stamp(&about)) {
+        if let Some((known, name)) = self.recorded(file)
+            && known == stamp(&about)
+        {
             [record, self.tree_path(name)].iter().for_each(|path| touch(path));
             return Ok(name);
         }
@@ -91,24 +93,22 @@ impl Hashes {
     /// Returns the state in which a whole file had the name `name`, and the time at which this was found.
     pub(super) fn hashed(&self, blob: &Blob, name: BlobRef) -> Option<Hashed> {
         let Blob::File { file, offset: 0, .. } = blob else { return None };
-        let record = recorded(&self.record_path(identify_open(file).ok()?.0));
-        let (stamp, _) = record.filter(|(_, known)| *known == name)?;
+        let (stamp, _) = self.recorded(file).filter(|(_, known)| *known == name)?;
         Some(Hashed(stamp, self.tree_path(name).metadata().ok()?.created().ok()?))
     }
 
     /// Hashes the heavy ones among some files on several cores, so that [`Hashes::name`] finds their records.
     pub(super) fn prepare<'a>(&self, paths: impl Iterator<Item = &'a Path>) {
         let can_be_recorded = |about: fs::Metadata| {
-            about.is_file()
-                && about.len() >= HEAVY_BYTES
-                && stamp(&about).changed.is_some()
-                && !self.is_passing(&about)
+            about.is_file() && about.len() >= HEAVY_BYTES && !self.is_passing(&about)
         };
         let hash = |path: &&Path| {
             let file = Arc::new(File::open(path)?);
             self.name(&Blob::File { len: file.metadata()?.len(), file, offset: 0 })
         };
         let heavy = paths.filter(|path| fs::metadata(path).is_ok_and(can_be_recorded));
+        let heavy =
+            heavy.filter(|path| File::open(path).is_ok_and(|file| has_reliable_times(&file)));
         let heavy = Vec::from_iter(heavy.collect::<BTreeSet<_>>());
         // Whoever needs the hash of a file reports its error.
         heavy.par_iter().with_min_len(heavy.len().div_ceil(READERS)).for_each(|it| _ = hash(it));
@@ -154,6 +154,16 @@ impl Hashes {
         private_files::write(&self.dir.join(HOLDERS), encoded)
     }
 
+    /// Returns the record of a file, if its disk can show that the record is outdated.
+    fn recorded(&self, file: &File) -> Option<(Stamp, BlobRef)> {
+        if !has_reliable_times(file) {
+            return None;
+        }
+        let (id, _) = identify_open(file).ok()?;
+        let record = whole::read(self.record_path(id), SHORT_BYTES).ok()?;
+        decode(&record, record.len()).ok()
+    }
+
     fn record_path(&self, file: FileId) -> PathBuf {
         self.dir.join(format!("{}-{}", file.disk, file.number))
     }
@@ -173,10 +183,6 @@ impl Hashes {
     }
 }
 
-fn recorded(record: &Path) -> Option<(Stamp, BlobRef)> {
-    whole::read(record, SHORT_BYTES).ok().and_then(|it| decode(&it, it.len()).ok())
-}
-
 /// Records the use of a file. Many disks keep no times of access.
 pub(super) fn touch(path: &Path) {
     let _ = private_files::options().open(path).and_then(|it| it.set_modified(SystemTime::now()));
@@ -184,11 +190,12 @@ pub(super) fn touch(path: &Path) {
 
 /// Returns the stamp of a file if any later write will change it.
 fn settled(file: &File) -> Option<Stamp> {
-    let now = || Some(stamp(&file.metadata().ok()?));
-    now()?.changed?;
+    if !has_reliable_times(file) {
+        return None;
+    }
     // A program that has mapped the file changes no time by writing to a page that is still dirty.
     file.sync_data().ok()?;
-    let stamp = now()?;
+    let stamp = stamp(&file.metadata().ok()?);
     let changed = stamp.changed?;
     let age = (UNIX_EPOCH + changed).elapsed().ok()?;
     if changed.subsec_nanos() == 0 && age < TICK.1 {
@@ -208,6 +215,9 @@ mod tests {
     use super::*;
     use crate::CompleteBlob;
 
+    /// Folder on a disk with reliable times. `/tmp` may be in memory.
+    const DISK: &str = "/var/tmp";
+
     #[test]
     fn a_damaged_tree_is_computed_again() {
         let home = tempfile::tempdir().unwrap();
@@ -222,7 +232,8 @@ mod tests {
     #[test]
     fn no_piece_is_sent_of_a_file_that_has_changed_a_moment_after_its_hashing() {
         let home = tempfile::tempdir().unwrap();
-        let (hashes, file) = (Hashes::of(home.path()), Arc::new(tempfile::tempfile().unwrap()));
+        let (hashes, file) =
+            (Hashes::of(home.path()), Arc::new(tempfile::tempfile_in(DISK).unwrap()));
         file.set_len(HEAVY_BYTES).unwrap();
         let blob = Blob::File { file: Arc::clone(&file), offset: 0, len: HEAVY_BYTES };
         let pieces = CompleteBlob::with(&hashes, hashes.name(&blob).unwrap(), blob).unwrap();
@@ -236,7 +247,7 @@ mod tests {
 
     #[test]
     fn an_unchanged_file_is_not_read_again_and_a_changed_one_is_whatever_its_time() {
-        let home = tempfile::tempdir().unwrap();
+        let home = tempfile::tempdir_in(DISK).unwrap();
         let (hashes, path) = (Hashes::of(home.path()), home.path().join("film"));
         let mut bytes = vec![1; HEAVY_BYTES as usize];
         fs::write(&path, &bytes).unwrap();

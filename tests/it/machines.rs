@@ -140,6 +140,25 @@ fn a_disk_without_executable_files_is_enough() {
 }
 
 #[test]
+fn a_file_in_memory_that_was_changed_through_a_mapping_is_read_anew() {
+    let world = World::new("mapped");
+    let text = r#"
+        mkdir "$dir/disk"
+        mount -t tmpfs none "$dir/disk"
+        cd "$dir/disk"
+        printf old >large
+        truncate -s 65M large
+        start() { "$essaim" run --no-mdns --home "$dir/home" --per-file "$program" large | tr -d '\0'; }
+        start
+        python3 -c 'import mmap; pages = mmap.mmap(0, 0); pages[:3] = pages[:3].upper()' <>large
+        start
+    "#;
+    let trial = r#"python3 -V && mount -t tmpfs none "$dir""#;
+    let Some(ran) = in_namespaces(&world, "-rm", trial, text) else { return };
+    assert_eq!(ran.well().stdout, b"old\nOLD\n");
+}
+
+#[test]
 fn a_home_on_another_disk_keeps_its_compiled_programs_there() {
     let world = World::new("other-disk");
     let text = r#"

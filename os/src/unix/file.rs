@@ -252,6 +252,35 @@ pub fn stamp(about: &Metadata) -> Stamp {
     Stamp { len: about.len(), written: time(about.mtime(), about.mtime_nsec()), changed }
 }
 
+/// True if each change of a file that has been synced changes its [`stamp`]. On a disk in memory, writes through
+/// a mapping do not. FAT, FUSE and shared folders may have no time of the last change.
+#[cfg(linux)]
+pub fn has_reliable_times(file: &File) -> bool {
+    const RELIABLE: [u32; 14] = [
+        0x0000_ef53, // ext2 to ext4
+        0x5846_5342, // XFS
+        0x9123_683e, // Btrfs
+        0xf2f5_2010, // F2FS
+        0x2fc1_2fc1, // ZFS
+        0xca45_1a4e, // bcachefs
+        0x794c_7630, // overlayfs
+        0x0000_6969, // NFS
+        0x0bd0_0bd0, // Lustre
+        0x4750_4653, // GPFS
+        0x00c3_6400, // Ceph
+        0x1983_0326, // BeeGFS
+        0x7371_7368, // SquashFS
+        0xe0f5_e1e2, // EROFS
+    ];
+    rustix::fs::fstatfs(file).is_ok_and(|disk| RELIABLE.contains(&(disk.f_type as u32)))
+}
+
+/// Returns true: this system's usual disks record each change of a file that has been synced.
+#[cfg(not(linux))]
+pub fn has_reliable_times(_file: &File) -> bool {
+    true
+}
+
 /// Returns the time at which a file was last written, or got a new name.
 pub fn touched(about: &Metadata) -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(about.ctime().try_into().unwrap_or(0))

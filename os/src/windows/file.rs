@@ -337,6 +337,11 @@ pub fn set_executable(_file: &File, _is_executable: bool) -> io::Result<()> {
     Ok(())
 }
 
+/// Returns false: any program can change a file, and keep its [`stamp`].
+pub fn has_reliable_times(_file: &File) -> bool {
+    false
+}
+
 /// Returns the state of a file. Times are counted from 1970.
 pub fn stamp(about: &Metadata) -> Stamp {
     let written = touched(about).duration_since(UNIX_EPOCH).unwrap_or_default();

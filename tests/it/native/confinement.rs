@@ -117,7 +117,7 @@ fn a_chunk_never_meets_another_program_at_a_local_socket() {
             try 'rename($p, q(moved))' $1/stream
             try 'rename($p, q(moved))' $1
             try 'IO::Socket::UNIX->new(Peer => $p, Type => SOCK_DGRAM)' $1/datagrams
-            try 'IO::Socket::UNIX->new(Local => $p, Listen => 1)' $1/new
+            try 'IO::Socket::UNIX->new(Local => $p, Listen => 1)' $1/stream
             try 'IO::Socket::UNIX->new(qq(\0$p))' {name}
             try 'IO::Socket::UNIX->new(Local => qq(\0$p), Listen => 1)' {name}"#
         );
@@ -131,6 +131,60 @@ fn a_chunk_never_meets_another_program_at_a_local_socket() {
         assert!(listeners.iter().all(is_unused) && stream.exists());
         drop(receiver);
     });
+}
+
+#[test]
+fn a_chunk_makes_and_uses_a_socket_in_an_allowed_folder() {
+    on_each_kernel(|machine| {
+        let folder = open_folder(&machine.world, "shared");
+        let folder = folder.to_str().unwrap();
+        let script = r#"perl -MIO::Socket::UNIX -e '
+            $server = IO::Socket::UNIX->new(Local => $ARGV[0], Listen => 1) or die $!;
+            IO::Socket::UNIX->new($server->hostpath)->print("hello");
+            print $server->accept->getline' $1/socket"#;
+        assert_eq!(text(machine.sh(&["--allow-write", folder], script, folder)), "hello");
+    });
+}
+
+#[test]
+fn a_kernel_without_landlock_names_the_real_reason() {
+    // Runs a command in which `landlock_create_ruleset` fails with the given error.
+    const REFUSE: &str = "
+import ctypes, errno, os, struct, sys
+refusal = 0x50000 | getattr(errno, sys.argv[1])
+steps = [(0x20, 0, 0, 0), (0x15, 0, 1, 444), (6, 0, 0, refusal), (6, 0, 0, 0x7FFF0000)]
+code = ctypes.create_string_buffer(b''.join(struct.pack('HBBI', *step) for step in steps))
+prctl = ctypes.CDLL(None).prctl
+assert prctl(38, 1, 0, 0, 0) == 0 == prctl(22, 2, struct.pack('HP', 4, ctypes.addressof(code)))
+os.execv(sys.argv[2], sys.argv[2:])";
+    if Command::new("python3").arg("-V").output().is_err() {
+        return cannot_run("there is no python3");
+    }
+    let world = private();
+    for (error, reason) in
+        [("EOPNOTSUPP", "turned off"), ("ENOSYS", "built without"), ("EPERM", "refuses the calls")]
+    {
+        let inner = author(&world, &[]);
+        let mut command = Command::new("python3");
+        command.args(["-c", REFUSE, error]).arg(inner.get_program()).args(inner.get_args());
+        copy_env(&inner, &mut command);
+        let ran = run(with_script(command.args(["--wall", "3s"]), "true", &["x"]), b"");
+        fails(&ran, &[reason]);
+        assert!(!ran.stderr.contains("5.13"), "{}", ran.stderr);
+    }
+}
+
+#[test]
+fn in_a_job_of_slurm_chunks_work_in_its_temporary_folder() {
+    let world = private();
+    let folder = open_folder(&world, "local");
+    for is_in_job in [true, false] {
+        let mut command = author(&world, &[]);
+        command.env_remove("ESSAIM_SCRATCH").env_remove("SLURM_JOB_ID").env("TMPDIR", &folder);
+        command.envs(is_in_job.then_some(("SLURM_JOB_ID", "7")));
+        let place = text(run(with_script(&mut command, "pwd", &["x"]), b""));
+        assert_eq!(PathBuf::from(&place).starts_with(&folder), is_in_job, "{place}");
+    }
 }
 
 #[test]

@@ -81,6 +81,23 @@ pub(super) fn landlock_version() -> i64 {
     unsafe { libc::syscall(libc::SYS_landlock_create_ruleset, 0_usize, 0_usize, 1_usize) }
 }
 
+/// Returns the reason why Landlock cannot be used.
+pub fn why_no_landlock() -> &'static str {
+    let error = (landlock_version() < 0).then(io::Error::last_os_error);
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let version: Vec<u32> = release.split('.').map_while(|part| part.parse().ok()).collect();
+    match error.and_then(|error| error.raw_os_error()) {
+        Some(libc::EOPNOTSUPP) => {
+            "Landlock is turned off: the kernel's boot option `lsm=` has to name it"
+        }
+        _ if !version.is_empty() && version < vec![5, 13] => {
+            "the kernel has no Landlock, which came with Linux 5.13"
+        }
+        Some(libc::ENOSYS) => "the kernel was built without Landlock, or a container hides it",
+        _ => "a container or a service manager refuses the calls of Landlock",
+    }
+}
+
 /// Adds a set of Landlock's rules to those of this thread.
 #[allow(unsafe_code, reason = "the crate can apply a set of rules only once")]
 pub(super) fn restrict(rules: i32) -> io::Result<()> {
@@ -200,7 +217,8 @@ impl Rights {
     /// Returns the facts for a deputy. `mounted` are the further paths of the folder for temporary files.
     fn deputy(&self, rules: &Rules, mounted: Vec<PathBuf>) -> Result<Deputy, Box<dyn Error>> {
         let sockets = Ruleset::default().handle_access(AccessFs::MakeSock)?.create()?;
-        let sockets = sockets.add_rules(path_beneath_rules(&self.own, AccessFs::MakeSock))?;
+        let folders = self.own.iter().chain(&self.allowed).filter(|path| path.is_dir());
+        let sockets = sockets.add_rules(path_beneath_rules(folders, AccessFs::MakeSock))?;
         let sockets = Option::from(sockets).ok_or("Landlock is missing")?;
         let memory = fs::canonicalize("/dev/shm").unwrap_or_default();
         let has_memory = mounted.iter().chain(&self.allowed).any(|it| memory.starts_with(it));
@@ -216,6 +234,7 @@ impl Rights {
             moves,
             names_threads,
             sockets,
+            made_sockets: Default::default(),
             secret: Default::default(),
         })
     }

@@ -17,9 +17,18 @@ use crate::private::{can_create_in, is_own_folder, user_name};
 /// Returns the path of this user's folder for native programs in `parent`, or else where the system
 /// has large temporary files.
 pub fn scratch_path(parent: Option<&Path>) -> io::Result<PathBuf> {
-    let usual = Some(PathBuf::from("/var/tmp")).filter(|it| can_create_in(it));
+    let mut usual = folder_of_slurm_job().into_iter().chain(["/var/tmp".into()]);
+    let usual = usual.find(|folder| can_create_in(folder));
     let parent = parent.map(Path::to_owned).or(usual).unwrap_or_else(std::env::temp_dir);
     Ok(parent.canonicalize()?.join(format!("essaim-native-{}", user_name())))
+}
+
+/// Returns the folder for temporary files that a cluster gives to this job of Slurm. Without one, Slurm names
+/// `/tmp`, in which programs could have no `/tmp` of their own.
+fn folder_of_slurm_job() -> Option<PathBuf> {
+    std::env::var_os("SLURM_JOB_ID")?;
+    let folder = PathBuf::from(std::env::var_os("TMPDIR")?);
+    (folder != Path::new("/tmp")).then_some(folder)
 }
 
 /// Creates the folder of [`scratch_path`]. Others may pass through it, because the programs of root

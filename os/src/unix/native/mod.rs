@@ -10,7 +10,7 @@ mod root;
 mod running;
 mod tree;
 
-pub use confinement::Confined;
+pub use confinement::{Confined, why_no_landlock};
 pub use files::{
     create_file, create_folder, hand_over, is_private, list_unnoticed, open_scratch, path_of,
     remove_all, scratch_path, send_file, share_new_files, stamp,

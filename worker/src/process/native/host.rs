@@ -194,8 +194,8 @@ impl Host {
                 Diagnostic::new(format!("it cannot confine native programs: {reason}"), hint)
             })?;
             if protection.landlock == 0 && !terms.allowance.is_unconfined {
-                let message = "it cannot confine native programs: its kernel has no Landlock, which \
-                               came with Linux 5.13";
+                let message =
+                    format!("it cannot confine native programs: {}", system::why_no_landlock());
                 return Err(Diagnostic::new(
                     message,
                     "with --allow-all there, they run all the same",

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
 /// Flags that open a file only to name it.
-const NAME_ONLY: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
+pub(super) const NAME_ONLY: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
 
 /// Call that waits for its answer.
 #[derive(Clone)]

@@ -38,8 +38,9 @@ pub(super) struct Deputy {
     pub(super) moves: bool,
     /// True if programs may pretend to name their threads in `/proc`, without which CUDA does not start.
     pub(super) names_threads: bool,
-    /// Landlock's rules that allow new sockets only in the chunk's folders.
+    /// Landlock's rules that allow new sockets only where programs may write.
     pub(super) sockets: OwnedFd,
+    pub(super) made_sockets: sockets::Made,
     /// Secret by which abstract sockets get names that no other program has.
     pub(super) secret: RandomState,
 }

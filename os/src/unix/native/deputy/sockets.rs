@@ -1,19 +1,74 @@
 //! Calls that give a socket its address, or connect it. The processes of a chunk may talk to each other
 //! through local sockets. Those of other programs lead to the node, to ssh's agent and to the desktop.
 
+use std::collections::VecDeque;
 use std::hash::BuildHasher;
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::sync::{Mutex, PoisonError};
 
+use rustix::fs::{Mode, OFlags, fstat, openat};
 use rustix::io::Errno;
 use rustix::thread::UnshareFlags;
 
 use super::super::confinement::restrict;
 use super::super::namespaces::unshare;
-use super::call::{Call, checked};
+use super::call::{Call, NAME_ONLY, checked};
 use super::{Deputy, Place, path_of};
 
 pub(super) const CALLS: [i64; 2] = [libc::SYS_bind, libc::SYS_connect];
+
+/// Maximum number of the sockets in allowed folders to which programs can connect. The latest ones count.
+const MADE: usize = 128;
+
+/// Sockets that the deputy has made in the folders that the owner allows. Other programs have theirs there, too.
+/// Their files stay open, so that no other file gets their numbers.
+#[derive(Default)]
+pub(in super::super) struct Made(Mutex<VecDeque<OwnedFd>>);
+
+impl Made {
+    fn add(&self, file: OwnedFd) {
+        let mut files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        files.retain(|file| fstat(file).is_ok_and(|about| about.st_nlink > 0));
+        files.push_front(file);
+        files.truncate(MADE);
+    }
+
+    fn contains(&self, file: &OwnedFd) -> bool {
+        let identity = |file| fstat(file).map(|about| (about.st_dev, about.st_ino));
+        let files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        identity(file).is_ok_and(|wanted| files.iter().any(|made| identity(made) == Ok(wanted)))
+    }
+}
+
+/// Place of a new socket. Its folder is open, so that a program cannot put another one in its place.
+struct NewName {
+    folder: OwnedFd,
+    name: Vec<u8>,
+}
+
+impl NewName {
+    /// Finds the place that a path names. Fails if a file is there.
+    fn at(call: &Call, path: &[u8]) -> io::Result<NewName> {
+        let slash = path.iter().rposition(|byte| *byte == b'/');
+        let (folder, name) = path.split_at(slash.map_or(0, |at| at + 1));
+        let new = NewName { folder: call.find(libc::AT_FDCWD, folder, true)?, name: name.to_vec() };
+        match new.open() {
+            Err(Errno::NOENT) => Ok(new),
+            Err(other) => Err(other.into()),
+            Ok(_) => Err(Errno::ADDRINUSE.into()),
+        }
+    }
+
+    fn open(&self) -> Result<OwnedFd, Errno> {
+        openat(&self.folder, &self.name[..], NAME_ONLY | OFlags::NOFOLLOW, Mode::empty())
+    }
+}
+
+/// Returns the path in the address of a local socket.
+fn up_to_zero(path: &[u8]) -> &[u8] {
+    path.split(|byte| *byte == 0).next().unwrap_or_default()
+}
 
 /// Makes a call, or refuses it. It needs a thread of its own, which it confines.
 #[allow(unsafe_code, reason = "the address is of any family")]
@@ -25,6 +80,7 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> io::Result<i64> {
     let (socket, mut address) = (call.file()?, call.bytes(1, len)?);
     let local = (libc::AF_UNIX as libc::sa_family_t).to_ne_bytes();
     let mut _target = None;
+    let mut new_name = None;
     match address.strip_prefix(&local) {
         None | Some([]) => {}
         Some(name @ [0, ..]) => {
@@ -35,7 +91,8 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> io::Result<i64> {
                 address = [&local, name.as_bytes()].concat();
             }
         }
-        Some(_) if call.number == libc::SYS_bind => {
+        Some(path) if call.number == libc::SYS_bind => {
+            new_name = Some(NewName::at(call, up_to_zero(path))?);
             // The socket keeps the path as its name, so this thread uses the path itself.
             let folder = call.find(libc::AT_FDCWD, b"", true)?;
             unshare(UnshareFlags::FS)?;
@@ -44,15 +101,20 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> io::Result<i64> {
             restrict(deputy.sockets.as_raw_fd())?;
         }
         Some(path) => {
-            let path = path.split(|byte| *byte == 0).next().unwrap_or_default();
-            let file = call.find(libc::AT_FDCWD, path, true)?;
-            // Landlock lets programs put no socket there, so the deputy has made it.
-            deputy.place_of(&file).filter(|place| *place == Place::Own).ok_or(Errno::PERM)?;
+            let file = call.find(libc::AT_FDCWD, up_to_zero(path), true)?;
+            // Landlock lets programs put no socket into their own folders, so the deputy has made it.
+            if deputy.place_of(&file) != Some(Place::Own) && !deputy.made_sockets.contains(&file) {
+                return Err(Errno::PERM.into());
+            }
             address = [&local, path_of(_target.insert(file)).as_bytes()].concat();
         }
     }
     // SAFETY: the call only reads the address.
-    checked(unsafe {
+    let result = checked(unsafe {
         libc::syscall(call.number, socket.as_raw_fd(), address.as_ptr(), address.len())
-    })
+    })?;
+    if let Some(new) = new_name.filter(|new| deputy.place_of(&new.folder) == Some(Place::Allowed)) {
+        deputy.made_sockets.add(new.open()?);
+    }
+    Ok(result)
 }
