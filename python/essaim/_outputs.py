@@ -12,6 +12,7 @@ import os
 import posixpath
 import secrets
 import shutil
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -79,6 +80,11 @@ def save(output: bytes, roots: Sequence[str], peer: str, created: set[str]) -> N
         except OSError as error:
             hint = "check the free space, your rights to the folder, and that no other program locks the file"
             raise SwarmError(f"cannot save {here!r}: {error.strerror}", hint) from None
+    # The files do not come in the order in which they were written, so none may be older than another.
+    now = time.time_ns()
+    for path in [path for path, _, content in files if content is not None]:
+        with contextlib.suppress(OSError):
+            os.utime(_system.host_path(path), ns=(now, now))
 
 
 def _real(path: str) -> str:

@@ -12,7 +12,9 @@ import os
 import stat
 import tempfile
 import threading
+import time
 import weakref
+import zlib
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -29,6 +31,9 @@ _ENTRY_BYTES = 32
 # Number of full archives beyond which archives become longer, and number of bytes that are copied at once.
 _ARCHIVES = 12
 _PIECE = 1 << 20
+# Time within which the system writes changed pages to the disk, and length up to which reading a file is cheaper than that.
+_UNWRITTEN_SECONDS = 60
+_SMALL_BYTES = 256 << 10
 
 
 class _Entry(NamedTuple):
@@ -48,6 +53,29 @@ def _tell_of_unsent(folder: str) -> None:
     tell(f"pipes, sockets, devices and broken links in {folder!r} are not sent\n  hint: replace those that calls need by files")
 
 
+def _version(path: str, about: os.stat_result) -> tuple[int, ...]:
+    """Returns numbers that change with the content of a file.
+
+    A write through a mapping, as by `numpy.memmap`, changes the times only if its page has been on a disk since the last one.
+    """
+    checksum = 0
+    is_in_memory = _system.is_in_memory(about.st_dev)
+    if is_in_memory or time.time() - max(about.st_ctime, about.st_mtime) < _UNWRITTEN_SECONDS:
+        with open(path, "rb", buffering=0) as file:
+            if is_in_memory or about.st_size <= _SMALL_BYTES or not _has_synced(file.fileno()):
+                while content := file.read(min(about.st_size, _PIECE)):
+                    checksum = zlib.crc32(content, checksum)
+    return about.st_ino, about.st_mtime_ns, about.st_ctime_ns, checksum
+
+
+def _has_synced(handle: int) -> bool:
+    try:
+        os.fsync(handle)
+    except OSError:
+        return False
+    return True
+
+
 def _entries(path: str, has_files: bool, above: tuple[tuple[int, int], ...] = ()) -> Iterator[_Entry]:
     """Lists a file or a folder. Follows links, except those that lead nowhere or to a folder that contains them."""
     about = os.stat(path)
@@ -62,7 +90,7 @@ def _entries(path: str, has_files: bool, above: tuple[tuple[int, int], ...] = ()
                     _tell_of_unsent(path)
     elif stat.S_ISREG(about.st_mode):
         _files.check_file(about.st_size + (8 << 10), path)
-        yield _Entry(_system.guest_path(path), about.st_size, (about.st_ino, about.st_mtime_ns, about.st_ctime_ns))
+        yield _Entry(_system.guest_path(path), about.st_size, _version(path, about))
     else:
         raise CannotSend(f"{path} is neither a file nor a folder", "copy its content into a file")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import concurrent.futures
 import contextlib
+import functools
 import importlib
 import math
 import os
@@ -30,6 +31,17 @@ def cache_folder() -> Path:
     """Returns essaim's cache, which is that of the command; see `place` in `os/src/lib.rs`."""
     named = _variable("XDG_CACHE_HOME")
     return named / "essaim" if named else _usual_cache()
+
+
+@functools.lru_cache(maxsize=64)
+def is_in_memory(disk: int) -> bool:
+    """True if the disk with this number (`st_dev`) is in memory. Only Linux tells."""
+    if sys.platform != "linux":
+        return False
+    mount = rb"(?m)^\d+ \d+ %d:%d .* - (tmpfs|ramfs|hugetlbfs) " % (os.major(disk), os.minor(disk))
+    with contextlib.suppress(OSError):
+        return re.search(mount, Path("/proc/self/mountinfo").read_bytes()) is not None
+    return False
 
 
 def _variable(name: str) -> Path | None:

@@ -5,6 +5,7 @@ import errno
 import glob
 import gzip
 import json
+import mmap
 import os
 import re
 import shutil
@@ -42,6 +43,31 @@ def write(path, text="new", mode="w"):
 
 def tree(root="."):
     return {path.as_posix(): path.is_dir() or path.read_text() for path in Path(root).rglob("*")}
+
+
+@linux
+@pytest.mark.parametrize("disk", ["/dev/shm", "/var/tmp"])
+@pytest.mark.parametrize("length", [10, 1 << 20])
+def test_a_file_that_is_changed_through_a_mapping_is_sent_again(swarm, disk, length):
+    with tempfile.NamedTemporaryFile(dir=disk) as file:
+        file.truncate(length)
+        os.symlink(file.name, "array")
+        with mmap.mmap(file.fileno(), 0) as pages:
+            for value in [1, 2, 3]:
+                pages[0] = value
+                assert swarm.options(files=["array"]).submit(lambda: Path("array").read_bytes()[0]).result() == value
+
+
+def test_an_index_is_not_saved_as_older_than_its_data(swarm):
+    def work():
+        for name in ["out/b.bam", "out/z.bam"]:
+            write(name, "x" * 20_000_000)
+        for name in ["out/a.bai", "out/m.bai", "out/zz.bai"]:
+            write(name)
+
+    swarm.options(outputs=["out"]).submit(work).result()
+    times = {suffix: [path.stat().st_mtime_ns for path in Path("out").glob(f"*.{suffix}")] for suffix in ["bam", "bai"]}
+    assert min(times["bai"]) >= max(times["bam"])
 
 
 def test_files_appear_at_their_paths(swarm, folder):
