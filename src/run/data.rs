@@ -20,11 +20,24 @@ use super::archive::{self, Item, not_utf8};
 use super::files::{OpenInput, StoredInput, hash, not_stored, unreadable};
 use super::software::Layer;
 use super::trees::{Known, Large, Listing};
-use crate::options::DataOption;
+use crate::options::{DataOption, is_dash};
 
 /// Maximum number of data files that are sent one by one. More are packed into archives, like all
 /// folders.
 const SINGLE_FILES: usize = bounds::MOUNTS / 2;
+
+/// Files that all chunks of a run are to get.
+#[derive(Debug)]
+pub struct Common<'a> {
+    /// Values of `--data`.
+    pub options: &'a [DataOption],
+    /// Files of `--in`.
+    pub listing: Listing,
+    /// Software of the job.
+    pub layers: Vec<Layer>,
+    /// True if the program is native. Its data files then travel in the tree, which keeps their attributes.
+    pub is_native: bool,
+}
 
 /// Data files of a run, opened and hashed.
 #[derive(Debug, Default)]
@@ -35,7 +48,7 @@ pub struct Data {
     pub mounted: Vec<DataFile>,
     /// Name and size in bytes of each file and folder given with `--data`.
     pub listed: Vec<(String, u64)>,
-    /// Tree for all chunks. It has the files of `--in`, and those that fit into no archive.
+    /// Tree for all chunks. It has the files of `--in`, the data of a native program, and those that fit into no archive.
     pub tree: Tree,
     /// Distinct times of the files in the tree, the latest first.
     pub times: Vec<SystemTime>,
@@ -56,20 +69,21 @@ struct Location {
 }
 
 impl Data {
-    /// Opens and hashes the data files of a run, and adds them to the job in preparation. `listing`
-    /// has further files for all chunks. Blocks.
+    /// Opens and hashes the data files of a run, and adds them to the job in preparation. Blocks.
     ///
     /// # Errors
     /// Returns an error if there are too many files, if a file cannot be read or is too long, or if
     /// two names clash.
     pub fn open(
-        (options, mut listing): (&[DataOption], Listing),
+        common: Common<'_>,
         reporter: &Reporter,
         home: &Storage,
         draft: &mut Draft,
     ) -> Result<Data, Error> {
+        let Common { options, mut listing, layers, is_native } = common;
         let mut data = Data::default();
         if options.is_empty() && listing.is_empty() {
+            data.add_layers(layers, draft)?;
             return Ok(data);
         }
         let not_stored = |error| not_stored(home.dir(), &error);
@@ -80,7 +94,12 @@ impl Data {
         for DataOption { name, file } in options {
             let name = name.clone().map_or_else(|| own_name(file), Ok)?;
             let mut open = |path: &Path| open(path, reporter, home, &mut copies);
-            if file.is_dir() {
+            if is_native && file.is_dir() {
+                let before = listing.bytes();
+                listing.add_data(file, &name)?;
+                data.listed.push((format!("{name}/"), listing.bytes() - before));
+                continue;
+            } else if file.is_dir() {
                 let before = items.len();
                 archive::list(file, &name, &mut open, &mut items, &[])?;
                 let bytes = items[before..].iter().map(|item| item.len).sum();
@@ -90,7 +109,9 @@ impl Data {
             }
             let input = open(file)?;
             data.listed.push((name.clone(), input.len));
-            if files <= SINGLE_FILES {
+            if is_native && !input.is_copy && !is_dash(file) {
+                listing.add_data(file, &name)?;
+            } else if files <= SINGLE_FILES {
                 data.add(name, Some(file.as_path()), input, draft)?;
             } else {
                 packed.push((name.clone(), file));
@@ -109,10 +130,12 @@ impl Data {
             }
         }
         if !listing.is_empty() {
-            data.add_tree(&listing, home, &mut copies)?;
+            let most = bounds::ENVIRONMENT_PARTS.saturating_sub(1 + layers.len());
+            data.add_tree(&listing, most, home, &mut copies)?;
         }
         data.copies = Some(copies);
         data.add_to(draft).map_err(not_stored)?;
+        data.add_layers(layers, draft)?;
         Ok(data)
     }
 
@@ -132,17 +155,18 @@ impl Data {
         if count > bounds::DATA_FILES { Err(archive::too_many()) } else { Ok(()) }
     }
 
-    /// Adds the tree for all chunks.
+    /// Adds the tree for all chunks, of whose files at most `most` are blobs of their own.
     fn add_tree(
         &mut self,
         listing: &Listing,
+        most: usize,
         home: &Storage,
         copies: &mut Draft,
     ) -> Result<(), Error> {
         let not_stored = |error| not_stored(home.dir(), &error);
         let (number, file) = copies.scratch().map_err(not_stored)?;
         self.times = listing.times();
-        let limits = (&self.times[..], bounds::ENVIRONMENT_PARTS - 1);
+        let limits = (&self.times[..], most);
         let (tree, large) = listing.pack((&file, home.dir()), limits, &mut Known::new(), copies)?;
         let len = file.metadata().map_err(not_stored)?.len();
         let name = |part: usize| format!("{}{part}", tree::MOUNTS);

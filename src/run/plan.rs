@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use essaim_base::description::Description;
 use essaim_jobs::native::Native;
 use essaim_jobs::{BlobId, Halt, JobOptions, Limits, Trust, bounds, encode};
+use essaim_os::file::is_executable;
 use essaim_os::stdio::stdin_path;
 use essaim_service::Storage;
 use essaim_service::report::format::{count, size};
@@ -19,7 +20,7 @@ use serde_json::json;
 
 use super::choices::Choices;
 use super::combine::CombinePolicy;
-use super::data::Data;
+use super::data::{Common, Data};
 use super::files::not_stored;
 use super::input::{self, Cut, OwnFiles};
 use super::invocation::Invocation;
@@ -79,18 +80,28 @@ impl Plan {
         let mut draft = home.draft().map_err(|error| not_stored(home.dir(), &error))?;
         let common = Listing::default().with(&invocation.in_paths.common, options.is_native)?;
         let has_warned = input::warn_of_moved(&common, reporter);
-        let mut data = Data::open((&data, common), reporter, home, &mut draft)?;
-        data.add_layers(invocation.software.pack(&Hashes::of(home.dir()), reporter)?, &mut draft)?;
+        let layers = invocation.software.pack(&Hashes::of(home.dir()), reporter)?;
+        let common =
+            Common { options: &data, listing: common, layers, is_native: options.is_native };
+        let data = Data::open(common, reporter, home, &mut draft)?;
         let too_long =
             || Error::new("an argument is too long", "give the paths of --in without `..`");
         let args = args.iter().map(|arg| data.tree.relocate(arg).ok_or_else(too_long));
         let args = args.collect::<Result<Vec<_>, _>>()?;
-        let has_trees = invocation.more.has_trees || !data.tree.entries.is_empty();
         let seed = BlobId::of(&program.bytes).0;
         let values = method.values_for(
             &Vec::from_iter(args.iter().chain(&invocation.extras.memory).cloned()),
             &options.out_files,
         );
+        // Only a tree carries the executable bit of a file, and its age among others.
+        let has_other_files = !data.tree.entries.is_empty() || !invocation.in_paths.own.is_empty();
+        let may_run = |file| std::fs::metadata(file).is_ok_and(|about| is_executable(&about));
+        let has_input = options.is_native
+            && options.input.per_file
+            && values > 0
+            && (has_other_files || files.iter().any(may_run));
+        let returns_tree = options.is_native && !options.out_files.is_empty();
+        let has_trees = invocation.more.has_trees || has_other_files || has_input || returns_tree;
         let spec = ProgramSpec {
             name: program.name.clone(),
             argv: args.clone(),
@@ -136,6 +147,7 @@ impl Plan {
         let own_files = OwnFiles {
             paths: &invocation.in_paths.own,
             is_native: options.is_native,
+            has_input,
             common: &data.times,
             known: Default::default(),
             added: Default::default(),

@@ -129,6 +129,27 @@ impl Listing {
         self.walk(path, inner, Some(""), &[])
     }
 
+    /// Works as [`Listing::add`] does. Scripts and executables among the files can be run, whatever their permissions.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Listing::add`].
+    pub fn add_data(&mut self, path: &Path, inner: &str) -> Result<(), Error> {
+        self.add(path, inner)?;
+        let added = self.entries.range_mut(inner.to_owned()..);
+        for (name, listed) in added.take_while(|(name, _)| name.starts_with(inner)) {
+            if let Kind::File(_, may_run @ false) = &mut listed.kind
+                && Path::new(name).starts_with(inner)
+            {
+                let mut start = Vec::new();
+                let read =
+                    File::open(&listed.path).and_then(|file| file.take(4).read_to_end(&mut start));
+                read.map_err(|error| unreadable(listed.path.as_os_str(), &error))?;
+                *may_run = essaim_worker::native::is_executable(&start);
+            }
+        }
+        Ok(())
+    }
+
     /// Adds what is at a path. `below` is the rest of `inner` behind the typed path, unless a link has led
     /// elsewhere. `above` are the folders that contain it.
     fn walk(

@@ -133,6 +133,15 @@ fn all_files_in_a_folder_are_saved() {
 }
 
 #[test]
+fn no_file_of_an_output_is_older_than_another() {
+    let person = essaim_test_support::saved::Person::new();
+    person.save("data", essaim_test_support::noise(20 << 20));
+    person.told("--out-file index=/copy --out-file late=/data --per-file @copy data -- {} /copy");
+    let time = |name| person.0.dir.path().join(name).metadata().unwrap().modified().unwrap();
+    assert_eq!(time("index"), time("late"));
+}
+
+#[test]
 fn results_have_a_folder_with_the_files_of_each_chunk() {
     let photos = Photos::new("results-files");
     // The folders take the places of files that an earlier job has left.

@@ -405,7 +405,7 @@ impl Failure {
             }
             Failure::OutFile { .. } => {
                 "compare the path with that of --out-file or --return; --collect keeps all files in a folder, \
-                 and none if there is none"
+                 and none if there is none; pack too many files, or too deep ones, into an archive"
             }
             Failure::StackOverflow { .. } => {
                 "recurse less: use a loop, or a stack of your own on the heap"

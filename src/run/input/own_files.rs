@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use essaim_jobs::output::archive_path;
 use essaim_jobs::placeholder::{has_placeholder, replace_placeholders, without_values};
 use essaim_jobs::{BlobRef, Diagnostic, tree};
 use essaim_service::report::{Error, Reporter};
@@ -13,7 +14,7 @@ use essaim_store::{Draft, DraftExt};
 
 use super::Method;
 use crate::choices::More;
-use crate::files::{not_stored, unreadable};
+use crate::files::{name_for_program, not_stored, unreadable};
 use crate::options::RunOptions;
 use crate::trees::{Known, Large, Listing};
 
@@ -104,6 +105,8 @@ impl InPaths {
 pub struct OwnFiles<'a> {
     pub paths: &'a [Vec<String>],
     pub is_native: bool,
+    /// True if the tree of a chunk also has the input file of `--per-file`.
+    pub has_input: bool,
     /// [Times](Listing::times) of the files for all chunks.
     pub common: &'a [SystemTime],
     pub known: Known,
@@ -113,18 +116,28 @@ pub struct OwnFiles<'a> {
 }
 
 impl OwnFiles<'_> {
-    /// Gives the next chunk of a draft in the home `home` its tree, if chunks have any.
+    /// Gives the next chunk of a draft in the home `home` its tree, if chunks have any. `input` is the
+    /// file that the chunk gets as its input.
     ///
     /// # Errors
     /// Returns the errors of [`Listing::add`] and [`Listing::pack`].
     pub fn add(
         &mut self,
+        input: Option<&Path>,
         draft: &mut Draft,
         home: &Path,
         reporter: &Reporter,
     ) -> Result<(), Error> {
-        let Some(paths) = self.paths.get(draft.chunks() as usize) else { return Ok(()) };
-        let listing = Listing::default().with(paths, self.is_native)?;
+        if self.paths.is_empty() && !self.has_input {
+            return Ok(());
+        }
+        let paths = self.paths.get(draft.chunks() as usize).map_or(&[][..], Vec::as_slice);
+        let mut listing = Listing::default().with(paths, self.is_native)?;
+        if self.has_input
+            && let Some(input) = input
+        {
+            listing.add_data(input, &archive_path(&name_for_program(input.as_os_str())))?;
+        }
         self.has_warned = self.has_warned || warn_of_moved(&listing, reporter);
         self.add_listed(&listing, draft, home)
     }

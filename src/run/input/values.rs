@@ -27,10 +27,10 @@ impl InputCutter<'_> {
     /// Creates one chunk for each combination of values, or for several if `-N` requests it.
     pub(super) fn values(&mut self, parameters: &Parameters) -> Result<SizeChoice, Error> {
         for (chunk, input) in parameters.inputs().map_err(|e| split_failed(&e))?.enumerate() {
-            if chunk == 0 && !self.trial.spec.has_trees {
+            if chunk == 0 && self.own_files.paths.is_empty() {
                 self.report_file(&input);
             }
-            self.own_files.add(self.draft, self.home.dir(), self.reporter)?;
+            self.own_files.add(None, self.draft, self.home.dir(), self.reporter)?;
             self.draft.push_copy(&input).map_err(|error| not_stored(self.home.dir(), &error))?;
         }
         Ok(match NonZeroU64::new(parameters.per_chunk()) {
@@ -82,14 +82,16 @@ impl InputCutter<'_> {
         split::check_count(names.len() as u64).map_err(|e| split_failed(&e))?;
         let has_namesakes = namesakes(names, |name| Path::new(name).file_name()).is_some();
         for name in names {
-            let StoredInput { number, file, len, .. } = self.store(name, bounds::FILE_BYTES)?;
+            let StoredInput { number, file, len, is_copy } =
+                self.store(name, bounds::FILE_BYTES)?;
             let unreadable = |error| unreadable(name, &error);
             let shown = shown(name);
             split::check_file(&shown, len, bounds::FILE_BYTES).map_err(|e| split_failed(&e))?;
             let label = Path::new(name).file_name().filter(|_| !has_namesakes);
             self.draft.name(&label.unwrap_or(name).to_string_lossy());
             let argument = self.file_argument(name)?;
-            self.own_files.add(self.draft, self.home.dir(), self.reporter)?;
+            let input = (!is_copy && name != "-").then_some(Path::new(name));
+            self.own_files.add(input, self.draft, self.home.dir(), self.reporter)?;
             if len <= bounds::INLINE_INPUT as u64 && argument.is_none() {
                 let mut content = Vec::new();
                 (&*file).take(len).read_to_end(&mut content).map_err(unreadable)?;

@@ -98,11 +98,15 @@ impl ChunkFiles {
             let is_there = |it: &Entry| Path::new(it.path.as_str()).starts_with(&inside);
             if let Some((_, file)) = file {
                 let entry = tree.entries.iter().find(|entry| entry.path.as_str() == inside);
-                let entry = entry.filter(|it| {
-                    matches!(it.kind, Kind::File(..)) && !self.is_spared(&destination)
-                });
+                let entry = entry.filter(|entry| matches!(entry.kind, Kind::File(..)));
+                let is_spared = self.is_spared(&destination);
                 self.write(&destination, file)?;
-                entry.map_or(Ok(()), |entry| self.restore(&destination, entry, now))?;
+                match entry {
+                    _ if is_spared => {}
+                    Some(entry) => self.restore(&destination, entry, now)?,
+                    None if files.len() > 1 => date(&destination, now),
+                    None => {}
+                }
             } else if is_common(wanted) {
                 check_new(&destination, (files, tree))?;
                 ChunkFiles { is_common: true, ..self.clone() }.write_tree(
@@ -140,12 +144,16 @@ impl ChunkFiles {
             entries.filter(|(path, _)| !self.is_spared(&folder.join(path))).collect();
         let links = entries.iter().filter(|(_, it)| matches!(it.kind, Kind::Link(_)));
         let links: HashSet<PathBuf> = links.map(|(path, _)| folder.join(path)).collect();
+        let lacks_order = tree.entries.is_empty() && files.len() > 1;
         let files: Vec<_> =
             files.iter().filter_map(|(path, it)| Some((below(path, inside)?, it))).collect();
         // A folder that must not be changed stays as it is.
         files.iter().try_for_each(|(path, _)| self.check_unused(&place_inside(folder, path)?))?;
+        let paths = files.iter().map(|(path, _)| folder.join(path));
+        let undated: Vec<_> = paths.filter(|path| lacks_order && !self.is_spared(path)).collect();
         self.write_folder(folder, files.iter().copied(), &links)?;
         let written: HashSet<_> = files.iter().map(|(path, _)| *path).collect();
+        undated.iter().for_each(|path| date(path, now));
         for (path, entry) in entries {
             match &entry.kind {
                 Kind::File(..) if !written.contains(path) => return Err(unreadable(&malformed())),
@@ -164,16 +172,12 @@ impl ChunkFiles {
     /// output gets the time `now`.
     pub fn restore(&self, path: &Path, entry: &Entry, now: SystemTime) -> Result<(), OutputError> {
         let restored = match &entry.kind {
-            Kind::File(_, is_executable) => {
-                File::options().append(true).open(path).or_else(|_| File::open(path)).and_then(
-                    |file| {
-                        set_executable(&file, *is_executable)?;
-                        file.set_modified(
-                            now - Duration::from_micros(entry.age.min(bounds::DATA_FILES as u64)),
-                        )
-                    },
+            Kind::File(_, is_executable) => open_for_attributes(path).and_then(|file| {
+                set_executable(&file, *is_executable)?;
+                file.set_modified(
+                    now - Duration::from_micros(entry.age.min(bounds::DATA_FILES as u64)),
                 )
-            }
+            }),
             Kind::Folder => fs::create_dir_all(path),
             Kind::Link(target) if is_link(path, target.as_str()) => Ok(()),
             Kind::Link(target) => {
@@ -292,6 +296,17 @@ fn check_new(folder: &Path, (files, tree): (&[(String, Blob)], &Tree)) -> Result
         Kind::Link(target) => check(entry.path.as_str(), &|path| is_link(path, target.as_str())),
         _ => Ok(()),
     })
+}
+
+/// Gives a written file the time of its output. An output without a tree does not tell the order of its
+/// files, so none of them may be older than another.
+fn date(path: &Path, now: SystemTime) {
+    // Not every disk lets a program set times.
+    let _ = open_for_attributes(path).and_then(|file| file.set_modified(now));
+}
+
+fn open_for_attributes(path: &Path) -> std::io::Result<File> {
+    File::options().append(true).open(path).or_else(|_| File::open(path))
 }
 
 fn is_link(path: &Path, target: &str) -> bool {

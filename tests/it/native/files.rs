@@ -125,3 +125,33 @@ fn a_folder_is_returned_again_and_never_halfway() {
         assert!(!world.dir.path().join("d/a").exists());
     }
 }
+
+#[test]
+fn a_collected_link_never_loses_its_target_in_silence() {
+    let world = private();
+    world.file("given", "content");
+    let script = "ln -s given alias; ln -s /nowhere broken";
+    let ran = sh(&world, &["--data", "given", "--collect", "all=."], script, &["x"]).well();
+    assert_eq!(fs::read(world.dir.path().join("all/alias")).unwrap(), b"content");
+    assert!(ran.stderr.contains("are lost: `broken`"), "{}", ran.stderr);
+}
+
+#[test]
+fn an_output_that_exceeds_a_limit_on_files_names_it() {
+    let world = private();
+    for (script, limit) in [
+        // Each link stands for a copy of the folder.
+        (
+            "mkdir f; (cd f; touch $(seq 300)); for n in $(seq 220); do ln -s ../f d/$n; done",
+            "65534",
+        ),
+        ("cd d; for n in $(seq 70); do mkdir a; cd a; done; : >f", "64 parts"),
+        (
+            "n=$(printf %0250d 0); mkdir -p d/$(for i in $(seq 20); do printf $n/; done)",
+            "4096 bytes",
+        ),
+    ] {
+        let script = format!("mkdir d; {script}");
+        fails(&sh(&world, &["--return", "d", "--retries", "1"], &script, &["x"]), &[limit]);
+    }
+}

@@ -5,6 +5,7 @@ mod consent;
 mod continuing;
 mod correction;
 mod everyday;
+mod file_facts;
 mod files;
 mod gpus;
 mod jobs;

@@ -18,8 +18,6 @@ use crate::tree::{Inode, Kind, ROOT, Tree};
 
 /// Maximum number of written files that the message about a missing one names.
 const NAMED: usize = 3;
-const TOO_LONG: &str = "the path of a file is too long to be kept";
-const TOO_MANY: &str = "the program has written too many files";
 
 /// Files by their paths in the archive of an output.
 type Paths = BTreeMap<String, Inode>;
@@ -146,15 +144,19 @@ pub fn attributes<T: Ord + Copy>(
     entries: Vec<(String, T, tree::Kind<()>)>,
     is_tree: bool,
 ) -> Result<Option<tree::Tree>, String> {
-    let count = check_names(entries.iter().map(|(path, ..)| path.as_str()))
-        .map_err(|path| format!("the file `{path}` cannot be kept because of its name"))?;
+    let count = check_names(entries.iter().map(|(path, ..)| path.as_str())).map_err(|path| {
+        match path.split('/').count() > bounds::DATA_DEPTH {
+            true => too_deep(),
+            false => format!("the file `{path}` cannot be kept because of its name"),
+        }
+    })?;
     if !is_tree {
         return Ok(None);
     }
-    let tree = tree::Tree::of_output(entries).ok_or(TOO_LONG)?;
+    let tree = tree::Tree::of_output(entries).ok_or_else(too_long_path)?;
     // The tree and the end of standard error need entries in the index, too.
     let fits = count + 2 <= bounds::DATA_FILES && tree.to_end().len() <= INDEX_BYTES;
-    if fits { Ok(Some(tree)) } else { Err(TOO_MANY.to_owned()) }
+    if fits { Ok(Some(tree)) } else { Err(too_many_files()) }
 }
 
 /// Output files that were found so far. Each link among them stands for a copy of
@@ -185,7 +187,7 @@ impl Found<'_> {
         // The end of standard error needs an entry in the index, too.
         let count = self.seen.max(self.files.len() + 1);
         if count >= bounds::DATA_FILES || self.path_bytes > INDEX_BYTES / 2 {
-            return Err(TOO_MANY.to_owned());
+            return Err(too_many_files());
         }
         match self.at(&path) {
             Some((file, Kind::File)) => drop(self.files.insert(path, file)),
@@ -213,8 +215,28 @@ impl Found<'_> {
     }
 }
 
+/// Returns the message for an output with too many files.
+#[must_use]
+pub fn too_many_files() -> String {
+    format!(
+        "the program has written too many files: a chunk returns at most {} files and folders, \
+         with {} MiB of paths",
+        bounds::DATA_FILES - 2,
+        (INDEX_BYTES / 2) >> 20
+    )
+}
+
 fn too_deep() -> String {
-    format!("the program has written a file in more than {} folders", bounds::DATA_DEPTH)
+    format!(
+        "the program has written a file too deep in folders: a path has at most {} parts",
+        bounds::DATA_DEPTH
+    )
+}
+
+/// Returns the message for an output with too long a path.
+#[must_use]
+pub fn too_long_path() -> String {
+    format!("the path of a file is too long to be kept: it may have {} bytes", bounds::PATH_BYTES)
 }
 
 /// Returns the message for a file that the program should have written.
@@ -242,7 +264,7 @@ pub fn with_archive(
     let entry = |(path, len): (String, u64)| match ArchivePath::try_from(path) {
         Ok(path) => Ok(Entry { path, len }),
         Err(_) => {
-            let message = TOO_LONG.to_owned();
+            let message = too_long_path();
             Err(ChunkError::OutFile { message, stderr: stderr() })
         }
     };

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use essaim_jobs::output::archive_path;
 use essaim_jobs::tree::{Kind, Tree};
 use essaim_os::native::is_private;
 use essaim_wasi::ProgramSpec;
@@ -36,6 +37,27 @@ pub(super) fn of_chunk(
     lost.or_else(misplaced).into_iter().chain(removed).collect()
 }
 
+/// Names the links in the collected folders that the tree `saved` has neither as links nor as copies.
+pub(super) fn of_links(scratch: &Scratch, job: &ProgramSpec, saved: &Tree) -> Option<String> {
+    let collected = job.out_files.iter().filter(|path| path.ends_with('/'));
+    let collected: Vec<String> = collected.map(|path| archive_path(path)).collect();
+    if collected.is_empty() {
+        return None;
+    }
+    let places = places(saved);
+    let mut lost = links_and_empty_folders(scratch);
+    lost.retain(|path| {
+        collected.iter().any(|folder| path.starts_with(folder)) && !places.contains(path.as_path())
+    });
+    let names = some_of(lost.iter().filter_map(|path| path.to_str()))?;
+    Some(format!("links that lead to nothing that can be copied are lost: {names}"))
+}
+
+/// Returns the paths of all entries of a tree, and of their folders.
+fn places(tree: &Tree) -> BTreeSet<&Path> {
+    tree.entries.iter().flat_map(|entry| Path::new(entry.path.as_str()).ancestors()).collect()
+}
+
 /// Names the `saved` files whose permissions are lost. Only after a step do the read-only ones count.
 pub(super) fn of_modes(scratch: &Scratch, saved: &Files, is_step: bool) -> Vec<String> {
     let about = |path| scratch.folder.join(path).metadata().ok();
@@ -54,12 +76,11 @@ pub(super) fn of_modes(scratch: &Scratch, saved: &Files, is_step: bool) -> Vec<S
 
 /// Names what will differ from a run in the user's shell, after a step has returned the tree `saved`.
 pub(super) fn of_step(scratch: &Scratch, saved: &Tree, lost: Option<String>) -> Vec<String> {
-    let paths = || saved.entries.iter().map(|entry| entry.path.as_str());
     let kept = saved.entries.iter().filter(|entry| !matches!(entry.kind, Kind::File(..)));
     let kept: BTreeSet<_> = kept.map(|entry| entry.path.as_str()).collect();
     let others = links_and_empty_folders(scratch);
     let others = || others.iter().filter_map(|it| it.to_str()).filter(|it| !kept.contains(it));
-    let places: BTreeSet<_> = paths().flat_map(|path| Path::new(path).ancestors()).collect();
+    let places = places(saved);
     let is_saved = |other: &&str| places.contains(Path::new(other));
     let sentences = [
         lost.map(|it| format!("the step has written files that are lost: {it}; they are not among its outputs")),

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::bounds;
@@ -12,7 +13,7 @@ use essaim_jobs::output::archive_path;
 use essaim_jobs::step::{REST, may_be_rest};
 use essaim_jobs::tree::{Kind, Tree, is_inner};
 use essaim_os::file::{AtOffset, is_executable};
-use essaim_wasi::{ProgramSpec, attributes, lost_link};
+use essaim_wasi::{ProgramSpec, attributes, lost_link, too_long_path, too_many_files};
 
 use super::scratch::Scratch;
 
@@ -33,7 +34,7 @@ pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Optio
     for path in &job.out_files {
         let plain = archive_path(path);
         if path.ends_with('/') || job.has_trees && scratch.folder.join(&plain).is_dir() {
-            add_written(scratch, &plain, &mut files, job.has_trees.then_some(&mut others))?;
+            add_written(scratch, path, &mut files, job.has_trees.then_some(&mut others))?;
         } else if let Some(about) =
             fs::metadata(scratch.folder.join(&plain)).ok().filter(|it| it.is_file())
         {
@@ -132,13 +133,15 @@ pub(super) fn unfinished<'a>(
 
 /// Adds the files that the program has written in a folder. Leaves out devices, links that lead
 /// nowhere, and links to a folder that contains them. `others` gets empty folders and inner links;
-/// with it, no link may be left out.
+/// with it, no link may be left out, unless the folder is collected: its path then ends with a slash.
 fn add_written(
     scratch: &Scratch,
     root: &str,
     files: &mut Files,
     mut others: Option<&mut Others>,
 ) -> Result<(), String> {
+    let is_collected = root.ends_with('/');
+    let root = &archive_path(root);
     let (mut left, mut seen) = (vec![PathBuf::from(root)], 0);
     let name = |path: &Path| {
         path.to_str().map(str::to_owned).ok_or_else(|| bad_name(&path.to_string_lossy()))
@@ -161,7 +164,7 @@ fn add_written(
             seen += usize::from(!is_given);
             // The end of standard error needs an entry in the index, too.
             if seen.max(files.len()) + 1 >= bounds::DATA_FILES {
-                return Err("the program has written too many files".to_owned());
+                return Err(too_many_files());
             }
             let whole = scratch.folder.join(&path);
             let inner = || {
@@ -174,6 +177,7 @@ fn add_written(
             };
             if let Some(others) = &mut others
                 && let Some(target) = inner()
+                && (is_given || !is_collected || !scratch.leads_to_given(&path))
             {
                 others.extend((!is_given).then_some((name(&path)?, Kind::Link(target))));
                 continue;
@@ -184,7 +188,10 @@ fn add_written(
                     files.insert(name(&path)?, about.len());
                 }
                 Ok(about) if about.is_dir() && !is_above(&whole) => left.push(path),
-                _ if others.is_some() && !is_given && whole.is_symlink() => {
+                Err(error) if error.kind() == ErrorKind::InvalidFilename => {
+                    return Err(too_long_path());
+                }
+                _ if others.is_some() && !is_collected && !is_given && whole.is_symlink() => {
                     return Err(lost_link(&name(&path)?));
                 }
                 _ => {}

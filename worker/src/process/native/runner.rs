@@ -361,7 +361,7 @@ impl Runner {
         let hint = match error.kind() {
             ErrorKind::PermissionDenied => {
                 "it must be executable, for the user `nobody` if essaim runs as root; if the disk \
-                 of /var/tmp is mounted with `noexec`, name another folder there with --scratch"
+                 of its folder is mounted with `noexec`, name another folder there with --scratch"
             }
             _ => "check that this machine has the program's interpreter and libraries",
         };
@@ -420,8 +420,11 @@ impl Runner {
         let losses = match (status, &attributes) {
             (Some(0), Some(saved)) => losses::of_step(scratch, saved, lost),
             (Some(_), _) => Vec::new(),
-            (None, _) => {
-                losses::of_chunk(scratch, job, lost, is_empty.then_some(&self.commands.temporary))
+            (None, saved) => {
+                let temporary = is_empty.then_some(self.commands.temporary.as_path());
+                let mut all = losses::of_chunk(scratch, job, lost, temporary);
+                all.extend(saved.as_ref().and_then(|saved| losses::of_links(scratch, job, saved)));
+                all
             }
         };
         losses

@@ -138,6 +138,18 @@ impl Scratch {
             .is_some_and(|written| now().is_some_and(|now| stamp(&now) == *written))
     }
 
+    /// True if a link leads to a [given](Scratch::is_given) file, or to a folder with one. No output has these.
+    pub(super) fn leads_to_given(&self, link: &Path) -> bool {
+        let target = || {
+            let real = self.folder.join(link).canonicalize().ok()?;
+            Some(real.strip_prefix(self.folder.canonicalize().ok()?).ok()?.to_owned())
+        };
+        target().is_some_and(|target| {
+            let paths = self.written.range(target.clone()..).map(|(path, _)| path);
+            paths.take_while(|path| path.starts_with(&target)).any(|path| self.is_given(path))
+        })
+    }
+
     /// True if a folder was there when the program began.
     pub(super) fn has_had(&self, folder: &Path) -> bool {
         folder == Path::new("")
