@@ -26,6 +26,7 @@ use super::lending::safekeeping::{Current, Safekeeping, Save};
 use super::lending::weights::Place;
 use super::observing::bottleneck::{Bottleneck, Usage};
 use super::observing::diagnosis::Evidence;
+use super::observing::diagnosis::standby::StandbyNotice;
 use super::observing::snapshot::Traffic;
 use super::observing::work_done::WorkDone;
 use super::running::postponed::Postponed;
@@ -195,6 +196,8 @@ pub struct AuthorSide {
     pub again: bool,
     /// Result of handing the job over to peers, if the author has done so.
     pub handed: Option<Handed>,
+    /// Peers that cannot finish the job after the handover, each with the reason.
+    pub lacking: Vec<(NodeId, StandbyNotice)>,
     /// Channel for the peers' answers while the job is handed over to them.
     pub handing: Option<mpsc::Sender<Answer>>,
     /// Members of the job that are recorded in its folder.
@@ -345,7 +348,7 @@ impl AuthorSide {
             view: Some(view),
             connected,
             is_handed_over: self.handed.is_some(),
-            standby: self.evidence.notices(),
+            standby: [self.evidence.notices(), self.lacking.clone()].concat(),
             slowed: self.evidence.slowed().clone(),
             lost_files: self.lost_files,
         }

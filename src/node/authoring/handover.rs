@@ -14,6 +14,8 @@ use essaim_store::{Blobs, CachedBlob, Inputs, InputsExt, KeptJob, Output, Output
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use crate::observing::diagnosis::Cause;
+use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::running::source::{LARGE_BYTES, Source, rank};
 use crate::segment::Segment;
 use crate::tuning::TUNING;
@@ -78,6 +80,14 @@ pub struct Handed {
     pub collected: Option<BlobRef>,
 }
 
+/// Result of a handover, with the peers that it has left unable to finish the job.
+#[derive(Debug)]
+pub struct HandoverEnd {
+    pub handed: Handed,
+    /// All peers, each with the reason, if none of them has taken some blob. Otherwise empty.
+    pub lacking: Vec<(NodeId, StandbyNotice)>,
+}
+
 /// Progress of handing over a job's blobs to peers.
 struct Custody<'a> {
     blobs: &'a [BlobRef],
@@ -97,7 +107,7 @@ impl Handover {
     ///
     /// # Errors
     /// Returns an error if the inputs or the outputs cannot be read.
-    pub async fn run(mut self) -> Result<Handed, String> {
+    pub async fn run(mut self) -> Result<HandoverEnd, String> {
         let Segment { manifest, inputs, outputs } = self.segment.clone();
         // Chunks that were given up are left out, so that an author without its disk tries them
         // again. So are those whose outputs fit into no bundle.
@@ -119,7 +129,16 @@ impl Handover {
         handed.bytes = blobs.iter().map(|blob| blob.len).sum();
         let keepers = self.give(&blobs).await;
         handed.lonely = keepers.iter().filter(|keepers| **keepers < 2).count() as u64;
-        Ok(handed)
+        let mut lacking = Vec::new();
+        if keepers.contains(&0) {
+            let notice = StandbyNotice::of(
+                Cause::DataMissing,
+                "no peer has taken some of the job's files",
+                "attach the job",
+            );
+            lacking.extend(self.peers.iter().map(|peer| (*peer, notice.clone())));
+        }
+        Ok(HandoverEnd { handed, lacking })
     }
 
     /// Offers each blob to the peers that should keep it. Returns the number of keepers of each

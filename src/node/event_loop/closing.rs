@@ -15,7 +15,7 @@ use tracing::{Instrument, info};
 
 use super::context::TaskEvent;
 use super::{EventLoop, fellows, saving, spans, stepping};
-use crate::authoring::handover::{Answer, Handed, Handover};
+use crate::authoring::handover::{Answer, Handover, HandoverEnd};
 use crate::authoring::job_handle::End;
 use crate::job::JobState;
 use crate::observing::outcome::{self, LocalEnd};
@@ -183,10 +183,17 @@ impl EventLoop {
     /// Tells peers that a job's author is leaving, once they have taken over the job. Each peer
     /// receives a last announcement and an empty custody request. The answer to the request
     /// confirms that the announcement is on the peer's disk.
-    pub(super) async fn on_handed_over(&mut self, job: JobId, outcome: Result<Handed, String>) {
+    pub(super) async fn on_handed_over(
+        &mut self,
+        job: JobId,
+        outcome: Result<HandoverEnd, String>,
+    ) {
         let Some(author) = self.ctx.jobs.author_mut(&job) else { return };
         match outcome {
-            Ok(handed) => author.handed = Some(handed),
+            Ok(HandoverEnd { handed, lacking }) => {
+                author.handed = Some(handed);
+                author.lacking = lacking;
+            }
             Err(problem) => drop(author.trouble.get_or_insert(problem)),
         }
         if author.handed.is_none() {

@@ -160,6 +160,7 @@ impl Node {
             distrusted: distrusted(&self.home)?,
             credible: credible(&self.home)?,
             handed: None,
+            lacking: Vec::new(),
             handing: None,
             keepers: Default::default(),
             grace: Default::default(),

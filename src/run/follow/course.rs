@@ -225,10 +225,12 @@ impl Course {
                 let (blobs, bytes) = (one.blobs + two.blobs, one.bytes + two.bytes);
                 Some(Handed { blobs, bytes, lonely: one.lonely + two.lonely, collected: None })
             });
+        let mut total = sum(ends());
+        total.progress.standby = ends().flat_map(|end| end.progress.standby.clone()).collect();
         End {
             trouble: ends().find_map(|end| end.trouble.clone()),
             handed: handed.flatten(),
-            ..sum(ends())
+            ..total
         }
     }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use coordinator_free::message::Reason;
 use essaim_jobs::{Diagnostic, JobId};
-use essaim_node::End;
+use essaim_node::{Cause, End};
 use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, ErrorKind, Reporter};
 use essaim_service::{OpenedExt, Service};
@@ -74,8 +74,9 @@ pub fn leaving(course: &Course, service: &Service) -> (Option<String>, Value) {
             names(course)
         )),
         _ if !course.has_peers(service.me()) => None,
+        // Only the handover shows if a peer stays. The workers of `-S` end with this command.
         _ => Some(format!(
-            "essaim: leaving {} to its peers, with all that they need; until this command ends, a \
+            "essaim: leaving {}, and looking for peers that keep it; until this command ends, a \
              second Ctrl-C cancels it",
             names(course)
         )),
@@ -211,10 +212,15 @@ pub fn key_file(service: &Service, job: JobId) -> PathBuf {
 
 /// Describes the state of a job left unfinished by this node.
 fn handover(end: &End) -> String {
+    let is_incomplete =
+        end.progress.standby.iter().any(|(_, notice)| notice.cause == Cause::DataMissing);
     match end.handed {
         None => "no other machine goes on with it: it stands still until you attach".into(),
+        Some(_) if is_incomplete => "no peer has taken some of its files, so the chunks that need them wait until you attach".into(),
+        Some(handed) if handed.lonely == handed.blobs => format!("it goes on elsewhere, with one copy of its {}", size(handed.bytes)),
         Some(handed) if handed.lonely > 0 => format!(
-            "its peers go on, but {} could not be copied to two of them",
+            "its peers go on, and keep {} for it, {} at only one of them",
+            size(handed.bytes),
             count(handed.lonely, "file")
         ),
         Some(handed) => {

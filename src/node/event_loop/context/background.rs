@@ -9,7 +9,7 @@ use essaim_store::WriteResult as Stored;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::Instrument;
 
-use crate::authoring::handover::Handed;
+use crate::authoring::handover::HandoverEnd;
 use crate::failure::{Alarm, NodeFailure};
 use crate::lending::safekeeping::{Promise, Saved};
 use crate::running::assets::Assets;
@@ -47,7 +47,7 @@ pub enum TaskEvent {
     /// identifies the job in the worker pool.
     Saved { job: JobId, number: u32, saved: Saved },
     /// A job was handed over to peers, or the handover failed.
-    HandedOver { job: JobId, outcome: Result<Handed, String> },
+    HandedOver { job: JobId, outcome: Result<HandoverEnd, String> },
     /// All peers have acknowledged the author's departure, or the time limit has passed.
     Parted { job: JobId },
     /// The output of the run of a step is in a file with this path, or could not be fetched.
