@@ -184,10 +184,9 @@ impl NoticeLog {
 
     fn record_lost(&mut self, lost: LostPeer) {
         let message = format!(
-            "essaim: peer {} is gone; {} run again, {} that it had not run taken over",
+            "essaim: peer {} does not answer; other machines may take over its {}",
             peer_label(&lost.peer),
-            count(lost.rerun, "chunk"),
-            lost.held
+            lost.unfinished()
         );
         self.reporter.report(message, "lost", lost.fields());
         self.summary.lost.push(lost);

@@ -42,13 +42,18 @@ pub struct Summary {
 pub struct LostPeer {
     /// Identifier of the peer.
     pub peer: NodeId,
-    /// Number of this peer's waiting chunks that were taken over by other peers.
+    /// Number of chunks that were waiting at this peer.
     pub held: u64,
-    /// Number of chunks that were run again because this peer had stopped responding.
+    /// Estimated number of chunks that this peer had begun. They run again unless it returns.
     pub rerun: u64,
 }
 
 impl LostPeer {
+    /// Describes the chunks that the peer had. A peer that returns may still finish them itself.
+    pub fn unfinished(&self) -> String {
+        count(self.held + self.rerun, "unfinished chunk")
+    }
+
     /// Returns the JSON fields for a peer that stopped responding.
     pub fn fields(&self) -> Value {
         json!({ "peer": self.peer.to_string(), "held": self.held, "rerun": self.rerun })
@@ -92,11 +97,11 @@ impl Summary {
         if self.trusts_all && end.progress.by.keys().any(is_peer) {
             text.push_str("\n  results of other machines were not checked (--trust own)");
         }
-        for LostPeer { peer, held, rerun } in &self.lost {
-            let rerun = count(*rerun, "chunk");
-            let peer = peer_label(peer);
+        for lost in &self.lost {
             text.push_str(&format!(
-                "\n  peer {peer} was lost: {rerun} run again, {held} taken over"
+                "\n  peer {} stopped answering while it had {}",
+                peer_label(&lost.peer),
+                lost.unfinished()
             ));
         }
         let retried = self.retried.len() + self.retried_combines;
