@@ -12,7 +12,7 @@ use regex::{Captures, Regex};
 use crate::options::{Header, RunOptions};
 
 /// Names of shells.
-const SHELLS: [&str; 7] = ["sh", "bash", "dash", "ash", "ksh", "zsh", "fish"];
+pub const SHELLS: [&str; 7] = ["sh", "bash", "dash", "ash", "ksh", "zsh", "fish"];
 /// Names of other interpreters, each with the letter of its option for a script.
 const INTERPRETERS: [(&str, char); 6] =
     [("python", 'c'), ("perl", 'e'), ("ruby", 'e'), ("node", 'e'), ("Rscript", 'e'), ("R", 'e')];

@@ -97,7 +97,7 @@ impl Copier {
         let printed = sealed.printed().map_err(|e| unreadable(&e))?;
         if segment.manifest.is_native() {
             if !self.reporter.0.wants().stderr && live.is_none() {
-                self.complaints.add(segment.number(chunk), split_remarks(&sealed.stderr()).0);
+                self.complaints.add(segment, chunk, split_remarks(&sealed.stderr()).0);
             }
         } else if !printed.is_empty() || !segment.manifest.out_files.is_empty() {
             (self.has_text, self.complaint) = (true, None);
