@@ -41,16 +41,18 @@ pub async fn send(
             status = ask().await;
         }
         let Some(status) = status.map_err(|error| no_answer(&home, &error))? else { continue };
-        let service =
-            if request == LendingRequest::Status { Service::connect(&home).await } else { None };
+        let service = Service::connect(&home).await;
         nodes.push((home, status, service));
     }
     let link = invite::saved(&homes).filter(|_| request == LendingRequest::Status);
     let is_lending = !nodes.is_empty();
     for (_, status, service) in &nodes {
-        let (mut fields, mut text) = (json!(status), as_text(status));
+        let lends = service.as_ref().is_none_or(|service| service.about().lends);
+        let mut fields = json!(status);
+        let mut text = as_text(status, lends);
         // A node of another version tells no more.
-        if let Some(service) = service
+        if request == LendingRequest::Status
+            && let Some(service) = service
             && let Some(work) = service.work().await
         {
             let (people, engagement) = service.people().await;
@@ -152,10 +154,11 @@ fn work_text(work: &WorkReport, people: &[Person]) -> String {
     text
 }
 
-/// Formats the status of a node as several lines of text.
-fn as_text(status: &NodeStatus) -> String {
+/// Formats the status of a node as several lines of text. `lends` is true if it works for other people.
+fn as_text(status: &NodeStatus, lends: bool) -> String {
     let lending = &status.lending;
-    let mut text = format!("node {} {}", label_of(&status.peer, &status.name), summary(status));
+    let mut text =
+        format!("node {} {}", label_of(&status.peer, &status.name), summary(status, lends));
     text += &format!(
         "\n  swarm {}, {}, {} run, {} of them failed\n  home {}",
         status.swarm,
@@ -176,7 +179,7 @@ fn as_text(status: &NodeStatus) -> String {
 }
 
 /// Describes how many cores a node lends, and why it does not lend more.
-fn summary(status: &NodeStatus) -> String {
+fn summary(status: &NodeStatus, lends: bool) -> String {
     if status.leaving {
         return "is leaving: it finishes the running chunks and hands back the others".to_owned();
     }
@@ -184,6 +187,9 @@ fn summary(status: &NodeStatus) -> String {
         return "is paused: `essaim resume` makes it lend again".to_owned();
     }
     let lending = &status.lending;
+    if !lends {
+        return format!("has {} for your own jobs", count(lending.cpus.into(), "core"));
+    }
     let lends = format!("lends {} of {}", lending.lent, count(lending.cpus.into(), "core"));
     match lending.why {
         Some(LendingLimit::OnBattery) => {

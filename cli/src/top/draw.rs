@@ -90,20 +90,17 @@ fn part(title: impl Into<Line<'static>>) -> Block<'static> {
 
 /// Describes the nodes on this machine in one line.
 fn title_line(model: &Model) -> Line<'static> {
-    let sum = |of: fn(&essaim_node::Snapshot) -> u64| {
-        model.nodes.iter().map(|node| of(&node.snapshot)).sum::<u64>()
+    let lenders = || model.nodes.iter().filter(|node| node.lends).map(|node| &node.snapshot);
+    let lent: u64 = lenders().map(|node| u64::from(node.lent)).sum();
+    let cores = match lenders().map(|node| u64::from(node.cpus)).sum() {
+        0 => "no cores".to_owned(),
+        cpus => format!("{lent} of {}", count(cpus, "core")),
     };
-    let (lent, cpus, run) =
-        (sum(|node| node.lent.into()), sum(|node| node.cpus.into()), sum(|node| node.chunks_run));
+    let run = count(model.nodes.iter().map(|node| node.snapshot.chunks_run).sum(), "chunk");
     let nodes = count(model.nodes.len() as u64, "node");
-    let text = format!(
-        "  {nodes} here, {lent} of {} lent, {} run",
-        count(cpus, "core"),
-        count(run, "chunk")
-    );
+    let text = format!("  {nodes} here, {cores} lent, {run} run");
     let mut line = Line::from_iter([" essaim".bold().cyan(), Span::raw(text)]);
-    let paused =
-        model.nodes.iter().filter(|node| node.snapshot.cpus > 0 && node.snapshot.lent == 0).count();
+    let paused = lenders().filter(|node| node.cpus > 0 && node.lent == 0).count();
     if paused > 0 {
         line.push_span(format!(", {paused} lending nothing").yellow());
     }
@@ -322,7 +319,7 @@ mod tests {
             ..Snapshot::default()
         };
         Model {
-            nodes: vec![Node { home: "h".into(), snapshot: node, steps: None }],
+            nodes: vec![Node { home: "h".into(), snapshot: node, lends: true, steps: None }],
             jobs: vec![job, other],
             no_answer: Vec::new(),
         }

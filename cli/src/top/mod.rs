@@ -9,10 +9,11 @@ mod timeline;
 mod view;
 
 use std::io::{self, IsTerminal};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use essaim_service::control;
+use essaim_service::Service;
+use essaim_service::control::{self, LendingRequest};
 use futures::future::join_all;
 use model::{History, Model, Node, Observation};
 use ratatui::crossterm::event::{self, Event};
@@ -138,8 +139,19 @@ async fn ask(home: PathBuf) -> Option<Observation> {
             let steps = essaim_service::timeline(&home)
                 .await
                 .filter(|it| it.waiting > 0 || !it.runs.is_empty());
-            Some(Observation::Node(Box::new(Node { home, snapshot, steps })))
+            let lends = lends(&home).await;
+            Some(Observation::Node(Box::new(Node { home, snapshot, lends, steps })))
         }
         Ok(Err(_)) | Err(_) => Some(Observation::NoAnswer(home)),
     }
+}
+
+/// True if the node in `home` works for other people.
+async fn lends(home: &Path) -> bool {
+    if let Some(service) = Service::connect(home).await {
+        return service.about().lends;
+    }
+    // A node of another version counts as in `essaim status`.
+    let status = timeout(ANSWER_TIMEOUT, control::lending(home, LendingRequest::Status)).await;
+    matches!(status, Ok(Ok(Some(_))))
 }

@@ -31,6 +31,8 @@ pub struct Node {
     /// State of the node, without its jobs.
     #[serde(flatten)]
     pub snapshot: Snapshot,
+    /// True if the node's cores also work for other people.
+    pub lends: bool,
     /// Latest steps of `essaim exec`, if there were any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub steps: Option<Timeline>,
@@ -176,7 +178,7 @@ mod tests {
         let job =
             JobSnapshot { job: "j".into(), own, sealed, chunks: 100, ..JobSnapshot::default() };
         let snapshot = Snapshot { peer: node.into(), jobs: vec![job], ..Snapshot::default() };
-        Observation::Node(Box::new(Node { home: node.into(), snapshot, steps: None }))
+        Observation::Node(Box::new(Node { home: node.into(), snapshot, lends: true, steps: None }))
     }
 
     #[test]

@@ -29,6 +29,7 @@ fn of_node(node: &Node) -> String {
     let snapshot = &node.snapshot;
     let lends = match snapshot.cpus {
         0 => "lends nothing".to_owned(),
+        cpus if !node.lends => format!("has {} for your own jobs", count(cpus.into(), "core")),
         cpus => format!("lends {} of {}", snapshot.lent, count(cpus.into(), "core")),
     };
     let (peers, run) =
