@@ -240,7 +240,7 @@ impl NodeOptions {
         let found = self.search(machine, memory_bytes).await;
         let mut unfit = found.as_ref().err().into_iter().flatten();
         if let Some(About { cpus, .. }) = unfit.find(|it| it.invites && !it.lends) {
-            let message = "the browsers of your running node do not work for this command, whose \
+            let message = "the volunteers of your running node do not work for this command, whose \
                            options need a node of its own";
             let hint =
                 format!("give both the same options for the network and the cores: --cpus {cpus}");

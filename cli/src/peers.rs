@@ -75,7 +75,7 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
     list_tabs(console, &tabs)
 }
 
-/// Prints one line per browser that works for a node of this user. In JSON, a browser also has the
+/// Prints one line per volunteer that works for a node of this user. In JSON, a volunteer also has the
 /// fields of a peer that apply to it.
 fn list_tabs(console: Console, tabs: &[TabReport]) -> Result<(), Fail> {
     let label = |tab: &TabReport| label_of(&tab.tab, &tab.name);
@@ -84,7 +84,7 @@ fn list_tabs(console: Console, tabs: &[TabReport]) -> Result<(), Fail> {
         print(format!("{name:<width$} {cores:>5}  {device:<8} {chunks:>8}  {trust:<11} {address}"))
     };
     if !console.is_json() && !tabs.is_empty() {
-        row(["BROWSER", "CORES", "DEVICE", "CHUNKS", "TRUST", "ADDRESS"])?;
+        row(["VOLUNTEER", "CORES", "DEVICE", "CHUNKS", "TRUST", "ADDRESS"])?;
     }
     for tab in tabs {
         let trust = if tab.banned { "banned".to_owned() } else { format!("{} right", tab.right) };

@@ -232,7 +232,10 @@ fn check_bound(run: &RunOptions) -> Result<(), Error> {
     } else if !run.of_job().are_results_checked() {
         ("--wrong-below needs checks, and --trust own turns them off", "add --trust audit")
     } else if run.env.iter().any(|(name, _)| name == ALLOW_BROWSERS) {
-        ("--wrong-below cannot cover the browsers of other machines", "leave out --allow-browsers")
+        (
+            "--wrong-below cannot cover the volunteers of other machines",
+            "leave out --allow-browsers",
+        )
     } else {
         return Ok(());
     };

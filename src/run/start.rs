@@ -206,10 +206,10 @@ fn origins(origins: &[Origin]) -> String {
 /// says who can read the job.
 fn report_browsers(reporter: &Reporter, manifest: &Manifest, is_shared: bool) {
     if let Some(Diagnostic { message, hint }) = obstacle_for_tabs(&Description::of(manifest)) {
-        let message = format!("invited browsers do not work on this job: {message}");
+        let message = format!("volunteers do not work on this job: {message}");
         reporter.warn(&Diagnostic::new(message, hint), "no-browsers");
     } else if is_shared {
-        let message = "the running node has invited browsers: whoever has its link can read the \
+        let message = "the running node has invited volunteers: whoever has its link can read the \
                        program and the inputs of this job";
         let hint = "`essaim invite --revoke` ends the link";
         reporter.warn(&Diagnostic::new(message, hint), "browsers-read");

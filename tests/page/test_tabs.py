@@ -151,8 +151,8 @@ def test_a_failure_counts_only_if_it_repeats_on_the_node(lent):
 )
 def test_a_job_that_no_browser_can_run_faithfully_stays_away_and_explain_says_so(lent, options, reason):
     before, job = lent.tab("Ada"), lent.server.submit(GUESTS / "echo.wat", values=[["a"]], options=options)
-    said = until(lambda: lent.command("explain", job).communicate()[0].decode(), lambda said: "browsers" in said)
-    assert "invited browsers do not take part" in said and reason in said
+    said = until(lambda: lent.command("explain", job).communicate()[0].decode(), lambda said: "volunteers" in said)
+    assert "volunteers do not take part" in said and reason in said
     assert (lent.server.job(job)["sealed"], lent.tab("Ada")) == (0, before)
     lent.server.api("POST", f"/jobs/{job}/cancel")
 
@@ -197,7 +197,7 @@ def test_a_tab_behind_a_proxy_with_tls_returns_after_a_freeze_a_locked_screen_an
 
 def test_a_run_uses_the_link_of_a_running_node_and_credits_its_browsers(lent):
     messages = lent.start("--invite", GUESTS / "slow.wat", "0..8", "--block", "1").communicate()[1].decode()
-    assert lent.link in messages and "by browsers" in messages
+    assert lent.link in messages and "by volunteers" in messages
 
 
 def test_the_page_of_a_job_credits_a_browser_by_name(lent, screen):
@@ -213,16 +213,16 @@ def test_the_page_of_a_job_credits_a_browser_by_name(lent, screen):
 def test_a_run_says_why_it_gets_no_browsers(world):
     node = Inviter(world, "--cpus", "1")
     messages = node.start("--strict", GUESTS / "echo.wat", *VALUES).communicate()[1].decode()
-    assert "invited browsers do not work on this job" in messages and "hint: leave out --strict" in messages
+    assert "volunteers do not work on this job" in messages and "hint: leave out --strict" in messages
     messages = node.command("run", "--cpus", "0", GUESTS / "echo.wat", *VALUES).communicate()[1].decode()
-    assert "the browsers of your running node do not work for this command" in messages and "--cpus 1" in messages
+    assert "the volunteers of your running node do not work for this command" in messages and "--cpus 1" in messages
 
 
 def test_a_job_that_waits_for_browsers_says_so(world):
     job = Inviter(world, "--cpus", "0").start(GUESTS / "echo.wat", *VALUES)
     lines = (line.decode().strip() for line in job.stderr)
     assert "essaim: nobody works on this, and this machine lends nothing (--cpus 0)" in lines
-    assert next(lines) == "browsers: none lends cores at the moment" and "press Start" in next(lines)
+    assert next(lines) == "volunteers: none lends cores at the moment" and "press Start" in next(lines)
 
 
 def test_a_new_link_keeps_the_proxy(world):

@@ -49,7 +49,7 @@ pub fn sentence(found: &Finding) -> String {
         Cause::DiskFull => format!("the disk of {who} is full"),
         Cause::OtherVersion => format!("{who} runs another version of essaim"),
         Cause::Refuses if found.peers.iter().any(is_tabs) => {
-            "invited browsers do not take part in the job".to_owned()
+            "volunteers do not take part in the job".to_owned()
         }
         Cause::Refuses => format!("{who} does not take part in the job"),
         Cause::ChunkFails if found.peers.is_empty() => format!("{chunk} failed"),

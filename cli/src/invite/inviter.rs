@@ -267,7 +267,7 @@ impl Inviter {
                     let hint =
                         "name a free port, or another address of this machine, with --invite-at";
                     return Err(Fail::new(
-                        format!("cannot wait for browsers on {wanted}: {error}"),
+                        format!("cannot wait for volunteers on {wanted}: {error}"),
                         hint,
                     ));
                 }

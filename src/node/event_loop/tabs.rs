@@ -280,7 +280,7 @@ impl Tabs {
             return;
         }
         let is_deserted = ctx.node.cpus == 0 && self.roster.tabs.values().all(|it| it.cores() == 0);
-        let hint = "open the link in a browser, and press Start; `essaim invite` shows it again";
+        let hint = "open the link in a browser and press Start, or run `essaim join LINK`; `essaim invite` shows it again";
         let deserted = is_deserted.then(|| Diagnostic::new("none lends cores at the moment", hint));
         let mut jobs = Vec::new();
         for (number, candidate) in &self.candidates {

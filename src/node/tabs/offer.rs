@@ -31,26 +31,29 @@ pub fn obstacle(job: &Description) -> Option<Diagnostic> {
     let options = &job.options;
     let data = job.data.iter().fold(0, |sum: u64, mount| sum.saturating_add(mount.blob.len));
     let (message, hint) = if job.native.is_some() {
-        ("a browser cannot run a native program", "run `essaim join --native` on other machines")
+        ("a volunteer cannot run a native program", "run `essaim join --native` on other machines")
     } else if job.has_trees {
         (
-            "a browser gets and returns no trees of files",
+            "a volunteer gets and returns no trees of files",
             "use --data and --out-file instead of --in and --return",
         )
     } else if job.extras.memory.is_some() {
-        ("a browser gives all chunks the same memory", "give --memory a size without placeholders")
+        (
+            "a volunteer gives all chunks the same memory",
+            "give --memory a size without placeholders",
+        )
     } else if options.limits.fuel.is_some() {
-        ("a browser cannot count instructions", "leave out --fuel")
+        ("a volunteer cannot count instructions", "leave out --fuel")
     } else if options.strict {
-        ("a browser cannot give all NaN values the same bits", "leave out --strict")
+        ("a volunteer cannot give all NaN values the same bits", "leave out --strict")
     } else if options.assurance() > 1 {
-        ("only a sample of the browsers' results is checked", "leave out --copies and --trust")
+        ("only a sample of the volunteers' results is checked", "leave out --copies and --trust")
     } else if options.limits.memory_bytes > MEMORY_BYTES {
-        ("a browser gives a chunk at most 1 GiB of memory", "lower the limit: --memory 1GiB")
+        ("a volunteer gives a chunk at most 1 GiB of memory", "lower the limit: --memory 1GiB")
     } else if options.limits.output_bytes > bounds::BLOB_BYTES {
-        ("a browser keeps its outputs in memory", "lower --max-output")
+        ("a volunteer keeps its outputs in memory", "lower --max-output")
     } else if data > MEMORY_BYTES {
-        ("a browser keeps at most 1 GiB of data files", "give the job less --data")
+        ("a volunteer keeps at most 1 GiB of data files", "give the job less --data")
     } else {
         return None;
     };

@@ -230,7 +230,8 @@ impl Roster {
             if hello.is_node { "essaim 2026 node as a tab v1" } else { "essaim 2026 tab v1" };
         let id = NodeId(blake3::derive_key(kind, hello.key.as_bytes()));
         let name = printable_line(bounds::cut(hello.name, NAME_BYTES).trim());
-        hello.name = if name.is_empty() { "browser".into() } else { bounds::cut(name, NAME_BYTES) };
+        hello.name =
+            if name.is_empty() { "volunteer".into() } else { bounds::cut(name, NAME_BYTES) };
         (hello.key, hello.cores) = (String::new(), hello.cores.clamp(1, CORES));
         let known = self.tabs.iter().find(|(_, tab)| (tab.id, tab.link) == (id, self.link));
         let before = known.map_or_else(|| self.givers.of(id), |(_, tab)| tab.entry());

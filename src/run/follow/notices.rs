@@ -75,7 +75,7 @@ impl NoticeLog {
             {
                 let name = ChunkName::new(labels, chunk);
                 let from =
-                    if worker == self.me { "a browser".into() } else { self.names(&[worker]) };
+                    if worker == self.me { "a volunteer".into() } else { self.names(&[worker]) };
                 let message = format!(
                     "the output of {} is wrong: it was accepted from {from}, but this machine \
                      computes another one",

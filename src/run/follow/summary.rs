@@ -195,17 +195,17 @@ fn workers(end: &End, me: NodeId) -> String {
     }
     let own = end.progress.by.get(&me).copied().unwrap_or(0);
     let reused = reused(end);
-    let has_browsers = others.iter().any(|(id, _)| Worker::from(**id) == Worker::Tabs);
-    let who = match (others.len() as u64, has_browsers) {
-        (1, true) => "browsers".to_owned(),
-        (all, true) => format!("{}, browsers", count(all - 1, "peer")),
+    let has_volunteers = others.iter().any(|(id, _)| Worker::from(**id) == Worker::Tabs);
+    let who = match (others.len() as u64, has_volunteers) {
+        (1, true) => "volunteers".to_owned(),
+        (all, true) => format!("{}, volunteers", count(all - 1, "peer")),
         (all, false) => count(all, "peer"),
     };
     let mut text = match (names.len(), own) {
         (0, 0) if reused > 0 => "none of them run again".to_owned(),
         (0, _) if reused > 0 => format!("by this machine: {own}"),
         (0, _) => "all by this machine".to_owned(),
-        (1, 0) if has_browsers && reused == 0 => "all by browsers".to_owned(),
+        (1, 0) if has_volunteers && reused == 0 => "all by volunteers".to_owned(),
         (_, 0) => format!("by {who}: {}", names.join(", ")),
         _ => format!("by {who} and this machine: {}, this machine {own}", names.join(", ")),
     };

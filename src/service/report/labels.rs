@@ -37,7 +37,7 @@ pub(crate) fn learn(peer: NodeId, name: &str) {
 /// identifier.
 pub fn peer_label(peer: &NodeId) -> String {
     match Worker::from(*peer) {
-        Worker::Tabs => "browsers".to_owned(),
+        Worker::Tabs => "volunteers".to_owned(),
         Worker::Node(_) => label_of(&peer.to_string(), &peer_name(peer).unwrap_or_default()),
     }
 }

@@ -21,7 +21,7 @@ function trust({ trust, copies, checks, bound, peers }) {
     copies > 1 ? `A result counts only if ${number(copies)} machines agree on it.` : RULES[trust],
     alone && "All results so far come from this machine.",
     (checks.checked > 0 || liars > 0) && `${count(checks.checked, "check")} ran, and ${wrong}.`,
-    hasTabs && "This machine checks a sample of the browsers' results.",
+    hasTabs && "This machine checks a sample of the volunteers' results.",
     checks.checked === 0 && !alone && !hasTabs && trust !== "own" && "This node has counted no checks; it never checks your own machines.",
     checks.again > 0 && `${count(checks.again, "chunk")} ran again because of doubts.`,
     checks.held > 0 && `Checks are pending for ${count(checks.held, "result")}.`,
