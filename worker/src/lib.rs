@@ -41,7 +41,7 @@ pub use essaim_wasi::{
 };
 pub use feature::Feature;
 pub use inspect::{ProgramInfo, makes_links};
-pub use message::{Compilation, ProgramId, Report, Request};
+pub use message::{Compilation, ProgramId, Report, Request, Shortage};
 pub use meter::thread_cpu;
 pub use module::PROGRAM_BYTES;
 pub use pool::Pool;

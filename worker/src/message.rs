@@ -37,6 +37,17 @@ pub struct Compilation {
     pub percent: Option<u8>,
 }
 
+/// Resource for which all chunks of a job wait, because chunks of other jobs have it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shortage {
+    /// A chunk needs this many bytes of memory.
+    Memory(u64),
+    /// Too few GPUs are free.
+    Gpus,
+    /// Too few cores are free.
+    Cores,
+}
+
 /// Request from a node to its workers.
 #[allow(clippy::large_enum_variant, reason = "jobs are rare, and moved a few times")]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

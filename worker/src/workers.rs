@@ -7,7 +7,7 @@ use essaim_jobs::AuthorId;
 
 use crate::engine::Engine;
 use crate::error::EngineError;
-use crate::message::{Compilation, ProgramId, Report, Request};
+use crate::message::{Compilation, ProgramId, Report, Request, Shortage};
 use crate::pool::Pool;
 use crate::process::native::Host;
 use crate::process::{ProcessConfig, Processes};
@@ -118,6 +118,15 @@ impl Workers {
         match self {
             Workers::Threads(pool) => pool.compilation(program),
             Workers::Processes(processes) => processes.compilation(program),
+        }
+    }
+
+    /// Returns the resource for which all chunks of a job have been waiting, if other jobs have it.
+    #[must_use]
+    pub fn shortage(&self, job: u64) -> Option<Shortage> {
+        match self {
+            Workers::Threads(_) => None,
+            Workers::Processes(processes) => processes.shortage(job),
         }
     }
 

@@ -32,14 +32,16 @@ pub fn sentence(found: &Finding) -> String {
         }
         Cause::Preparing if found.words.is_some() => format!("{who} is getting ready{since}"),
         Cause::Preparing => {
-            format!("{who} is fetching the program and data, or compiling the program{since}")
+            format!(
+                "{who} has started no chunk{since}; it may be fetching data, compiling, or busy with other jobs"
+            )
         }
         Cause::Slowed => format!("other programs slow {who} down"),
         Cause::Paused => format!("{who} is paused by its owner"),
         Cause::OnBattery => format!("{who} is on battery power"),
         Cause::OutsideHours => format!("{who} lends its cores at other hours"),
         Cause::OthersUseIt => format!("other programs use the cores of {who}"),
-        Cause::Busy => format!("{who} already works on the maximum number of jobs"),
+        Cause::Busy => format!("{who} is busy with other jobs"),
         Cause::ProgramRefused => format!("{who} cannot compile the program"),
         Cause::DataMissing => format!("{who} cannot fetch the program or the data"),
         Cause::DiskFull if found.peers.is_empty() => match found.number {

@@ -99,6 +99,9 @@ impl Standby {
             let hint = "it continues once the author has collected some of them";
             return Some(StandbyNotice::of(Cause::DiskFull, message, hint));
         }
+        if let Some(shortage) = ctx.node.pool.shortage(state.number.into()) {
+            return Some(StandbyNotice::waiting(shortage));
+        }
         let fetching = match &state.author {
             Some(author) => StandbyNotice::transferring("outputs", author.outputs.arrived()),
             None => StandbyNotice::transferring(

@@ -8,6 +8,7 @@ mod compiling;
 mod cores;
 mod devices;
 mod memory;
+mod shortage;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs::File;

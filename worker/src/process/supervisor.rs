@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
 use essaim_jobs::AuthorId;
@@ -17,7 +17,7 @@ use super::shared::Shared;
 use super::{ProcessConfig, worker};
 use crate::admission::Lanes;
 use crate::error::{EngineError, ProgramError, bounded};
-use crate::message::{Compilation, ProgramId, Report, Request};
+use crate::message::{Compilation, ProgramId, Report, Request, Shortage};
 use crate::pool::{JOBS, PROGRAMS};
 
 /// Maximum number of programs compiled at the same time. One compiler is for this node's user, who
@@ -156,6 +156,12 @@ impl Processes {
         let queue = self.shared.queue();
         let loading = queue.programs.get(&program).filter(|loading| loading.compiled.is_none())?;
         Some(Compilation { percent: Some(loading.cancel.percent()) })
+    }
+
+    /// Returns the resource for which all chunks of a job have been waiting, if other jobs have it.
+    #[must_use]
+    pub fn shortage(&self, job: u64) -> Option<Shortage> {
+        self.shared.queue().shortage(job, Instant::now())
     }
 
     /// True if the compiled program is loaded, or in the cache on the disk.

@@ -28,7 +28,7 @@ pub enum Cause {
     OutsideHours,
     /// Other programs use the cores of a peer's machine.
     OthersUseIt,
-    /// A peer is already working on the maximum number of jobs.
+    /// A peer has the maximum number of jobs, or other jobs use its memory, GPUs or cores.
     Busy,
     /// A peer cannot compile the program.
     ProgramRefused,

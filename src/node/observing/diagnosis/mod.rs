@@ -73,7 +73,7 @@ impl Diagnosis<'_> {
         let mut found = self.failures(Fate::Open);
         found.extend(self.unverified(None));
         found.extend(self.late());
-        let stuck = self.able().next().is_none();
+        let stuck = self.able().all(|member| self.is_busy(member));
         if stuck {
             found.extend(self.no_worker());
         } else if found.is_empty() {
@@ -132,6 +132,11 @@ impl Diagnosis<'_> {
     /// Returns the members of the job that can run a chunk now.
     fn able(&self) -> impl Iterator<Item = &MemberView> {
         self.members.iter().filter(|member| member.alive && member.load.threads > 0)
+    }
+
+    /// True if a member has reported that other jobs keep it from starting a chunk.
+    fn is_busy(&self, member: &MemberView) -> bool {
+        self.evidence.notice_of(&member.node).is_some_and(|notice| notice.cause == Cause::Busy)
     }
 
     /// Returns the time since a member last finished a chunk. The member's records do not show a

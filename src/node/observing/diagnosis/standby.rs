@@ -10,7 +10,7 @@ use bytesize::ByteSize;
 use essaim_jobs::{Diagnostic, JobId, NodeId};
 use essaim_net::versions;
 use essaim_store::NoRoom;
-use essaim_worker::Compilation;
+use essaim_worker::{Compilation, Shortage};
 use tokio::time::Instant;
 
 use super::finding::{Cause, bounded};
@@ -65,6 +65,20 @@ impl StandbyNotice {
     pub(crate) fn no_room(what: &str, NoRoom { bytes, left }: NoRoom) -> StandbyNotice {
         let message = format!("it has room for {}, and {what} need {}", size(left), size(bytes));
         StandbyNotice::of(Cause::DiskFull, message, "make room on its disk, or raise --disk there")
+    }
+
+    /// Creates a notice that the chunks of a job wait for a resource that other jobs have.
+    pub(crate) fn waiting(shortage: Shortage) -> StandbyNotice {
+        let add = "wait, or add machines";
+        let (what, hint) = match shortage {
+            Shortage::Memory(bytes) => (
+                format!("{} of memory", size(bytes)),
+                "wait, or give the job a lower --memory, or lend more with --memory there",
+            ),
+            Shortage::Gpus => ("GPUs".to_owned(), add),
+            Shortage::Cores => ("cores".to_owned(), add),
+        };
+        StandbyNotice::of(Cause::Busy, format!("waiting for {what}, which other jobs use"), hint)
     }
 
     /// Creates a notice that a node is compiling a program of `bytes` bytes. `is_crowded` is true
