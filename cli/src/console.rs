@@ -9,6 +9,7 @@ use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use ::console::Term;
 use essaim_jobs::{Diagnostic, printable};
 use essaim_service::report::{Event, Observer, Reporter, Wants, Writer};
 use indicatif::ProgressBar;
@@ -19,6 +20,7 @@ use crate::stdio;
 use crate::terminal::{
     OutputWriter, can_show_bar, print_message, print_passing, print_prose, remove_bar, start_bar,
 };
+use crate::wrapping::wrap;
 
 /// Settings for the amount and the format of a command's messages.
 #[derive(Clone, Copy, Debug, Default)]
@@ -82,7 +84,7 @@ impl Console {
     /// # Errors
     /// Returns the errors of [`print`].
     pub fn print(self, fields: Value, text: impl Display) -> Result<(), Fail> {
-        if self.json { print(fields) } else { print(text) }
+        if self.json { print(fields) } else { print_text(text) }
     }
 
     /// Prints an error, and returns the exit status of the command.
@@ -171,6 +173,17 @@ impl Write for Log {
 /// has closed the pipe.
 pub fn print(entry: impl Display) -> Result<(), Fail> {
     stdio::print(format!("{}\n", printable(&entry.to_string())).as_bytes())
+}
+
+/// Prints an entry for people, as [`print`] does. On a terminal, its lines break between words.
+///
+/// # Errors
+/// Returns the errors of [`print`].
+pub fn print_text(entry: impl Display) -> Result<(), Fail> {
+    match Term::stdout().size_checked() {
+        Some((_, columns)) => print(wrap(&printable(&entry.to_string()), columns.into(), "  ")),
+        None => print(entry),
+    }
 }
 
 /// Adds the name of an event to its JSON fields.

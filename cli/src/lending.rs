@@ -11,7 +11,7 @@ use essaim_service::control::{self, JobLending, LendingRequest, NodeStatus};
 use essaim_service::{Service, ServiceExt};
 use serde_json::json;
 
-use super::console::{Console, print};
+use super::console::{Console, print_text};
 use super::fail::Fail;
 use super::format::{coarse_duration, count, running_time, size};
 use super::homes::{no_answer, settle};
@@ -68,7 +68,7 @@ pub async fn send(
     // In JSON, standard output has only running nodes.
     let add = |text: String, name, fields| {
         if !console.is_json() {
-            return print(text);
+            return print_text(text);
         }
         console.report("", name, fields);
         Ok(())

@@ -49,7 +49,14 @@ impl Printer {
             {
                 print(format!("==> chunk {chunk} on {} ({state}): {name} <==", peer.short()))?;
             }
-            self.console.print(json!({ "chunk": chunk, "peer": peer.to_string(), "state": state, "stream": name, "line": line }), &line)?;
+            if self.console.is_json() {
+                print(
+                    json!({ "chunk": chunk, "peer": peer.to_string(), "state": state, "stream": name, "line": line }),
+                )?;
+            } else {
+                // A program's lines stay whole.
+                print(line)?;
+            }
         }
         Ok(())
     }

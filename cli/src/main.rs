@@ -156,10 +156,13 @@ fn print_usage(error: &clap::Error) -> Result<(), Fail> {
     let is_harmless = |line: &str| printable(line) == line && !line.starts_with("essaim:");
     let has_only_colours = TerminalFilter::default().filter(coloured.as_bytes()) == coloured;
     let short = format::abridged(&text);
-    if has_only_colours && text.lines().all(is_harmless) && short == text {
+    // Clap breaks the lines of the help, but not those of errors.
+    let is_wide = |(_, columns)| wrapping::wrap(&text, columns, "") != text;
+    let must_wrap = error.use_stderr() && terminal::size().is_some_and(is_wide);
+    if has_only_colours && text.lines().all(is_harmless) && short == text && !must_wrap {
         let _ = error.print();
     } else {
-        terminal::print_message(short.trim_end());
+        terminal::print_prose(short.trim_end());
     }
     Ok(())
 }

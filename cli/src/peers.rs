@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use utoipa::ToSchema;
 
 use super::args::Peers;
-use super::console::{Console, print};
+use super::console::{Console, print, print_text};
 use super::fail::{Fail, with_hint};
 use super::format::{coarse_duration, count, size};
 use super::invite::{self, Wish};
@@ -81,7 +81,9 @@ fn list_tabs(console: Console, tabs: &[TabReport]) -> Result<(), Fail> {
     let label = |tab: &TabReport| label_of(&tab.tab, &tab.name);
     let width = tabs.iter().map(|tab| label(tab).chars().count()).max().unwrap_or(0).max(10);
     let row = |[name, cores, device, chunks, trust, address]: [&str; 6]| {
-        print(format!("{name:<width$} {cores:>5}  {device:<8} {chunks:>8}  {trust:<11} {address}"))
+        print_text(format!(
+            "{name:<width$} {cores:>5}  {device:<8} {chunks:>8}  {trust:<11} {address}"
+        ))
     };
     if !console.is_json() && !tabs.is_empty() {
         row(["VOLUNTEER", "CORES", "DEVICE", "CHUNKS", "TRUST", "ADDRESS"])?;
@@ -265,7 +267,7 @@ fn list(
     let (mut cores, mut idle) = (0, 0);
     let width = found.keys().map(|node| peer_label(node).len()).max().unwrap_or(0).max(10);
     if !console.is_json() {
-        print(format!(
+        print_text(format!(
             "{:<width$} {:>5} {:>10} {:>8} {:<7}  {:<11} {:<24} ADDRESS",
             "PEER", "CORES", "MEMORY", "RTT", "ROUTE", "TRUST", "ENGINE"
         ))?;

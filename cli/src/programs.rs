@@ -11,7 +11,7 @@ use essaim_worker::{Engine, EngineConfig, ProgramInfo};
 use serde_json::json;
 
 use crate::args::programs::Install;
-use crate::console::{Console, print};
+use crate::console::{Console, print, print_text};
 use crate::fail::{Fail, with_hint};
 use crate::format::size;
 use crate::interrupts::while_building;
@@ -112,9 +112,12 @@ pub fn list(console: Console, options: &NodeOptions) -> Result<(), Fail> {
     let name = listed.iter().map(|program| program.name.as_str().len()).max().unwrap_or(0).max(4);
     let roles = listed.iter().map(|program| program.roles().join(", ").len());
     let roles = roles.max().unwrap_or(0).max(5);
-    print(format!("{:<name$}  {:>10}  COMPILED  {:<roles$}  IMPORTS", "NAME", "SIZE", "ROLES"))?;
+    print_text(format!(
+        "{:<name$}  {:>10}  COMPILED  {:<roles$}  IMPORTS",
+        "NAME", "SIZE", "ROLES"
+    ))?;
     listed.iter().try_for_each(|program| {
-        print(format!(
+        print_text(format!(
             "{:<name$}  {:>10}  {:<8}  {:<roles$}  {}",
             program.name.as_str(),
             size(program.bytes),

@@ -3,16 +3,22 @@
 use console::measure_text_width;
 
 /// Breaks the lines of a text that are wider than `width` columns. Further lines begin with the indentation of the
-/// first one, and with `more`.
+/// first one, and with `more`. In the row of a table, they begin below a cell instead.
 pub fn wrap(text: &str, width: usize, more: &str) -> String {
     let broken = |line: &str| {
         let indent = &line[..line.len() - line.trim_start_matches(' ').len()];
+        let hanging = cell_start(line, width).unwrap_or(indent.len() + more.len());
         let (mut broken, mut column) = (indent.to_owned(), indent.len());
         for (at, word) in words(&line[indent.len()..]).enumerate() {
             let len = measure_text_width(word);
             if at > 0 && column + 1 + len > width {
-                broken.extend(["\n", indent, more]);
-                column = indent.len() + more.len();
+                if word.is_empty() {
+                    continue;
+                }
+                broken.truncate(broken.trim_end_matches(' ').len());
+                // A long path or command may fit only without the indentation of a cell.
+                column = if hanging + len > width { indent.len() + more.len() } else { hanging };
+                broken.extend(["\n", &" ".repeat(column)]);
             } else if at > 0 {
                 broken.push(' ');
                 column += 1;
@@ -23,6 +29,13 @@ pub fn wrap(text: &str, width: usize, more: &str) -> String {
         broken
     };
     text.split('\n').map(broken).collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the column of the last cell that begins in the first third of `width`. A cell follows two spaces.
+fn cell_start(line: &str, width: usize) -> Option<usize> {
+    let starts = line.char_indices().take(width / 3 + 1).filter(|(_, letter)| *letter != ' ');
+    let before = starts.map(|(at, _)| &line[..at]).filter(|text| text.trim_start().ends_with("  "));
+    before.map(measure_text_width).last()
 }
 
 /// Splits a line at spaces, except between backticks, and in a command that is the line or follows a colon.
@@ -52,6 +65,8 @@ mod tests {
             ),
             ("  try: essaim run rm -- a b c d", "  try:\n    essaim run rm -- a b c d"),
             ("日本語の名前 日本語", "日本語の名前\n  日本語"),
+            ("ok  one two three", "ok  one two\n    three"),
+            ("one two three       four", "one two three\n  four"),
             ("a  b\n", "a  b\n"),
         ] {
             assert_eq!(wrap(text, 16, "  "), wrapped);

@@ -69,7 +69,7 @@ pub async fn bench(console: Console, node: &NodeOptions, bench: Bench) -> Result
         let report = peers::measure(console, node, &bench, own.as_ref(), &progress).await;
         bar.finish_and_clear();
         let report = report?;
-        return print_report(console, &report, report.text());
+        return print_report(console, &report, &report.text());
     }
     let options = options(&bench);
     let machine = Machine::current(all_cpus());
@@ -85,7 +85,7 @@ pub async fn bench(console: Console, node: &NodeOptions, bench: Bench) -> Result
         Some(peers) => tokio::task::block_in_place(|| report.forecast(peers, bench.latency)),
         None => Ok(()),
     };
-    let printed = print_report(console, &report, essaim_bench::table(&report));
+    let printed = print_report(console, &report, &essaim_bench::table(&report));
     if let Some(doubts) = report.doubts() {
         console.warn(&doubts, "doubts");
     }
@@ -189,13 +189,13 @@ fn unwritable(path: &Path, error: std::io::Error) -> Fail {
 }
 
 /// Prints a report as `text`, or as JSON if the user has asked for that.
-fn print_report(console: Console, report: &impl Serialize, text: String) -> Result<(), Fail> {
+fn print_report(console: Console, report: &impl Serialize, text: &str) -> Result<(), Fail> {
     let json =
         || serde_json::to_string(report).map_err(|e| Fail::new(e, "please report the error"));
-    print(&if console.is_json() { json()? } else { text })
+    if console.is_json() { console::print(json()?) } else { print(text) }
 }
 
 /// Prints `text` to standard output.
 fn print(text: &str) -> Result<(), Fail> {
-    text.lines().try_for_each(console::print)
+    text.lines().try_for_each(console::print_text)
 }

@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 
 use self::more::More;
 use super::args::Explain;
-use super::console::{Console, print};
+use super::console::{Console, print, print_text};
 use super::fail::Fail;
 use super::format::{counts, short};
 use super::homes::{Reached, reach};
@@ -92,8 +92,11 @@ pub async fn explain(
         reports.push(of_ended(home, last, wanted.chunk)?);
     }
     for report in &reports {
-        let texts = if console.is_json() { report.as_json() } else { vec![report.as_text()] };
-        texts.into_iter().try_for_each(print)?;
+        if console.is_json() {
+            report.as_json().into_iter().try_for_each(print)?;
+        } else {
+            print_text(report.as_text())?;
+        }
     }
     Ok(())
 }

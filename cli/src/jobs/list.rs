@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::catalog::{Catalog, JobRecord, State};
 use super::ended::{ending, result};
 use crate::at_peers::ask;
-use crate::console::{Console, print};
+use crate::console::{Console, print, print_text};
 use crate::fail::Fail;
 use crate::format::{age, count, counts};
 use crate::node::NodeOptions;
@@ -60,7 +60,7 @@ pub async fn list(console: Console, options: &NodeOptions) -> Result<(), Fail> {
     let name = |listed: &Listed| printable_line(&listed.job.summary.name);
     let width = jobs.iter().map(|listed| name(listed).chars().count()).max().unwrap_or(0);
     jobs.iter().try_for_each(|it| {
-        print(format!("{}  {:width$}  {}", it.job.summary.job.short(), name(it), it.as_text()))
+        print_text(format!("{}  {:width$}  {}", it.job.summary.job.short(), name(it), it.as_text()))
     })
 }
 

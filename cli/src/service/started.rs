@@ -17,7 +17,7 @@ use super::runner::{Definition, log_of};
 use super::starter::Starter;
 use super::systemd::Scope;
 use crate::args::Join;
-use crate::console::{Console, print};
+use crate::console::{Console, print, print_text};
 use crate::fail::Fail;
 use crate::node::NodeOptions;
 use crate::{lending, stdio};
@@ -140,7 +140,7 @@ impl Started {
         if console.is_json() {
             print(json!({ "state": state, "boot": "enabled", "system": at_boot, "unit": unit }))?;
         } else {
-            print(format!("service {state}, starts {}\n  unit {unit}", when(at_boot)))?;
+            print_text(format!("service {state}, starts {}\n  unit {unit}", when(at_boot)))?;
         }
         if !is_active {
             let hint = "`essaim service logs` tells why; `essaim service install` starts it again";
