@@ -97,3 +97,15 @@ pub async fn while_building<T>(
     interrupts.release();
     built
 }
+
+/// Does some work that a signal ends, whether or not the command listens for signals already.
+///
+/// # Errors
+/// Returns the error of `work`, or that of a stopped command.
+pub async fn unless_stopped<T>(work: impl Future<Output = Result<T, Fail>>) -> Result<T, Fail> {
+    if IS_LISTENING.load(Ordering::Relaxed) {
+        Interrupts::listen().during(work).await
+    } else {
+        work.await
+    }
+}

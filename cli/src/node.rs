@@ -294,7 +294,7 @@ impl NodeOptions {
         let node = self.start(home, machine.sandbox, machine.terms()).await?;
         report_gaps(console, &node);
         let service = Service::start(node.clone(), &self.swarm, None)?;
-        invite::start(console, &service, self.gate());
+        invite::start(console, &service, self.gate(), self.internet.is_some());
         report_unreached(console, node.net());
         Ok(service)
     }

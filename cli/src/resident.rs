@@ -107,7 +107,7 @@ impl Resident<'_> {
         // Scripts may send a request or a signal as soon as the node reports that it has joined.
         let service = Service::start(node.clone(), &options.swarm, Some(options.network()));
         let service = service.inspect_err(|_| node::report_gaps(console, &node))?;
-        invite::start(console, &service, options.gate());
+        invite::start(console, &service, options.gate(), options.internet.is_some());
         let interrupts = Interrupts::listen();
         if node.terms().whose == Whose::Anyones {
             report_start(console, options, &node);

@@ -69,6 +69,28 @@ pub fn print_prose(message: &str) {
     ));
 }
 
+/// True if a person can see a question, and type the answer.
+pub fn can_ask() -> bool {
+    io::stderr().is_terminal() && essaim_os::stdio::is_in_foreground()
+}
+
+/// Asks until the answer is yes or no, and returns true for yes. An empty answer is no. Blocks.
+pub fn confirm(question: &str) -> bool {
+    loop {
+        let _ = write!(StdWriter::stderr(), "  {question} [y/N] ");
+        IS_LINE_OPEN.store(true, Relaxed);
+        let mut answer = String::new();
+        // A terminal that is gone gives an empty answer.
+        let _ = io::stdin().read_line(&mut answer);
+        IS_LINE_OPEN.store(!answer.ends_with('\n'), Relaxed);
+        match answer.trim().to_lowercase().as_str() {
+            "y" | "yes" => return true,
+            "" | "n" | "no" => return false,
+            _ => {}
+        }
+    }
+}
+
 /// True if standard error is a terminal on which lines can be removed.
 pub fn can_show_bar() -> bool {
     io::stderr().is_terminal() && !is_dumb()

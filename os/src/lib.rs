@@ -145,7 +145,9 @@ pub mod error {
 
 /// Standard input, standard output and standard error.
 pub mod stdio {
-    pub use crate::system::stdio::{Writer, stderr_file, stdin_file, stdin_path, stdout_file};
+    pub use crate::system::stdio::{
+        Writer, is_in_foreground, stderr_file, stdin_file, stdin_path, stdout_file,
+    };
 }
 
 /// Sockets between the processes of this machine, and those that share a port.

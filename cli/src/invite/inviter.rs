@@ -14,7 +14,7 @@ use essaim_net::{
 use essaim_node::{Gate, GateConfig, Givers, NodeExt, Reception, TabPort, TabPortExt};
 use essaim_service::{Service, blocking, control};
 use essaim_store::PeopleFiles;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use super::link::{Invitation, Link, Terms, Wish};
 use super::record::Record;
 use super::volunteer::gate_address;
-use super::{notices, server};
+use super::{consent, notices, server};
 use crate::console::Console;
 use crate::fail::{Fail, cannot};
 use crate::web::connections;
@@ -57,31 +57,40 @@ struct Inviter {
     author: Option<Keypair>,
     files: PeopleFiles,
     gate: GateConfig,
+    /// True if the user has asked for BitTorrent's DHT, with `--internet`.
+    is_dht_wanted: bool,
     open: Option<Open>,
     /// Place of this node's latest link. A new link thus keeps its TLS.
     place: Terms,
 }
 
-/// Begins to answer requests about the link at a node in this process, until the node ends.
-pub fn start(console: Console, service: &Service, mut gate: GateConfig) {
+/// Begins to answer requests about the link at a node in this process, until the node ends. `is_dht_wanted` is true
+/// if the node has the option `--internet`.
+pub fn start(console: Console, service: &Service, mut gate: GateConfig, is_dht_wanted: bool) {
     let Some(node) = service.node() else { return };
     let (port, net, home) = (node.tabs().clone(), node.net().clone(), node.home());
     let peers_dir = Some(home.peers_dir());
     gate.internet = gate.internet.map(|it| Internet { peers_dir, ..it });
     let author = home.keypair("author").ok().filter(|_| node.engagement().borrow().plea.is_none());
     let files = PeopleFiles::of(home.dir());
-    let mut inviter =
-        Inviter { console, port, net, author, files, gate, open: None, place: Terms::default() };
+    let mut inviter = Inviter {
+        console,
+        port,
+        net,
+        author,
+        files,
+        gate,
+        is_dht_wanted,
+        open: None,
+        place: Terms::default(),
+    };
     let mut requests = service.invitation_requests();
     tokio::spawn(async move {
         loop {
             tokio::select! {
                 request = requests.recv() => {
                     let Some((mut request, mut client)) = request else { return };
-                    let answer = match serde_json::from_value(request["invite"].take()) {
-                        Ok(wish) => inviter.answer(wish).await,
-                        Err(error) => Err(Fail::of(&error, "use the node's version of essaim")),
-                    };
+                    let answer = inviter.reply(request["invite"].take()).await;
                     // The client may have gone.
                     let _ = timeout(LOOK_EVERY, control::respond(&mut client, &answer)).await;
                 }
@@ -99,6 +108,41 @@ pub fn start(console: Console, service: &Service, mut gate: GateConfig) {
 }
 
 impl Inviter {
+    /// Answers a [`Wish`], or a [`consent::REQUEST`].
+    async fn reply(&mut self, request: Value) -> Result<Value, Fail> {
+        let unknown =
+            |error: serde_json::Error| Fail::of(&error, "use the node's version of essaim");
+        if let Some(terms) = request.get(consent::REQUEST) {
+            let terms = serde_json::from_value(terms.clone()).map_err(unknown)?;
+            return Ok(json!(self.needs_consent(&terms)));
+        }
+        let wish = serde_json::from_value(request).map_err(unknown)?;
+        self.answer(wish).await.map(|invitation| json!(invitation))
+    }
+
+    /// True if `terms` would put the link on BitTorrent's DHT for the first time, and no option has asked for that.
+    fn needs_consent(&self, terms: &Terms) -> bool {
+        let Some(author) = self.author.as_ref().map(Keypair::public) else { return false };
+        let saved = || {
+            let _lock = self.files.lock().ok()??;
+            Record::read(&self.files)
+                .ok()?
+                .filter(|record| record.is_valid() && record.author == author)
+        };
+        let record = self.open.as_ref().map(|open| open.record.clone()).or_else(saved);
+        let mut record = record.unwrap_or_else(|| Record::new(author, None));
+        record.apply(&self.place);
+        record.apply(terms);
+        let chosen = record.at.and_then(|(ip, _)| ip).filter(|ip| !ip.is_unspecified());
+        record.address.set_ip(chosen.unwrap_or_else(|| self.own_ip()));
+        self.is_for_dht(&record) && !record.was_announced && !self.is_dht_wanted
+    }
+
+    /// True if the gate of a link announces itself on BitTorrent's DHT.
+    fn is_for_dht(&self, record: &Record) -> bool {
+        self.gate_of(record).1.internet.is_some()
+    }
+
     async fn answer(&mut self, wish: Wish) -> Result<Invitation, Fail> {
         match wish {
             Wish::Open(terms) => self.serve(terms).await?,
@@ -113,7 +157,7 @@ impl Inviter {
         }
         let link = self.open.as_ref().map(|Open { record, is_trusted, gate, .. }| Link {
             is_trusted: *is_trusted,
-            is_on_dht: gate.is_some() && self.gate_of(record).1.internet.is_some(),
+            is_on_dht: gate.is_some() && self.is_for_dht(record),
             ..record.link()
         });
         let givers = self.save().await.unwrap_or_default();
@@ -224,6 +268,7 @@ impl Inviter {
         let router = server::router(Arc::clone(&reception), &record, closed.clone());
         let server = (closing, tokio::spawn(connections::serve(socket, router, closed)));
         let gate = self.open_gate(&reception, &record).await;
+        record.was_announced |= self.is_for_dht(&record);
         Ok(Open { record, lock, reception, gate, server, saved, is_trusted: false })
     }
 

@@ -10,6 +10,9 @@ use qrcode::{Color, EcLevel, QrCode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// Maximum time until a node's answer arrives.
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Place at which a node waits for browsers: a port, and perhaps an address.
 pub type Place = (Option<IpAddr>, u16);
 

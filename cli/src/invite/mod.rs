@@ -5,6 +5,7 @@
 //! socket (`inviter`). The option `--invite`, the verb `essaim invite` and the owner's page all send such requests.
 //! The link has a server of its own (`server`), which knows nothing but the node's tabs.
 
+mod consent;
 mod inviter;
 mod link;
 mod notices;
@@ -14,12 +15,12 @@ mod thanks;
 pub mod volunteer;
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use essaim_service::{Service, control};
 use essaim_store::PeopleFiles;
 use serde_json::json;
 
+use self::link::ANSWER_TIMEOUT;
 use self::record::Record;
 use crate::console::Console;
 use crate::fail::{Fail, cannot};
@@ -29,9 +30,6 @@ pub use self::inviter::start;
 pub use self::link::{Invitation, Link, Place, Terms, Wish};
 pub use self::notices::{report, report_work, time_left};
 
-/// Maximum time until a node's answer arrives.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// Sends a request to the node in a home. Returns `None` if no node there can invite volunteers.
 ///
 /// # Errors
@@ -40,6 +38,12 @@ pub async fn ask(home: &Path, wish: &Wish) -> Result<Option<Invitation>, Fail> {
     let line = json!({ "invite": wish });
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, control::exchange(home, &line)).await;
     answer.ok().and_then(Result::ok).map(|(invitation, _)| invitation).transpose()
+}
+
+/// Has the node in a home serve the link, after any question to the user, and returns the link.
+async fn serve(console: Console, home: &Path, terms: Terms) -> Result<Option<Link>, Fail> {
+    let terms = consent::agreed(console, home, terms).await?;
+    Ok(ask(home, &Wish::Open(terms)).await?.and_then(|invitation| invitation.link))
 }
 
 /// Lets a node serve the link if there are `terms` for one. Returns it if the caller is to [`report`] it, after its
@@ -53,7 +57,7 @@ pub async fn open(
     terms: Option<Terms>,
 ) -> Result<Option<Link>, Fail> {
     let Some(terms) = terms else { return Ok(None) };
-    let link = ask(service.home().dir(), &Wish::Open(terms)).await?.and_then(|it| it.link);
+    let link = serve(console, service.home().dir(), terms).await?;
     let link = link.ok_or_else(|| Fail::new("the node has made no link", "start it again"))?;
     if !console.shows_bar() {
         report(console, &link);
@@ -98,7 +102,7 @@ pub async fn invite(console: Console, homes: &[PathBuf], terms: Option<Terms>) -
     };
     if let Some(terms) = terms {
         let link = match nodes.iter().find(|(_, has_link)| *has_link).or(nodes.first()) {
-            Some((home, _)) => ask(home, &Wish::Open(terms)).await?.and_then(|it| it.link),
+            Some((home, _)) => serve(console, home, terms).await?,
             None if terms.is_trusted || terms.at.is_some() => None,
             None => change(&|record| _ = record.apply(&terms))?.map(|record| record.link()),
         };

@@ -31,6 +31,9 @@ pub(super) struct Record {
     pub at: Option<Place>,
     pub proxy: Option<String>,
     pub is_local: bool,
+    /// True if the link has been on BitTorrent's DHT.
+    #[serde(default)]
+    pub was_announced: bool,
     /// Numbers of the volunteers whose names the user has hidden.
     pub hidden: BTreeSet<u32>,
 }
@@ -57,6 +60,7 @@ impl Record {
             at: None,
             proxy: None,
             is_local: false,
+            was_announced: false,
             hidden: BTreeSet::new(),
         }
     }

@@ -65,6 +65,13 @@ impl Write for Writer {
     }
 }
 
+/// True if standard input is a terminal that this process can read without being stopped.
+#[allow(unsafe_code, reason = "rustix has this call only with all of termios")]
+pub fn is_in_foreground() -> bool {
+    // SAFETY: Neither call has a pointer, and a wrong descriptor only gives -1.
+    unsafe { libc::tcgetpgrp(libc::STDIN_FILENO) == libc::getpgrp() }
+}
+
 /// Returns a second handle of standard input.
 pub fn stdin_file() -> io::Result<File> {
     stdin().try_clone_to_owned().map(File::from)

@@ -84,3 +84,8 @@ pub fn stderr_file() -> io::Result<File> {
 pub fn stdin_path() -> Option<PathBuf> {
     super::file::path_of(&stdin_file().ok()?)
 }
+
+/// True if standard input is a terminal that this process can read without being stopped.
+pub fn is_in_foreground() -> bool {
+    io::stdin().is_terminal()
+}
