@@ -8,6 +8,8 @@
 
 mod account;
 mod again;
+#[cfg(linux)]
+mod announcing;
 mod bench;
 mod beside;
 #[cfg(unix)]
@@ -42,6 +44,8 @@ mod later;
 mod machines;
 #[cfg(linux)]
 mod memory;
+#[cfg(linux)]
+mod messages;
 mod moving;
 mod names;
 #[cfg(linux)]
