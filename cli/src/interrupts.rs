@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use essaim_os::signal::Signals;
 use essaim_run::ErrorKind;
-use essaim_service::Service;
 
 use crate::fail::{self, Fail};
 
@@ -64,20 +63,6 @@ impl Interrupts {
     pub async fn insisted(&mut self) {
         // The shell and the system may both report the end of the same terminal.
         while self.next().await == Interrupt::HangUp {}
-    }
-
-    /// Stops a node. Waits until the node has left the swarm, or until the user insists on the end.
-    pub async fn shut_down(&mut self, node: Service) {
-        let stop = async {
-            if node.node().is_some() && node.invites() {
-                crate::invite::rest(&node).await;
-            }
-            node.shutdown().await;
-        };
-        tokio::select! {
-            () = stop => {}
-            () = self.insisted() => {}
-        }
     }
 }
 

@@ -23,6 +23,7 @@ use serde_json::json;
 use crate::console::Console;
 use crate::fail::{Fail, cannot, with_hint};
 use crate::format::{count, size};
+use crate::interrupts::Interrupts;
 use crate::invite::volunteer::{Held, gate_address};
 use crate::{homes, invite, native, node_failure, peer_label, ulimits};
 
@@ -558,4 +559,20 @@ pub fn memory(console: Console, requested: u64) -> u64 {
         console.report(message, "less-memory", fields);
     }
     requested.min(all)
+}
+
+impl Interrupts {
+    /// Stops a node. Waits until the node has left the swarm, or until the user insists on the end.
+    pub async fn shut_down(&mut self, node: Service) {
+        let stop = async {
+            if node.node().is_some() && node.invites() {
+                invite::rest(&node).await;
+            }
+            node.shutdown().await;
+        };
+        tokio::select! {
+            () = stop => {}
+            () = self.insisted() => {}
+        }
+    }
 }
