@@ -19,6 +19,7 @@ import tempfile
 import textwrap
 import time
 import warnings
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -459,6 +460,63 @@ def test_a_library_that_an_extension_needs_is_sent(run, tmp_path):
     build += f" && cc -shared -fPIC core.c -o site-packages/fast/core.so -Lopt -lanswer -Wl,-rpath,{tmp_path}/opt"
     subprocess.run(build, shell=True, cwd=tmp_path, check=True)
     assert run("import fast\nwith swarm() as s: print(s.submit(fast.ask).result())") == ["42"]
+
+
+def asking(folder: Path, name: str, library: str, runpath: str) -> None:
+    """Installs a package whose `ask` returns the folder of the `libword.so` that it gets. Builds one in `library`."""
+    text = (
+        "import ctypes\ndef ask(): return ctypes.CFUNCTYPE(ctypes.c_char_p)(('ask', ctypes.CDLL(__path__[0] + '/core.so')))()"
+    )
+    install(folder, name, text)
+    write(folder, {f"{library}/word.c": f'char *word(void) {{ return "{library}"; }}'})
+    write(folder, {"core.c": "char *word(void); char *ask(void) { return word(); }"})
+    build = f"cc -shared -fPIC {library}/word.c -o {library}/libword.so && cc -shared -fPIC core.c"
+    build += f" -o site-packages/{name}/core.so -L{library} -lword -Wl,--enable-new-dtags,-rpath,'{runpath}'"
+    subprocess.run(build, shell=True, cwd=folder, check=True)
+
+
+@pytest.mark.skipif(not shutil.which("cc"), reason="optional: there is no C compiler")
+def test_libraries_of_one_name_serve_the_files_that_they_serve_here(run: Callable[..., list[str]], tmp_path: Path) -> None:
+    asking(tmp_path, "bundled", "site-packages/bundled/libs", "$ORIGIN/libs")
+    asking(tmp_path, "plain", "system", f"{tmp_path}/system")
+    printed = run("""
+        import bundled, plain
+        # The library that a process loads first serves both.
+        for first, second in [(bundled, plain), (plain, bundled)]:
+            with swarm() as s: print(s.submit(lambda: first.ask() + b" " + second.ask()).result().decode())
+    """)
+    assert printed == ["site-packages/bundled/libs site-packages/bundled/libs", "system system"]
+
+
+@pytest.mark.skipif(not shutil.which("cc"), reason="optional: there is no C compiler")
+def test_a_library_that_another_replaces_is_named(run: Callable[..., list[str]], tmp_path: Path) -> None:
+    asking(tmp_path, "one", "site-packages/one/libs", f"{tmp_path}/site-packages/one/libs")
+    asking(tmp_path, "two", "system", f"{tmp_path}/system")
+    printed = run("import one, two\nsys.stderr = sys.stdout\nwith swarm() as s: print(s.submit(one.ask).result().decode())")
+    assert printed[-1] == "site-packages/one/libs"
+    assert any(f"one/libs/libword.so instead of {tmp_path}/system/libword.so" in line for line in printed)
+
+
+@pytest.mark.skipif(
+    not shutil.which("patchelf") or not sysconfig.get_config_var("Py_ENABLE_SHARED"),
+    reason="optional: needs patchelf, and a Python with a shared library",
+)
+def test_an_interpreter_that_needs_its_library_by_a_path_starts(
+    run: Callable[..., list[str]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder, library = sysconfig.get_config_vars("LIBDIR", "INSTSONAME")
+    standard = Path(os.__file__).parent
+    write(tmp_path, {"base/bin/python3": "", f"base/lib/{library}": ""})
+    python = shutil.copy(sys.executable, tmp_path / "base/bin/python3")
+    shutil.copy(Path(folder, library), tmp_path / "base/lib")
+    (tmp_path / "base/lib" / standard.name).symlink_to(standard)
+    subprocess.run(["patchelf", "--remove-rpath", python], check=True)
+    subprocess.run(["patchelf", "--add-needed", f"$ORIGIN/../lib/{library}", python], check=True)
+    subprocess.run(["patchelf", "--remove-needed", library, python], check=True)
+    subprocess.run([python, "-m", "venv", "--without-pip", tmp_path / "venv"], check=True)
+    monkeypatch.setenv("PYTHONPATH", f"{Path(essaim.__file__).parents[1]}:{sysconfig.get_path('purelib')}")
+    monkeypatch.setenv("ESSAIM", command())
+    assert run("with swarm() as s: print(s.submit(abs, -3).result())", tmp_path / "venv/bin/python") == ["3"]
 
 
 def test_a_second_run_packs_nothing_and_a_new_package_little(run, tmp_path):

@@ -25,6 +25,7 @@ from .._options import Options
 from .._pack import Packed
 from . import interpreter, layers, packages
 from .layers import File
+from .libraries import SHARED, Libraries
 from .packages import Packages
 
 # Length from which on a distribution or a library is a layer of its own, in bytes, and the maximum number of such layers.
@@ -119,7 +120,7 @@ class Environment:
             self._build()
         if owner is not None:
             self._maps.add(owner)
-        libraries = [_TREE + interpreter.LIBRARIES, *filter(None, [options.env.get("LD_LIBRARY_PATH")])]
+        libraries = [_TREE + SHARED, *filter(None, [options.env.get("LD_LIBRARY_PATH")])]
         environment = {
             "TZ": os.environ.get("TZ") or (f":{_TREE}/etc/localtime" if os.path.exists("/etc/localtime") else "UTC"),
             **{name: _TREE + path for name, path in interpreter.data().items()},
@@ -176,14 +177,12 @@ class Environment:
         own = [layers.generated(file.path, self._sources[file.path]) if file.path in self._sources else file for file in own]
         for path in interpreter.loaded_libraries():
             units[os.path.basename(path)] = list(layers.listed(path))
-        present = {file.path for files in [self._interpreter, own, *units.values()] for file in files}
-        for files in [own, *units.values()]:
-            for library in interpreter.libraries(files):
-                if library.path not in present and not (
-                    library.source in present and packages.is_installed(str(library.source))
-                ):
-                    present.add(library.path)
-                    units.setdefault(os.path.basename(library.path), []).append(library)
+        libraries = Libraries([file for files in [self._interpreter, own, *units.values()] for file in files])
+        base = sorted([*self._interpreter, *libraries.add(self._interpreter)])
+        for files in [own, *(list(units[name]) for name in sorted(units))]:
+            for library in libraries.add(files):
+                units.setdefault(os.path.basename(library.path), []).append(library)
+        groups = [list(map(libraries.adapted, files)) for files in [own, base, *_grouped(units)]]
         included = wanted | places.keys()
         settings = {
             "path": self._path,
@@ -198,11 +197,11 @@ class Environment:
         generated = [
             layers.generated(f"{startup.FOLDER}/sitecustomize.py", Path(startup.__file__).read_bytes()),
             # The dynamic linker never looks again at a folder that it has missed.
-            layers.generated(f"{interpreter.LIBRARIES}/.empty", b""),
+            layers.generated(f"{SHARED}/.empty", b""),
         ]
         initializer = [layers.generated(f"{startup.FOLDER}/initializer", self._initializer.data)] if self._initializer else []
         before = self._packed_bytes
-        made = self._packed([generated, initializer, own, self._interpreter, *_grouped(units), known.catalog()], settings)
+        made = self._packed([generated, initializer, *groups, known.catalog()], settings)
         if self._packed_bytes != before:
             layers.delete_old()
         if sum(map(len, made)) > _MOST_PARTS:

@@ -1,4 +1,4 @@
-"""Lists the files of this interpreter, and the shared libraries that machine code needs. Workers have only their glibc."""
+"""Lists the files of this interpreter."""
 
 from __future__ import annotations
 
@@ -7,28 +7,20 @@ import functools
 import importlib
 import os
 import re
-import subprocess
 import sys
 import zoneinfo
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
-from .. import _files
 from .._errors import SwarmError
 from . import layers
 from .layers import File
 
-# Folder in the tree for the libraries that the dynamic linker finds by their names.
-LIBRARIES = "/.essaim/lib"
 # Folders of the standard library.
 STANDARD = [os.path.dirname(os.__file__), *(folder for folder in sys.path if folder.endswith("/lib-dynload"))]
 # Parts of the standard library that no call needs. Tk alone would bring a dozen libraries of X11.
 _UNUSED = re.compile(r"(site|dist)-packages|test|idlelib|ensurepip|turtledemo|config-.*|_tkinter\..*|sitecustomize\.py")
-# Libraries that must fit the worker: those of glibc, and the drivers of graphics cards.
-_OF_WORKER = re.compile(r"(ld-linux.*|ld64|lib(c|m|dl|rt|pthread|util|resolv|anl|mvec|cuda|nvidia-.*))\.so.*|libnsl\.so\.1")
-_MACHINE_CODE = re.compile(r"\.so(\.\d+)*$")
-# Line of `ldd`: the name by which a library is needed, unless that is its path, and the path.
-_NEEDED = re.compile(r"^\t(?:(.+) => )?(/.+) \(0x", re.MULTILINE)
+MACHINE_CODE = re.compile(r"\.so(\.\d+)*$")
 
 
 def executable() -> str:
@@ -51,39 +43,18 @@ def data() -> dict[str, str]:
 
 
 def files() -> list[File]:
-    """Returns the interpreter, its standard library, the libraries that both need, the local time zone, and `data`."""
+    """Returns the interpreter, its standard library, the local time zone, and `data`."""
     found = [*layers.listed(executable()), *layers.listed("/etc/localtime")]
     for place in set(data().values()):
         # These folders repeat all zones.
         found += layers.listed(place, lambda path: path not in (f"{place}/posix", f"{place}/right"))
     for folder in STANDARD:
         found += layers.listed(folder, lambda path: not (os.path.dirname(path) in STANDARD and _is_unused(path)))
-    return sorted({*found, *libraries(found)})
+    return sorted(set(found))
 
 
 def _is_unused(path: str) -> bool:
     return bool(_UNUSED.fullmatch(os.path.basename(path)))
-
-
-def libraries(files: Sequence[File]) -> Iterator[File]:
-    """Returns the shared libraries that the machine code among `files` needs. The `source` of each is a normalized path."""
-    program = executable()
-    code = [file for file in files if _MACHINE_CODE.search(file.path) or file.path == program]
-    if not code:
-        return
-
-    def ask(folder: Path) -> None:
-        _files.write(folder / "ldd", _ldd([str(file.source) for file in code]))
-
-    search = os.environ.get("LD_LIBRARY_PATH"), *map(tuple, layers.listed("/etc/ld.so.cache"))
-    answer = layers.cached(layers.key("ldd", search, *map(tuple, code)), ask) / "ldd"
-    for name, path in sorted(set(_NEEDED.findall(os.fsdecode(answer.read_bytes())))):
-        path = os.path.normpath(path)
-        if not _OF_WORKER.fullmatch(os.path.basename(path)):
-            # A module of pip in an environment of conda gets the library that the interpreter brings.
-            own = f"{sys.base_prefix}/lib/{name}"
-            source = own if os.path.isfile(own) and "-packages/" not in path else path
-            yield from layers.listed(source, path=f"{LIBRARIES}/{name}" if name and "/" not in name else path)
 
 
 def loaded_libraries() -> Iterator[str]:
@@ -91,16 +62,5 @@ def loaded_libraries() -> Iterator[str]:
     folder = f"{os.path.realpath(sys.base_prefix)}/lib"
     if os.path.isdir(f"{sys.base_prefix}/conda-meta"):
         for path in sorted({line.split(maxsplit=5)[-1] for line in Path("/proc/self/maps").read_text().splitlines()}):
-            if os.path.dirname(path) == folder and _MACHINE_CODE.search(path):
+            if os.path.dirname(path) == folder and MACHINE_CODE.search(path):
                 yield f"{sys.base_prefix}/lib/{os.path.basename(path)}"
-
-
-def _ldd(paths: list[str]) -> bytes:
-    environment = {name: value for name, value in os.environ.items() if name != "LD_PRELOAD"}
-    environment["PATH"] = f"{environment.get('PATH', '')}:{os.defpath}"
-    try:
-        # The status is not 0 if a file only has the name of a library.
-        groups = [paths[at : at + 500] for at in range(0, len(paths), 500)]
-        return b"".join(subprocess.run(["ldd", *group], capture_output=True, env=environment).stdout for group in groups)
-    except OSError as error:
-        raise SwarmError(f"cannot run ldd: {error.strerror}", "install it; it is a part of glibc") from None

@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import importlib.util
-import itertools
 import marshal
 import os
 import shutil
@@ -24,6 +23,7 @@ from .. import _files
 from .._errors import CannotSend
 from .._guest import quiet
 from .._paths import archive_end
+from . import elf
 
 # Total length of the cache from which on the least recently used layers are deleted, in bytes.
 _CACHE_BYTES = 8 << 30
@@ -41,6 +41,8 @@ class File(NamedTuple):
     length: int
     # Numbers that change with the content.
     version: tuple[int, ...] = ()
+    # Offset of the tag of a RUNPATH that travels as an RPATH, or 0.
+    runpath_at: int = 0
 
 
 def generated(path: str, content: bytes) -> File:
@@ -149,7 +151,10 @@ def _blocks(file: File) -> Iterator[bytes]:
         return
     try:
         with open(file.source, "rb") as source:
-            yield from itertools.takewhile(bool, map(source.read, itertools.repeat(1 << 20)))
+            at = file.runpath_at or -1
+            while block := source.read(1 << 20):
+                yield block[:at] + bytes([elf.RPATH]) + block[at + 1 :] if 0 <= at < len(block) else block
+                at -= len(block)
     except OSError as error:
         hint = "calls need this file, so make it readable, or move it out of its package"
         raise CannotSend(f"cannot read {file.source}: {error.strerror}", hint) from None
