@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use essaim_jobs::{Diagnostic, JobId};
 use essaim_service::Service;
-use essaim_store::{CleanError, Cleaning, HomeError};
+use essaim_store::{CleanError, Cleaning, HomeError, SoftwareCache, Space};
 use essaim_worker::native::remove_layers;
 use serde_json::json;
 
@@ -28,7 +28,7 @@ pub async fn clean(console: Console, options: &NodeOptions, args: &Clean) -> Res
         for (home, job) in find(&homes, &job_prefix(job)?)? {
             clean_home(&mut cleaning, home, Some(job)).await.map_err(|error| explain(&error))?;
         }
-        return report(console, &cleaning, 1);
+        return report(console, &cleaning, Space::default(), 1);
     }
     let mut results = Vec::new();
     for home in &homes {
@@ -37,7 +37,8 @@ pub async fn clean(console: Console, options: &NodeOptions, args: &Clean) -> Res
     results.push(cleaning.shared_cache());
     let scratch = std::env::var_os("ESSAIM_SCRATCH").map(PathBuf::from);
     cleaning.compiled.freed += remove_layers(scratch.as_deref(), cleaning.is_dry);
-    report(console, &cleaning, usize::MAX)?;
+    let software = SoftwareCache::of_user().clean(&homes, cleaning.is_dry);
+    report(console, &cleaning, software, usize::MAX)?;
     let mut done = Ok(());
     for error in results.into_iter().filter_map(Result::err) {
         if done.is_err() || matches!(error, CleanError::Home(HomeError::InUse(_))) {
@@ -90,13 +91,14 @@ fn explain(error: &CleanError) -> Diagnostic {
 }
 
 /// Prints the first `rows` kinds of files with their space, as a table or as lines of JSON.
-fn report(console: Console, cleaning: &Cleaning, rows: usize) -> Result<(), Fail> {
+fn report(console: Console, cleaning: &Cleaning, software: Space, rows: usize) -> Result<(), Fail> {
     let kinds = [
         ("outputs", "outputs of ended jobs", cleaning.outputs),
         ("blobs", "cached files of other people's jobs", cleaning.blobs),
         ("uploads", "uploaded files", cleaning.uploads),
         ("compiled", "compiled programs", cleaning.compiled),
         ("unfinished", "unfinished jobs", cleaning.unfinished),
+        ("software", "packed software of your jobs", software),
     ];
     if !console.is_json() {
         let freed = if cleaning.is_dry { "WOULD FREE" } else { "FREED" };

@@ -159,6 +159,12 @@ impl Space {
     }
 }
 
+/// Returns the disk space of an ended job in the result cache of the home folder `home`, in bytes.
+#[must_use]
+pub fn cached_bytes(home: &Path, job: JobId) -> u64 {
+    size(&home.join(PAST).join(job.to_string()))
+}
+
 /// Returns the regular files in a folder and its subfolders, with their sizes. Follows no links.
 fn files(folder: &Path) -> Vec<(PathBuf, u64)> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();

@@ -166,8 +166,8 @@ pub struct Doctor {
 /// Free the disk space of ended jobs and of caches.
 ///
 /// The command deletes the saved outputs of ended jobs, cached files of other people's jobs, files
-/// uploaded through the web page, and compiled programs. `essaim results` then cannot print an ended
-/// job again, and later jobs compute their results anew.
+/// uploaded through the web page, compiled programs, and packed software. `essaim results` then cannot
+/// print an ended job again, and later jobs compute their results anew.
 ///
 /// Unfinished jobs, keys, accounts, settings, installed programs and your own files always stay. So
 /// does everything that a running essaim process uses.
