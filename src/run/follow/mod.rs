@@ -5,6 +5,7 @@ mod course;
 mod ended;
 mod notices;
 mod outcome;
+mod saved;
 mod sizing;
 mod stream;
 mod summary;
@@ -279,6 +280,7 @@ async fn follow(
             bottleneck,
             bound,
             earlier_bound,
+            saved: saved::Saved::of(home.dir(), id),
             ..summary
         },
         remains,

@@ -10,6 +10,8 @@ use essaim_service::report::format::count;
 use essaim_service::report::labels::peer_label;
 use serde_json::{Map, Value, json};
 
+use super::saved::Saved;
+
 /// Maximum number of peers named in the summary.
 const MAX_NAMED: usize = 8;
 
@@ -36,6 +38,8 @@ pub struct Summary {
     pub bound: Bound,
     /// The same for the earlier jobs whose results were taken.
     pub earlier_bound: Bound,
+    /// Outputs that stay in the home.
+    pub saved: Saved,
 }
 
 /// Peer that stopped responding during a run.
@@ -109,6 +113,9 @@ impl Summary {
             let retried = count(retried, "chunk");
             text.push_str(&format!("\n  {retried} failed at first, and passed when tried again"));
         }
+        if let Some(line) = &self.saved.line {
+            text.push_str(&format!("\n  {line}"));
+        }
         if end.progress.lost_files && !self.is_native {
             text.push_str(
                 "\n  on some chunks, the program printed nothing, but wrote files: they are lost\
@@ -147,6 +154,7 @@ impl Summary {
             "bound": bound_fields(&self.bound),
             "earlier_bound": bound_fields(&self.earlier_bound),
             "lost_files": end.progress.lost_files,
+            "saved_bytes": self.saved.bytes,
             "wrong_peers": end.progress.checks.wrong_peers,
             "messages_out": end.traffic.messages_out,
             "bytes_out": end.traffic.bytes_out,
