@@ -184,9 +184,8 @@ impl Data {
     /// # Errors
     /// Returns an error if a layer cannot be read.
     pub fn add_layers(&mut self, layers: Vec<Layer>, draft: &mut Draft) -> Result<(), Error> {
-        for (number, Layer { blob, path }) in layers.into_iter().enumerate() {
+        for (number, Layer { blob, path, file }) in layers.into_iter().enumerate() {
             let unread = |error| unreadable(path.as_os_str(), &error);
-            let file = Arc::new(File::open(&path).map_err(unread)?);
             draft
                 .file(&path, Arc::clone(&file))
                 .map(|number| draft.data(blob, number))

@@ -14,7 +14,7 @@ use essaim_os::stdio::stdin_path;
 use essaim_service::Storage;
 use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, Reporter};
-use essaim_store::{Draft, DraftExt, Hashes};
+use essaim_store::{Draft, DraftExt};
 use essaim_worker::ProgramSpec;
 use serde_json::json;
 
@@ -80,7 +80,7 @@ impl Plan {
         let mut draft = home.draft().map_err(|error| not_stored(home.dir(), &error))?;
         let common = Listing::default().with(&invocation.in_paths.common, options.is_native)?;
         let has_warned = input::warn_of_moved(&common, reporter);
-        let layers = invocation.software.pack(&Hashes::of(home.dir()), reporter)?;
+        let layers = invocation.software.pack(home.dir(), reporter)?;
         let common =
             Common { options: &data, listing: common, layers, is_native: options.is_native };
         let data = Data::open(common, reporter, home, &mut draft)?;

@@ -17,7 +17,7 @@ use essaim_jobs::{Diagnostic, FailureKind, FailureNote, printable_line};
 use essaim_node::{NewJob, StepEnd, StepNews};
 use essaim_service::report::{Error, Event, Observer, Reporter};
 use essaim_service::{RunningStep, Service, ServiceExt, StepOrder, StepUpdate, Storage};
-use essaim_store::{Demands, Draft, DraftExt, Hashes, SealedOutput, SealedOutputExt};
+use essaim_store::{Demands, Draft, DraftExt, SealedOutput, SealedOutputExt};
 
 use self::outputs::Target;
 use self::streams::Streams;
@@ -135,7 +135,7 @@ impl Exec {
         let (mut draft, mut data) = (home.draft().map_err(not_stored)?, Data::default());
         draft.hurry();
         let reporter = Reporter(Arc::new(OnlyNews(self.reporter.clone())));
-        data.add_layers(self.software.pack(&Hashes::of(home.dir()), &reporter)?, &mut draft)?;
+        data.add_layers(self.software.pack(home.dir(), &reporter)?, &mut draft)?;
         OwnFiles::default().add_listed(&self.listing, &mut draft, home.dir())?;
         let has_read = push(stdin, &mut draft).map_err(|error| {
             Error::new(format!("cannot copy standard input: {error}"), "-n leaves it unread")

@@ -22,6 +22,8 @@ pub struct Item {
     pub len: u64,
     /// Number that changes with the content. That of a file changes more often, until it [is settled](Item::settle).
     pub version: u64,
+    /// Offset of the tag of a RUNPATH that travels as an RPATH.
+    pub runpath_at: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -47,6 +49,7 @@ impl Item {
             len: text.len() as u64,
             version: hash((kind as u8, &text)),
             content: Content::Text(text),
+            runpath_at: None,
         }
     }
 
@@ -66,7 +69,13 @@ impl Item {
             content: Content::File(file.to_owned(), modified.as_secs()),
             len: about.len(),
             version,
+            runpath_at: None,
         })
+    }
+
+    /// True if the entry has the name of a shared library, and is no link.
+    pub fn is_library(&self) -> bool {
+        self.kind != Kind::Link && (self.path.ends_with(".so") || self.path.contains(".so."))
     }
 
     /// Gives a file a version that depends on its content, and returns the two. It is read unless `known` has its version.
@@ -79,7 +88,8 @@ impl Item {
         };
         let settled = known.get(&self.version).copied().map_or_else(read, Ok);
         let settled = settled.map_err(|error| unreadable(file.as_os_str(), &error))?;
-        Ok(Some((std::mem::replace(&mut self.version, settled), settled)))
+        let version = hash((settled, self.runpath_at));
+        Ok(Some((std::mem::replace(&mut self.version, version), settled)))
     }
 }
 

@@ -211,8 +211,13 @@ impl Source {
                 let is_left_out = |path: &Path| {
                     self.is_padded() && NOT_OF_BASE.iter().any(|it| path == real.join(it))
                 };
-                let mut items =
-                    walk(real, sent, &|path| path.parent() == Some(real) && is_left_out(path))?;
+                // A project may contain its venv, which is a source of its own.
+                let is_other = |path: &Path| {
+                    sent.iter().any(|prefix| path == Path::new(prefix)) && is_environment(path)
+                };
+                let mut items = walk(real, sent, &|path| {
+                    (path.parent() == Some(real) && is_left_out(path)) || is_other(path)
+                })?;
                 if let Some(python) = Python::of(real)? {
                     items = of_venv(&inside(real)?, &python, items, (&own, sent), libraries)?;
                 }
@@ -255,16 +260,16 @@ fn of_venv(
     if !sent.iter().any(|prefix| python.executable.starts_with(prefix)) {
         let executable = Item::file(inside(&python.executable)?, &python.executable);
         items.extend(python.library(sent)?);
-        let is_code = |item: &&Item| {
-            item.kind != Kind::Link && (item.path.ends_with(".so") || item.path.contains(".so."))
-        };
-        added.extend(libraries.of(
-            &Vec::from_iter(executable.iter().chain(items.iter().filter(is_code))),
-            own,
-            sent,
-        )?);
-        // An older loader gives Python this name, by which it finds the venv.
+        // An older loader gives Python this name, by which it finds the venv. Loaders differ in which of the two names
+        // they take for `$ORIGIN`.
         let real = format!("{venv}/bin/.python");
+        let linked = Item::file(real.clone(), &python.executable);
+        let mut modules = Vec::from_iter(items.iter().filter(|item| item.is_library()));
+        modules.sort_by_key(|item| &item.path);
+        let code = Vec::from_iter(executable.iter().chain(&linked).chain(modules));
+        let needed = libraries.of(&code, own, sent)?;
+        items.iter_mut().for_each(|item| libraries.adapt(item));
+        items.extend(needed);
         added.extend(
             ["python", "python3", &python.version]
                 .map(|name| libraries.starter(format!("{venv}/bin/{name}"), &real, own, "$0")),

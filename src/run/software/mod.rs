@@ -1,6 +1,8 @@
 //! [Software](essaim_jobs::software) that travels with a native job: the environments in which its commands lie, and
 //! what `--with` names.
 
+mod editable;
+mod elf;
 mod item;
 mod libraries;
 mod listing;
@@ -8,7 +10,9 @@ mod names;
 mod packing;
 
 use std::path::{Path, PathBuf, absolute};
+use std::sync::Mutex;
 
+use essaim_base::locking::Locking;
 use essaim_jobs::native::{ENVIRONMENT_FOLDER, Native, platform};
 use essaim_jobs::{Diagnostic, bounds, printable_line};
 use essaim_service::report::format::{count, size};
@@ -17,10 +21,12 @@ use essaim_store::Hashes;
 use essaim_worker::native::in_path;
 use serde_json::json;
 
-use self::item::places;
+use self::item::{Item, places};
+use self::libraries::Libraries;
 use self::listing::{Source, is_environment};
 use self::packing::Record;
 use crate::choices::More;
+use crate::files::shell_word;
 use crate::options::RunOptions;
 
 pub use self::names::names;
@@ -42,6 +48,8 @@ pub struct Software {
     prefixes: Vec<String>,
     /// Folders of this machine that stand for those with the commands, each with its path in the tree.
     searched: Vec<(PathBuf, String)>,
+    /// Latest layers. They stay in the cache while a step waits for its job.
+    held: Mutex<Vec<Layer>>,
 }
 
 /// Returns the environment of whose commands `file` is one.
@@ -189,30 +197,47 @@ impl Software {
         }
     }
 
-    /// Returns the layers. Packs only the files that the layers of earlier runs lack, and says what is sent. Blocks.
+    /// Warns of the editable packages among `items` whose code is not sent.
+    fn warn_of_editable(&self, items: &[Item], reporter: &Reporter) {
+        for folder in items.iter().filter_map(editable::folders).flatten() {
+            // The user may know which part of a project has the code.
+            let is_sent = self.prefixes.iter().map(Path::new).any(|prefix| {
+                folder.starts_with(prefix)
+                    || (prefix.starts_with(&folder) && !is_environment(prefix))
+            });
+            if !is_sent && folder.is_dir() {
+                let folder = shell_word(&folder);
+                let message = format!(
+                    "the editable package in {folder} is outside its environment, and is not sent"
+                );
+                let hint = format!("if the command imports it, add `--with {folder}`");
+                reporter.warn(&Diagnostic::new(message, hint), "editable");
+            }
+        }
+    }
+
+    /// Returns the layers for a job in the home folder `home`. Packs only the files that the layers of earlier runs lack,
+    /// and says what is sent. Blocks.
     ///
     /// # Errors
     /// Returns an error if a file cannot be read, or if the cache cannot be written.
-    pub fn pack(&self, hashes: &Hashes, reporter: &Reporter) -> Result<Vec<Layer>, Error> {
+    pub fn pack(&self, home: &Path, reporter: &Reporter) -> Result<Vec<Layer>, Error> {
         let mut layers = Vec::new();
-        for source in &self.sources {
-            let mut record = Record::of(source, &self.prefixes)?;
+        let mut sources = Vec::from_iter(&self.sources);
+        // Other folders need to know the libraries of the venvs.
+        sources.sort_by_key(|source| !is_environment(source.path()));
+        let mut of_venvs = Libraries::default();
+        for source in sources {
+            let mut record = Record::of(source, &self.prefixes, home)?;
             let mut items = source.list(&self.prefixes, &mut record.libraries)?;
-            record.settle(&mut items)?;
-            if let Some(item) = items.iter().find(|item| {
-                item.path.contains("/__editable__") || item.path.ends_with(".egg-link")
-            }) && self.sources.len() == 1
-            {
-                let message = format!(
-                    "/{} names a package outside the environment, which is not sent",
-                    item.path
-                );
-                reporter.warn(
-                    &Diagnostic::new(message, "add --with DIR for the folder of that package"),
-                    "editable",
-                );
+            if is_environment(source.path()) {
+                of_venvs.include(&record.libraries);
+            } else {
+                of_venvs.adapt_further(&mut items, &self.prefixes);
             }
-            let new = record.keep_useful(&items);
+            self.warn_of_editable(&items, reporter);
+            warn_of_replaced(&record.libraries, reporter);
+            let new = record.lacking(&mut items)?;
             let [bytes, new_bytes] =
                 [items.iter().map(|it| it.len).sum(), new.iter().map(|it| it.len).sum::<u64>()];
             let (path, files) =
@@ -227,14 +252,29 @@ impl Software {
                 size(bytes)
             );
             reporter.report(message, "software", json!({ "path": path, "bytes": bytes, "files": items.len(), "new_bytes": new_bytes }));
-            layers.extend(record.add(&new, &self.prefixes, hashes)?);
+            layers.extend(record.add(&new, &self.prefixes, &Hashes::of(home))?);
         }
+        warn_of_replaced(&of_venvs, reporter);
         if layers.len() > bounds::ENVIRONMENT_PARTS {
             return Err(Error::new(
                 "the job has too much software",
                 "name less with --with, or add --no-software",
             ));
         }
+        self.held.locked().clone_from(&layers);
         Ok(layers)
+    }
+}
+
+/// Warns of the libraries that others of the same name replace on a worker.
+fn warn_of_replaced(libraries: &Libraries, reporter: &Reporter) {
+    for (wanted, given) in &libraries.replaced {
+        let message = format!(
+            "chunks get the library {} instead of {}, which has the same name",
+            shell_word(given),
+            shell_word(wanted)
+        );
+        let hint = "name the folder of the right one in LD_LIBRARY_PATH, so that all modules use it, here and in chunks";
+        reporter.warn(&Diagnostic::new(message, hint), "other-library");
     }
 }

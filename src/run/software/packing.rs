@@ -1,9 +1,10 @@
 //! Packing of software into layers, which stay in the user's cache. A layer never changes. What has changed since the
-//! last run goes into new ones, so nothing else travels again.
+//! last run goes into new ones, so nothing else travels again. Processes that find the same change take turns, so only the
+//! first one packs it.
 
 use std::collections::HashMap;
-use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::fs::File;
+use std::io::{self, BufWriter, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +17,14 @@ use essaim_jobs::manifest::check_names;
 use essaim_jobs::native::ENVIRONMENT_FOLDER;
 use essaim_jobs::software::{ATTRIBUTES, About, Attributes, Kind};
 use essaim_jobs::{BlobRef, bounds, decode, encode};
-use essaim_os::place::{self, Kind as Place};
+use essaim_os::file::persist;
 use essaim_service::report::Error;
-use essaim_store::Hashes;
+use essaim_store::{Hashes, SoftwareCache};
 use rayon::prelude::*;
 use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
 
+use super::elf::RPATH;
 use super::item::{Content, Item, hash, places};
 use super::libraries::Libraries;
 use super::listing::Source;
@@ -36,14 +39,33 @@ const LAYER_FILES: usize = 8_000;
 const PADDED_BYTES: usize = 255;
 /// Time in which a disk may give two changes of a file the same time.
 const TICK: Duration = Duration::from_millis(20);
-/// Extension of the empty file whose time is that of the last use of a layer or a record.
-const USED: &str = "used";
 
-/// Packed layer.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// Packed layer. Its file is named by its content, so records share equal layers.
+#[derive(Clone, Debug)]
 pub struct Layer {
     pub blob: BlobRef,
     pub path: PathBuf,
+    /// Open file, which keeps the layer in the cache.
+    pub file: Arc<File>,
+}
+
+impl Layer {
+    fn path(folder: &Path, blob: BlobRef) -> PathBuf {
+        folder.join(format!("layer-{}", blob.id))
+    }
+
+    /// Opens a layer in `folder`, unless it is missing or cut off.
+    fn open(folder: &Path, blob: BlobRef) -> Option<Layer> {
+        let path = Layer::path(folder, blob);
+        let file = Arc::new(SoftwareCache::hold(&path).ok()?);
+        (file.metadata().ok()?.len() == blob.len).then_some(Layer { blob, path, file })
+    }
+
+    /// True if the file has the content that its name promises. `hashes` then knows it.
+    fn is_intact(&self, hashes: &Hashes) -> bool {
+        let content = Blob::File { file: Arc::clone(&self.file), offset: 0, len: self.blob.len };
+        hashes.name(&content).is_ok_and(|name| name == self.blob)
+    }
 }
 
 /// Path, version and length of an entry. One that is [gone](Kind::Gone) has no version.
@@ -56,7 +78,13 @@ pub struct Record {
     /// Settled versions of the files, by those of their states on the disk.
     versions: HashMap<u64, u64>,
     /// Layers with their entries, the latest first.
-    layers: Vec<(Layer, Vec<Packed>)>,
+    layers: Vec<(BlobRef, Vec<Packed>)>,
+    /// The same layers, once they have been opened.
+    #[serde(skip)]
+    open: Vec<Layer>,
+    /// Lock that lets other processes wait until this one has packed.
+    #[serde(skip)]
+    turn: Option<File>,
     #[serde(skip)]
     path: PathBuf,
     #[serde(skip)]
@@ -69,31 +97,68 @@ fn not_written(path: &Path, error: &io::Error) -> Error {
 }
 
 impl Record {
-    /// Reads the record of a source among the folders `sent`. A damaged one costs only time.
+    /// Reads the record of a source among the folders `sent`. A damaged one costs only time. `home` is the
+    /// home folder of the job.
     ///
     /// # Errors
     /// Returns an error if there is no folder for it.
-    pub fn of(source: &Source, sent: &[String]) -> Result<Record, Error> {
-        let folder =
-            place::of(Place::Cache).unwrap_or_else(private_files::temporary_place).join("software");
-        private_files::folder(&folder).map_err(|error| not_written(&folder, &error))?;
+    pub fn of(source: &Source, sent: &[String], home: &Path) -> Result<Record, Error> {
+        let cache = SoftwareCache::of_user();
+        let folder = cache.dir();
+        cache.serve(home).map_err(|error| not_written(folder, &error))?;
         let sent = if matches!(source, Source::Command(_)) { &[] } else { sent };
         let path =
-            folder.join(format!("record-{:016x}", hash((env!("CARGO_PKG_VERSION"), source, sent))));
-        let record =
-            whole::read(&path, bounds::BLOB_BYTES).ok().and_then(|it| decode(&it, it.len()).ok());
-        Ok(Record { path, is_padded: source.is_padded(), ..record.unwrap_or_default() })
+            folder.join(format!("source-{:016x}", hash((env!("CARGO_PKG_VERSION"), source, sent))));
+        let stored = Record::read(&path);
+        let mut record = Record { path, is_padded: source.is_padded(), ..stored };
+        if record.layers.is_empty() {
+            record.libraries = record.take_turn()?;
+        }
+        Ok(record)
+    }
+
+    fn read(path: &Path) -> Record {
+        let bytes = whole::read(path, bounds::BLOB_BYTES).unwrap_or_default();
+        decode(&bytes, bytes.len()).unwrap_or_default()
+    }
+
+    /// Waits for other processes that pack the source, and adopts their layers. Returns the libraries that they have found.
+    fn take_turn(&mut self) -> Result<Libraries, Error> {
+        let turn = SoftwareCache::turn(&self.path);
+        self.turn = Some(turn.map_err(|error| not_written(&self.path, &error))?);
+        let stored = Record::read(&self.path);
+        self.versions.extend(stored.versions);
+        self.layers = stored.layers;
+        Ok(stored.libraries)
+    }
+
+    /// Settles `items`, and returns the entries that have to be packed. If there are any, this process has the turn.
+    ///
+    /// # Errors
+    /// Returns an error if a file cannot be read, or if the cache cannot be written.
+    pub fn lacking(&mut self, items: &mut [Item]) -> Result<Vec<Item>, Error> {
+        if self.turn.is_none() && self.has_to_read(items) {
+            self.take_turn()?;
+        }
+        self.settle(items)?;
+        let new = self.keep_useful(items);
+        if new.is_empty() || self.turn.is_some() {
+            return Ok(new);
+        }
+        self.take_turn()?;
+        Ok(self.keep_useful(items))
+    }
+
+    /// True if a file among some entries that are not settled has an unknown state.
+    fn has_to_read(&self, items: &[Item]) -> bool {
+        items.iter().any(|item| {
+            matches!(item.content, Content::File(..)) && !self.versions.contains_key(&item.version)
+        })
     }
 
     /// [Settles](Item::settle) the versions of all entries.
-    ///
-    /// # Errors
-    /// Returns an error if a file cannot be read.
-    pub fn settle(&mut self, items: &mut [Item]) -> Result<(), Error> {
-        let is_new = |item: &Item| {
-            matches!(item.content, Content::File(..)) && !self.versions.contains_key(&item.version)
-        };
-        if items.iter().any(is_new) {
+    fn settle(&mut self, items: &mut [Item]) -> Result<(), Error> {
+        if self.has_to_read(items) {
             std::thread::sleep(TICK);
         }
         let settled =
@@ -103,10 +168,10 @@ impl Record {
     }
 
     /// Forgets the layers that are missing, or mostly out of date. Returns the entries that the others need to make `items`.
-    pub fn keep_useful(&mut self, items: &[Item]) -> Vec<Item> {
+    fn keep_useful(&mut self, items: &[Item]) -> Vec<Item> {
         let now: HashMap<&str, u64> =
             items.iter().map(|item| (item.path.as_str(), item.version)).collect();
-        self.layers.retain(|(layer, entries)| {
+        self.layers.retain(|(_, entries)| {
             let weight = |(_, _, len): &Packed| len + 1;
             let valid: u64 = entries
                 .iter()
@@ -114,11 +179,13 @@ impl Record {
                 .map(weight)
                 .sum();
             2 * valid > entries.iter().map(weight).sum()
-                && layer.path.metadata().is_ok_and(|about| about.len() == layer.blob.len)
         });
         if self.layers.len() > 2 * LAYERS {
             self.layers.clear();
         }
+        let folder = self.path.parent().unwrap_or(&self.path);
+        self.open = self.layers.iter().filter_map(|(blob, _)| Layer::open(folder, *blob)).collect();
+        self.layers.retain(|(blob, _)| self.open.iter().any(|layer| layer.blob == *blob));
         let shown = self
             .layers
             .iter()
@@ -170,18 +237,23 @@ impl Record {
                 .into_par_iter()
                 .map(pack)
                 .collect::<Result<Vec<_>, Error>>()?;
-            self.layers.splice(0..0, layers);
+            // A change that was undone and made again gives a layer that is there already.
+            let is_other = |blob| layers.iter().all(|(layer, _)| layer.blob != blob);
+            self.open.retain(|layer| is_other(layer.blob));
+            self.layers.retain(|(blob, _)| is_other(*blob));
+            self.open.splice(0..0, layers.iter().map(|(layer, _)| layer.clone()));
+            self.layers
+                .splice(0..0, layers.into_iter().map(|(layer, entries)| (layer.blob, entries)));
         }
-        let used = self.layers.iter().map(|(layer, _)| &layer.path).chain([&self.path]);
-        let stored =
-            { used }.try_for_each(|path| private_files::write(&path.with_extension(USED), b"."));
+        let used = self.open.iter().map(|layer| &layer.path).chain([&self.path]);
+        let stored = { used }.try_for_each(|path| SoftwareCache::note_use(path));
         stored
             .and_then(|()| private_files::replace(&self.path, &encode(&self)))
             .map_err(|error| not_written(folder, &error))?;
         if !new.is_empty() {
-            remove_unused(folder);
+            SoftwareCache::of_user().trim();
         }
-        Ok(self.layers.into_iter().map(|(layer, _)| layer).collect())
+        Ok(self.open)
     }
 
     /// Writes one layer into `folder`.
@@ -205,8 +277,8 @@ impl Record {
                 check_names([item.path.trim_end_matches('/')].into_iter()).map(drop)
             })
             .map_err(|path| bad_name(&path))?;
-        let draft =
-            tempfile::NamedTempFile::with_prefix_in("layer-", folder).map_err(not_written)?;
+        let draft = NamedTempFile::with_prefix_in("layer-", folder).map_err(not_written)?;
+        let _held = SoftwareCache::hold(draft.path()).map_err(not_written)?;
         let (mut to, mut index, mut all) =
             (BufWriter::with_capacity(1 << 20, draft.as_file()), Vec::new(), Vec::new());
         let mut add = |path: &str, len| {
@@ -230,15 +302,18 @@ impl Record {
                     write(text.replace(ENVIRONMENT_FOLDER, "").as_bytes())?
                 }
                 Content::File(file, modified) if item.len <= bounds::BLOB_BYTES => {
-                    let bytes = whole::read(file, bounds::BLOB_BYTES)
+                    let mut bytes = whole::read(file, bounds::BLOB_BYTES)
                         .map_err(|error| unreadable(file.as_os_str(), &error))?;
+                    if let Some(tag) = item.runpath_at.and_then(|at| bytes.get_mut(at as usize)) {
+                        *tag = RPATH;
+                    }
                     about = About { modified: *modified, ..self.describe(&bytes, sent, about) };
                     write(&bytes)?
                 }
                 Content::File(file, _) => {
                     let mut from =
                         File::open(file).map_err(|error| unreadable(file.as_os_str(), &error))?;
-                    io::copy(&mut from, &mut to).map_err(not_written)?
+                    copy(&mut from, &mut to, item.runpath_at).map_err(not_written)?
                 }
             };
             add(&item.path, len)?;
@@ -250,15 +325,7 @@ impl Record {
             .and_then(|()| to.flush())
             .map_err(not_written)?;
         drop(to);
-        let (file, path) =
-            draft.as_file().sync_data().and_then(|()| Ok(draft.keep()?)).map_err(not_written)?;
-        let len = file.metadata().map_err(not_written)?.len();
-        Ok(Layer {
-            blob: hashes
-                .name(&Blob::File { file: Arc::new(file), offset: 0, len })
-                .map_err(not_written)?,
-            path,
-        })
+        keep(draft, folder, hashes).map_err(not_written)
     }
 
     /// Adds the places in a content that lead into the folders `sent`. A binary file has only those that conda has padded.
@@ -277,15 +344,28 @@ impl Record {
     }
 }
 
-/// Removes the layers and the records that no job can need any more. The next look tries again after an error.
-fn remove_unused(folder: &Path) {
-    let age = |path: &Path| path.metadata().ok()?.modified().ok()?.elapsed().ok();
-    for path in fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()) {
-        if age(&path.with_extension(USED))
-            .or_else(|| age(&path))
-            .is_some_and(|age| age.as_secs() > bounds::KEEP_SECONDS.into())
-        {
-            let _ = fs::remove_file(path);
-        }
+/// Copies a file, whose RUNPATH becomes an RPATH if the offset of its tag is given. Returns the number of bytes.
+fn copy(from: &mut File, to: &mut impl Write, runpath_at: Option<u64>) -> io::Result<u64> {
+    let mut len = 0;
+    if let Some(at) = runpath_at {
+        len = io::copy(&mut (&*from).take(at).chain(&[RPATH][..]), to)?;
+        from.seek_relative(1)?;
     }
+    Ok(len + io::copy(from, to)?)
+}
+
+/// Makes a complete draft a layer in `folder`, unless that has an equal one.
+fn keep(draft: NamedTempFile, folder: &Path, hashes: &Hashes) -> io::Result<Layer> {
+    let len = draft.as_file().metadata()?.len();
+    let blob = Blob::File { file: Arc::new(draft.reopen()?), offset: 0, len }.name()?;
+    let path = Layer::path(folder, blob);
+    // Another job may just have opened an equal layer, whose file must not be replaced.
+    let _turn = SoftwareCache::turn(&path)?;
+    let intact = || Layer::open(folder, blob).filter(|layer| layer.is_intact(hashes));
+    if let Some(layer) = intact() {
+        return Ok(layer);
+    }
+    draft.as_file().sync_data()?;
+    persist(draft, &path)?;
+    intact().ok_or_else(|| io::Error::other("a layer cannot be read back"))
 }

@@ -10,12 +10,14 @@ mod files;
 mod gpus;
 mod jobs;
 mod large;
+mod libraries;
 mod logs;
 mod losses;
 mod machines;
 mod memory;
 mod shells;
 mod software;
+mod space;
 mod steps;
 
 use std::fs;

@@ -14,7 +14,7 @@ use super::{author, fails, open_folder, private, text, worker};
 const GREET: &str = "echo $1 $(cat PREFIX/share/word $(tr -d '\\0' <PREFIX/lib/padded))\n";
 
 /// Creates an environment like those of conda, with the command `greet`.
-fn conda(world: &World) -> PathBuf {
+pub(super) fn conda(world: &World) -> PathBuf {
     let prefix = open_folder(world, "env");
     let path = prefix.to_str().unwrap();
     for folder in ["conda-meta", "share", "lib"] {
