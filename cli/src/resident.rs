@@ -7,8 +7,8 @@ use essaim_base::machine::all_cpus;
 use essaim_net::{self as net, SwarmName};
 use essaim_node::sandbox::{self, Kind};
 use essaim_node::{JobStatus, LendingLimit, Node, NodeExt, Status, Terms, Whose};
-use essaim_service::Service;
 use essaim_service::control::Lending;
+use essaim_service::{Service, ServiceExt};
 use essaim_store::Home;
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -42,12 +42,12 @@ pub struct Until {
 
 impl Until {
     /// Waits until the node has to leave, and returns the reason.
-    async fn due(self, node: &Node) -> String {
+    async fn due(self, node: &Node, service: Service) -> String {
         let Until { end, idle } = self;
         let leaving = end.map(|end| end - LEAVING.min((end - Instant::now()) / 2));
         tokio::select! {
             () = at(leaving) => "its time is nearly over".to_owned(),
-            time = idle_for(node, idle) => format!("it has had no work for {}", exact_duration(time)),
+            time = idle_for(node, &service, idle) => format!("it has had no work for {}", exact_duration(time)),
         }
     }
 }
@@ -60,8 +60,9 @@ async fn at(time: Option<Instant>) {
     }
 }
 
-/// Waits until a node has run no chunk, and has had no job of its user, for a time. Returns the time.
-async fn idle_for(node: &Node, time: Option<Duration>) -> Duration {
+/// Waits until a node has run no chunk, and has had no job of its user, for a time. Returns the time. The node
+/// then accepts no more steps.
+async fn idle_for(node: &Node, service: &Service, time: Option<Duration>) -> Duration {
     let Some(time) = time else { return std::future::pending().await };
     let (mut status, mut chunks_run) = (node.status(), 0);
     loop {
@@ -71,7 +72,10 @@ async fn idle_for(node: &Node, time: Option<Duration>) -> Duration {
         let busy = async { status.wait_for(is_busy).await.map(|now| now.chunks_run) };
         match tokio::time::timeout(time, busy).await {
             Ok(Ok(now)) => chunks_run = now,
-            _ if node.open_jobs(1).await.is_empty() && !node.timeline().await.is_open => {
+            _ if node.open_jobs(1).await.is_empty()
+                && !node.timeline().await.is_open
+                && service.finish_unless_reserved() =>
+            {
                 return time;
             }
             _ => {}
@@ -128,7 +132,8 @@ impl Resident<'_> {
         let server = http::show(console, listener, &service, options, Owner::Api).await?;
         link.inspect(|link| invite::report(console, link));
         let (status, mut visits, mut runs) = (node.status(), Visits::new(server), JoinSet::new());
-        let (mut reported, mut due) = (Status::default(), std::pin::pin!(until.due(&node)));
+        let (mut reported, mut due) =
+            (Status::default(), std::pin::pin!(until.due(&node, service.clone())));
         let mut report = tokio::time::interval(STATUS_EVERY);
         let reason = loop {
             tokio::select! {

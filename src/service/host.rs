@@ -63,6 +63,8 @@ pub struct Host {
     jobs: Mutex<HashMap<JobId, Held>>,
     /// Lock that is shared while a job is opened.
     opening: RwLock<()>,
+    /// Lock that is shared by the clients that prepare a step, or wait for one.
+    pub reservations: RwLock<()>,
     stage: watch::Sender<Stage>,
     pub guests: mpsc::Sender<Guest>,
     arrivals: tokio::sync::Mutex<mpsc::Receiver<Guest>>,
@@ -103,6 +105,7 @@ impl Host {
             swarm: swarm.clone(),
             jobs: Mutex::default(),
             opening: RwLock::default(),
+            reservations: RwLock::default(),
             stage: watch::Sender::new(Stage::Running),
             guests,
             arrivals: arrivals.into(),
@@ -124,11 +127,11 @@ impl Host {
         Ok(host)
     }
 
-    /// Returns the encoded reply to any call but [`Call::Open`] and [`Call::Step`].
+    /// Returns the encoded reply to any call but [`Call::Open`], [`Call::Step`] and [`Call::Reserve`].
     pub async fn answer(&self, call: Call) -> Vec<u8> {
         let (node, net) = (&self.node, self.node.net());
         match call {
-            Call::About | Call::Open(..) | Call::Step(..) => {
+            Call::About | Call::Open(..) | Call::Step(..) | Call::Reserve => {
                 reply(Ok(About { invites: node.tabs().status().is_invited, ..self.about.clone() }))
             }
             Call::Control(request) => reply(Ok(json!(self.respond(request).await).to_string())),

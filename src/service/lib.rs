@@ -32,7 +32,7 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
 
-use self::control::{Request, Response};
+use self::control::{Connection, Request, Response};
 use self::host::Host;
 use self::messages::{Call, Opening, reply_of};
 use crate::remote::{Hosts, Ssh};
@@ -295,6 +295,22 @@ pub impl Service {
                 client::open(self.about.home.as_ref(), opening, self.cores).await
             }
         }
+    }
+
+    /// Keeps the node of another process from leaving for lack of work, while the returned connection is open. Returns
+    /// `None` if that node takes no steps any more.
+    async fn reserve(&self) -> Option<Connection> {
+        let (reply, node) =
+            client::exchange(self.about.home.as_ref(), &Call::Reserve).await.ok()?;
+        reply_of::<bool>(&reply).ok()?.then_some(node)
+    }
+
+    /// Calls [`Service::finish`] and returns true, unless a client prepares a step or waits for one.
+    fn finish_unless_reserved(&self) -> bool {
+        let Some(host) = &self.host else { return false };
+        let Ok(_unreserved) = host.reservations.try_write() else { return false };
+        host.finish();
+        true
     }
 
     /// Gives a step to the node of another process. Returns `None` if that takes no steps any more.

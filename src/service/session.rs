@@ -48,6 +48,7 @@ async fn answer(host: Arc<Host>, mut client: Connection, is_embedded: bool) -> i
         Call::Step(parcel, order, cores) => {
             return super::steps::answer(&host, client, *parcel, order, cores).await;
         }
+        Call::Reserve => return super::steps::reserve(&host, client).await,
         call => return send(&mut client, &host.answer(call).await).await,
     };
     let is_transient = matches!(opening, Opening::Submit(_, Continuing::Transient));

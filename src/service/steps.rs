@@ -24,6 +24,16 @@ const NEWS: usize = 16;
 /// Number of bytes by which the order for a step is longer than its entry, at most.
 const ORDER_BYTES: usize = 64;
 
+/// Keeps the node for a client that prepares a step, until that closes the connection.
+pub async fn reserve(host: &Host, mut client: Connection) -> io::Result<()> {
+    let _reservation = host.reservations.read().await;
+    send(&mut client, &reply(Ok(!host.is_leaving()))).await?;
+    tokio::select! {
+        read = client.read_u8() => read.map(drop),
+        () = host.closed() => Ok(()),
+    }
+}
+
 /// Runs a step until it ends, or its client closes the connection.
 pub async fn answer(
     host: &Arc<Host>,
@@ -32,6 +42,7 @@ pub async fn answer(
     order: StepOrder,
     cores: u16,
 ) -> io::Result<()> {
+    let _reservation = host.reservations.read().await;
     if host.is_leaving() {
         return send(&mut client, &reply(Ok(false))).await;
     }

@@ -167,6 +167,8 @@ impl Exec {
         service: &Service,
         stdin: &mut dyn Read,
     ) -> Result<Option<StepOutput<'_>>, Error> {
+        // Reading standard input and packing the software can take any time.
+        let Some(reservation) = service.reserve().await else { return Ok(None) };
         let (work, has_read) = self.job(&service.home(), stdin)?;
         let paths = |is_log| {
             self.targets
@@ -192,6 +194,7 @@ impl Exec {
         let Some(mut running) = service.step(work, order).await? else {
             return if has_read { Err(gone()) } else { Ok(None) };
         };
+        drop(reservation);
         let (mut streams, mut waited) = (Streams::new(&self.reporter)?, 0);
         let end = loop {
             match running.next().await.ok_or_else(gone)? {

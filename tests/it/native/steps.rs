@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
@@ -490,6 +490,26 @@ fn the_node_of_the_steps_ends_by_itself() {
     assert_eq!(pipeline.nodes().len(), 1);
     until("the node has ended", || pipeline.nodes().is_empty());
     assert_eq!(fs::read_dir(pipeline.home().join("jobs")).unwrap().count(), 0);
+}
+
+#[test]
+fn the_node_stays_for_as_long_as_a_step_is_being_prepared() {
+    let prepare = |pipeline: &Pipeline| {
+        let mut command = pipeline.shell(&["--out", "out"], "cat >out");
+        let mut step = Process(command.stdin(Stdio::piped()).spawn().unwrap());
+        // No pipe holds this much, so the step has its node afterwards.
+        step.0.stdin.as_mut().unwrap().write_all(&noise(2 << 20)).unwrap();
+        assert_eq!(pipeline.nodes().len(), 1);
+        step
+    };
+    let patient = Pipeline::new(0);
+    let mut step = prepare(&patient);
+    let later = Pipeline::new(0);
+    prepare(&later).0.kill().unwrap();
+    until("the later node, whose step was killed, has ended", || later.nodes().is_empty());
+    drop(step.0.stdin.take());
+    assert!(step.0.wait().unwrap().success());
+    assert!(fs::read(patient.path("out")).unwrap() == noise(2 << 20));
 }
 
 #[test]
