@@ -1,16 +1,21 @@
 //! Arguments of the command `essaim exec`.
 
 use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use essaim_jobs::archive::INDEX_BYTES;
+use essaim_jobs::bounds::DATA_FILES;
 use essaim_net::SwarmName;
 use essaim_run::{Choices, ExecFiles, InputOptions, JobSpec, Row, Settings, SettingsExt, TABLE};
 use essaim_worker::native::in_path;
 
 use super::ThisMachine;
 use super::job::{JobOptions, argument};
-use crate::fail::Fail;
+use crate::fail::{Fail, cannot};
+use crate::format::size;
 
 /// Options of `essaim run` that a step has, too, each with its help here.
 const ROWS: [(&str, &str); 11] = [
@@ -75,6 +80,12 @@ pub struct Exec {
     /// Give the command these files and folders, under the same relative paths
     #[arg(long = "in", value_name = "PATH", num_args = 0..)]
     pub inputs: Vec<String>,
+    /// Give the command the paths that FILE lists, too, as --in does
+    ///
+    /// This is for more names than fit on a command line. FILE has one per line, or a zero byte
+    /// after each, as `find -print0` writes them.
+    #[arg(long = "in-from", value_name = "FILE", hide_short_help = true)]
+    pub input_lists: Vec<PathBuf>,
     /// Save these files and folders if the command succeeds; a missing one is an error
     ///
     /// A folder that exists here keeps the files that the command has not written. `.` also
@@ -191,11 +202,30 @@ impl Exec {
     }
 
     /// Returns the files of the step.
-    pub fn files(&self) -> ExecFiles {
-        ExecFiles {
-            inputs: self.inputs.clone(),
-            outputs: self.outputs.clone(),
-            logs: self.logs.clone(),
+    ///
+    /// # Errors
+    /// Returns an error if a list of inputs cannot be read.
+    pub fn files(&self) -> Result<ExecFiles, Fail> {
+        let mut inputs = self.inputs.clone();
+        for list in &self.input_lists {
+            let hint = "--in-from takes a text file with one path per line";
+            inputs.extend(paths_in(list).map_err(|error| cannot("read", list, error, hint))?);
         }
+        Ok(ExecFiles { inputs, outputs: self.outputs.clone(), logs: self.logs.clone() })
     }
+}
+
+/// Returns the paths that a file lists.
+fn paths_in(list: &Path) -> io::Result<Vec<String>> {
+    let most = INDEX_BYTES as u64;
+    let text = io::read_to_string(File::open(list)?.take(most + 1))?;
+    if text.len() > INDEX_BYTES {
+        return Err(io::Error::other(format!("it has more than {}", size(most))));
+    }
+    let end = if text.contains('\0') { '\0' } else { '\n' };
+    let paths = text.split(end).filter(|path| !path.is_empty());
+    if paths.clone().count() > DATA_FILES {
+        return Err(io::Error::other(format!("it has more than {DATA_FILES} paths")));
+    }
+    Ok(paths.map(str::to_owned).collect())
 }

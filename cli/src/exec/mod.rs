@@ -53,7 +53,7 @@ async fn run(console: Console, options: &NodeOptions, args: &args::Exec) -> Resu
     let mut node = StepNode::of(console, options, args)?;
     let choices = args.choices(&node.swarm())?;
     let needs = (choices.limits.memory_bytes, choices.more.gpus > 0);
-    let step = Exec::new(choices, &args.files(), args.step.clone(), console.reporter())?;
+    let step = Exec::new(choices, &args.files()?, args.step.clone(), console.reporter())?;
     let mut stdin: Box<dyn Read> = match args.no_stdin || io::stdin().is_terminal() {
         true => Box::new(io::empty()),
         false => Box::new(Watched(Some(console))),

@@ -477,6 +477,24 @@ fn a_full_disk_leaves_no_part_of_an_output() {
 }
 
 #[test]
+fn a_file_can_list_the_inputs() {
+    let pipeline = Pipeline::new(0);
+    let write = |name, text: &str| fs::write(pipeline.path(name), text).unwrap();
+    for name in ["a", "b c", "d\ne", "f"] {
+        write(name, "");
+    }
+    write("lines", "a\n\nb c");
+    write("zeros", "d\ne\0");
+    let words = ["--in-from", "lines", "--in-from", "zeros", "--in", "f"];
+    assert_eq!(pipeline.run(&words, "printf '%s|' *").well().stdout, b"a|b c|d\ne|f|");
+    write("many", &"a\n".repeat(70_000));
+    for (list, reason) in [("none", "No such"), ("many", "65536 paths"), ("/dev/zero", "more than")]
+    {
+        fails(&pipeline.run(&["--in-from", list], "true"), &[list, reason, "hint:"]);
+    }
+}
+
+#[test]
 fn a_step_that_wants_more_cores_than_any_machine_has_gets_the_largest() {
     let ran = Pipeline::new(1).run(&["--cores", "99"], "echo $OMP_NUM_THREADS").well();
     assert!(ran.stderr.contains("gets only 1 of its cores"), "{}", ran.stderr);
