@@ -63,7 +63,7 @@ pub use authoring::handover::Handed;
 pub use authoring::job_handle::{End, Job, JobExt, OpenJob, Progress, ProgressExt};
 pub use authoring::own_nodes::{StartedNode, runs_here, started_here};
 pub use authoring::reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
-pub use authoring::step::{NewStep, StepEnd, StepNews, save_output};
+pub use authoring::step::{NewStep, StartingHosts, StepEnd, StepNews, save_output};
 pub use authoring::survey::{SurveyPurpose, SurveyedJob, onlooker, survey};
 pub use config::{Config, StartError, Volunteering};
 pub use coordinator_free::message::Reason;
@@ -455,6 +455,12 @@ pub impl Node {
     async fn expect_loss(&self, peers: Vec<NodeId>) {
         // A node that has ended hands nothing over.
         let _ = self.commands.send(Command::Ending(peers)).await;
+    }
+
+    /// Names hosts that will take steps, for the messages about those.
+    async fn expect_hosts(&self, hosts: StartingHosts) {
+        // A node that has ended has no steps.
+        let _ = self.commands.send(Command::ExpectHosts(hosts)).await;
     }
 
     /// Pushes a step into an open job. Its channels tell what becomes of it.

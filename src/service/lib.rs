@@ -25,8 +25,8 @@ use easy_ext::ext;
 use essaim_jobs::{JobId, NodeId};
 use essaim_net::SwarmName;
 use essaim_node::{
-    Bottleneck, Engagement, Excerpt, Finding, Job, LogReader, NewJob, Node, Person, StepEnd,
-    StepNews, Submission, SubmitError, Timeline, WorkReport,
+    Bottleneck, Engagement, Excerpt, Finding, Job, LogReader, NewJob, Node, NodeExt, Person,
+    StepEnd, StepNews, Submission, SubmitError, Timeline, WorkReport,
 };
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -124,7 +124,9 @@ impl Service {
             self.host.as_ref().ok_or_else(|| Error::new("no node has started", "report it"))?;
         let hosts = Hosts::start(host.node.net(), ssh, reporter)?;
         let first = hosts.first();
+        let starting = hosts.starting();
         host.add_hosts(hosts);
+        host.node.expect_hosts(starting).await;
         if self.cores() == 0 && !first.await {
             let hint = "see the messages about the hosts, or let this machine's cores work, too";
             return Err(Error::new("no host has a worker", hint));

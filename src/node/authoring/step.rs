@@ -19,6 +19,9 @@ use tokio::task::spawn_blocking;
 use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::running::source::{Lack, Source};
 
+/// Function that returns the names of the hosts whose workers are still starting.
+pub type StartingHosts = Box<dyn Fn() -> Vec<String> + Send + Sync>;
+
 /// Step for an open job.
 #[derive(Debug)]
 pub struct NewStep {
@@ -47,6 +50,8 @@ pub enum StepNews {
     Again(Diagnostic),
     /// The step gets only this many cores, because no machine has more.
     Shrunk(u16),
+    /// The step has run on this machine, because the others are still joining.
+    Joining(Diagnostic),
     /// No machine takes the steps of the job.
     Waiting {
         /// Label of each machine that has told its reason, with that.

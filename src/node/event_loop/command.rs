@@ -13,7 +13,7 @@ use tracing::Instrument;
 
 use super::{EventLoop, spans};
 use crate::authoring::job_handle::OpenJob;
-use crate::authoring::step::NewStep;
+use crate::authoring::step::{NewStep, StartingHosts};
 use crate::job::AuthorSide;
 use crate::lending::people::Person;
 use crate::log_book::{Excerpt, LogReader};
@@ -50,6 +50,8 @@ pub enum Command {
     Logs(LogReader, oneshot::Sender<Option<(Vec<Excerpt>, LogReader)>>),
     /// Pushes a step into an open job of this node's user.
     Step(Box<NewStep>),
+    /// Names hosts that will take steps.
+    ExpectHosts(StartingHosts),
     /// Asks for the latest steps of this node's user.
     Timeline(oneshot::Sender<Timeline>),
     /// Offers later jobs to the given peers alone.
@@ -100,6 +102,7 @@ impl EventLoop {
                 answer(reply, self.logs.read(&self.ctx, &mut reader).map(|read| (read, reader)));
             }
             Command::Step(step) => self.steps.push(&self.ctx, *step),
+            Command::ExpectHosts(hosts) => self.steps.latecomers.hosts.push(hosts),
             Command::Timeline(reply) => answer(reply, self.steps.timeline(&self.ctx)),
             Command::OnlyWith(peers) => self.announcer.only = Some(peers),
             Command::Revoke(statement, told) => {

@@ -40,6 +40,7 @@ mod history;
 mod incoming;
 mod joining;
 mod kept;
+mod latecomers;
 mod logs;
 mod opening;
 mod outputs;

@@ -16,12 +16,13 @@ use essaim_store::{InputsExt, SealedOutput, SealedOutputExt};
 use futures::future::{AbortHandle, abortable};
 
 use super::context::{Context, TaskEvent};
+use super::latecomers::Latecomers;
 use super::stepping;
 use crate::authoring::step::{NewStep, StepEnd, StepNews, fetch_output};
 use crate::job::JobState;
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
-use crate::observing::timeline::{Chronicle, StepRun, Timeline};
+use crate::observing::timeline::{Chronicle, Delay, StepRun, Timeline};
 use crate::running::source::{Lack, Source};
 use crate::running::witnesses;
 use crate::wire::Added;
@@ -54,6 +55,7 @@ pub(super) struct Steps {
     /// Time of the latest call of [`Steps::tend`].
     tended: Duration,
     chronicle: Chronicle,
+    pub(super) latecomers: Latecomers,
 }
 
 struct OpenJob {
@@ -216,6 +218,9 @@ impl Steps {
         (run.shown.ran, self.is_changed) = (Some(ctx.node.now().as_secs_f64()), true);
         let most = ctx.jobs.get(&id.0).map_or(0, |state| state.spec.limits.output_bytes);
         self.placer.on_result(run.step, worker);
+        if worker == ctx.node.me {
+            self.latecomers.on_run_here(ctx, step);
+        }
         match leaf {
             Leaf::Failed(note) => {
                 run.failure = Some((note, ctx.node.now()));
@@ -434,7 +439,15 @@ impl Steps {
         }
         let runs = self.runs.iter().filter(|(_, run)| !run.is_queued);
         let runs = runs.map(|((job, _), run)| (&run.shown, cores(job)));
-        self.chronicle.sample(time, machines.values().sum(), runs);
+        let mut used = self.jobs.iter().filter(|(_, job)| job.steps > 0);
+        let delay = if used.all(|(id, _)| !self.latecomers.of(ctx, id).is_empty()) {
+            Delay::Joining
+        } else if self.placer.waiting(seats) > 0 {
+            Delay::Waiting
+        } else {
+            Delay::None
+        };
+        self.chronicle.sample(time, machines.values().sum(), runs, delay);
     }
 
     pub(super) fn timeline(&self, ctx: &Context) -> Timeline {

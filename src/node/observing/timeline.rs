@@ -57,13 +57,28 @@ pub struct StepRun {
     pub bytes_out: u64,
 }
 
+/// Reason why steps do not use more machines at some time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delay {
+    /// Each step has a machine.
+    None,
+    /// Some steps wait for a machine.
+    Waiting,
+    /// No other machine takes the steps yet, and some are joining.
+    Joining,
+}
+
 /// Record from which timelines are made.
 #[derive(Debug, Default)]
 pub struct Chronicle {
     ended: VecDeque<StepRun>,
     bytes: (u64, u64),
-    /// Seconds that cores have spent computing, waiting for files, and without a step.
-    spent: [f64; 3],
+    /// Seconds that cores have spent computing, waiting for files, free while steps were waiting, and free otherwise.
+    spent: [f64; 4],
+    /// Seconds in which there were steps.
+    seconds: f64,
+    /// Part of these seconds in which the other machines were joining.
+    joining_seconds: f64,
 }
 
 impl Chronicle {
@@ -80,6 +95,7 @@ impl Chronicle {
         time: Duration,
         cores: u32,
         runs: impl Iterator<Item = (&'a StepRun, u16)>,
+        delay: Delay,
     ) {
         let (mut computing, mut moving) = (0, 0);
         for (run, cores) in runs {
@@ -97,9 +113,14 @@ impl Chronicle {
             moving.min(cores.saturating_sub(computing))
         };
         let kept = 0.5_f64.powf(time.div_duration_f64(HALF_LIFE));
-        for (spent, cores) in
-            self.spent.iter_mut().zip([computing, moving, cores.saturating_sub(computing + moving)])
-        {
+        self.seconds = self.seconds * kept + time.as_secs_f64();
+        self.joining_seconds *= kept;
+        if delay == Delay::Joining {
+            self.joining_seconds += time.as_secs_f64();
+        }
+        let free = cores.saturating_sub(computing + moving);
+        let unfit = if delay == Delay::Waiting { free } else { 0 };
+        for (spent, cores) in self.spent.iter_mut().zip([computing, moving, unfit, free - unfit]) {
             *spent = *spent * kept + f64::from(cores) * time.as_secs_f64();
         }
     }
@@ -107,17 +128,27 @@ impl Chronicle {
     /// Returns a timeline with the ended runs, and with those that go on.
     pub fn timeline(&self, going: impl Iterator<Item = StepRun>) -> Timeline {
         let all: f64 = self.spent.iter().sum();
-        let [computing, moving, idle] = self.spent.map(|spent| spent / all);
+        let [computing, moving, unfit, idle] = self.spent.map(|spent| spent / all);
         let percent = |share: f64| (share * 100.0).round();
-        let limit = if all < 1.0 {
+        let limit = if self.joining_seconds > self.seconds / 2.0 {
+            format!(
+                "the other machines, which were still joining {} % of the time",
+                percent(self.joining_seconds / self.seconds)
+            )
+        } else if all < 1.0 {
             String::new()
         } else if computing >= BUSY {
             format!(
                 "the cores, which compute {} % of the time: more machines would help",
                 percent(computing)
             )
-        } else if moving >= idle {
+        } else if moving >= idle.max(unfit) {
             format!("the network: the cores wait for files {} % of the time", percent(moving))
+        } else if unfit >= idle {
+            format!(
+                "machines that are not ready for the waiting steps, or do not fit them: the cores are free {} % of the time",
+                percent(unfit)
+            )
         } else {
             format!(
                 "too few steps at once: the cores have none {} % of the time; raise -j, or split long steps",
@@ -143,7 +174,12 @@ mod tests {
     fn the_limit_is_what_the_cores_spend_their_time_on() {
         let limit = |runs: &[&StepRun]| {
             let mut chronicle = Chronicle::default();
-            chronicle.sample(Duration::from_secs(1), 4, runs.iter().map(|run| (*run, 1)));
+            chronicle.sample(
+                Duration::from_secs(1),
+                4,
+                runs.iter().map(|run| (*run, 1)),
+                Delay::None,
+            );
             chronicle.timeline(std::iter::empty()).limit
         };
         let fetching = StepRun { bytes_in: 1 << 20, ..StepRun::default() };
@@ -152,5 +188,17 @@ mod tests {
         assert!(limit(&[&computing, &fetching, &fetching]).contains("wait for files 50 %"));
         assert!(limit(&[&fetching]).contains("wait for files 100 %"));
         assert!(limit(&[&computing]).contains("have none 75 %"));
+    }
+
+    #[test]
+    fn more_steps_are_advised_only_if_nothing_delays_the_present_ones() {
+        let mut chronicle = Chronicle::default();
+        let mut limit = |seconds, delay| {
+            chronicle.sample(Duration::from_secs(seconds), 4, std::iter::empty(), delay);
+            chronicle.timeline(std::iter::empty()).limit
+        };
+        assert!(limit(1, Delay::Joining).contains("still joining 100 %"));
+        assert!(limit(3, Delay::Waiting).contains("not ready for the waiting steps"));
+        assert!(limit(9, Delay::None).contains("raise -j"));
     }
 }

@@ -212,6 +212,9 @@ impl Exec {
                     );
                     self.reporter.warn(&Diagnostic::new(message, ""), "fewer-cores");
                 }
+                StepUpdate::News(StepNews::Joining(text)) => {
+                    self.reporter.warn(&text, "still-joining")
+                }
                 StepUpdate::News(StepNews::Waiting { reasons, is_first, .. }) => {
                     waited += 1;
                     if is_first && waited == PATIENCE {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use essaim_base::machine::all_cpus;
 use essaim_jobs::NodeId;
 use essaim_net as net;
+use essaim_node::StartingHosts;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -90,6 +91,18 @@ impl Hosts {
         self.states.borrow().iter().any(|it| matches!(it, State::Starting(_) | State::Lost))
     }
 
+    /// Returns a function that names the hosts whose first worker has not joined yet.
+    pub(crate) fn starting(&self) -> StartingHosts {
+        let logins = self.logins.clone();
+        let states = self.states.subscribe();
+        Box::new(move || {
+            let states = states.borrow();
+            let hosts = logins.iter().zip(&*states);
+            let starting = hosts.filter(|(_, state)| matches!(state, State::Starting(_)));
+            starting.map(|(login, _)| login.to_string()).collect()
+        })
+    }
+
     /// Waits until a worker has joined, and returns true, or until none can.
     pub fn first(&self) -> impl Future<Output = bool> + use<> {
         let mut states = self.states.subscribe();
@@ -105,7 +118,7 @@ impl Hosts {
     /// which may stay connected for a moment.
     pub async fn dismiss(mut self) -> Vec<NodeId> {
         self.tasks.shutdown().await;
-        let states = self.states.borrow().clone();
+        let states = self.states.send_replace(vec![State::Ended; self.logins.len()]);
         let mut workers = Vec::new();
         for (login, state) in self.logins.iter().zip(states) {
             match state {

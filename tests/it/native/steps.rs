@@ -10,7 +10,9 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
 
 use essaim_test_support::native::{fails, open_folder, private, worker};
-use essaim_test_support::{Process, Ran, Worker, World, guest, noise, process, run, until};
+use essaim_test_support::{
+    Process, Ran, Worker, World, essaim, guest, noise, process, run, script, until, with_path,
+};
 use serde_json::Value;
 
 /// Author whose steps run in a folder of their own. The node that they start is killed with it.
@@ -499,6 +501,57 @@ fn a_step_that_wants_more_cores_than_any_machine_has_gets_the_largest() {
     let ran = Pipeline::new(1).run(&["--cores", "99"], "echo $OMP_NUM_THREADS").well();
     assert!(ran.stderr.contains("gets only 1 of its cores"), "{}", ran.stderr);
     assert_eq!(ran.stdout, b"1\n");
+}
+
+/// Stand-in for `ssh` whose host is the folder of this script. The login lasts until that has the file `go`.
+const SLOW_SSH: &str = r#"#!/bin/sh
+host=${0%/*}
+until [ -e "$host/go" ]; do [ -e "$0" ] || exit; sleep 0.05; done
+while [ "$1" != -- ]; do shift; done
+env -i HOME="$host" TMPDIR="$host" PATH="$host:/usr/bin:/bin" sh -c "$3"
+"#;
+
+#[test]
+fn steps_say_once_that_their_hosts_are_still_joining() {
+    let pipeline = Pipeline::new(0);
+    let host = open_folder(&pipeline.world, "host");
+    script(host.join("ssh"), SLOW_SSH);
+    std::os::unix::fs::symlink(essaim(), host.join("essaim")).unwrap();
+    let step = |pipeline: &Pipeline, cpus| {
+        let mut command = with_path(pipeline.world.at(&pipeline.home(), "exec"), host.clone());
+        command.args(["-n", "-S", "n1", "--cpus", cpus, "--", "sleep", "0.2"]);
+        command
+    };
+    let said = run(&mut step(&pipeline, "2"), b"").well().stderr;
+    assert!(said.contains("still joining\n  n1: ") && said.contains("--cpus 0"), "{said}");
+    until("the timeline has a limit", || {
+        assert_eq!(run(&mut step(&pipeline, "2"), b"").well().stderr, "");
+        pipeline.timeline()["limit"] != ""
+    });
+    let limit = pipeline.timeline()["limit"].to_string();
+    assert!(limit.contains("still joining"), "{limit}");
+
+    let patient = Pipeline::new(0);
+    let mut waiting = Process(step(&patient, "0").stderr(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(waiting.0.stderr.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().contains("waits for a machine")));
+    fs::write(host.join("go"), "").unwrap();
+    assert!(waiting.wait().unwrap().success());
+}
+
+#[test]
+fn a_step_says_that_the_worker_is_still_fetching_its_software() {
+    let pipeline = Pipeline::new(0);
+    let worker = worker(&pipeline.world, &[]);
+    fs::create_dir_all(pipeline.path("tools/bin")).unwrap();
+    fs::write(pipeline.path("tools/bin/large"), noise(4 << 20)).unwrap();
+    let words = ["--peer", &worker.address, "--upload", "16KiB", "--with", "./tools"];
+    let mut said = String::new();
+    until("a step speaks of the worker", || {
+        said = pipeline.run(&words, "true").well().stderr;
+        said.contains("still joining")
+    });
+    assert!(said.contains(&worker.peer[..8]) && said.contains("fetching"), "{said}");
 }
 
 #[test]
