@@ -1,6 +1,7 @@
 """Executor: starts one `essaim exec` per job, and reports its end."""
 
 import asyncio
+import errno
 import os
 import shlex
 import shutil
@@ -11,13 +12,21 @@ import threading
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Optional
+from typing import TYPE_CHECKING, Any, Optional
 
 from snakemake_interface_common.exceptions import WorkflowError
 from snakemake_interface_executor_plugins.executors.base import SubmittedJobInfo
 from snakemake_interface_executor_plugins.executors.real import RealExecutor
 from snakemake_interface_executor_plugins.executors.remote import RemoteExecutor
 from snakemake_interface_executor_plugins.settings import CommonSettings, ExecutorSettingsBase
+
+from . import _internals
+
+if TYPE_CHECKING:
+    from ._steps import Step
+
+# Length of the options for a step's inputs above which a file lists them. Linux limits a command line, usually to 2 MiB.
+_INPUT_CHARACTERS = 100_000
 
 
 # Snakemake reads these annotations, and knows only `Optional`.
@@ -51,6 +60,7 @@ class Executor(RemoteExecutor):
     """Runs the jobs of a workflow through essaim."""
 
     def __post_init__(self) -> None:
+        _internals.check()
         # Snakemake imports its plugins while it is being imported.
         from ._steps import Steps
 
@@ -81,16 +91,34 @@ class Executor(RemoteExecutor):
                 self.workflow.async_run(job.rule.cache.fetch(job))
                 self.report_job_success(info)
                 return
-            step = self._steps.of(job, lambda: self._arguments(job))
-            with tempfile.TemporaryFile() as stdin:
-                stdin.write(step.stdin)
-                stdin.seek(0)
-                process = subprocess.Popen([*self._command, *step.words], cwd=step.folder, stdin=stdin)
+            process = self._start(self._steps.of(job, lambda: self._arguments(job)))
         except (OSError, WorkflowError) as error:
             self.report_job_error(info, msg=f"{error}\n")
             return
         self._running.add(process)
         threading.Thread(target=self._report, args=(info, process), daemon=True).start()
+
+    def _start(self, step: "Step") -> subprocess.Popen[bytes]:
+        """Starts `essaim exec` for a step."""
+        inputs = [f"--in={path}" for path in step.inputs]
+        with tempfile.TemporaryFile() as stdin, tempfile.TemporaryFile() as listing:
+            stdin.write(step.stdin)
+            stdin.seek(0)
+            passed = []
+            if sum(map(len, inputs)) > _INPUT_CHARACTERS:
+                listing.writelines(os.fsencode(path) + b"\0" for path in step.inputs)
+                listing.seek(0)
+                passed = [listing.fileno()]
+                inputs = [f"--in-from=/dev/fd/{listing.fileno()}"]
+            try:
+                return subprocess.Popen([*self._command, *inputs, *step.words], cwd=step.folder, stdin=stdin, pass_fds=passed)
+            except OSError as error:
+                if error.errno != errno.E2BIG:
+                    raise
+                raise WorkflowError(
+                    "essaim: the outputs, logs and variables of the job do not fit on a command line\n"
+                    "  hint: name a folder with `directory()` instead of its files"
+                ) from None
 
     def _is_cached(self, job: Any) -> bool:
         """True if the outputs of a job are shared with other workflows, as `--cache` asks."""

@@ -1,44 +1,68 @@
-"""Main program of a step that starts Snakemake on a worker. Its standard input is an order of `_steps`, in JSON."""
+"""Main program of a step that starts Snakemake on a worker. Its standard input is a pickled order of `_steps`."""
 
 from __future__ import annotations
 
 import contextlib
-import json
 import logging
 import os
+import pickle
+import shlex
 import shutil
 import sys
+import tempfile
 from typing import Any
 
 import snakemake.cli
-from snakemake.io import is_flagged
+from snakemake.executors import local
 from snakemake.jobs import Job
 from snakemake.logging import logger
 from snakemake_interface_common.exceptions import WorkflowError
+
+from ._facts import LOCAL, Facts
+from ._values import Different
 
 # Target of the links that stand for files that were not sent. Patterns find their names, and reading them fails.
 _ABSENT = "/not sent: name this file among the inputs of the rule"
 
 
-def _guard(root: str, expected: list[tuple[str, dict[str, str], list[str]]]) -> None:
-    """Lets a job fail if its inputs differ from those at home. The Snakefile sees fewer files here."""
+def _guard(root: str, expected: list[Facts]) -> None:
+    """Gives each job the facts that it has at home, or lets it fail."""
     prepare = Job.prepare
 
-    async def check_first(job: Any) -> None:
-        found = [os.path.relpath(file, root) for file in job.input if not is_flagged(file, "sourcecache_entry")]
-        for rule, wildcards, inputs in expected:
-            if (rule, wildcards) == (job.rule.name, job.wildcards_dict) and sorted(found) != sorted(inputs):
-                raise WorkflowError(
-                    f"essaim: rule {rule} has other inputs on the worker, because they depend on files that it does not get\n"
-                    "  hint: run it on your own machine with `localrule: True`"
-                )
+    async def impose_first(job: Any) -> None:
+        try:
+            facts = next((facts for facts in expected if facts.describe(job)), None)
+            if not facts:
+                raise Different("a wildcard")
+            facts.impose(job, root)
+        except Different as difference:
+            raise WorkflowError(
+                f"essaim: in rule {job.rule.name}, {difference} differs on the worker, which has read the Snakefile again\n"
+                f"  hint: if you have edited the workflow during the run, start it again; otherwise {LOCAL}"
+            ) from None
         await prepare(job)
 
-    Job.prepare = check_first
+    def python(executor: Any) -> str:
+        with tempfile.NamedTemporaryFile(delete=False) as file:
+            pickle.dump((root, expected), file)
+        return shlex.join([sys.executable, "-m", f"{__package__}._job", file.name])
+
+    Job.prepare = impose_first
+    # In a group, Snakemake starts itself once more for each `run` rule.
+    local.Executor.get_python_executable = python
+
+
+def _member() -> None:
+    """Runs one job of a group. The arguments are a file of `_guard`, `-m snakemake`, and those for Snakemake."""
+    with open(sys.argv[1], "rb") as file:
+        _guard(*pickle.load(file))
+    del sys.argv[1:4]
+    snakemake.cli.main()
 
 
 def _main() -> None:
-    order, root = json.load(sys.stdin), os.getcwd()
+    order = pickle.load(sys.stdin.buffer)
+    root = os.getcwd()
     links = []
     for name in order["names"]:
         with contextlib.suppress(OSError):
@@ -47,7 +71,7 @@ def _main() -> None:
             links.append(name)
     paths = [word for option, each in order["paths"].items() for word in [option, *map(os.path.abspath, each)]]
     own = [os.path.abspath(os.path.join(order[name], ".snakemake")) for name in ["start", "folder"]]
-    _guard(root, order["inputs"])
+    _guard(root, order["facts"])
     os.makedirs(order["start"], exist_ok=True)
     os.chdir(order["start"])
     sys.dont_write_bytecode = True
@@ -72,4 +96,7 @@ def _main() -> None:
 
 
 if __name__ == "__main__":
-    _main()
+    if sys.argv[1:]:
+        _member()
+    else:
+        _main()

@@ -9,8 +9,8 @@ from __future__ import annotations
 import functools
 import glob
 import itertools
-import json
 import os
+import pickle
 import re
 import sys
 from collections.abc import Callable, Iterable, Iterator
@@ -22,6 +22,7 @@ from snakemake.shell import shell
 from snakemake_interface_common.exceptions import WorkflowError
 from snakemake_interface_executor_plugins.settings import DeploymentMethod
 
+from ._facts import LOCAL, Facts
 from ._shell import command_of, is_plain
 
 # Size in bytes up to which a file travels with each job that starts Snakemake, and the maximum number of such files.
@@ -52,14 +53,14 @@ _OPTIONAL = ["touch", "pipe", "service", "nodelocal"]
 # Variables with the number of threads that Snakemake sets, and essaim does not.
 _THREADS = ["GOTO_NUM_THREADS", "VECLIB_MAXIMUM_THREADS", "NUMEXPR_NUM_THREADS"]
 _ACTIVATE = 'for it in "$CONDA_PREFIX"/etc/conda/activate.d/*.sh; do if [ -e "$it" ]; then . "$it"; fi; done; '
-_LOCAL = "run it on this machine with `localrule: True`"
 
 
 @dataclass
 class Step:
-    """Arguments of `essaim exec`, the folder in which that runs, and its standard input."""
+    """Arguments of `essaim exec`, its inputs, the folder in which that runs, and its standard input."""
 
     words: list[str]
+    inputs: list[str]
     folder: str | None
     stdin: bytes = b""
 
@@ -78,7 +79,7 @@ class Steps:
         remote = [one for job in jobs for one in _members(job) if not one.is_local and not one.is_norun]
         reasons = {f"rule {job.rule.name} {reason}" for job in remote if (reason := self._obstacle(job))}
         if reasons:
-            raise WorkflowError("\n  ".join(["essaim cannot run this workflow:", *sorted(reasons), f"hint: {_LOCAL}"]))
+            raise WorkflowError("\n  ".join(["essaim cannot run this workflow:", *sorted(reasons), f"hint: {LOCAL}"]))
 
     def _obstacle(self, job: Any) -> str | None:
         environment = self._conda(job)
@@ -133,15 +134,15 @@ class Steps:
             root = _root([*inputs, *outputs, *logs, self._workflow.workdir_init])
             place = functools.partial(os.path.relpath, start=root)
             order = self._order(members, arguments(), place) | {"names": [place(name) for name in names]}
+            made = {file for one in members for file in one.output}
+            order["facts"] = [Facts.of(one, root, made, list(self._variables)) for one in members]
             order["interpreter"] = bool(environments) and not job.is_group() and job.is_script
             words += [f"--with={sys.prefix}", f"--env=ESSAIM_SNAKEMAKE={{environment}}{sys.executable}"]
             start = f'{_ACTIVATE if environments else ""}exec "$ESSAIM_SNAKEMAKE" -m {__package__}._job'
-            command_words, stdin = ["bash", "-c", start], json.dumps(order).encode()
-        for option, files in [("in", inputs), ("out", outputs), ("log", logs)]:
-            words += [
-                f"--{option}={path}" for path in dict.fromkeys(os.path.relpath(it, root) if root else str(it) for it in files)
-            ]
-        return Step([*words, "--", *command_words], root, stdin)
+            command_words, stdin = ["bash", "-c", start], pickle.dumps(order)
+        words += [f"--out={path}" for path in _distinct(outputs, root)]
+        words += [f"--log={path}" for path in _distinct(logs, root)]
+        return Step([*words, "--", *command_words], _distinct(inputs, root), root, stdin)
 
     def _order(self, members: list[Any], arguments: list[str], place: Callable[[str], str]) -> dict[str, Any]:
         """Returns what `_job` needs to run jobs. `place` converts a path to one from the step's folder on."""
@@ -157,10 +158,6 @@ class Steps:
             "paths": {option: [place(str(path)) for path in each] for option, each in paths.items() if each},
             "start": place(workflow.workdir_init),
             "folder": place("."),
-            "inputs": [
-                [one.rule.name, one.wildcards_dict, [place(it) for it in one.input if not is_flagged(it, "sourcecache_entry")]]
-                for one in members
-            ],
         }
 
     def _mentioned(self, command: str, declared: list[str]) -> list[str]:
@@ -222,6 +219,11 @@ def _files(job: Any) -> tuple[list[str], list[str], list[str]]:
     inputs = [file for one in members for file in one.input if file not in made]
     inputs += [file for file in made if is_flagged(file, "update") and os.path.exists(file)]
     return inputs, outputs, logs
+
+
+def _distinct(files: list[str], root: str | None) -> list[str]:
+    """Returns each path once, from the folder `root` on if there is one."""
+    return list(dict.fromkeys(os.path.relpath(file, root) if root else str(file) for file in files))
 
 
 def _paths_in(command: str) -> dict[str, str]:

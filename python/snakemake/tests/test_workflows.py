@@ -1,6 +1,7 @@
 """Workflows with each kind of rule, and with faults."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -167,6 +168,42 @@ def test_what_cannot_run_is_refused_by_name_before_the_first_job(workflow):
     said = run(workflow(text, "--sdm=env-modules"), status=1)
     assert "rule last loads environment modules" in said and "hint:" in said
     assert not os.path.exists("first")
+
+
+def test_the_names_of_the_inputs_can_be_longer_than_a_command_line(workflow):
+    folder = Path(*["x" * 240] * 8)
+    folder.mkdir(parents=True)
+    for number in range(1200):
+        (folder / str(number)).write_text("line\n")
+    text = """
+        rule:
+            input: expand("{folder}/{n}", folder=config["folder"], n=range(1200))
+            output: "out"
+            shell: "echo {input} | xargs cat | wc -l >{output}"
+    """
+    run(workflow(text, "--quiet=rules", "--config", f"folder={folder}"))
+    assert read("out") == "1200\n"
+
+
+def test_a_snakemake_without_a_private_name_is_refused_before_the_first_job(workflow):
+    text = """
+        del shell._process_suffix
+        rule:
+            output: "out"
+            shell: "touch {output}"
+    """
+    said = run(workflow(text), status=1)
+    assert "which lacks snakemake.shell:shell._process_suffix" in said and "hint:" in said
+    assert "Traceback" not in said and "jobid" not in said
+
+
+def test_each_private_name_of_snakemake_is_checked():
+    from snakemake_executor_plugin_essaim import _internals
+
+    code = "".join(map(read, Path(_internals.__file__).parent.glob("*.py")))
+    used = set(re.findall(r"[\w)]\.(_[a-z]\w+)", code))
+    own = set(re.findall(r"(?:self\.|def )(_\w+)", code))
+    assert used - own == {name.rpartition(".")[2] for name in _internals.NAMES if "._" in name}
 
 
 @pytest.mark.parametrize("sent", [signal.SIGINT, signal.SIGKILL])
