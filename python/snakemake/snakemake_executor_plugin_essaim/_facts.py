@@ -62,7 +62,7 @@ class Facts:
         values = Values(job.rule.workflow, required, {})
         for variable, error in values.failures:
             message = f"essaim: rule {facts.rule} uses {variable.label}, which cannot be sent ({error})"
-            if any(variable is other for other in required):
+            if variable in required:
                 raise WorkflowError(f"{message}\n  hint: use a value that pickle takes, or {LOCAL}")
             _warn_once(f"{message}\n  hint: the worker makes its own; if that may differ, {LOCAL}")
         facts.pickles = values.pickles

@@ -8,6 +8,7 @@ from snakemake_interface_common.exceptions import WorkflowError
 # Version of Snakemake with which the executor is tested.
 TESTED = "9.27.2"
 NAMES = [
+    "snakemake.common:Rules.has",
     "snakemake.common.tbdstring:TBDString",
     "snakemake.executors.local:Executor.get_python_executable",
     "snakemake.io:IOFile",

@@ -12,6 +12,7 @@ import hashlib
 import io
 import os
 import pickle
+import random
 import re
 import sys
 import tempfile
@@ -19,8 +20,10 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from types import CodeType, FunctionType, ModuleType
+from types import BuiltinMethodType, CodeType, FunctionType, MethodType, ModuleType
 from typing import Any
+
+from snakemake.common import Rules
 
 # First characters of the persistent IDs in a pickle.
 _TEXT, _PATH, _REFERENCE = "tpr"
@@ -40,7 +43,7 @@ class Different(Exception):
     """The worker cannot get a value of the run at home. The argument describes that value."""
 
 
-@dataclass
+@dataclass(eq=False)
 class Variable:
     """Place of a value. Its `key` is the same at home and on the worker, and its `label` is for people."""
 
@@ -85,7 +88,7 @@ class Values:
             self._variables[variable.key] = variable
             file = io.BytesIO()
             try:
-                _Pickler(file, self._identify).dump(variable.value)
+                _Pickler(file, self._identify, variable in variables).dump(variable.value)
                 self.pickles[variable.key] = file.getvalue()
             except Exception as error:
                 self.failures.append((variable, error))
@@ -122,7 +125,7 @@ class Values:
             return self._refer(value, value.__qualname__, self._members_of(value))
         if attribute := _WRAPPED.get(type(value)):
             return self._refer(value, attribute, iter([Variable.attribute("a decorated function", value, attribute)]))
-        if isinstance(value, ModuleType):
+        if isinstance(value, ModuleType) or _is_of_random_module(value):
             return self._refer(value, value.__name__, iter([]))
         if value is os.environ or (is_of_snakemake and module != "snakemake.iocontainers"):
             return self._refer(value, type(value).__name__, iter([]))
@@ -165,6 +168,11 @@ class Values:
                 self._globals.add((id(namespace), name))
                 names += _placeholders(value)
                 yield Variable.item(f"`{name}`", namespace, name)
+        if "rules" in names and isinstance(rules := namespace.get("rules"), Rules):
+            for name in filter(rules.has, dict.fromkeys(re.findall(r"rules\.(\w+)\.params", _outline(function.__code__)))):
+                params = getattr(rules, name).params
+                label = f"`rules.{name}.params`"
+                yield Variable(label, label, params, functools.partial(_refill, params))
 
     def _members_of(self, kind: type) -> Iterator[Variable]:
         """Returns the attributes of a class, except those that Python has added."""
@@ -176,14 +184,17 @@ class Values:
 
 
 class _Pickler(pickle.Pickler):
-    def __init__(self, file: io.BytesIO, identify: Callable[[Any], str | None]) -> None:
+    def __init__(self, file: io.BytesIO, identify: Callable[[Any], str | None], takes_generators: bool) -> None:
         super().__init__(file)
         self._identify = identify
+        self._takes_generators = takes_generators
 
     def persistent_id(self, value: Any) -> str | None:
         return self._identify(value)
 
     def reducer_override(self, value: Any) -> Any:
+        if not self._takes_generators and _is_generator(value):
+            raise pickle.PicklingError("all jobs would draw the same random numbers")
         method = _VIEWS.get(type(value))
         return (getattr(dict, method), (dict(value.mapping),)) if method else NotImplemented
 
@@ -197,6 +208,24 @@ class _Unpickler(pickle.Unpickler):
         if identifier in self._objects or identifier.startswith(_REFERENCE):
             return self._objects[identifier]
         return Path(identifier[1:]) if identifier.startswith(_PATH) else identifier[1:]
+
+
+def _is_generator(value: Any) -> bool:
+    """True for a generator of random numbers."""
+    return isinstance(value, random.Random) or str(type(value).__module__).startswith("numpy.random")
+
+
+def _is_of_random_module(value: Any) -> bool:
+    """True for a function such as `random.choice`, which is a method of its module's own generator."""
+    if not isinstance(value, BuiltinMethodType | MethodType):
+        return False
+    return any(getattr(sys.modules.get(name), value.__name__, None) is value for name in ["random", "numpy.random"])
+
+
+def _refill(params: Any, others: Any) -> None:
+    """Replaces the items of a named list."""
+    params[:] = others
+    vars(params).update(vars(others))
 
 
 def _is_temporary(value: Any) -> bool:
@@ -226,6 +255,12 @@ def _names_in(code: CodeType) -> Iterator[str]:
         if isinstance(constant, CodeType):
             yield from _names_in(constant)
         yield from (name for name in _placeholders(constant) if name not in code.co_varnames)
+
+
+def _outline(code: CodeType) -> str:
+    """Returns the names and texts of some code in their order, with dots between them."""
+    operands = [step.argval for step in dis.get_instructions(code) if isinstance(step.argval, str | CodeType)]
+    return ".".join(operand if isinstance(operand, str) else _outline(operand) for operand in operands)
 
 
 def _digest(constant: Any) -> str:

@@ -78,11 +78,25 @@ def test_the_code_of_a_rule_sees_the_variables_of_the_run(workflow, group):
             params: {A: 1}.keys()
             run:
                 assert BOX.pair.right is Side.LEFT
-                words = [*BOX.words, *enclosed(), *params[0]]
+                words = [*BOX.words, *enclosed(), *params[0], *rules.show.params[0]]
                 shell("echo {words} {A} {config[word]} $WORD >{output}")
     """
     assert "cannot be sent" not in run(workflow(text + EDIT, *group))
-    assert read("out").split() == ["first"] * 10
+    assert read("out").split() == ["first"] * 11
+
+
+def test_jobs_do_not_draw_the_same_random_numbers(workflow):
+    text = """
+        from random import Random, choices, random
+        GENERATOR = Random()
+        rule:
+            output: "out{n}"
+            run:
+                Path(output[0]).write_text(f"{random()} {choices(range(1 << 50))} {GENERATOR.random()}")
+    """
+    said = run(workflow(text, "--", "out1", "out2"))
+    assert len({*read("out1").split(), *read("out2").split()}) == 6
+    assert said.count("cannot be sent") == 1 and "`GENERATOR`" in said
 
 
 def test_paths_and_locks_are_those_of_the_worker(workflow):
