@@ -540,15 +540,14 @@ fn steps_say_once_that_their_hosts_are_still_joining() {
 }
 
 #[test]
-fn a_step_says_that_the_worker_is_still_fetching_its_software() {
+fn a_step_says_that_the_worker_is_still_fetching_its_program() {
     let pipeline = Pipeline::new(0);
     let worker = worker(&pipeline.world, &[]);
-    fs::create_dir_all(pipeline.path("tools/bin")).unwrap();
-    fs::write(pipeline.path("tools/bin/large"), noise(4 << 20)).unwrap();
-    let words = ["--peer", &worker.address, "--upload", "16KiB", "--with", "./tools"];
+    script(pipeline.path("large"), &format!("#!/bin/sh\nexit\n{:?}", noise(2 << 20)));
+    let words = ["--peer", &worker.address, "--upload", "16KiB", "--", "./large"];
     let mut said = String::new();
     until("a step speaks of the worker", || {
-        said = pipeline.run(&words, "true").well().stderr;
+        said = run(&mut pipeline.exec(&words), b"").well().stderr;
         said.contains("still joining")
     });
     assert!(said.contains(&worker.peer[..8]) && said.contains("fetching"), "{said}");
