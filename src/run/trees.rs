@@ -325,7 +325,14 @@ impl Listing {
             .map(|(a, b)| Ok((text(a)?, text(b)?)))
             .collect::<Result<_, Error>>()?;
         let end = tree.to_end();
-        if count > bounds::DATA_FILES || end.len() > INDEX_BYTES || tree.moved.len() > tree::MOVED {
+        if tree.moved.len() > tree::MOVED {
+            let message = format!(
+                "the paths of a chunk that begin with `/` or `..` can lie in at most {} folders",
+                tree::MOVED
+            );
+            let hint = "name a folder that contains them, or give their paths from this folder on";
+            return Err(Error::new(message, hint).wrong_use());
+        } else if count > bounds::DATA_FILES || end.len() > INDEX_BYTES {
             return Err(too_many());
         }
         to.write_all(&end).and_then(|()| to.flush()).map_err(not_stored)?;

@@ -15,7 +15,8 @@ import pytest
 @pytest.fixture(scope="session")
 def options():
     """Options of `essaim exec` that leave all work to the worker."""
-    with tempfile.TemporaryDirectory() as name, pytest.MonkeyPatch.context() as patch:
+    # `essaim stop` returns while the node still writes to its home.
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as name, pytest.MonkeyPatch.context() as patch:
         folder = Path(name)
         folder.chmod(0o755)
         patch.setenv("ESSAIM_CONFIG", os.devnull)

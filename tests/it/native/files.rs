@@ -155,3 +155,13 @@ fn an_output_that_exceeds_a_limit_on_files_names_it() {
         fails(&sh(&world, &["--return", "d", "--retries", "1"], &script, &["x"]), &[limit]);
     }
 }
+
+#[test]
+fn absolute_paths_in_too_many_folders_name_that_limit() {
+    let world = private();
+    let mut command = author(&world, &[]);
+    for number in 0..257 {
+        command.arg("--in").arg(open_folder(&world, &format!("{number}/data")));
+    }
+    fails(&run(with_script(&mut command, "true", &["x"]), b""), &["at most 256 folders"]);
+}
