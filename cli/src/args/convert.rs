@@ -17,7 +17,7 @@ use essaim_run::{
 };
 use essaim_worker::native::Terms as NativeTerms;
 
-use super::{Global, Join, Out, Reduce, Run, SandboxArg, ThisMachine, WhenArg, command};
+use super::{Global, Join, Out, Reduce, Run, SandboxArg, ThisMachine, WhenArg, definition};
 use crate::command_line::command_line;
 use crate::console::Console;
 use crate::fail::Fail;
@@ -231,7 +231,7 @@ pub fn job_options(words: &[String]) -> Result<Given, Fail> {
         let names = TABLE.iter().map(|row| row.name).collect::<Vec<_>>().join(", --");
         Fail::new(message, format!("the options are --{names}; `essaim help run` explains them"))
     };
-    let run = command().find_subcommand("run").cloned();
+    let run = definition::with_verbs(|verb| verb == "run").find_subcommand("run").cloned();
     let mut parser = run.unwrap_or_default().disable_help_flag(true);
     let words = ["run", "program"].into_iter().chain(words.iter().map(String::as_str));
     let matches = parser.try_get_matches_from_mut(words).map_err(|error| {

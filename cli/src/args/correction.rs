@@ -12,7 +12,7 @@ use essaim_net::SwarmName;
 use essaim_os::file::quoted;
 use essaim_worker::native::{in_path, is_executable};
 
-use super::command;
+use super::definition;
 
 /// Maximum length of the lists of values that a correction repeats, in bytes.
 const LIST_BYTES: usize = 1_000;
@@ -48,7 +48,8 @@ impl Words {
 
 /// Returns the options of `essaim run` in a command line without lists and arguments, if it is valid.
 fn parsed<'a>(words: impl IntoIterator<Item = &'a &'a str>) -> Option<clap::ArgMatches> {
-    command().try_get_matches_from(words).ok()?.subcommand_matches("run").cloned()
+    let command = definition::with_verbs(|verb| verb == "run");
+    command.try_get_matches_from(words).ok()?.subcommand_matches("run").cloned()
 }
 
 /// True if a shell would run a word, and essaim would not without `--native`.
