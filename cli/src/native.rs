@@ -135,9 +135,14 @@ pub fn report_consent(console: Console, node: &Node) {
 ///
 /// # Errors
 /// Returns an error if this machine cannot run the job, either.
-pub fn check_alone(node: &Node, native: &Native, gpus: u16) -> Result<(), Fail> {
+pub fn check_alone(
+    node: &Node,
+    native: &Native,
+    variables: &[(String, String)],
+    gpus: u16,
+) -> Result<(), Fail> {
     let refusal = match (node.native(), node.terms().cpus) {
-        (Some(host), cpus @ 1..) => host.refusal(native, gpus, cpus),
+        (Some(host), cpus @ 1..) => host.refusal(native, variables, gpus, cpus),
         _ => Some(Diagnostic::new("it offers no cores", "leave out --cpus 0")),
     };
     let Some(Diagnostic { message, hint }) = refusal else { return Ok(()) };

@@ -1,6 +1,8 @@
 //! Optional abilities of nodes. A node advertises those that it has by name, and a manifest lists
 //! those that its job needs ([`crate::Manifest::needs`]). A name never changes its meaning.
 
+/// Ability to fill placeholders in environment variables, and to look a command up in the job's `PATH`.
+pub const ENV: &str = "env";
 /// Ability to understand the [`crate::extras`] of a job.
 pub const EXTRAS: &str = "extras";
 /// Ability to work with blobs of more than [`crate::bounds::BLOB_BYTES`], and to read a piece in one frame.
@@ -25,4 +27,4 @@ pub const ALL: [&str; 5] = [NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD];
 /// Abilities of this version of essaim. A new one comes last: nodes of 069a2dda read only the first
 /// 96 characters of the version text.
 pub const KNOWN: &[&str] =
-    &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES, EXTRAS, STEPS];
+    &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES, EXTRAS, STEPS, ENV];

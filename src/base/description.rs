@@ -7,13 +7,16 @@
 use essaim_jobs::bounds::{Text, TooLong};
 use essaim_jobs::extras::{self, Extras};
 use essaim_jobs::manifest::{FIRST_PART, VERSION};
-use essaim_jobs::native::{self, Native};
+use essaim_jobs::native::{self, Native, Origin};
 use essaim_jobs::{AuthorId, BlobId, BlobRef, JobOptions, Manifest, Mount, OutFile, Role, ability};
 use serde::{Deserialize, Serialize};
 
 /// Environment variable by which an author lets the members of a private swarm pass a job on to
 /// their browsers. Its value is `1`.
 pub const ALLOW_BROWSERS: &str = "ESSAIM_ALLOW_BROWSERS";
+/// Beginning of the names under which a manifest with [`ability::ENV`] has the variables of
+/// [`Description::chunk_env`]. No real name has an equals sign.
+const OF_CHUNK: &str = "ESSAIM_EACH=";
 
 /// Reason why a job exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +52,8 @@ pub struct Description {
     pub invoke: Option<String>,
     /// Environment variables that the program sees.
     pub env: Vec<(String, String)>,
+    /// Further variables, whose values have placeholders as the arguments do.
+    pub chunk_env: Vec<(String, String)>,
     /// Data files that the program may read.
     pub data: Vec<Mount>,
     /// Files written by the program that are part of each chunk's output.
@@ -72,6 +77,15 @@ impl Description {
             extras.variable().map(|_| extras::VARIABLE),
         ];
         let is_seen = |(name, _): &(&str, &str)| !hidden.contains(&Some(name));
+        let has_chunk_env = manifest.needs().contains(&ability::ENV);
+        let mut env = Vec::new();
+        let mut chunk_env = Vec::new();
+        for (name, value) in variables.filter(is_seen) {
+            match name.strip_prefix(OF_CHUNK) {
+                Some(name) if has_chunk_env => chunk_env.push((name.into(), value.into())),
+                _ => env.push((name.into(), value.into())),
+            }
+        }
         Description {
             name: manifest.program_name().to_owned(),
             purpose: match manifest.role {
@@ -84,7 +98,8 @@ impl Description {
             argv: manifest.arguments(),
             values: manifest.values,
             invoke: manifest.invoke.as_ref().map(|name| name.as_str().to_owned()),
-            env: variables.filter(is_seen).map(|(name, it)| (name.into(), it.into())).collect(),
+            env,
+            chunk_env,
             data: manifest.data.clone(),
             out_files: manifest.out_files.clone(),
             has_trees: manifest.needs().contains(&ability::TREES),
@@ -102,13 +117,23 @@ impl Description {
     pub fn manifest(self, program: BlobRef, needs: &[&str]) -> Result<Manifest, TooLong> {
         let variable = |(name, value)| Ok((Text::try_from(name)?, Text::try_from(value)?));
         let extras = self.extras.variable();
+        let searches_path =
+            self.native.as_ref().is_some_and(|native| native.origin == Origin::Worker)
+                && self.env.iter().any(|(name, _)| name == "PATH");
         let optional = [
             self.has_trees.then_some(ability::TREES),
             extras.as_ref().map(|_| ability::EXTRAS),
             (self.purpose == Purpose::Steps).then_some(ability::STEPS),
+            (searches_path || !self.chunk_env.is_empty()).then_some(ability::ENV),
         ];
-        let env =
-            self.env.into_iter().chain(self.native.as_ref().map(Native::variable)).chain(extras);
+        let chunk_env =
+            self.chunk_env.into_iter().map(|(name, value)| (format!("{OF_CHUNK}{name}"), value));
+        let env = self
+            .env
+            .into_iter()
+            .chain(chunk_env)
+            .chain(self.native.as_ref().map(Native::variable))
+            .chain(extras);
         let keep_seconds =
             if self.purpose == Purpose::User { self.options.keep_seconds } else { 0 };
         let manifest = Manifest {
@@ -159,8 +184,6 @@ pub fn first_part(whole: u32) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use essaim_jobs::native::Origin;
-
     use super::*;
 
     fn plain() -> Description {
@@ -184,6 +207,7 @@ mod tests {
         for description in [
             plain(),
             Description { has_trees: true, ..plain() },
+            Description { chunk_env: vec![("B".into(), "{}".into())], ..plain() },
             Description { extras: Extras { gpus: 50, ..Extras::default() }, ..plain() },
             Description { native: Some(Native::new(Origin::Worker, "xz".into())), ..plain() },
             Description { purpose: Purpose::Part, first_chunk: first_part(7), options, ..plain() },
@@ -194,6 +218,16 @@ mod tests {
                 assert_eq!(Description::of(&encoded(&description, needs)), description);
             }
         }
+    }
+
+    #[test]
+    fn variables_that_the_releases_would_misread_need_an_ability() {
+        let with_value = Description { chunk_env: vec![("B".into(), "{}".into())], ..plain() };
+        assert_eq!(encoded(&with_value, &[]).needs(), ["env"]);
+        let with_path = Description { env: vec![("PATH".into(), "/opt".into())], ..plain() };
+        assert_eq!(encoded(&with_path, &[]).version, 7);
+        let native = Some(Native::new(Origin::Worker, "xz".into()));
+        assert_eq!(encoded(&Description { native, ..with_path }, &[]).needs(), ["exe", "env"]);
     }
 
     #[test]

@@ -72,6 +72,7 @@ impl TryFrom<Submission> for NewJob {
             values,
             invoke,
             env,
+            chunk_env: Vec::new(),
             data,
             out_files,
             options,

@@ -36,6 +36,8 @@ pub struct More {
     pub limits_memory: bool,
     /// Text with placeholders for that limit.
     pub memory: Option<String>,
+    /// Names of the variables of the user's shell that the program gets.
+    pub passed: Vec<String>,
     /// Number of GPUs for each chunk, in hundredths.
     pub gpus: u16,
     /// Folders and commands that travel with the job.

@@ -12,22 +12,23 @@ use crate::input::{InPaths, Method};
 use crate::options::RunOptions;
 use crate::{native, values};
 
-/// Makes plain text of each placeholder for the slot in the arguments of a native program, which only its worker can
-/// replace. Returns true if there is one.
+/// Makes plain text of each placeholder for the slot in the arguments and variables of a native program, which
+/// only its worker can replace. Returns true if there is one.
 ///
 /// # Errors
 /// Returns an error if the arguments have the plain text, too.
 pub fn hide_slots(options: &mut RunOptions) -> Result<bool, Error> {
     let plain = format!("\\{SLOT}");
-    let count =
-        |text: &str| options.args.iter().map(|arg| arg.matches(text).count()).sum::<usize>();
+    let variables = options.env.iter_mut().map(|(_, value)| value);
+    let words: Vec<&mut String> = options.args.iter_mut().chain(variables).collect();
+    let count = |text: &str| words.iter().map(|word| word.matches(text).count()).sum::<usize>();
     if !options.is_native || count(SLOT) == count(&plain) {
         return Ok(false);
     } else if count(&plain) > 0 {
         let message = format!("the arguments have both {SLOT} and {plain}");
         return Err(Error::new(message, "the variable ESSAIM_SLOT has the slot, too").wrong_use());
     }
-    options.args.iter_mut().for_each(|arg| *arg = arg.replace(SLOT, &plain));
+    words.into_iter().for_each(|word| *word = word.replace(SLOT, &plain));
     Ok(true)
 }
 

@@ -19,7 +19,7 @@ use essaim_store::Home;
 use super::files::{check, metadata};
 use super::input::{self, InPaths, Method, file_names};
 use super::software::{Software, names};
-use super::{extras, inner_names, native, program, writes};
+use super::{extras, inner_names, native, program, variables, writes};
 use crate::choices::{Choices, More};
 use crate::compile;
 use crate::options::{DataOption, RunOptions, is_dash};
@@ -54,6 +54,8 @@ pub struct Invocation {
     pub(super) method: Method,
     pub(super) more: More,
     pub(super) extras: Extras,
+    /// Environment variables with placeholders, which `options` lacks.
+    pub(super) chunk_env: Vec<(String, String)>,
     pub(super) software: Software,
     pub(super) in_paths: InPaths,
     /// Options of the run.
@@ -146,7 +148,6 @@ pub impl Invocation {
     fn of(choices: Choices, reporter: Reporter) -> Result<Invocation, Error> {
         let Choices { released: mut options, mut more } = choices;
         let began = Instant::now();
-        check_words(&options)?;
         if more.repeated.is_some() {
             (options.cache, options.detach, options.retries, more.is_live) =
                 (false, false, 0, true);
@@ -154,12 +155,18 @@ pub impl Invocation {
         }
         let (has_slot, mut software, mut native) =
             (extras::hide_slots(&mut options)?, Software::default(), None);
+        let typed_variables = options.env.len();
+        options.env.extend(variables::of_shell(&more, &reporter)?);
+        check_words(&options)?;
         if options.is_native {
+            variables::resolve_relative_command(&mut options, &more);
             software = Software::named(&mut options, &more)?;
             software.complete(&options, &more, native.insert(native::describe(&options)?))?;
         } else {
             check_program(&options.program)?;
         }
+        // Braces in the shell's values are no placeholders.
+        let of_shell = options.env.split_off(typed_variables);
         let method = input::method(&mut options, &mut more, &reporter)?;
         if method.reads_files() {
             let mut named = options.input.files.iter().filter(|name| *name != "-");
@@ -174,8 +181,12 @@ pub impl Invocation {
             software: software.folders(),
             ..extras::of(&mut options, &more, &method, &files)?
         };
+        let chunk_env = variables::take_of_chunks(&mut options, has_slot, &method, &files)?;
+        options.env.extend(of_shell);
         software.add_variables(&mut options.env, &reporter);
-        if method.values_for(&options.args, &options.out_files) > 0 {
+        if method.values_for(&options.args, &options.out_files) > 0
+            || method.has_values() && !chunk_env.is_empty()
+        {
             inner_names::check(&options, &files, &reporter)?;
         }
         for data in &options.data {
@@ -193,6 +204,7 @@ pub impl Invocation {
             program: options.program.clone(),
             native,
             extras,
+            chunk_env,
             software,
             script: None,
             args: arguments(&options.args, &method)?,

@@ -48,6 +48,7 @@ mod trees;
 mod trial;
 mod used_files;
 pub mod values;
+mod variables;
 mod view;
 mod writes;
 

@@ -89,8 +89,9 @@ impl Plan {
         let args = args.iter().map(|arg| data.tree.relocate(arg).ok_or_else(too_long));
         let args = args.collect::<Result<Vec<_>, _>>()?;
         let seed = BlobId::of(&program.bytes).0;
+        let variables = invocation.chunk_env.iter().map(|(_, value)| value);
         let values = method.values_for(
-            &Vec::from_iter(args.iter().chain(&invocation.extras.memory).cloned()),
+            &Vec::from_iter(args.iter().chain(&invocation.extras.memory).chain(variables).cloned()),
             &options.out_files,
         );
         // Only a tree carries the executable bit of a file, and its age among others.
@@ -109,6 +110,7 @@ impl Plan {
             invoke: options.invoke.clone(),
             ok: options.ok,
             env: options.env.clone(),
+            chunk_env: invocation.chunk_env.clone(),
             data: data.mounted.clone().into(),
             seed,
             limits,
@@ -179,6 +181,7 @@ impl Plan {
             values,
             invoke: options.invoke.clone(),
             env: options.env.clone(),
+            chunk_env: invocation.chunk_env,
             data: data.mounts.clone(),
             out_files: options.out_files.clone(),
             has_trees,

@@ -92,7 +92,7 @@ impl Settings {
     /// Returns an error if an option does not exist or has a wrong value, or if the job has
     /// several kinds of input.
     pub fn complete(&self, spec: JobSpec, swarm: &SwarmName) -> Result<RunOptions, Error> {
-        Ok(self.choose(spec, Given::default(), swarm)?.released)
+        released(self.choose(spec, Given::default(), swarm)?)
     }
 
     /// Returns all options of a job whose input is `input`, and not that of its spec.
@@ -105,7 +105,7 @@ impl Settings {
         spec: JobSpec,
         swarm: &SwarmName,
     ) -> Result<RunOptions, Error> {
-        Ok(self.choose_for(input, spec, Given::default(), swarm)?.released)
+        released(self.choose_for(input, spec, Given::default(), swarm)?)
     }
 
     /// True if a job with the options `given` has a native program.
@@ -223,6 +223,12 @@ impl Given {
         }
         Ok(())
     }
+}
+
+/// Returns the options that the releases have. These cannot name a variable without its value.
+fn released(run: Choices) -> Result<RunOptions, Error> {
+    crate::variables::check_door(&run.more)?;
+    Ok(run.released)
 }
 
 /// Checks that a run can earn a bound on its wrong results.

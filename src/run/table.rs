@@ -13,6 +13,7 @@ use essaim_service::report::Error;
 use crate::choices::{Change, Choices, OptionKind, Row};
 use crate::native;
 use crate::values::*;
+use crate::variables::Variable;
 
 /// Options that each choose how a text is cut.
 const CUTTING: [&str; 4] = ["per-file", "records", "delimiter", "format"];
@@ -190,7 +191,10 @@ pub static TABLE: &[Row] = rows! {
     /// Some programs behave differently under another name. Lists and messages show the name, too.
     "arg0": Text "NAME", program_name => |run, it| run.arg0 = Some(it);
     /// Set an environment variable for the program (can be repeated)
-    "env": Texts "NAME=VALUE", variable => |run, it| run.env.push(it);
+    ///
+    /// VALUE can contain placeholders, as in `--env SEED={}`. Without VALUE, the variable has the value
+    /// that it has in your shell. A native command is looked up in the PATH that this option sets.
+    "env": Texts "NAME[=VALUE]", Variable::parse => Variable::add;
     /// Call the exported function NAME of the program instead of its main function
     ///
     /// With this option, the program can be a library (a WASI reactor). The function must have no

@@ -246,7 +246,8 @@ fn uses_numbers(dir: &Path, manifest: &Manifest) -> bool {
     let read =
         File::open(dir.join(PROGRAM)).and_then(|it| it.take(SCRIPT_BYTES).read_to_end(&mut script));
     let paths = manifest.out_files.iter().map(|file| &file.path);
-    let mut words = manifest.argv.iter().chain(paths).map(|word| word.as_str());
+    let variables = manifest.env.iter().map(|(_, value)| value);
+    let mut words = manifest.argv.iter().chain(paths).chain(variables).map(|word| word.as_str());
     read.is_err()
         || memchr::memmem::find(&script, b"ESSAIM_CHUNK").is_some()
         || words.any(|word| word.contains("{#}") || word.contains("ESSAIM_CHUNK"))

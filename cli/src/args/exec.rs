@@ -10,7 +10,7 @@ use essaim_jobs::archive::INDEX_BYTES;
 use essaim_jobs::bounds::DATA_FILES;
 use essaim_net::SwarmName;
 use essaim_run::{Choices, ExecFiles, InputOptions, JobSpec, Row, Settings, SettingsExt, TABLE};
-use essaim_worker::native::in_path;
+use essaim_worker::native::in_path_of;
 
 use super::ThisMachine;
 use super::job::{JobOptions, argument};
@@ -26,7 +26,7 @@ const ROWS: [(&str, &str); 11] = [
         "max-output",
         "Limit what the step prints and returns to SIZE [default: none; checked results: 64MiB]",
     ),
-    ("env", "Set an environment variable for the command (can be repeated)"),
+    ("env", "Set an environment variable, or pass that of your shell (can be repeated)"),
     ("with", "Send a folder with software, or a command with its libraries (can be repeated)"),
     ("no-software", "Send no venv or conda environment unless --with names it"),
     ("needs", "Use only machines that have joined with `--tag TAG` (can be repeated)"),
@@ -173,7 +173,7 @@ impl Exec {
             )
             .wrong_use());
         };
-        let (mut given, mut program) = (self.given.0.0.clone(), PathBuf::from(program));
+        let (mut given, program) = (self.given.0.0.clone(), PathBuf::from(program));
         if self.is_native() {
             given.parse("native", &"true".into())?;
             if !given.0.contains_key("timeout") {
@@ -181,23 +181,23 @@ impl Exec {
             }
         }
         self.cores.iter().try_for_each(|cores| given.parse("cores", &cores.to_string().into()))?;
+        let mut settings = Settings::read()?;
+        let of_run = settings.table.get_mut("run").and_then(|run| run.as_table_mut());
+        of_run.into_iter().for_each(|run| run.retain(|name, _| CHECKS.contains(&name)));
+        let spec = JobSpec::new(program.clone()).args(args.to_vec());
+        let mut choices = settings.choose_for(InputOptions::default(), spec, given, swarm)?;
+        choices.more.is_of_command = true;
+        choices.more.installed.extend(self.machine.native.allow_read.iter().cloned());
         // A compiler that is sent alone would miss its parts.
         if let Some(name) = program.file_name().and_then(|name| name.to_str())
             && program
                 .parent()
                 .is_some_and(|folder| SYSTEM.iter().any(|it| folder == Path::new(it)))
-            && in_path(name)
+            && in_path_of(&choices.env, name)
                 .is_some_and(|found| found.canonicalize().ok() == program.canonicalize().ok())
         {
-            program = name.into();
+            choices.program = name.into();
         }
-        let mut settings = Settings::read()?;
-        let of_run = settings.table.get_mut("run").and_then(|run| run.as_table_mut());
-        of_run.into_iter().for_each(|run| run.retain(|name, _| CHECKS.contains(&name)));
-        let spec = JobSpec::new(program).args(args.to_vec());
-        let mut choices = settings.choose_for(InputOptions::default(), spec, given, swarm)?;
-        choices.more.is_of_command = true;
-        choices.more.installed.extend(self.machine.native.allow_read.iter().cloned());
         Ok(choices)
     }
 

@@ -237,7 +237,7 @@ impl Server {
     fn work(&mut self, job: JobRequest, inputs: &[Vec<u8>]) -> Result<NewJob, Fail> {
         if let (true, Some(node), Some(native)) = (self.is_alone, self.service.node(), &job.native)
         {
-            crate::native::check_alone(node, &native.described(), native.gpus)?;
+            crate::native::check_alone(node, &native.described(), &[], native.gpus)?;
         }
         block_in_place(|| self.files.submission(&self.service.home(), job, inputs))
     }

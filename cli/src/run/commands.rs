@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_run::{Invocation, InvocationExt};
 use essaim_service::Service;
-use essaim_worker::native::{folder_to_allow, in_path};
+use essaim_worker::native::{folder_to_allow, in_path_of};
 
 use crate::console::Console;
 
@@ -21,8 +21,8 @@ const SYSTEM: [&str; 7] = [
 ];
 
 /// Returns the file that the user's shell runs for a name, unless it is one of the system.
-fn of_shell(name: &str) -> Option<PathBuf> {
-    in_path(name)
+fn of_shell(variables: &[(String, String)], name: &str) -> Option<PathBuf> {
+    in_path_of(variables, name)
         .filter(|file| SYSTEM.iter().all(|system| file.parent() != Some(Path::new(system))))
 }
 
@@ -30,8 +30,9 @@ fn of_shell(name: &str) -> Option<PathBuf> {
 /// `is_alone` if no other machine can take part.
 pub fn report(console: Console, service: &Service, invocation: &Invocation, is_alone: bool) {
     let host = service.node().filter(|node| node.terms().cpus > 0).and_then(|node| node.native());
+    let variables = &invocation.options.env;
     let mut required = invocation.native.iter().flat_map(|native| &native.requires);
-    if let Some(name) = required.find(|name| in_path(name).is_none()) {
+    if let Some(name) = required.find(|name| in_path_of(variables, name).is_none()) {
         let message = format!(
             "your shell has no command `{}`; the job waits for a machine that has one",
             printable_line(name)
@@ -42,8 +43,8 @@ pub fn report(console: Console, service: &Service, invocation: &Invocation, is_a
         );
     }
     for name in invocation.installed_commands() {
-        let Some(file) = of_shell(&name) else { continue };
-        let here = host.map(|host| host.find(&name));
+        let Some(file) = of_shell(variables, &name) else { continue };
+        let here = host.map(|host| host.find(&name, variables));
         let mut places = match &here {
             Some(Some(here)) if *here == file => Vec::new(),
             Some(Some(here)) => vec![format!("{} on this machine", here.display())],

@@ -74,7 +74,7 @@ pub async fn run(
             let service = options.embed(console, home, machine).await?;
             if let (true, Some(node), Some(native)) = (is_alone, service.node(), &invocation.native)
             {
-                crate::native::check_alone(node, native, gpus)?;
+                crate::native::check_alone(node, native, &invocation.options.env, gpus)?;
                 if !is_repeated {
                     crate::native::report_alone(console);
                 }

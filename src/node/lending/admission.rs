@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use essaim_jobs::extras::Extras;
+use essaim_base::description::Description;
 use essaim_jobs::{AuthorId, JobOptions, Manifest, ability};
 use essaim_worker::native::Host;
 
@@ -102,12 +102,14 @@ pub(crate) fn native_refusal(
     cores: u16,
     is_own: bool,
 ) -> Option<StandbyNotice> {
-    let (native, gpus) = (manifest.native()?, Extras::of(manifest)?.gpus);
+    let native = manifest.native()?;
+    let Description { env, extras, .. } = Description::of(manifest);
     let Some(host) = host.filter(|host| is_own || host.terms.lends) else {
         let hint = "its owner can allow native programs with `essaim join --native`";
         return Some(StandbyNotice::of(Cause::Refuses, "it runs no native programs", hint));
     };
-    host.refusal(&native, gpus, cores).map(|text| StandbyNotice::new(Cause::Refuses, text))
+    host.refusal(&native, &env, extras.gpus, cores)
+        .map(|text| StandbyNotice::new(Cause::Refuses, text))
 }
 
 /// Returns the reason why a node refuses a job that needs an ability of a later version.

@@ -154,8 +154,9 @@ pub fn spec_of(
     description: Description,
     data: Arc<[DataFile]>,
 ) -> ProgramSpec {
-    let Description { name, native, argv, values, invoke, env, has_trees, extras, .. } =
-        description;
+    let Description {
+        name, native, argv, values, invoke, env, chunk_env, has_trees, extras, ..
+    } = description;
     let (environment, data) = match native {
         Some(_) => {
             let others = data.iter().filter(|file| layer_of(&file.name).is_none());
@@ -176,6 +177,7 @@ pub fn spec_of(
         invoke,
         ok: manifest.options.ok,
         env,
+        chunk_env,
         data: data.into(),
         out_files: manifest.out_files.iter().map(|file| file.path.as_str().to_owned()).collect(),
         // The seed depends on the program alone, so that the same chunk gives the same output in

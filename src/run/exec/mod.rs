@@ -26,11 +26,11 @@ use crate::data::Data;
 use crate::failures::remedy;
 use crate::files::not_stored;
 use crate::input::OwnFiles;
-use crate::native;
 use crate::output::{OutputError, unreadable};
 use crate::program::CheckedProgram;
 use crate::software::Software;
 use crate::trees::Listing;
+use crate::{native, variables};
 
 pub use self::files::ExecFiles;
 
@@ -76,7 +76,9 @@ impl Exec {
         let Choices { released: options, more } = &mut choices;
         let wrong = |message: &str, hint: &str| Err(Error::new(message, hint).wrong_use());
         let (mut software, mut native) = (Software::default(), None);
+        options.env.extend(variables::of_shell(more, &reporter)?);
         if options.is_native {
+            variables::resolve_relative_command(options, more);
             software = Software::named(options, more)?;
             software.complete(options, more, native.insert(native::describe(options)?))?;
         } else if more.gpus > 0 || !more.with.is_empty() || !files.logs.is_empty() {

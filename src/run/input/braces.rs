@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
-use essaim_jobs::placeholder::{has_placeholder, without_values};
+use essaim_jobs::placeholder::has_placeholder;
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_service::report::{Error, Reporter};
 use regex::{Captures, Regex};
@@ -101,7 +101,7 @@ pub fn fixed_words(options: &RunOptions) -> impl Iterator<Item = (&'static str, 
     let paths =
         [("-o", &output.file), ("--results", &output.folder), ("--joblog", &output.job_log)];
     let paths = paths.into_iter().filter_map(|(name, path)| Some((name, path.as_ref()?.to_str()?)));
-    let variables = options.env.iter().map(|(_, value)| ("--env", value.as_str()));
+    let variables = options.env.iter().map(|(name, _)| ("--env", name.as_str()));
     paths.chain(options.arg0.iter().map(|name| ("--arg0", name.as_str()))).chain(variables)
 }
 
@@ -114,9 +114,8 @@ pub fn not_replaced(option: &str, word: &str) -> Error {
             "--results DIR writes a file for each chunk, and names it after the value",
         ),
         "--env" => (
-            "an environment variable of all chunks".to_owned(),
-            "pass the value as an argument, as in `--native env -- NAME={} COMMAND`; for the text \
-             itself, write `\\{}`",
+            "the name of a variable of all chunks".to_owned(),
+            "write the placeholder in the value, as in --env NAME={}",
         ),
         _ => (format!("the {option} of all chunks"), "leave the placeholder out"),
     };
@@ -128,16 +127,8 @@ pub fn not_replaced(option: &str, word: &str) -> Error {
 /// # Errors
 /// Returns an error for a placeholder that nothing would replace.
 pub fn check(options: &mut RunOptions, has_values: bool, reporter: &Reporter) -> Result<(), Error> {
-    let is_wrong = |(option, word): &(&str, &str)| match *option {
-        // Without values, `{}` is an empty object.
-        "--env" => has_values && has_value(word) || word.replace("\\{", "").contains("{#}"),
-        _ => has_placeholder(word),
-    };
-    if let Some((option, word)) = fixed_words(options).find(is_wrong) {
+    if let Some((option, word)) = fixed_words(options).find(|(_, word)| has_placeholder(word)) {
         return Err(not_replaced(option, word));
-    }
-    for (_, value) in options.env.iter_mut().filter(|(_, it)| has_values || it.contains("\\{#}")) {
-        *value = without_values(value).unwrap_or_else(|_| value.clone());
     }
     if has_values {
         warn_of_code(options, reporter);
@@ -145,7 +136,8 @@ pub fn check(options: &mut RunOptions, has_values: bool, reporter: &Reporter) ->
     if !commands(options).iter().any(|name| BRACED.contains(&name.as_str())) {
         let has_heading = options.input.header.and_then(Header::lines).is_some();
         let is_named = has_heading || options.input.csv && !has_values;
-        let mut args = options.args.iter_mut();
+        let variables = options.env.iter_mut().map(|(_, value)| value);
+        let mut args = options.args.iter_mut().chain(variables);
         args.try_for_each(|arg| check_lone(arg, has_values, is_named, reporter))?;
         let number = options.args.iter().find_map(|arg| NUMBER.captures(arg));
         number
@@ -159,7 +151,8 @@ pub fn check(options: &mut RunOptions, has_values: bool, reporter: &Reporter) ->
 fn warn_of_code(options: &RunOptions, reporter: &Reporter) {
     let warn =
         |message: String, hint| reporter.warn(&Diagnostic::new(message, hint), "placeholder");
-    let mut found = options.args.iter().flat_map(|arg| VALUE.captures_iter(arg));
+    let variables = options.env.iter().map(|(_, value)| value);
+    let mut found = options.args.iter().chain(variables).flat_map(|arg| VALUE.captures_iter(arg));
     if let Some(found) =
         found.find(|found| &found[1] == "$" && found[0].as_bytes()[2].is_ascii_digit())
     {

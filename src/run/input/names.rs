@@ -42,12 +42,15 @@ pub struct Names {
 }
 
 impl Names {
-    /// Finds the placeholders in the arguments and the paths of a run.
+    /// Finds the placeholders in the arguments, the variables and the paths of a run.
     pub fn used_in(options: &RunOptions) -> Names {
         let paths = options.out_files.iter().flat_map(OutFile::paths).map(Arg::as_str);
+        let variables = options.env.iter().map(|(_, value)| value.as_str());
         let mut names = Names { are_texts: options.output.csv, ..Names::default() };
         let shell = shell_script(options);
-        for (at, text) in options.args.iter().map(String::as_str).chain(paths).enumerate() {
+        for (at, text) in
+            options.args.iter().map(String::as_str).chain(paths).chain(variables).enumerate()
+        {
             names.are_texts |= has_placeholder(text);
             for found in braces_in(text, shell == Some(at)).filter(|found| found[1].is_empty()) {
                 match found[3].parse() {
@@ -101,6 +104,9 @@ impl Names {
         let shell = shell_script(options);
         for (at, arg) in options.args.iter_mut().enumerate() {
             *arg = self.replace(arg, shell == Some(at), has_several)?;
+        }
+        for (_, value) in &mut options.env {
+            *value = self.replace(value, true, has_several)?;
         }
         for OutFile { path, destination } in &mut options.out_files {
             for path in destination.iter_mut().chain([path]) {

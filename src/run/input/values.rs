@@ -59,6 +59,7 @@ impl InputCutter<'_> {
             );
         } else if spec.native.is_some()
             && !spec.argv.iter().any(|arg| has_value(arg))
+            && !spec.chunk_env.iter().any(|(_, value)| has_value(value))
             && (spec.values == 0 || spec.argv.iter().any(|arg| has_placeholder(arg)))
         {
             let message = "essaim: the program gets each value on standard input; to pass it as an \

@@ -18,7 +18,7 @@ use essaim_jobs::{Diagnostic, bounds, printable_line};
 use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, Reporter};
 use essaim_store::Hashes;
-use essaim_worker::native::in_path;
+use essaim_worker::native::{in_path, in_path_of};
 use serde_json::json;
 
 use self::item::{Item, places};
@@ -73,8 +73,11 @@ impl Software {
         }
         for word in &more.with {
             let (path, is_name) = (Path::new(word), !word.contains('/'));
-            let command =
-                if is_name { in_path(word) } else { absolute(path).ok().filter(|it| it.is_file()) };
+            let command = if is_name {
+                in_path_of(&options.env, word).or_else(|| in_path(word))
+            } else {
+                absolute(path).ok().filter(|it| it.is_file())
+            };
             match command.filter(|_| !is_environment(path)) {
                 Some(file) => match environment_of(&file) {
                     Some(prefix) => software.add_folder(&prefix)?,
@@ -117,7 +120,7 @@ impl Software {
         let commands = names(options, native)
             .into_iter()
             .filter(|name| !self.has(name))
-            .filter_map(|name| in_path(&name));
+            .filter_map(|name| in_path_of(&options.env, &name));
         let prefixes: Vec<_> =
             interpreters.chain(commands).filter_map(|file| environment_of(&file)).collect();
         prefixes

@@ -19,6 +19,7 @@ mod shells;
 mod software;
 mod space;
 mod steps;
+mod variables;
 
 use std::fs;
 use std::path::Path;

@@ -14,7 +14,7 @@ use crate::input::{Input, Stretch};
 use crate::spec::{Chunk, ProgramSpec};
 
 /// Returns the data of a job with the values of one chunk in place of the placeholders, in the
-/// arguments and in the paths of output files. Only a map has such values, and perhaps a
+/// arguments, the variables and the paths of output files. Only a map has such values, and perhaps a
 /// memory limit of its own.
 ///
 /// # Errors
@@ -27,7 +27,9 @@ pub fn with_values<'a>(
     if let Some(step) = &chunk.step {
         let (argv, out_files) = (step.argv.clone(), [&step.outputs[..], &step.logs].concat());
         return Ok(Cow::Owned(ProgramSpec { argv, out_files, ..job.clone() }));
-    } else if role != Role::Map || job.values == 0 && job.out_files.is_empty() {
+    } else if role != Role::Map
+        || job.values == 0 && job.out_files.is_empty() && job.chunk_env.is_empty()
+    {
         return Ok(Cow::Borrowed(job));
     }
     let number = chunk.chunk;
@@ -42,20 +44,26 @@ pub fn with_values<'a>(
             (None, Input::File(_)) => (job.values, &stored[..]),
         };
         // Without values, the arguments are as the user has written them.
-        let argv = match job.values {
-            0 => job.argv.clone(),
-            _ => replace_placeholders(&job.argv, values, input, number)?,
+        let filled = |words: &[String]| match job.values {
+            0 => Ok(words.to_vec()),
+            _ => replace_placeholders(words, values, input, number),
         };
+        let argv = filled(&job.argv)?;
+        let mut env = job.env.clone();
+        for (name, value) in &job.chunk_env {
+            let text = filled(std::slice::from_ref(value))?.into_iter().next();
+            env.push((name.clone(), text.unwrap_or_default()));
+        }
         let replace = |path: &String| replace_in_path(path, values, input, number);
         let out_files: Result<Vec<String>, _> = job.out_files.iter().map(replace).collect();
         let logs: Result<Vec<String>, _> = job.extras.logs.iter().map(replace).collect();
-        Ok::<_, PlaceholderError>((argv, out_files?, logs?))
+        Ok::<_, PlaceholderError>((argv, env, out_files?, logs?))
     };
-    let (argv, out_files, logs) =
+    let (argv, env, out_files, logs) =
         replaced().map_err(|error| ChunkError::Arguments(error.to_string()))?;
     let limits = Limits { memory_bytes: job.memory_of(chunk), ..job.limits };
     let extras = Extras { logs, ..job.extras.clone() };
-    Ok(Cow::Owned(ProgramSpec { argv, out_files, limits, extras, ..job.clone() }))
+    Ok(Cow::Owned(ProgramSpec { argv, env, out_files, limits, extras, ..job.clone() }))
 }
 
 /// Reads the values of a chunk from a file. Of values that are too long, it reads just enough for
@@ -71,7 +79,7 @@ fn read(file: &Stretch) -> Result<Vec<u8>, ChunkError> {
 }
 
 impl Given {
-    /// Returns the entries of a chunk's tree, and lets the arguments of `job` lead to them. `parts` are
+    /// Returns the entries of a chunk's tree, and lets the values in `job` lead to them. `parts` are
     /// those of [`Chunk::tree`](crate::Chunk::tree).
     ///
     /// # Errors
@@ -83,9 +91,12 @@ impl Given {
         let unread = |error| ChunkError::Unreadable(format!("its files cannot be read: {error}"));
         let tree = given::read(parts).map_err(unread)?;
         if !tree.moved.is_empty() {
-            let argv: Option<_> = job.argv.iter().map(|argument| tree.relocate(argument)).collect();
-            job.to_mut().argv =
-                argv.ok_or_else(|| ChunkError::Arguments("an argument is too long".into()))?;
+            let ProgramSpec { argv, env, chunk_env, .. } = job.to_mut();
+            let filled = env.iter_mut().rev().take(chunk_env.len()).map(|(_, value)| value);
+            for word in argv.iter_mut().chain(filled) {
+                let too_long = || ChunkError::Arguments("an argument is too long".into());
+                *word = tree.relocate(word).ok_or_else(too_long)?;
+            }
         }
         Ok(given::entries(tree, parts).collect())
     }

@@ -38,6 +38,8 @@ pub struct ProgramSpec {
     /// Environment variables of the program. `ESSAIM_CHUNK` and `ESSAIM_ROLE` are reserved and
     /// override these.
     pub env: Vec<(String, String)>,
+    /// Variables with placeholders in their values. [`crate::with_values`] adds them to `env`.
+    pub chunk_env: Vec<(String, String)>,
     /// Data files that the programs may read.
     pub data: Data,
     /// Paths of the files written by the program that are part of each chunk's output, or of

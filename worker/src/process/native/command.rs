@@ -9,7 +9,7 @@ use essaim_jobs::native::{ENVIRONMENT_FOLDER, Native, Origin};
 use essaim_wasi::{ProgramSpec, Share};
 
 use super::gpus::{self, Gpu};
-use super::host::Place;
+use super::host::{Place, path_among};
 
 /// Variables that tell a program, and the usual libraries, how many threads to start.
 const CORES: [&str; 9] = [
@@ -23,6 +23,8 @@ const CORES: [&str; 9] = [
     "LOKY_MAX_CPU_COUNT",
     "PYTHON_CPU_COUNT",
 ];
+/// Variable that also binds a program that asks OpenMP for a fixed number of threads.
+const THREAD_LIMIT: &str = "OMP_THREAD_LIMIT";
 
 /// Variable that tells an interpreter that the worker keeps the access times of its folders. The releases change them.
 const KEEPS_ATIME: &str = "ESSAIM_KEEPS_ATIME";
@@ -36,6 +38,8 @@ pub(super) struct Commands {
     /// Folder with the job's software.
     pub(super) software: Option<PathBuf>,
     pub(super) temporary: PathBuf,
+    /// Name of the user as whom the commands run.
+    pub(super) user: String,
 }
 
 impl Commands {
@@ -53,32 +57,35 @@ impl Commands {
                 .iter()
                 .map(|it| it.join(command))
                 .find(|it| it.is_file())
-                .or_else(|| self.host.find(command))?,
+                .or_else(|| self.host.find(command, &job.env))?,
             Origin::Job | Origin::Environment => self.tree.join(command),
         };
         let environment = (*origin == Origin::Environment).then_some(&self.tree);
-        let placed = |text: &String, root: Option<&PathBuf>| {
+        let placed = |text: &str, root: Option<&PathBuf>| {
             root.map_or_else(
-                || text.clone(),
+                || text.to_owned(),
                 |root| text.replace(ENVIRONMENT_FOLDER, &root.to_string_lossy()),
             )
         };
+        let root = environment.or(self.software.as_ref());
+        let searched = match path_among(&job.env) {
+            Some(path) => std::env::split_paths(&placed(path, root)).collect(),
+            None => self.host.commands.clone(),
+        };
+        let chooses_threads = job.env.iter().any(|(name, _)| CORES.contains(&name.as_str()));
         let mut command = Command::new(file);
         command
             .args(job.argv.iter().map(|argument| placed(argument, environment)))
             .env_clear()
-            .env(
-                "PATH",
-                std::env::join_paths(own.iter().chain(&self.host.commands)).unwrap_or_default(),
-            )
+            .env("USER", &self.user)
             .envs([("HOME", &self.temporary), ("TMPDIR", &self.temporary)])
             .env("LANG", "C.UTF-8")
             .envs(environment.map(|_| (KEEPS_ATIME, "1")))
             .envs(CORES.map(|name| (name, cores.to_string())))
+            .envs((!chooses_threads).then(|| (THREAD_LIMIT, cores.to_string())))
             .envs(gpus::variables(&self.gpus(share)))
-            .envs(job.env.iter().map(|(name, value)| {
-                (name, placed(value, environment.or(self.software.as_ref())))
-            }));
+            .envs(job.env.iter().map(|(name, value)| (name, placed(value, root))))
+            .env("PATH", std::env::join_paths(own.iter().chain(&searched)).unwrap_or_default());
         Some(command)
     }
 
@@ -88,13 +95,26 @@ impl Commands {
     }
 }
 
-/// Returns a job with the slot of a chunk in its arguments. Its values are not among them yet.
+/// Returns the name of the user of this confined process, who is not the node's user if that is root.
+/// The process cannot ask a directory service such as LDAP, so it then takes the name that the node knows.
+pub(super) fn user_name(host: &Place) -> String {
+    let number = essaim_os::private::user_name();
+    let accounts = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let account = accounts.lines().find(|line| line.split(':').nth(2) == Some(&number));
+    let name = account.and_then(|line| line.split(':').next()).or(host.user.as_deref());
+    name.unwrap_or(&number).to_owned()
+}
+
+/// Returns a job with the slot of a chunk in its arguments and variables. Its values are not among them yet.
 pub(super) fn with_slot(job: &ProgramSpec, slot: u16) -> Cow<'_, ProgramSpec> {
     if !job.extras.has_slot {
         return Cow::Borrowed(job);
     }
     let plain = if job.values > 0 { format!("\\{SLOT}") } else { SLOT.to_owned() };
-    let argv =
-        job.argv.iter().map(|argument| argument.replace(&plain, &slot.to_string())).collect();
-    Cow::Owned(ProgramSpec { argv, ..job.clone() })
+    let mut job = job.clone();
+    let variables = job.chunk_env.iter_mut().map(|(_, value)| value);
+    for word in job.argv.iter_mut().chain(variables) {
+        *word = word.replace(&plain, &slot.to_string());
+    }
+    Cow::Owned(job)
 }

@@ -158,6 +158,8 @@ pub(super) struct Place {
     pub(super) secrets: Vec<PathBuf>,
     /// Folders in which commands are looked up.
     pub(super) commands: Vec<PathBuf>,
+    /// Name of the node's user, if its environment has one.
+    pub(super) user: Option<String>,
     pub(super) disk_bytes: u64,
     pub(super) gpus: Vec<Gpu>,
     pub(super) kept: Option<PathBuf>,
@@ -166,10 +168,15 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Returns the file of a command that programs may run. `command` is a name or a path.
-    pub(super) fn find(&self, command: &str) -> Option<PathBuf> {
+    /// Returns the file of a command that programs may run. `command` is a name or a path. A `PATH`
+    /// among the job's `variables` replaces that of this machine.
+    pub(super) fn find(&self, command: &str, variables: &[(String, String)]) -> Option<PathBuf> {
         let may_run =
             |file: &Path| file.canonicalize().is_ok_and(|it| self.allowance.can_read(&it));
+        if let Some(path) = path_among(variables) {
+            // The user has chosen the first file, so no later one may take its place.
+            return first_file(command, search_path(Some(path))).filter(|file| may_run(file));
+        }
         let mut files = self.commands.iter().map(|folder| folder.join(command));
         files.find(|file| file.is_file() && may_run(file))
     }
@@ -212,7 +219,7 @@ impl Host {
             allowance.read.extend(resolver().filter(|_| allowance.has_network));
             let is_allowed =
                 |it: &PathBuf| it.canonicalize().is_ok_and(|it| allowance.can_read(&it));
-            let commands: Vec<_> = search_path().into_iter().filter(is_allowed).collect();
+            let commands: Vec<_> = search_path(None).into_iter().filter(is_allowed).collect();
             let is_plain = terms.allowance.read.is_empty()
                 && allowance.write.is_empty()
                 && commands.iter().all(|it| SYSTEM.iter().any(|system| it.starts_with(system)));
@@ -231,6 +238,7 @@ impl Host {
                 is_plain,
                 secrets,
                 commands,
+                user: std::env::var("USER").or_else(|_| std::env::var("LOGNAME")).ok(),
                 disk_bytes,
                 gpus,
                 kept,
@@ -245,10 +253,10 @@ impl Host {
         self.state.as_ref().map(|place| place.support)
     }
 
-    /// Returns the file that chunks run here for the name of a command.
+    /// Returns the file that chunks run here for the name of a command, in a job with `variables`.
     #[must_use]
-    pub fn find(&self, command: &str) -> Option<PathBuf> {
-        self.state.as_ref().ok()?.find(command)
+    pub fn find(&self, command: &str, variables: &[(String, String)]) -> Option<PathBuf> {
+        self.state.as_ref().ok()?.find(command, variables)
     }
 
     /// Returns the GPUs that chunks can get.
@@ -266,7 +274,13 @@ impl Host {
     /// Returns the reason why this machine, which offers `cores` cores, cannot run a program that needs `gpus`
     /// hundredths of its GPUs.
     #[must_use]
-    pub fn refusal(&self, native: &Native, gpus: u16, cores: u16) -> Option<Diagnostic> {
+    pub fn refusal(
+        &self,
+        native: &Native,
+        variables: &[(String, String)],
+        gpus: u16,
+        cores: u16,
+    ) -> Option<Diagnostic> {
         let place = match &self.state {
             Ok(place) => place,
             Err(reason) => return Some(reason.clone()),
@@ -289,9 +303,10 @@ impl Host {
                 None => "if it has GPUs, run `essaim join --native --gpus` there".to_owned(),
             };
         } else {
-            let command = native.requires.iter().find(|command| place.find(command).is_none())?;
+            let command =
+                native.requires.iter().find(|command| place.find(command, variables).is_none())?;
             let real = |folder: PathBuf| folder.join(command).canonicalize().ok();
-            (message, hint) = match search_path()
+            (message, hint) = match search_path(path_among(variables))
                 .into_iter()
                 .filter_map(real)
                 .find(|it| it.is_file())
@@ -306,6 +321,10 @@ impl Host {
                         ),
                     )
                 }
+                None if path_among(variables).is_some() => (
+                    format!("it has no command `{command}` in the PATH of --env"),
+                    format!("add its folder to that PATH, or send yours with --with {command}"),
+                ),
                 None => (
                     format!("it has no command `{command}`"),
                     format!("install it there, or send yours with --with {command}"),
@@ -389,14 +408,33 @@ fn resolver() -> Option<PathBuf> {
 /// Returns the file that a shell with the `PATH` of this process runs for a name.
 #[must_use]
 pub fn in_path(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    let file =
-        std::env::split_paths(&path).map(|folder| folder.join(name)).find(|it| it.is_file())?;
-    std::path::absolute(file).ok()
+    in_path_of(&[], name)
 }
 
-/// Returns the folders in which this process would look for a command.
-fn search_path() -> Vec<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_else(|| PATH.into());
+/// Works as [`in_path`] does, in a shell that also has the `variables` of a job.
+#[must_use]
+pub fn in_path_of(variables: &[(String, String)], name: &str) -> Option<PathBuf> {
+    let path = path_among(variables).map(Into::into).or_else(|| std::env::var_os("PATH"))?;
+    std::path::absolute(first_file(name, std::env::split_paths(&path))?).ok()
+}
+
+/// Returns the value of `PATH` among the variables of a job.
+#[must_use]
+pub fn path_among(variables: &[(String, String)]) -> Option<&str> {
+    variables.iter().rfind(|(name, _)| name == "PATH").map(|(_, value)| value.as_str())
+}
+
+/// Returns the file for a command, which is an absolute path, or a name in one of `folders`.
+fn first_file(command: &str, folders: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
+    if Path::new(command).is_absolute() {
+        return Some(PathBuf::from(command)).filter(|file| file.is_file());
+    }
+    folders.into_iter().map(|folder| folder.join(command)).find(|file| file.is_file())
+}
+
+/// Returns the absolute folders in the `PATH` of a job, or else in that of this process.
+fn search_path(of_job: Option<&str>) -> Vec<PathBuf> {
+    let path = of_job.map(Into::into).or_else(|| std::env::var_os("PATH"));
+    let path = path.unwrap_or_else(|| PATH.into());
     std::env::split_paths(&path).filter(|folder| folder.is_absolute()).collect()
 }

@@ -24,7 +24,7 @@ use essaim_wasi::{
     with_values,
 };
 
-use super::command::{Commands, with_slot};
+use super::command::{Commands, user_name, with_slot};
 use super::host::Order;
 use super::scratch::{self, Scratch};
 use super::watch::{self, Streams, THREADS, Watch};
@@ -145,7 +145,7 @@ impl Runner {
         let (scratch, temporary, node) =
             (Scratch::new(rules.work, found)?, rules.temporary, Arc::new(to_parent()?));
         Ok(Runner {
-            commands: Commands { native, host, tree, software, temporary },
+            commands: Commands { user: user_name(&host), native, host, tree, software, temporary },
             confined,
             logs: Default::default(),
             scratch,

@@ -1,0 +1,154 @@
+//! Environment variables of a run that are more than a fixed text: those of the user's shell, and
+//! those with placeholders.
+
+use std::env::{self, VarError};
+use std::ffi::OsString;
+use std::path::Path;
+
+use essaim_jobs::extras::SLOT;
+use essaim_jobs::placeholder::without_values;
+use essaim_jobs::{Diagnostic, printable_line};
+use essaim_service::report::{Error, Reporter};
+use essaim_worker::native::path_among;
+
+use crate::choices::{Choices, More};
+use crate::input::{InPaths, Method, has_value};
+use crate::options::RunOptions;
+use crate::values;
+
+/// Value of the option `--env`.
+#[derive(Clone, Debug)]
+pub enum Variable {
+    /// Name and value.
+    Set(String, String),
+    /// Name of a variable of the user's shell.
+    Passed(String),
+}
+
+impl Variable {
+    /// Parses `NAME=VALUE` or `NAME`.
+    pub fn parse(text: &str) -> Result<Variable, Error> {
+        if text.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_') {
+            let (name, _) = values::variable(&format!("{text}="))?;
+            return Ok(Variable::Passed(name));
+        }
+        let (name, value) = values::variable(text)?;
+        Ok(Variable::Set(name, value))
+    }
+
+    /// Adds a variable to a run.
+    pub fn add(run: &mut Choices, variable: Variable) {
+        match variable {
+            Variable::Set(name, value) => run.env.push((name, value)),
+            Variable::Passed(name) => run.more.passed.push(name),
+        }
+    }
+}
+
+/// Checks that only a command line has `--env NAME`. A client must not read the variables of a node.
+pub fn check_door(more: &More) -> Result<(), Error> {
+    match more.passed.first() {
+        Some(name) if !more.is_of_command => {
+            let message = format!("only the command can take the variable {name} from a shell");
+            Err(Error::new(message, format!("write {name}=VALUE")).wrong_use())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the variables that `--env NAME` takes from the user's shell. Their values are plain text.
+///
+/// # Errors
+/// Returns an error if a value is no text, or if no command line has started the run.
+pub fn of_shell(more: &More, reporter: &Reporter) -> Result<Vec<(String, String)>, Error> {
+    check_door(more)?;
+    let mut variables = Vec::new();
+    for name in &more.passed {
+        match env::var(name) {
+            Ok(value) => variables.push((name.clone(), value)),
+            Err(VarError::NotUnicode(_)) => {
+                let message = format!("the variable {name} of your shell is not text (UTF-8)");
+                return Err(Error::new(message, "pass such bytes in a file").wrong_use());
+            }
+            Err(VarError::NotPresent) => {
+                let message =
+                    format!("your shell exports no variable {name}, so the program has none");
+                let hint = format!("run `export {name}` first, or write --env {name}=VALUE");
+                reporter.warn(&Diagnostic::new(message, hint), "no-variable");
+            }
+        }
+    }
+    Ok(variables)
+}
+
+/// Lets the program of a run be a path if `--env PATH=…` finds it in a relative folder, which only this
+/// machine has.
+pub fn resolve_relative_command(options: &mut RunOptions, more: &More) {
+    let Some(path) = path_among(&options.env) else { return };
+    let is_name = options.program.file_name() == Some(options.program.as_os_str());
+    if !is_name || !more.is_of_command {
+        return;
+    }
+    // An empty entry stands for the current folder.
+    let folders = env::split_paths(path).map(|folder| Path::new(".").join(folder));
+    let found = folders.map(|folder| folder.join(&options.program)).find(|file| file.is_file());
+    if let Some(file) = found.filter(|file| file.is_relative()) {
+        options.program = file;
+    }
+}
+
+/// Removes the variables whose values differ between chunks from a run, and returns them. The values of
+/// the others become plain text. `has_slot` is the result of [`crate::extras::hide_slots`].
+///
+/// # Errors
+/// Returns an error if a placeholder does not stand for one value of each chunk.
+pub fn take_of_chunks(
+    options: &mut RunOptions,
+    has_slot: bool,
+    method: &Method,
+    files: &[OsString],
+) -> Result<Vec<(String, String)>, Error> {
+    let mut of_chunks = Vec::new();
+    for (name, value) in std::mem::take(&mut options.env) {
+        let option = printable_line(&format!("--env {name}"));
+        let needs_slot = has_slot && value.contains(SLOT);
+        let needs_values = has_value(&value) || without_values(&value).is_err();
+        if method.has_values() && (needs_values || needs_slot) {
+            check_values(&value, method, files).map_err(|error| error.in_context(&option))?;
+            of_chunks.push((name, value));
+            continue;
+        }
+        let text = plain_text(&value, method).map_err(|error| error.in_context(&option))?;
+        if needs_slot {
+            of_chunks.push((name, text));
+        } else {
+            options.env.push((name, text));
+        }
+    }
+    if options.is_native && path_among(&of_chunks).is_some() {
+        let message = "--env PATH has a placeholder, but chooses the command of all chunks";
+        let hint = "let `env` choose it, as in `--native env -- PATH={} COMMAND`";
+        return Err(Error::new(message, hint).wrong_use());
+    }
+    Ok(of_chunks)
+}
+
+/// Checks that the placeholders in a variable's value make one text for each chunk.
+fn check_values(value: &str, method: &Method, files: &[OsString]) -> Result<(), Error> {
+    let of_chunks = InPaths::of(&[value.to_owned()], method, files)?.own;
+    if of_chunks.iter().any(|texts| texts.len() > 1) {
+        let message = "a chunk has several values, and a variable only one";
+        return Err(Error::new(message, "choose among them, as in {1} or '{1} {2}'").wrong_use());
+    }
+    Ok(())
+}
+
+/// Returns a value that no chunk changes, without the backslashes before its placeholders.
+fn plain_text(value: &str, method: &Method) -> Result<String, Error> {
+    // Without values, `{}` is an empty object.
+    let escaped = if method.has_values() { value.to_owned() } else { value.replace("{}", "\\{}") };
+    without_values(&escaped).map_err(|error| {
+        let message = "it has a placeholder, and the input has no values for it";
+        Error::new(message, error.hint()).wrong_use()
+    })
+}
