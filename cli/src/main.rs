@@ -243,14 +243,12 @@ async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) ->
     let options = &options.with_native(run.is_native.then_some(terms));
     let program = run.program.clone();
     if !run.is_native {
-        run.program = programs::locate(console, options, run.program.clone())?;
+        run.program = programs::locate(console, options, run.program.clone())
+            .map_err(|fail| args::correction::corrected(&typed, fail))?;
     }
     // An installed program may have the name of a command.
     let is_installed = run.program != program;
-    let corrected = |fail: Fail| match args::correction::hint(&typed).filter(|_| !is_installed) {
-        Some(hint) => Fail::new(fail.parts().0, hint).of_kind(fail.kind()),
-        None => fail,
-    };
+    let typed = if is_installed { args::correction::Words::default() } else { typed };
     let show = async |service: &Service| {
         server = http::show(console, listener, service, options, Owner::Command).await?;
         Ok(())
@@ -260,7 +258,7 @@ async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) ->
         options,
         (machine, hosts),
         (run, invite),
-        corrected,
+        &typed,
         has_page.then_some(show),
     )
     .await;

@@ -111,11 +111,12 @@ fn refusal(typed: &Words, defaults: &Defaults, error: clap::Error) -> clap::Erro
     if HELP.contains(&error.kind()) {
         return help::requested(whole, words).unwrap_or(error);
     }
-    if error.kind() == ErrorKind::UnknownArgument
+    if (error.kind() == ErrorKind::UnknownArgument || correction::taken_option(typed).is_some())
         && let Some(hint) = correction::hint(typed)
     {
         let text = Diagnostic::new("the program's own arguments go after `--`", hint);
-        return mistakes::of_verb(&mut command, words, error.kind(), text);
+        // The usage would look like further lines to paste.
+        return clap::Error::raw(error.kind(), format!("{text}\n"));
     }
     let error = mistakes::explain(&mut command, words, typed.lists.is_some(), without_key(error));
     defaults.config.explain(&mut command, error)

@@ -2,6 +2,7 @@
 
 mod commands;
 mod earlier;
+mod meant;
 mod progress;
 
 use std::io::{self, IsTerminal};
@@ -14,6 +15,7 @@ use essaim_service::{Service, Storage};
 use serde_json::json;
 
 use self::progress::ProgressView;
+use crate::args::correction::{self, Words};
 use crate::console::{Console, print};
 use crate::fail::Fail;
 use crate::interrupts::{Interrupt, Interrupts, while_building};
@@ -25,7 +27,7 @@ const CANCEL_WITHIN: Duration = Duration::from_secs(3);
 
 /// Runs a program on the machines of the swarm, and prints its output. With `on_start`, the command
 /// has a node of its own in any case, and calls the function when that has started. With `invite`, it uses
-/// a running node only if that has a link already. `corrected` gets the errors about the program and its input.
+/// a running node only if that has a link already. Hints offer a correction of the `typed` words.
 ///
 /// # Errors
 /// Returns an error if the options contradict one another, if the program or the input cannot be
@@ -35,11 +37,16 @@ pub async fn run(
     options: &NodeOptions,
     (machine, hosts): (Machine, Vec<Login>),
     (run, invite): (Choices, Option<Terms>),
-    corrected: impl Fn(Fail) -> Fail,
+    typed: &Words,
     on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
     let (gpus, is_repeated) = (run.more.gpus, run.more.repeated.is_some());
-    let invocation = Invocation::of(run, console.reporter()).map_err(&corrected)?;
+    let corrected = |fail| correction::corrected(typed, fail);
+    let invocation =
+        Invocation::of(run, meant::reporter(console, typed.clone())).map_err(corrected)?;
+    if invocation.native.is_some() {
+        meant::report_taken_option(console, typed);
+    }
     let built = while_building(&invocation.program.clone(), invocation.build()).await;
     let invocation = built.map_err(corrected)?;
     let RunOptions { command, dry_run, detach, copies, limits, .. } = invocation.options.clone();

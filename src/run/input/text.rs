@@ -61,6 +61,7 @@ impl InputCutter<'_> {
     ) -> Result<Cut, Error> {
         let stdin = [OsString::from("-")];
         let names = if files.is_empty() { &stdin[..] } else { files };
+        let may_be_list = files.is_empty() && block.is_none();
         let mut texts = Vec::new();
         for name in names {
             let input = OpenInput::open(name)?;
@@ -72,6 +73,9 @@ impl InputCutter<'_> {
                 {
                     Beginning::Complete(number, len) => (number, len),
                     Beginning::Partial(part) => {
+                        if may_be_list {
+                            self.report_list(&part.content());
+                        }
                         let form = options.form(name, packing, &part.content(), false)?;
                         return self.stream(part, form, options, block);
                     }
@@ -82,7 +86,11 @@ impl InputCutter<'_> {
                 (number, len)
             };
             let file = self.draft.open(number).map_err(|error| unreadable(name, &error))?;
-            let form = options.form(name, packing, &Blob::File { file, offset: 0, len }, true)?;
+            let content = Blob::File { file, offset: 0, len };
+            if may_be_list {
+                self.report_list(&content);
+            }
+            let form = options.form(name, packing, &content, true)?;
             texts.push(Text { name, number, len, form });
         }
         texts.retain(|text| text.len > 0);

@@ -6,10 +6,11 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::path::Path;
 
-use essaim_jobs::FileName;
+use essaim_base::blob::Blob;
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::placeholder::has_placeholder;
 use essaim_jobs::split::{self, InputSize, Parameters};
+use essaim_jobs::{Diagnostic, FileName};
 use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
 use essaim_service::report::Error;
 use serde_json::json;
@@ -22,6 +23,11 @@ use crate::files::{
     StoredInput, check_length, hash, name_for_program, namesakes, not_stored, shown, unreadable,
 };
 use crate::trial::{SizeChoice, SizeQuery};
+
+/// Number of bytes of standard input that show if it is a list of files.
+const LIST_START_BYTES: usize = 4_096;
+/// Commands that never read their standard input.
+const ONLY_ARGUMENTS: [&str; 6] = ["basename", "dirname", "echo", "expr", "printf", "touch"];
 
 impl InputCutter<'_> {
     /// Creates one chunk for each combination of values, or for several if `-N` requests it.
@@ -62,9 +68,10 @@ impl InputCutter<'_> {
             && !spec.chunk_env.iter().any(|(_, value)| has_value(value))
             && (spec.values == 0 || spec.argv.iter().any(|arg| has_placeholder(arg)))
         {
-            let message = "essaim: the program gets each value on standard input; to pass it as an \
-                           argument, add `-- {}`, and to send a file, name it with --per-file";
-            return self.reporter.report(message, "value-on-stdin", json!({}));
+            let message = "the program gets each value on standard input, and not as an argument";
+            let hint = "add `-- {}`, and --transfer if the values name files";
+            let are_files = values.all(|value| Path::new(&value).exists());
+            return self.warn_of_stdin(Diagnostic::new(message, hint), are_files);
         } else if spec.values == 0 || !spec.data.files().is_empty() {
             return;
         }
@@ -76,6 +83,31 @@ impl InputCutter<'_> {
             );
             self.reporter.report(message, "name-only", json!({ "file": shown(&file) }));
         }
+    }
+
+    /// Warns if the lines of standard input seem to be meant as the arguments of a native program, as for GNU parallel.
+    pub(super) fn report_list(&self, stdin: &Blob) {
+        let Some(native) = &self.trial.spec.native else { return };
+        let Ok(start) = stdin.read(0, LIST_START_BYTES) else { return };
+        // The last line may be incomplete.
+        let end = start.iter().rposition(|byte| *byte == b'\n').unwrap_or(start.len());
+        let mut lines = start[..end].split(|byte| *byte == b'\n');
+        let are_files = lines.all(|line| Path::new(&name_of_bytes(line)).exists());
+        let message = if are_files {
+            "standard input lists files, and the program gets the list as a text; if you mean that, give `-` as INPUT"
+        } else if ONLY_ARGUMENTS.contains(&native.command.as_str()) {
+            "the program gets the lines on standard input, which it does not read"
+        } else {
+            return;
+        };
+        let hint = "add `-- {} :::: -`, and --transfer if the lines name files";
+        self.warn_of_stdin(Diagnostic::new(message, hint), are_files);
+    }
+
+    fn warn_of_stdin(&self, warning: Diagnostic, are_files: bool) {
+        let fields =
+            json!({ "message": warning.message, "hint": warning.hint, "files": are_files });
+        self.reporter.report(format!("essaim: {warning}"), "value-on-stdin", fields);
     }
 
     /// Creates one chunk from each input file.

@@ -8,6 +8,7 @@ mod everyday;
 mod file_facts;
 mod files;
 mod gpus;
+mod hints;
 mod jobs;
 mod large;
 mod libraries;
