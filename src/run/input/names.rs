@@ -97,8 +97,10 @@ impl Names {
         let has_several = options.input.values_per_chunk.is_some_and(|rows| rows.get() > 1);
         let is_column =
             |found: Captures<'_>| found[1].is_empty() && self.numbers(&found[3]).next().is_some();
-        let has_column = |(_, word): &(&str, &str)| braces_in(word, true).any(is_column);
-        if let Some((option, word)) = braces::fixed_words(options).find(has_column) {
+        let has_name = |(_, word): &(&str, &str)| {
+            braces_in(word, true).any(is_column) || self.replace(word, true, false).is_err()
+        };
+        if let Some((option, word)) = braces::fixed_words(options).find(has_name) {
             return Err(braces::not_replaced(option, word));
         }
         let shell = shell_script(options);

@@ -16,6 +16,7 @@ mod logs;
 mod losses;
 mod machines;
 mod memory;
+mod placeholders;
 mod shells;
 mod software;
 mod space;

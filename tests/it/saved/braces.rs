@@ -29,7 +29,7 @@ fn a_column_without_a_list_is_no_text() {
 fn the_words_that_all_chunks_share_have_no_placeholders() {
     let person = Person::new();
     for option in ["--joblog log-", "--arg0 ", "-o out-", "--results "] {
-        for braces in ["{}", "{#}", "{seed}"] {
+        for braces in ["{}", "{#}", "{seed}", "{typo}"] {
             let line = format!("--header : {option}{braces} @args ::: seed 1");
             person.is_refused(&line, &["has a placeholder", "all chunks"]);
         }
