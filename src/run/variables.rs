@@ -147,8 +147,10 @@ fn check_values(value: &str, method: &Method, files: &[OsString]) -> Result<(), 
 fn plain_text(value: &str, method: &Method) -> Result<String, Error> {
     // Without values, `{}` is an empty object.
     let escaped = if method.has_values() { value.to_owned() } else { value.replace("{}", "\\{}") };
-    without_values(&escaped).map_err(|error| {
+    let text = without_values(&escaped).map_err(|error| {
         let message = "it has a placeholder, and the input has no values for it";
         Error::new(message, error.hint()).wrong_use()
-    })
+    })?;
+    let has_escapes = method.has_values() || value.contains("\\{#}") || value.contains(SLOT);
+    Ok(if has_escapes { text } else { value.to_owned() })
 }

@@ -179,7 +179,7 @@ impl Case<'_> {
 }
 
 #[test]
-fn a_placeholder_in_any_option_is_replaced_or_refused() {
+fn a_generated_placeholder_in_any_option_is_replaced_or_refused() {
     let mut options = rows();
     options.extend(BESIDE_TABLE.map(String::from));
     options.retain(|option| !PATTERNS.contains(&option.as_str()));

@@ -25,6 +25,7 @@ fn a_worker_fills_the_placeholders_in_variables() {
     assert!(!ran.stderr.contains("value-on-stdin"), "{}", ran.stderr);
     assert_eq!(text(ran), "7\n{}1\n{}\n{%}\n{}1\n{}\n");
     assert_eq!(text(job("--env SLOT={%} printenv -- SLOT")), "1\n");
+    assert_eq!(text(job(r"--env A=a{2}\{3}\{} printenv -- A")), "a{2}\\{3}\\{}\n");
     assert_eq!(text(job("-N 2 --env A={2} printenv -- A ::: a b c")), "b\n\n");
     fails(&job("--env A={} printenv ::: a ::: b"), &["--env A", "'{1} {2}'"]);
     let both = ["--env", "A={1} {2}", "printenv", "--", "A", ":::", "a", ":::", "b"];
