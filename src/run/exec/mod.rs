@@ -215,7 +215,7 @@ impl Exec {
                     self.reporter.warn(&Diagnostic::new(message, ""), "fewer-cores");
                 }
                 StepUpdate::News(StepNews::Joining(text)) => {
-                    self.reporter.warn(&text, "still-joining")
+                    self.reporter.warn(&text, "still-joining");
                 }
                 StepUpdate::News(StepNews::Waiting { reasons, is_first, .. }) => {
                     waited += 1;
