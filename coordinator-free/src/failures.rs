@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::peer::Peer;
 
 /// Maximum wait for a new member to join when a chunk has failed at every current member. This
-/// applies only if all these members report that the chunk fails everywhere.
+/// applies only if all these members report that the chunk fails everywhere, or exceeds a limit.
 const SURE: Duration = Duration::from_secs(3);
 
 /// A chunk that has failed and has no final output yet.
@@ -196,7 +196,8 @@ impl Failures {
             let is_decided = !waits && !is_judged && !self.is_untried(ctx, chunks, chunk, may_wake);
             let Some(failure) = self.failures.get_mut(&chunk) else { continue };
             failure.alone = failure.alone.or(Some(ctx.now)).filter(|_| !waits);
-            let is_sure = is_decided && failure.reports.iter().all(|(_, note)| note.deterministic);
+            let recurs = |note: &FailureNote| note.deterministic || note.kind == FailureKind::Limit;
+            let is_sure = is_decided && failure.reports.iter().all(|(_, note)| recurs(note));
             let patience = if is_sure { SURE } else { ctx.config.tuning.lone_failure };
             if failure.alone.is_some_and(|since| ctx.now >= since + patience) {
                 hopeless.push(chunk);

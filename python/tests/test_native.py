@@ -594,6 +594,25 @@ def test_another_machine_runs_the_calls_and_a_new_process_attaches_the_map(run, 
     assert printed == ["(True, 9)"]
 
 
+@pytest.mark.parametrize("length", [1 << 19, 1 << 20], ids=["job", "step"])
+def test_a_call_that_exceeds_its_timeout_fails_although_a_worker_is_idle(start, tmp_path, length):
+    key = tmp_path / "idle.swarm"
+    key.write_bytes(subprocess.check_output([command(), "swarm", "new", "idle"]))
+    key.chmod(0o600)
+    options = ["--swarm", key, "--cpus", "1", "--on-battery", "--nice", "0", "--home", tmp_path / "home"]
+    start(command(), "join", "--native", "--tag", "idle", *options)
+    swarm = Swarm(str(key), python="native", cpus=1)
+    try:
+        until(swarm.peers)
+        assert swarm.options(needs=["idle"]).submit(lambda: 1).result() == 1
+        # The retry cannot start before the worker has fetched this argument.
+        argument = os.urandom(length)
+        error = swarm.options(timeout=2).submit(lambda _: signal.pause(), argument).exception()
+        assert type(error) is CallFailed and "timeout=" in str(error)
+    finally:
+        swarm.shutdown(cancel_futures=True)
+
+
 def test_in_a_public_swarm_only_this_machine_works(capsys):
     with Swarm(native=True, cpus=1) as swarm:
         assert "native Python" in repr(swarm) and swarm.submit(sysconfig.get_platform).result() == sysconfig.get_platform()

@@ -99,6 +99,10 @@ impl Chunks {
         &self.done
     }
 
+    pub(crate) fn failed(&self) -> &ChunkSet {
+        &self.failed
+    }
+
     pub(crate) fn grants(&self) -> &PendingGrants {
         &self.grants
     }

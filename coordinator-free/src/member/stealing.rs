@@ -80,7 +80,7 @@ impl Member {
         let mut barred = work_stealing::barred(&self.ctx, to, &fresh);
         if self.ctx.is_author() && self.chunks.threads() > 0 && load.chunk_micros == 0 {
             // The author's node has taken these chunks because their inputs travel too slowly.
-            barred.union(&fresh);
+            barred.union(&fresh.difference(self.chunks.failed()));
         }
         let (most, is_front) = work_stealing::from_front(&self.ctx, &self.chunks, to, load);
         let wanted = self.stealing.share(&self.ctx, &self.chunks, to, load).min(most);

@@ -9,6 +9,7 @@ use super::{Asking, WorkStealing};
 use crate::chunks::Chunks;
 use crate::context::Context;
 use crate::groups::Groups;
+use crate::intervals;
 use crate::ledger::Rejection;
 use crate::load::UNKNOWN_MICROS;
 use crate::message::{Load, Message};
@@ -132,7 +133,7 @@ impl WorkStealing {
         let least = (self.round_trip + chunks.own_time()).as_secs_f64();
         let idle = chunks.has_idle_thread();
         let (mut best, mut race) = (None::<(f64, NodeId)>, None::<(f64, NodeId)>);
-        for (node, load, queued) in candidates(ctx) {
+        for (node, load, queued) in candidates(ctx, chunks) {
             let luck = 0.5 + 0.5 * ctx.chance();
             let micros =
                 [load.chunk_micros, mine.chunk_micros, UNKNOWN_MICROS].into_iter().find(|m| *m > 0);
@@ -160,6 +161,7 @@ impl WorkStealing {
                 let luck = 0.5 + 0.5 * ctx.chance();
                 let score = left.as_secs_f64();
                 if !asked_lately
+                    && !is_retrying(ctx, chunks, &node)
                     && score > least
                     && best.is_none_or(|(most, _)| score * luck > most)
                 {
@@ -248,15 +250,30 @@ impl WorkStealing {
     }
 }
 
+/// True if `node` holds a chunk that has failed at this member, and can spare no other. The node
+/// does not know of the failure. It would return the chunk each time before the retry has started.
+fn is_retrying(ctx: &Context, own: &Chunks, node: &NodeId) -> bool {
+    let Some(record) = ctx.record_of(node) else { return false };
+    if own.failed().is_empty() {
+        return false;
+    }
+    let open = record.held.difference(&record.done).difference(ctx.ledger.sealed());
+    let Load { threads, queued, running, .. } = record.load;
+    let is_starting_all = queued > 0 && queued.saturating_add(running) <= u32::from(threads);
+    intervals::meet(&open, own.failed())
+        && (is_starting_all || open.difference(own.failed()).is_empty())
+}
+
 /// Returns the members of this group that may be asked for work, with their workloads. The last
 /// value is the estimated number of queued chunks.
-fn candidates(ctx: &Context) -> Vec<(NodeId, Load, u32)> {
+fn candidates(ctx: &Context, chunks: &Chunks) -> Vec<(NodeId, Load, u32)> {
     let may = |(node, peer): &(&NodeId, &crate::peer::Peer)| {
         peer.holds()
             && peer.liveness.is_met()
             && !peer.liveness.is_down()
             && peer.requests.skip_until <= ctx.now
             && ctx.ledger.record(node).is_some_and(|record| record.leaving.is_none())
+            && !is_retrying(ctx, chunks, node)
     };
     let candidates = ctx.peers.iter().filter(may);
     candidates.map(|(node, peer)| (*node, peer.load, peer.queued(ctx.now))).collect()

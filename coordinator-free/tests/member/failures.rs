@@ -78,6 +78,42 @@ fn a_failed_chunk_waits_for_another_member() {
     }
 }
 
+fn timed_out(_chunk: ChunkIndex) -> Leaf {
+    Leaf::Failed(FailureNote::new(FailureKind::Limit, "late", ""))
+}
+
+/// Returns the outputs of a member during its first five seconds.
+fn five_seconds(member: &mut Member) -> Vec<Output> {
+    let outputs = (1..=20).flat_map(|pulse| {
+        member.tick(250 * MS * pulse);
+        drain(member)
+    });
+    outputs.collect()
+}
+
+#[test]
+fn a_retry_is_granted_at_once_and_not_taken_back_before_it_starts() {
+    let mut author = member(0, 1, 1);
+    say(&mut author, MS, 1, Message::Record(record(1, 1, set(&[]), set(&[]), idle(1))));
+    let results = vec![(ChunkIndex(0), timed_out(ChunkIndex(0)))];
+    author.handle(2 * MS, Input::Finished { results, cpu_micros: 1, wall_micros: 2_000_000 });
+    let (_, chunks) = granted(&say(&mut author, 3 * MS, 1, split(5))).expect("the failed chunk");
+    let fetching = record(1, 2, chunks, set(&[]), Load { queued: 1, ..idle(1) });
+    let mut outputs = say(&mut author, 4 * MS, 1, Message::Record(fetching));
+    outputs.extend(five_seconds(&mut author));
+    let asks =
+        |output: &Output| matches!(output, Output::Send { message: Message::Split { .. }, .. });
+    assert!(!outputs.iter().any(asks), "{outputs:?}");
+}
+
+#[test]
+fn a_chunk_that_has_timed_out_at_all_members_does_not_wait_long_for_another() {
+    let mut author = author_of(1);
+    say(&mut author, 2 * MS, 1, results(1, &set(&[(0, 1)]), timed_out));
+    let outputs = five_seconds(&mut author);
+    assert!(matches!(outputs.last(), Some(Output::Ended { reason: Reason::Failed, .. })));
+}
+
 #[test]
 fn an_output_that_is_lost_is_run_again_elsewhere() {
     let mut author = member(0, 0, 1);
