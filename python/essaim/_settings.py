@@ -10,7 +10,9 @@ import sys
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import NamedTuple
 
+from . import _contents
 from ._errors import CannotSend
 from ._guest import settings
 from ._guest.settings import Values
@@ -42,7 +44,7 @@ _INHERITED = _inherited()
 def _set_variables(_key: object) -> Values:
     """Returns the environment variables that the program has set, and that mean something on another machine."""
     changed = settings.changed(dict(os.environ), _INHERITED)
-    return {name: value for name, value in changed.items() if not OF_MACHINE.fullmatch(name)}
+    return {name: value for name, value in changed.items() if value is not None and not OF_MACHINE.fullmatch(name)}
 
 
 def _is_numpy_seeded() -> bool:
@@ -51,13 +53,28 @@ def _is_numpy_seeded() -> bool:
     return getattr(getattr(generator, "_bit_generator", None), "_seed_seq", True) is None
 
 
+class _Known(NamedTuple):
+    """Settings of a module at the last look."""
+
+    present: Values
+    # Changed values that can change again in place, and their `Survey.digest`.
+    mutable: list[object]
+    digest: int
+    # Pickle of the changed settings, or the reason why there is none.
+    sent: bytes | str
+
+    def holds(self, present: Values) -> bool:
+        """True if the module still has these settings."""
+        is_untouched = not self.mutable or _contents.survey(self.mutable).digest == self.digest
+        return is_untouched and settings.is_same(self.present, present)
+
+
 class Reader:
     """Settings for one `Swarm`. Only the user's own machines get the environment variables that the program has set."""
 
     def __init__(self, packer: Packer, is_native: bool, is_private: bool) -> None:
         self._packer, self._is_native, self._is_trusted = packer, is_native, is_native or is_private
-        # All settings of each module at the last look, with the pickle of the changed ones.
-        self._known: dict[str, tuple[Values, bytes | str]] = {}
+        self._known: dict[str, _Known] = {}
 
     def now(self, options: Options) -> tuple[tuple[str, bytes | str], ...]:
         """Returns the argument of `settings.use`, as pairs."""
@@ -65,13 +82,19 @@ class Reader:
         for name, present in self._present(options.env):
             if name == "numpy" and options.seed is None and not options.cache and _is_numpy_seeded():
                 present["is_seeded"] = True
-            # A library may keep its defaults elsewhere, and an array as a value has no plain answer to `==`.
-            with contextlib.suppress(AttributeError, ValueError):
-                if name not in self._known or self._known[name][0] != present:
-                    defaults = settings.LIBRARIES[name].defaults(sys.modules[name])
-                    self._known[name] = present, self._packed(settings.changed(present, defaults))
-                found += [(name, self._known[name][1])] if self._known[name][1] else []
+            # A library may keep its defaults elsewhere.
+            with contextlib.suppress(AttributeError):
+                if name not in self._known or not self._known[name].holds(present):
+                    self._known[name] = self._look(name, present)
+                found += [(name, self._known[name].sent)] if self._known[name].sent else []
         return tuple(found)
+
+    def _look(self, module: str, present: Values) -> _Known:
+        changed = settings.changed(present, settings.LIBRARIES[module].defaults(sys.modules[module]))
+        mutable = [value for value in changed.values() if not isinstance(value, (float, int, str, type(None)))]
+        is_secret = changed and module == "dask" and not self._is_trusted
+        sent = "they can hold passwords, so only a private swarm gets them" if is_secret else self._packed(changed)
+        return _Known(present, mutable, _contents.survey(mutable).digest, sent)
 
     def _present(self, env: Mapping[str, str]) -> Iterator[tuple[str, Values]]:
         # To decode all variables takes longer than to submit a call.

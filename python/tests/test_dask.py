@@ -66,3 +66,24 @@ def test_an_array_is_computed_on_the_swarm_and_stored_in_your_object(native, blo
         assert mapped.tolist() == [0, 1, 3, 6, 10, 15]
         assert (dask.array.store(array, plain[2:8], return_stored=True) + 1).compute().tolist() == [1, 2, 3, 4, 5, 6]
         assert plain[:8].tolist() == [0, 1, 0, 1, 2, 3, 4, 5]
+
+
+@linux
+def test_tasks_have_the_settings_of_dask_and_xarray_while_they_hold(native):
+    xarray = pytest.importorskip("xarray", reason="needs pip install xarray")
+
+    @dask.delayed
+    def look():
+        total = xarray.DataArray([1, 2], {"x": [0, 1]}) + xarray.DataArray([1, 2], {"x": [1, 2]})
+        return total.size, dask.config.get("array.chunk-size"), dask.config.get("own", "missing")
+
+    with dask.config.set(scheduler=native):
+        with dask.config.set({"array.chunk-size": "1KiB", "own.key": None}), xarray.set_options(arithmetic_join="outer"):
+            assert look().compute() == (3, "1KiB", {"key": None})
+        assert look().compute() == (1, dask.config.get("array.chunk-size"), "missing")
+
+
+def test_strangers_get_no_settings_of_dask(swarm):
+    with dask.config.set({"cloud.token": "hunter2"}):
+        sent = dict(swarm._session.context(swarm._options).settings)
+    assert "private swarm" in sent["dask"] and "hunter2" not in repr(sent)

@@ -13,7 +13,7 @@ import warnings
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from . import clock, generators, imports, logs, notices, process
+from . import clock, dask_config, generators, imports, logs, notices, process
 
 Values = dict[str, Any]
 
@@ -59,7 +59,11 @@ def _write_locale(_: object, name: str, value: str) -> None:
 def _write_numpy(numpy: Any, name: str, value: object) -> None:
     if name == "is_seeded":
         return generators.watch(bool(value))
-    (numpy.seterr if name in numpy.geterr() else numpy.set_printoptions)(**{name: value})
+    if name in numpy.geterr():
+        numpy.seterr(**{name: value})
+    else:
+        # This function resets the formatter unless it gets one.
+        numpy.set_printoptions(**{"formatter": numpy.get_printoptions()["formatter"], name: value})
 
 
 def _write_sys(_: object, name: str, value: Any) -> None:
@@ -68,6 +72,7 @@ def _write_sys(_: object, name: str, value: Any) -> None:
 
 _NUMPY = {"divide": "warn", "over": "warn", "under": "ignore", "invalid": "warn", "precision": 8, "threshold": 1_000}
 _NUMPY |= {"edgeitems": 3, "linewidth": 75, "suppress": False, "floatmode": "maxprec", "formatter": None, "legacy": False}
+_NUMPY |= {"sign": "-", "nanstr": "nan", "infstr": "inf"}
 _SYS = {"recursionlimit": 1_000, "_int_max_str_digits": 4_300}
 LIBRARIES = {
     "PIL.Image": Library(
@@ -81,6 +86,7 @@ LIBRARIES = {
         _constant(limit=1 << 17),
         lambda module, _, limit: module.field_size_limit(min(limit, sys.maxsize)),
     ),
+    "dask": Library(dask_config.read, dask_config.defaults, dask_config.write),
     "decimal": Library(
         lambda module: _decimal(module.getcontext()),
         lambda module: _decimal(module.Context(28, "ROUND_HALF_EVEN")),
@@ -122,6 +128,10 @@ LIBRARIES = {
         _write_sys,
     ),
     "time": Library(_constant(), _constant(), lambda _, name, value: clock.watch_zone(bool(value))),
+    # xarray does not keep its defaults, so all options travel.
+    "xarray": Library(
+        lambda module: dict(module.get_options()), _constant(), lambda module, name, value: module.set_options(**{name: value})
+    ),
 }
 
 
@@ -170,9 +180,18 @@ def use(wanted: Mapping[str, bytes | str]) -> None:
             _apply(sys.modules[name])
 
 
+def is_same(one: object, other: object) -> bool:
+    """True if two values are known to be equal. An array has no plain answer to `==`."""
+    try:
+        return one is other or bool(one == other)
+    except Exception:
+        return False
+
+
 def changed(present: Values, before: Values) -> Values:
-    """Returns those of the `present` settings that differ from the ones `before`."""
-    return {name: value for name, value in present.items() if name not in before or before[name] != value}
+    """Returns those of the `present` settings that differ from the ones `before`, and `None` for each removed one."""
+    removed = {name: None for name in before if name not in present}
+    return removed | {name: value for name, value in present.items() if name not in before or not is_same(before[name], value)}
 
 
 @contextlib.contextmanager
