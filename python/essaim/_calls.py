@@ -83,6 +83,9 @@ class Calls(abc.ABC):
         self.retried: list[Batch] = []
         # Number of batches that were taken, and have not ended.
         self.running = 0
+        # A native process keeps the state of a map for its next batch. Two maps can have the same seed and function.
+        is_native = settings.packer.modules.interpreter.name == "native"
+        self._identity = os.urandom(8) if is_native and not settings.options.cache else b""
 
     @abc.abstractmethod
     def waiting(self) -> int:
@@ -122,7 +125,7 @@ class Calls(abc.ABC):
         is_repeatable = options.seed is not None or options.cache
         own = sorted({file.path for one in packed for file in one.files if type(file) is OwnFile})
         places = context.places(options, batch.doubted, own)
-        settings = seed, numbers, context.settings, options.allow_pickle, context.filters, places, is_repeatable
+        settings = seed, numbers, context.settings, options.allow_pickle, context.filters, places, is_repeatable, self._identity
         parts.insert(0, pickle.dumps(settings, 5))
         return [*parts, sections.trailer(parts)]
 

@@ -67,13 +67,18 @@ def _steps(kind: type) -> Iterator[Call]:
     if "__dataclass_fields__" in vars(kind):
         yield _dataclass_step(kind)
     yield from (Call(rebuild.set_attribute, kind, name, own[name]) for name in own if name not in _FIRST)
-    if issubclass(kind, enum.Enum):
-        for name, member in kind.__members__.items():
-            state = {key: value for key, value in vars(member).items() if not _is_reserved(key)}
-            yield Call(rebuild.fill_member, kind, name, state)
+    yield Call(rebuild.keep_only, kind, ["__annotations__", *(name for name in vars(kind) if name not in _AUTOMATIC)])
+    yield from member_steps(kind)
     if isinstance(kind, abc.ABCMeta):
         registered = filter(None, (reference() for reference in _abc._get_dump(kind)[0]))
         yield from (Call(rebuild.register, kind, virtual) for virtual in registered)
+
+
+def member_steps(kind: type) -> Iterator[Call]:
+    """Returns the calls that give the members of an enumeration their attributes."""
+    for name, member in kind.__members__.items() if issubclass(kind, enum.Enum) else ():
+        state = {key: value for key, value in vars(member).items() if not _is_reserved(key)}
+        yield Call(rebuild.fill_member, kind, name, state)
 
 
 def simple_annotations(annotated: object) -> dict[str, object]:

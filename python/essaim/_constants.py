@@ -19,7 +19,7 @@ _CONSTRUCTORS = "dict frozenset list set tuple Decimal Fraction Namespace Path S
 
 
 def unlike(source: bytes, module: types.ModuleType, present: Mapping[str, object]) -> Iterator[str]:
-    """Returns the paths of the functions and constants among the `present` variables that differ from those in `source`."""
+    """Returns the paths of the functions and constants in `source` that the `present` variables lack, or have otherwise."""
     try:
         with quiet.compiling():
             tree = ast.parse(source, quiet.FILE)
@@ -34,7 +34,7 @@ def unlike(source: bytes, module: types.ModuleType, present: Mapping[str, object
         for name, expression in _constants(body, vars(module)):
             with contextlib.suppress(Exception):
                 first = eval(compile(ast.Expression(expression), "", "eval"), dict(vars(module)))
-                if _state(first) != _state(present[prefix + name]):
+                if prefix + name not in present or _state(first) != _state(present[prefix + name]):
                     yield prefix + name
 
 

@@ -11,6 +11,8 @@ import zlib
 from collections.abc import Container, Iterator
 from typing import Any, NamedTuple
 
+from ._guest.rebuild import CACHED_FUNCTION
+
 _PLAIN = frozenset([bool, bytes, complex, float, int, str, type(None)])
 # Packages whose objects are constants or resources. Mere use changes their insides.
 _OPAQUE = frozenset("_io _thread concurrent enum essaim logging os pathlib re socket sqlite3 threading typing weakref".split())
@@ -35,12 +37,19 @@ def is_mutable(value: object) -> bool:
     return not (type(value) in _PLAIN or type(value) in (tuple, frozenset, types.FunctionType) or _is_opaque(value))
 
 
+def added_to(cached: object) -> dict[str, object]:
+    """Returns the attributes that the program has given to a function of `functools.cache`."""
+    return {name: value for name, value in vars(cached).items() if not name.startswith("__") and name != "cache_parameters"}
+
+
 def _parts(value: Any) -> list[Any]:
     if type(value) is types.FunctionType:
         if "-packages" in value.__code__.co_filename:
             # The decorator of a library may count the calls.
             return [value.__code__, vars(value).get("__wrapped__")]
         return [value.__code__, value.__defaults__, value.__kwdefaults__, value.__closure__, vars(value)]
+    if type(value) is CACHED_FUNCTION:
+        return [value.__wrapped__, *itertools.chain(*added_to(value).items())]
     if type(value) is dict:
         return [*value, *value.values()]
     if type(value) in _PLAIN or _is_opaque(value):

@@ -1,12 +1,13 @@
 """Remembers the user's own modules as they were after their import, because a guest that imports one gets that state.
 
-A variable is named by its path in the module: `name`, or `Class.name`. Modules that were imported before essaim are
-remembered as they are then, except for what visibly differs from their files.
+A variable is named by its path in the module: `name`, `Class.name` or `Class.Inner.name`. Modules that were imported before
+essaim are remembered as they are then, except for what visibly differs from their files.
 """
 
 from __future__ import annotations
 
 import contextlib
+import enum
 import functools
 import glob
 import importlib.machinery
@@ -15,12 +16,13 @@ import re
 import sys
 import threading
 import types
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 from . import _constants, _contents
 from ._guest import imports
+from ._guest.rebuild import Absent
 
 # Length of a `Survey` from which on its value is too large to be looked at often, in bytes.
 LARGE_BYTES = 1 << 16
@@ -38,6 +40,8 @@ class Record:
         self.digests: dict[str, int] = {}
         # Digests that leave out the insides of the objects of libraries, for the variables that have such objects.
         self._outlines: dict[str, int] = {}
+        # Names of the variables, by the paths of their owners.
+        self._names: dict[str, set[str]] = {}
         # Variables whose values were large.
         self._large: set[str] = set()
         # Value and digest of the variables of other modules that had changed before this import, by module and path.
@@ -47,10 +51,38 @@ class Record:
 
     def _variables(self) -> Iterator[tuple[str, object]]:
         for name, value in list(vars(self.module).items()):
-            if name not in OF_IMPORT and not issubclass(type(value), types.ModuleType):
-                yield name, value
-                if issubclass(type(value), type) and vars(value).get("__module__") == self.module.__name__:
-                    yield from attributes(value) if value.__qualname__ == name else ()
+            if name not in OF_IMPORT and not self.is_submodule(name, value):
+                yield from self._with_attributes(name, value)
+
+    def _with_attributes(self, path: str, value: Any) -> Iterator[tuple[str, object]]:
+        yield path, value
+        if issubclass(type(value), type) and vars(value).get("__module__") == self.module.__name__:
+            for attribute in attributes(value) if value.__qualname__ == path else ():
+                yield from self._with_attributes(*attribute)
+
+    def is_submodule(self, name: str, value: object) -> bool:
+        """True if the import of a submodule has set a variable."""
+        return issubclass(type(value), types.ModuleType) and sys.modules.get(f"{self.module.__name__}.{name}") is value
+
+    def find(self, path: str) -> Any:
+        """Returns the present value of a variable, or `Absent`. The empty path is that of the module."""
+        value: Any = self.module
+        for name in path.split(".") if path else ():
+            if not _is_owner(value):
+                return Absent
+            value = _members(value).get(name, vars(value).get(name, Absent))
+        return value
+
+    def deleted(self, owner: str, among: frozenset[str] | None = None) -> list[str]:
+        """Returns the paths of the attributes that the object with the path `owner` has lost, `among` some names or all."""
+        if owner not in self._names or not _is_owner(found := self.find(owner)):
+            return []
+        names = self._names[owner] if among is None else self._names[owner] & among
+        return sorted(f"{owner}.{name}".lstrip(".") for name in names.difference(vars(found)))
+
+    def _note_name(self, path: str) -> None:
+        owner, _, name = path.rpartition(".")
+        self._names.setdefault(owner, set()).add(name)
 
     def _outline(self, value: object) -> int:
         return _contents.survey(value, {*_CONTAINERS, self.module.__name__.partition(".")[0]}).digest
@@ -59,6 +91,7 @@ class Record:
         """Takes the present state for that of the import."""
         for path, value in self._variables():
             self.digests[path], definitions, length = _contents.survey(value)
+            self._note_name(path)
             self._large.update([path] if length > LARGE_BYTES else ())
             if definitions and _contents.is_mutable(value):
                 self._outlines[path] = self._outline(value)
@@ -73,6 +106,8 @@ class Record:
         for path, value in self._variables():
             if path not in self._large and (digest := _contents.survey(value).digest) != self.digests.get(path):
                 yield (self.module.__name__, path), (value, digest)
+        for path in (path for owner in self._names for path in self.deleted(owner)):
+            yield (self.module.__name__, path), (Absent, _contents.survey(Absent).digest)
 
     def compare_with_file(self) -> None:
         """Counts the functions and constants of a late record as changed if they differ from those in the file."""
@@ -80,14 +115,32 @@ class Record:
             self.is_late = False
             for path in _constants.unlike(self.source, self.module, dict(self._variables())):
                 self.digests.pop(path, None)
+                self._note_name(path)
+
+
+def _is_owner(value: object) -> bool:
+    """True if the attributes of a value can have paths of their own."""
+    return value is not Absent and issubclass(type(value), (type, types.ModuleType, enum.Enum))
+
+
+def _members(value: Any) -> Mapping[str, object]:
+    return value.__members__ if issubclass(type(value), enum.EnumMeta) else {}
+
+
+def owners(kind: type) -> dict[str, object]:
+    """Returns a class, and its members if it is an enumeration, by their paths."""
+    return {kind.__qualname__: kind} | {f"{kind.__qualname__}.{name}": member for name, member in _members(kind).items()}
 
 
 def attributes(kind: type) -> Iterator[tuple[str, object]]:
-    """Returns the path and the value of each attribute of a class, except those that Python keeps for itself."""
-    for name, value in list(vars(kind).items()):
-        is_reserved = name.startswith("_") and name.endswith("_") or name == "_abc_impl"
-        if not is_reserved or type(value) is types.FunctionType:
-            yield f"{kind.__qualname__}.{name}", value
+    """Returns the path and the value of each attribute of the `owners`, except those that Python keeps for itself."""
+    for path, owner in owners(kind).items():
+        members = _members(owner)
+        for name, value in list(vars(owner).items()):
+            is_reserved = name.startswith("_") and name.endswith("_") or name == "_abc_impl" or name in members
+            # `None` turns a special method off.
+            if not is_reserved or type(value) is types.FunctionType or value is None and name.startswith("__"):
+                yield f"{path}.{name}", value
 
 
 _records: dict[str, Record] = {}

@@ -25,7 +25,7 @@ from collections import Counter
 from concurrent.futures import Executor, Future
 from dataclasses import dataclass, replace
 
-from . import _classes, _imported, _modules, _source, _system, _variables
+from . import _classes, _contents, _imported, _modules, _source, _system, _variables
 from ._classes import Call
 from ._errors import CannotSend, DifferenceWarning, warn_of_generator
 from ._files import DataFile, Reference, Store
@@ -259,7 +259,7 @@ class Pickler(pickle.Pickler):
             self.futures.append(value)
             return copies.result, (len(self.futures) - 1,)
         if kind is CACHED_FUNCTION and not self._is_sent_by_name(value):
-            return rebuild.cached_function, (value.__wrapped__, value.cache_parameters())
+            return rebuild.cached_function, (value.__wrapped__, value.cache_parameters()), _contents.added_to(value)
         if rebuild.is_generator(value) and not _is_global_generator(value):
             self._generators.add(id(value))
         if kind is types.BuiltinFunctionType:
@@ -306,7 +306,14 @@ class Pickler(pickle.Pickler):
             return importlib.import_module, (module.__name__,)
         values = {name: value for name, value in vars(module).items() if _is_content(name)}
         fill = Call(rebuild.fill_module, module.__name__, values)
-        return rebuild.module, (module.__name__,), [fill], None, None, rebuild.filled
+        return (
+            rebuild.module,
+            (module.__name__,),
+            [fill, Call(rebuild.keep_only, module, list(vars(module)))],
+            None,
+            None,
+            rebuild.filled,
+        )
 
     def _reduce_function(self, function: types.FunctionType) -> tuple:
         if function.__code__ is _DISPATCHER_CODE:
@@ -340,7 +347,7 @@ class Pickler(pickle.Pickler):
         names = "__name__ __qualname__ __module__ __defaults__ __kwdefaults__ __dict__ __doc__".split()
         attributes = {name: getattr(function, name) for name in names}
         attributes["__annotations__"] = annotations
-        empty = found.source, Call(vars, Use(module, frozenset())) if is_bound else self._namespace(variables), cells
+        empty = found.source, Call(vars, Use(module, frozenset())) if is_bound else self._namespace(variables, found), cells
         if self._packer.homes is not None:
             values = {name: self._initialized(module, name, value) for name, value in values.items()}
         state = attributes, self.global_variables(function, values), contents, imported
@@ -374,12 +381,12 @@ class Pickler(pickle.Pickler):
         found = _source.definition(function.__code__, self._packer.modules.interpreter.version)
         return rebuild.function, found, _classes.simple_annotations(function)
 
-    def _namespace(self, variables: dict) -> object:
+    def _namespace(self, variables: dict, by: _source.Definition) -> object:
         """Returns what stands for the global variables of a function."""
         name = variables.get("__name__", "__main__")
         is_module = getattr(sys.modules.get(name), "__dict__", None) is variables
         if is_module and self._packer.modules.way(name) is Way.BY_VALUE:
-            return Call(rebuild.namespace, name)
+            return Call(rebuild.namespace, name, [one for one in by.global_names if one not in variables])
         return self.namespaces.setdefault(id(variables), {"__name__": name})
 
     def _used(self, variable: str, value: object, by: _source.Definition, imported: list, outer: tuple = ()) -> object:
@@ -396,7 +403,7 @@ class Pickler(pickle.Pickler):
                 return value
             used = {} if value in outer else used
             used = {key: self._used(key, inner, by, imported, (*outer, value)) for key, inner in used.items()}
-            return Call(rebuild.fill_module, name, used)
+            return Call(rebuild.fill_module, name, used, sorted(by.names.difference(vars(value))))
         for key in used:
             if f"{name}.{key}" in sys.modules and value not in outer:
                 imported.append(self._used(key, sys.modules[f"{name}.{key}"], by, imported, (*outer, value)))

@@ -213,12 +213,17 @@ def nested(code: CodeType) -> Iterator[CodeType]:
 
 
 def quoted(code: CodeType) -> Iterator[CodeType]:
-    """Returns code for each dotted name in the texts that a function may evaluate: by `eval`, in a query or in a formula."""
+    """Returns code for each dotted name in the texts that a function may evaluate: by `eval`, in a query or in a formula.
+
+    In a function that uses `globals()` or `sys.modules[__name__]`, each text that is a name counts, too.
+    """
     steps = [step for inner in nested(code) for step in dis.get_instructions(inner)]
-    evaluates = any(step.opname in GLOBAL_ACCESS and step.argval in ("eval", "exec") for step in steps)
+    variables = {step.argval for step in steps if step.opname in GLOBAL_ACCESS}
+    evaluates = bool(variables & {"eval", "exec"})
+    looks_up = "globals" in variables or "__name__" in variables and any("modules" in inner.co_names for inner in nested(code))
     queries = any(name in QUERYING for inner in nested(code) for name in inner.co_names)
     for text in (str(step.argval) for step in steps if step.opname == "LOAD_CONST" and type(step.argval) in (str, tuple)):
-        mark = "" if evaluates or " ~ " in text else "@"
+        mark = "" if evaluates or " ~ " in text or looks_up and text.isidentifier() else "@"
         for name in re.findall(rf"(?<![\w.]){mark}([^\W\d][\w.]*)", text) if queries or not mark else ():
             with contextlib.suppress(SyntaxError):
                 yield compile(name.rstrip("."), "", "eval")

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from . import _contents, _imported
 from ._contents import Survey
 from ._errors import CannotSend, DifferenceWarning
+from ._guest.rebuild import CACHED_FUNCTION, Absent
 from ._source import GLOBAL_ACCESS, QUERYING, nested, quoted
 
 # Module, and path of a variable in it.
@@ -108,9 +109,11 @@ class _Reach:
                 self._module(one, None, lambda name, inner: inner)
             elif issubclass(type(one), type) and (record := self._record(one.__module__)):
                 self._left += one.__mro__[1:]
-                is_named = vars(record.module).get(one.__qualname__) is one
+                is_named = record.find(one.__qualname__) is one
                 for path, value in _imported.attributes(one):
                     self._variable(record, path, value, is_named)
+                for path in (path for owner in _imported.owners(one) for path in record.deleted(owner)):
+                    self._variable(record, path, Absent, is_named)
                 self._left += [value for value in vars(one).values() if issubclass(type(value), type)]
             elif not issubclass(type(one), type):
                 self._left += self._survey(one).definitions
@@ -131,6 +134,10 @@ class _Reach:
         self.assigned.update((record.module.__name__, name) for name in found.assigned)
         self._module(record.module, None if found.is_dynamic else found.variables, inner)
         self._left += imported_by(function)
+        # Other variables refer to the function by its name, so its own one must bring its attributes and defaults.
+        path = function.__qualname__
+        if path in record.digests and _is_home((record.module.__name__, path), home := record.find(path)):
+            self._variable(record, path, home, True)
 
     def _module(self, module: Any, names: frozenset[str] | None, inner: Callable[[str, Any], object]) -> None:
         if record := self._record(vars(module).get("__name__")):
@@ -138,16 +145,26 @@ class _Reach:
             for name in sorted(variables.keys() & names if names is not None else variables.keys() - _imported.OF_IMPORT):
                 if issubclass(type(value := variables[name]), types.ModuleType):
                     self._left.append(inner(name, value))
-                else:
+                if not record.is_submodule(name, value):
                     self._variable(record, name, value, True)
+            for name in record.deleted("", names):
+                self._variable(record, name, Absent, True)
 
     def _variable(self, record: _imported.Record, path: str, value: object, is_named: bool) -> None:
         if (key := (record.module.__name__, path)) not in self._seen:
             self._seen.add(key)
             digest, definitions, _ = self._survey(value)
-            self._left += definitions
+            # `_module` knows which parts of a module are used.
+            if "." in path or not issubclass(type(value), types.ModuleType):
+                self._left += definitions
             if is_named and digest != record.digests.get(path) and not _is_of_library(path, value, self._records):
                 self.changed[key] = value
+
+
+def _is_home(key: Key, value: Any) -> bool:
+    """True if a variable is the one by which pickles name the function or the class in it."""
+    is_definition = issubclass(type(value), (type, types.FunctionType, CACHED_FUNCTION))
+    return is_definition and key == (value.__module__, getattr(value, "__qualname__", ""))
 
 
 def imported_by(function: types.FunctionType) -> Iterator[object]:
@@ -193,7 +210,7 @@ class Variables:
         entries: dict[int, _Entry] = {}
 
         def changes(values: dict[Key, object], is_needed: bool) -> Iterator[object]:
-            for key in sorted(values):
+            for key in sorted(values, key=lambda key: (not _is_home(key, values[key]), key)):
                 entry = entries[id(values[key])] = entries.get(id(values[key])) or self._entry(key, values[key])
                 if not isinstance(entry, CannotSend):
                     yield *key, *entry

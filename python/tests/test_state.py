@@ -445,3 +445,69 @@ def test_a_call_that_draws_without_the_seed_of_the_program_warns(request, mode):
     finally:
         numpy.random.mtrand._rand._bit_generator.__init__()
     swarm.submit(draw).result()
+
+
+@pytest.mark.parametrize("python", ["plain", pytest.param("native", marks=linux)])
+def test_what_the_program_or_the_initializer_has_deleted_is_gone_in_later_calls(run, tmp_path, python):
+    code = """
+        class Model: weight = 1
+        class Tuned(Model): weight = 5
+        class Reset(Model): weight = 5
+        abs = round = str
+        def look(): return Tuned.weight, vars(Reset)["weight"], abs(-1), round(2)
+        def drop():
+            global round
+            look()
+            del round
+    """
+    write(tmp_path, {"models.py": code})
+    rest = f"""
+        import models
+        with swarm(python={python!r}, initializer=lambda: (drop(), models.drop())) as s:
+            print(*s.map(lambda one: one(), [look, models.look], seed=1))
+            stored = s.put(Tuned())
+            del Tuned.weight, abs, models.Tuned.weight, models.abs
+            Reset.weight = models.Reset.weight = 1
+            print(*s.map(lambda one: one(), [look, models.look], seed=1))
+            print(s.submit(lambda one: (Tuned.weight, one.weight), stored).result())
+    """
+    assert run(code + rest) == ["(5, 5, '-1', 2) (5, 5, '-1', 2)", "(1, 1, 1, 2) (1, 1, 1, 2)", "(1, 1)"]
+
+
+@linux
+def test_a_process_keeps_the_variables_that_only_calls_have_set(run):
+    printed = run("""
+        class Cache: pass
+        def count():
+            global CALLS
+            CALLS = globals().get("CALLS", 0) + 1
+            Cache.calls = getattr(Cache, "calls", 0) + 1
+            return CALLS, Cache.calls
+        with swarm() as s:
+            print(s.submit(count).result(), s.submit(count).result())
+    """)
+    assert printed == ["(1, 1) (2, 2)"]
+
+
+@pytest.mark.parametrize("python", ["plain", pytest.param("native", marks=linux)])
+def test_attributes_of_functions_inner_classes_and_members_travel(run, tmp_path, python):
+    code = """
+        import enum, functools, math as backend
+        class Outer:
+            class Inner: size = 1
+        class Colour(enum.Enum): RED = 1
+        @functools.cache
+        def cached(): pass
+        def plain(): pass
+        def look(): return Outer.Inner.size, Colour.RED.size, cached.size, globals().get("SIZE"), backend.__name__
+    """
+    write(tmp_path, {"sizes.py": code, "alias.py": "from sizes import plain\ndef look(): return plain.size"})
+    rest = f"""
+        import alias, cmath, sizes
+        for one in sys.modules[__name__], sizes:
+            one.Outer.Inner.size = one.Colour.RED.size = one.cached.size = one.plain.size = one.SIZE = 2
+            one.backend = cmath
+        with swarm(python={python!r}) as s:
+            print(*(s.submit(call).result() for call in [look, sizes.look, alias.look]))
+    """
+    assert run(code + rest) == ["(2, 2, 2, 2, 'cmath') (2, 2, 2, 2, 'cmath') 2"]

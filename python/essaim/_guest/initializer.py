@@ -119,7 +119,7 @@ def run(data: bytes) -> None:
     finally:
         sys.meta_path.remove(hook)
     notices.State.own_filters = [one for one in warnings.filters if not any(one is old for old in filters)]
-    for key, value in state():
+    for key, value in (dict.fromkeys(before, rebuild.Absent) | dict(state())).items():
         if key not in before or before[key][0] is not value or before[key][1] != _digest(value):
             rebuild.pinned[key] = before.get(key, (value,))[0]
     rebuild.cells.update((number, cell) for number, cell in enumerate(cells) if id(cell) in rebuild.pinned)
@@ -147,4 +147,4 @@ def variable(module: str, name: str, is_alias: bool, copy: object) -> object:
     values = getattr(sys.modules.get(module), "__dict__", {})
     if (key := (id(values), name)) not in rebuild.pinned:
         return copy
-    return rebuild.pinned[key] if is_alias else values[name]
+    return rebuild.pinned[key] if is_alias else values.get(name, rebuild.Absent)

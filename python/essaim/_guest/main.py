@@ -179,7 +179,7 @@ def run():
     further section is a function with its arguments. Arguments are a tuple, or a copy of `copies`.
     """
     head, function, *rest = _read()
-    seed, numbers, state, as_pickles, filters, places, _ = pickle.loads(head)
+    seed, numbers, state, as_pickles, filters, places, *_ = pickle.loads(head)
     notices.use_filters(filters)
     tree = paths.Tree(paths.Places(*places))
     settings.use(dict(state))

@@ -44,6 +44,8 @@ undo = contextlib.ExitStack()
 _filled = set()
 # Global variables and attributes of classes that the pickles of the present call have set.
 written = set()
+# Names of the attributes that the host has set, by their owner. Those that only calls have set stay, as in a pool.
+_brought = collections.defaultdict(set)
 # Weak references to the files of `essaim.open`.
 _files = set()
 # Not empty while an object of `put` is loaded. Its copies of global variables may be old.
@@ -52,6 +54,10 @@ _loading_stored = []
 _stored = {}
 # Folder that has the data files of the job, without a slash at its end.
 root = ""
+
+
+class Absent:
+    """Stands for the value of a variable that does not exist."""
 
 
 @functools.cache
@@ -126,8 +132,9 @@ def module(name):
     return modules[name]
 
 
-def namespace(name):
-    """Returns the global variables of a module of the user."""
+def namespace(name, absent=()):
+    """Returns the global variables of a module of the user, after removing the `absent` ones."""
+    remove(module(name), absent)
     return vars(module(name))
 
 
@@ -147,19 +154,42 @@ def _check_age(variables, name):
 
 def set_globals(variables, values):
     """Sets global variables, except those that have a better value."""
+    owner = modules.get(variables.get("__name__"))
+    if is_of_module := owner and vars(owner) is variables:
+        _brought[owner].update(values)
     for name, value in values.items():
         key = id(variables), name
         _check_age(variables, name)
+        if value is Absent:
+            continue
         if _loading_stored:
-            variables.setdefault(name, value)
+            if not (is_of_module and (key in pinned or key in written)):
+                variables.setdefault(name, value)
         elif key not in pinned and (key not in written or name not in variables):
             variables[name] = value
             written.add(key)
 
 
-def fill_module(name, values):
-    """Returns a module of the user, after setting some of its variables."""
-    set_globals(namespace(name), values)
+def remove(owner, names):
+    """Removes attributes of a class or a module that the host has deleted, except those that have a better value."""
+    is_class = isinstance(owner, type)
+    for name in () if _loading_stored else names:
+        key = owner if is_class else id(vars(owner)), name
+        if name in _brought[owner] and key not in pinned and key not in written:
+            _brought[owner].remove(name)
+            if name in vars(owner):
+                (type.__delattr__ if is_class else delattr)(owner, name)
+        written.add(key)
+
+
+def keep_only(owner, names):
+    """Removes the attributes of a class or a module that the host has deleted. It still has those with `names`."""
+    remove(owner, _brought[owner].difference(names))
+
+
+def fill_module(name, values, absent=()):
+    """Returns a module of the user, after setting some of its variables, and removing the `absent` ones."""
+    set_globals(namespace(name, absent), values)
     return module(name)
 
 
@@ -243,21 +273,30 @@ def typed_dict(name, keys):
     return typing.TypedDict(name, dict.fromkeys(keys, object))
 
 
+def claim(made, name):
+    """Notes that the host sets an attribute of a class. Returns false if it has a better value; see `set_globals`."""
+    if (made, name) in pinned or (made in _filled and (_loading_stored or (made, name) in written)):
+        return False
+    _brought[made].add(name)
+    if not _loading_stored:
+        written.add((made, name))
+    return True
+
+
 def set_attribute(made, name, value):
-    """Sets an attribute of a class, unless it has a better value; see `set_globals`."""
-    if (made, name) not in pinned and not (made in _filled and (_loading_stored or (made, name) in written)):
+    if claim(made, name):
         type.__setattr__(made, name, value)
-        if not _loading_stored:
-            written.add((made, name))
-
-
-def unpinned(made, attributes):
-    """Returns those attributes of a class that the initializer has not set."""
-    return {name: value for name, value in attributes.items() if (made, name) not in pinned}
 
 
 def fill_member(made, name, attributes):
-    vars(made[name]).update(attributes)
+    """Replaces the attributes that the host has given to a member of an enumeration."""
+    if made in _filled and _loading_stored:
+        return
+    present = vars(made[name])
+    for earlier in _brought[made, name]:
+        present.pop(earlier, None)
+    present.update(attributes)
+    _brought[made, name] = set(attributes)
 
 
 def register(made, virtual_subclass):
@@ -273,6 +312,7 @@ def make_dataclass(made, options, fields):
     made.__annotations__ = {name: dataclasses.InitVar if is_init else known.get(name, object) for name, is_init, _ in fields}
     for name, _, settings in fields:
         setattr(made, name, dataclasses.field(**settings))
+        _brought[made].add(name)
     dataclasses.dataclass(made, **options)
     for name, slot in slots.items():
         setattr(made, name, slot)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import importlib
+import operator
 import pickle
 import sys
 from collections.abc import Sequence
@@ -15,7 +16,6 @@ from . import rebuild
 Change = tuple[str, str, bytes, bytes | str]
 # Modules, each with the changes that preceded its import on the host. The last step has no module, and the present changes.
 Steps = Sequence[tuple[str, Sequence[Change]]]
-_MISSING = object()
 # Token and value that each variable had last. As long as the host's value stays, calls keep what they have stored in it.
 _values: dict[tuple[str, str], tuple[bytes, object]] = {}
 
@@ -43,20 +43,30 @@ def take(steps: Steps) -> None:
 def _set(module: str, path: str, token: bytes, source: bytes | str, undo: contextlib.ExitStack) -> None:
     owner: Any = importlib.import_module(module)
     outer, _, name = path.rpartition(".")
-    owner = getattr(owner, outer) if outer else owner
-    key, assign = ((owner, name), type.__setattr__) if outer else ((id(vars(owner)), name), setattr)
+    owner = operator.attrgetter(outer)(owner) if outer else owner
+    key = owner if isinstance(owner, type) else id(vars(owner)), name
     if key in rebuild.pinned:
         return
     known = [value for other, value in [_values.get((module, path), (b"", None)), *_values.values()] if other == token]
     if isinstance(source, bytes):
         # The pickle may also set global variables of its functions.
         known.append(pickle.loads(source))
-    before = vars(owner).get(name, _MISSING)
-    assign(owner, name, known[0] if known else rebuild.loaded(str(source)))
-    _values[module, path] = token, vars(owner)[name]
+    before = vars(owner).get(name, rebuild.Absent)
+    value = known[0] if known else rebuild.loaded(str(source))
+    _assign(owner, name, value)
+    _values[module, path] = token, value
 
     @undo.callback
     def restore() -> None:
-        if key not in rebuild.pinned and name in vars(owner):
-            _values[module, path] = token, vars(owner)[name]
-            delattr(owner, name) if before is _MISSING else assign(owner, name, before)
+        if key not in rebuild.pinned:
+            _values[module, path] = token, vars(owner).get(name, value)
+            _assign(owner, name, before)
+
+
+def _assign(owner: Any, name: str, value: object) -> None:
+    """Sets or removes an attribute, without the hooks of the user."""
+    kind: Any = type if isinstance(owner, type) else object
+    if value is not rebuild.Absent:
+        kind.__setattr__(owner, name, value)
+    elif name in vars(owner):
+        kind.__delattr__(owner, name)

@@ -19,7 +19,7 @@ from typing import Any
 import cloudpickle
 
 from .. import _pack
-from .._classes import Call
+from .._classes import Call, member_steps
 from .._guest import arrays
 from .._guest.native import definitions
 from .._modules import Way
@@ -100,9 +100,18 @@ class Pickler(_pack.Pickler):
         if reduced is NotImplemented or len(reduced) == 2:
             return reduced
         self._holders.append((kind.__name__, list(vars(kind).values())))
-        build, arguments, state, _, _, fill = reduced
+        build, arguments, (attributes, rest), _, _, fill = reduced
+        # cloudpickle leaves out the objects that a base class has, too. Numbers and texts can be the same by chance.
+        attributes |= {name: value for name, value in vars(kind).items() if type(value) in (bool, float, int, str, type(None))}
         empty = self._packer.token(kind), Call(build, *arguments)
-        return definitions.sent_class, empty, (fill, *state), None, None, definitions.fill_class
+        return (
+            definitions.sent_class,
+            empty,
+            (fill, attributes, rest, list(member_steps(kind))),
+            None,
+            None,
+            definitions.fill_class,
+        )
 
 
 def packer() -> _pack.Packer:

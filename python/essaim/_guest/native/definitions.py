@@ -33,10 +33,12 @@ def sent_class(token: str, made: type) -> type:
     return made
 
 
-def fill_class(made: type, state: tuple[Callable[..., object], dict[str, object], object]) -> None:
+def fill_class(made: type, state: tuple[Callable[..., object], dict[str, object], object, object]) -> None:
     """Lets cloudpickle set the attributes of a class."""
-    fill, attributes, rest = state
-    fill(made, (rebuild.unpinned(made, attributes), rest))
+    fill, attributes, rest, _filled_members = state
+    fill(made, ({name: value for name, value in attributes.items() if rebuild.claim(made, name)}, rest))
+    rebuild.keep_only(made, attributes)
+    rebuild.filled(made, ())
 
 
 def reduce_exception(value: object) -> Any:

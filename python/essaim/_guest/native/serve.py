@@ -141,9 +141,9 @@ class _Process:
 
     def run(self, parts: list[memoryview]) -> tuple[dict[str, Any], list[Any], float | None]:
         """Makes the calls of a batch. Returns its report, its buffers, and its seconds. Empties `parts`."""
-        seed, numbers, state, as_pickles, filters, places, is_repeatable = pickle.loads(parts.pop(0))
+        seed, numbers, state, as_pickles, filters, places, is_repeatable, identity = pickle.loads(parts.pop(0))
         function, places, modules = parts.pop(0), paths.Places(*places), len(sys.modules)
-        key = seed, hashlib.sha256(function).digest()
+        key = seed + identity, hashlib.sha256(function).digest()
         is_warm = key[1] in self._warm
         self._warm = {key[1], *(self._warm if len(self._warm) < _REMEMBERED else ())}
         if key != self._loaded[0] or copies.definitions.cache_info().currsize > _REMEMBERED:
