@@ -1,4 +1,4 @@
-//! Build script that sets `cfg(linux)` for the tests that need Linux; see `os/build.rs`.
+//! Build script that sets `cfg(linux)` for the tests that need Linux; see `crates/os/build.rs`.
 
 fn main() {
     println!("cargo::rerun-if-env-changed=DEP_ESSAIM_OS_LINUX");

@@ -10,7 +10,7 @@ use target::TARGET;
 
 /// Names of the modules: the library in `modules/modules.toml`, and the programs in `modules/bin`.
 const MODULES: [&str; 5] = ["tab", "bench", "mandelbrot", "primes", "wordcount"];
-/// Flags that `essaim run` uses, too: `SIMD` in `src/run/compile.rs`.
+/// Flags that `essaim run` uses, too: `SIMD` in `crates/run/src/compile.rs`.
 const SIMD: &str = "-Ctarget-feature=+simd128 -Cllvm-args=-force-vector-interleave=4";
 
 fn main() -> io::Result<()> {

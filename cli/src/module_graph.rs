@@ -168,12 +168,12 @@ fn modules_have_no_circle_of_imports() {
     let mut found = Vec::new();
     for dir in [
         "cli/src",
-        "src/base",
-        "src/net",
-        "src/node",
-        "src/run",
-        "src/service",
-        "src/store",
+        "crates/base/src",
+        "crates/net/src",
+        "crates/node/src",
+        "crates/run/src",
+        "crates/service/src",
+        "crates/store/src",
         "src/swarm",
         "worker/src",
         "worker/wasi/src",

@@ -2,7 +2,7 @@
 //! most frequent words.
 //!
 //! ```text
-//! cargo run --example words -- README.md ARCHITECTURE.md src/*/*.rs
+//! cargo run --example words -- README.md ARCHITECTURE.md docs/*.md
 //! ```
 //!
 //! The pipeline prints its progress; Ctrl-C cancels the job on all machines. Its program is

@@ -28,7 +28,7 @@ IGNORES_CASE = sys.platform in ("darwin", "win32")
 
 
 def cache_folder() -> Path:
-    """Returns essaim's cache, which is that of the command; see `place` in `os/src/lib.rs`."""
+    """Returns essaim's cache, which is that of the command; see `place` in `crates/os/src/lib.rs`."""
     named = _variable("XDG_CACHE_HOME")
     return named / "essaim" if named else _usual_cache()
 
@@ -124,7 +124,7 @@ else:
     _LOCKED = 2**31 - 2
     # Ctrl-C interrupts no wait on a lock or a pipe. It takes effect after this number of seconds.
     _WAKE_SECONDS = 0.1
-    # Names that lead to a device in every folder, with any extension; see `os/src/windows/names.rs`.
+    # Names that lead to a device in every folder, with any extension; see `crates/os/src/windows/names.rs`.
     _DEVICE = re.compile(r"(CON|PRN|AUX|NUL|CONIN\$|CONOUT\$|(COM|LPT)[0-9¹²³]) *(\.|\Z)", re.IGNORECASE)
     # Public functions of `os` and `os.path`, by their identities. Their own modules, `nt` and `ntpath`, are for Windows.
     _FUNCTIONS = {

@@ -182,7 +182,7 @@ fn the_tests_and_modules_that_are_treated_specially_exist() {
         for name in names {
             let mut grep = Command::new("grep");
             grep.args(["-rqE", "--include=*.rs", &format!("mod {name}( \\{{|;)|fn {name}")]);
-            grep.args(["coordinator-free", "src", "tests", "worker"]).current_dir(root());
+            grep.args(["coordinator-free", "crates", "src", "tests", "worker"]).current_dir(root());
             assert!(grep.status().unwrap().success(), "{file}: {name}");
         }
     }

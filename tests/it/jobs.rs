@@ -14,7 +14,7 @@ use essaim_test_support::{
 
 /// Returns `bytes` bytes of text: the source code of the library, as often as it fits.
 fn real_text(bytes: usize) -> Vec<u8> {
-    let (mut folders, mut text) = (vec![root().join("src")], Vec::new());
+    let (mut folders, mut text) = (vec![root().join("crates")], Vec::new());
     while let Some(folder) = folders.pop() {
         let mut entries: Vec<_> =
             fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();

@@ -291,12 +291,18 @@ fn only_the_seam_knows_the_systems() {
     let mut checked = 0;
     for folder in [
         "src",
+        "crates/base/src",
+        "crates/net/src",
+        "crates/store/src",
+        "crates/node/src",
+        "crates/service/src",
+        "crates/run/src",
         "cli/src",
         "worker/src",
         "worker/wasi/src",
         "jobs/src",
         "coordinator-free/src",
-        "benches/suite/src",
+        "crates/bench/src",
     ] {
         let folder = root().join(folder);
         for file in files(&folder).iter().filter(|it| it.ends_with(".rs") && !it.contains("tests"))

@@ -2,7 +2,7 @@
 
 A library that a file finds from its own folder (`$ORIGIN`) on keeps its path. The others share one folder, which is in
 `LD_LIBRARY_PATH`. The dynamic linker searches that before a file's RUNPATH, but after its RPATH. So where the shared folder
-would hide a file's own library, the RUNPATH of the file becomes an RPATH. `src/run/software/libraries.rs` does the same.
+would hide a file's own library, the RUNPATH of the file becomes an RPATH. `crates/run/src/software/libraries.rs` does the same.
 """
 
 from __future__ import annotations

@@ -64,7 +64,7 @@ impl Input {
 
 /// Returns the names of all rows of the table that take a value.
 fn rows() -> Vec<String> {
-    let source = fs::read_to_string(root().join("src/run/table.rs")).unwrap();
+    let source = fs::read_to_string(root().join("crates/run/src/table.rs")).unwrap();
     let (_, table) = source.split_once("pub static TABLE").unwrap();
     let rows: Vec<_> = table
         .lines()

@@ -1,5 +1,5 @@
 // The WebSocket to the inviting node. It connects again by itself until the node or the visitor ends it.
-// src/node/tabs/messages.rs defines the messages.
+// crates/node/src/tabs/messages.rs defines the messages.
 
 /**
  * @typedef {{ type: "job", job: number, program: string, data: string[], entry: string | null, millis: number }} JobOrder

@@ -1,1 +1,1 @@
-../../../../../benches/suite/src/kernels.rs
+../../../../../crates/bench/src/kernels.rs

@@ -1,1 +1,1 @@
-../../../../../benches/suite/src/guest.rs
+../../../../../crates/bench/src/guest.rs

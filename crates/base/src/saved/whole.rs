@@ -54,7 +54,10 @@ mod tests {
     #[test]
     fn the_library_and_the_command_read_no_file_without_a_bound() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        let (mut paths, mut modules) = (vec![root.join("src"), root.join("cli/src")], 0);
+        let layers = ["base", "net", "store", "node", "service", "run"];
+        let mut paths = Vec::from(layers.map(|name| root.join("crates").join(name)));
+        paths.extend([root.join("src"), root.join("cli/src")]);
+        let mut modules = 0;
         while let Some(path) = paths.pop() {
             let name = path.file_stem().unwrap().to_str().unwrap();
             if name.ends_with("tests") || name == "module_graph" {

@@ -100,14 +100,17 @@ mod tests {
 
     #[test]
     fn all_modules_of_this_library_create_their_files_here() {
-        let mut folders = vec![super::Path::new(env!("CARGO_MANIFEST_DIR")).join("..")];
+        let root = super::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let layers = ["base", "net", "store", "node", "service", "run"];
+        let mut folders = Vec::from(layers.map(|name| root.join("crates").join(name)));
+        folders.push(root.join("src"));
         let mut modules = 0;
         while let Some(folder) = folders.pop() {
             for entry in fs::read_dir(folder).unwrap() {
                 let path = entry.unwrap().path();
                 let name = path.file_stem().unwrap().to_str().unwrap();
                 // The outputs of a job are the user's own files, and get the usual permissions.
-                let is_output = ["run/output", "exec/outputs.rs", "used_files.rs"]
+                let is_output = ["run/src/output", "exec/outputs.rs", "used_files.rs"]
                     .iter()
                     .any(|it| path.ends_with(it));
                 if name.ends_with("tests") || name == "private_files" || is_output {
