@@ -23,7 +23,7 @@
 //! | [`sandbox`] | processes that contain the programs of others |
 //!
 //! The other public modules are the layers beneath these. They are hidden from this documentation,
-//! and what a release has exported from them keeps working.
+//! and what a release has exported from them keeps working. Any other hidden name may change.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 

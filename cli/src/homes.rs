@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use essaim_jobs::NodeId;
 use essaim_service::control;
-use essaim_store::{Home, HomeError, HomeExt};
+use essaim_store::{Home, HomeError};
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 

@@ -7,8 +7,8 @@ use essaim_node::{
     Admission, Engagement, LendingLimit, People, Person, WorkReport, WorkShare, WorkerUse,
     past_work,
 };
+use essaim_service::Service;
 use essaim_service::control::{self, JobLending, LendingRequest, NodeStatus};
-use essaim_service::{Service, ServiceExt};
 use serde_json::json;
 
 use super::console::{Console, print_text};

@@ -9,14 +9,12 @@ use essaim_net::{
     Handle, Internet, KeyFolder, MachineName, Multiaddr, PeerAddr, SwarmName, Unreached,
     is_on_loopback, shared_address, swarm_of_link,
 };
-use essaim_node::{
-    Config, GateConfig, Node, NodeExt, Terms, Volunteering, Whose, outdated_key, sandbox,
-};
+use essaim_node::{Config, GateConfig, Node, Terms, Volunteering, Whose, outdated_key, sandbox};
 use essaim_os::process::this_executable;
 use essaim_run::Settings;
 use essaim_service::remote::{Login, Ssh};
 use essaim_service::{About, Service, Storage};
-use essaim_store::{Home, HomeExt, SavedJob, is_full};
+use essaim_store::{Home, SavedJob, is_full};
 use essaim_worker::native::Terms as NativeTerms;
 use serde_json::json;
 

@@ -8,7 +8,7 @@ use essaim_jobs::{NodeId, printable_line};
 use essaim_net::{Config, Found, Handle, Internet};
 use essaim_node::{self as node, PeerReputation, TabReport};
 use essaim_service::Storage;
-use essaim_store::{Home, HomeExt};
+use essaim_store::Home;
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};

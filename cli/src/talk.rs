@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use essaim_jobs::Diagnostic;
-use essaim_node::{Node, NodeExt, Plea, PleaState, Volunteering, Whose};
+use essaim_node::{Node, Plea, PleaState, Volunteering, Whose};
 use essaim_service::Service;
 use serde_json::json;
 use tokio::time::{Instant, sleep};

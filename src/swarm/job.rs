@@ -3,11 +3,11 @@
 
 use coordinator_free::message::Reason;
 use essaim_jobs::{FailureKind, FailureNote};
-use essaim_node::{NewJob, NodeSubmitExt, Progress, doubt, record_fold};
+use essaim_node::{NewJob, Progress, doubt, record_fold};
 use essaim_run::JobEnd;
+use essaim_service::check_cores;
 use essaim_service::report::Error as RunError;
-use essaim_service::{ServiceExt, check_cores};
-use essaim_store::{DraftExt, SavedJob};
+use essaim_store::SavedJob;
 use essaim_worker::{ProgramSpec, StopFlag};
 use tokio::sync::{mpsc, oneshot, watch};
 

@@ -58,7 +58,7 @@ use std::sync::Arc;
 
 use essaim_net::SwarmName;
 use essaim_node::{Node, StartError};
-use essaim_run::{self as run, Choices, Given, JobSpec, Jobs, Run, Settings, SettingsExt, Step};
+use essaim_run::{self as run, Choices, Given, JobSpec, Jobs, Run, Settings, Step};
 use essaim_service::Service;
 use essaim_service::remote::Ssh;
 use essaim_service::report::{self, Observer, Reporter};

@@ -9,7 +9,7 @@ use essaim_base::description::Description;
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::{BlobRef, JobOptions, Mount, bounds};
 use essaim_node::NewJob;
-use essaim_store::{Demands, Draft, DraftExt};
+use essaim_store::{Demands, Draft};
 
 use super::{Error, Program};
 

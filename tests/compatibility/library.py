@@ -105,11 +105,29 @@ class Library:
         open_types = re.findall(r"non_exhaustive.* pub \w+ ([\w:]+)", "\n".join(items))
         yield from (f"{name} has only {', '.join(all)}" for name, all in parts.items() if name not in open_types)
 
+    def hidden_names(self):
+        """Yields the paths of the items and methods that have `#[doc(hidden)]`."""
+        for crate in ["essaim", *SHARED, *INNER]:
+            doc = json.loads((self.docs / f"{crate}.json").read_text())
+            paths = {int(id): "::".join(about["path"]) for id, about in doc["paths"].items()}
+            for item in doc["index"].values():
+                if (block := item["inner"].get("impl")) and (owner := block["for"].get("resolved_path")):
+                    names = {id: doc["index"][str(id)]["name"] for id in block["items"]}
+                    paths |= {id: f"{paths.get(owner['id'])}::{name}" for id, name in names.items()}
+            for item in doc["index"].values():
+                if item["id"] in paths and "doc(hidden)" in str(item["attrs"]):
+                    yield self.unalias(paths[item["id"]])
+
+    def promises(self):
+        """Returns the facts that a release of this library would promise: those that are about no hidden name."""
+        hidden = set(self.hidden_names())
+        return {fact for fact in self.facts() if not ((item := re.match(ITEM, fact)) and item[2] in hidden)}
+
     def additions(self, released):
         """Returns the facts about `essaim` that are in none of the records `released`."""
         known = {*map(self.unalias, released), *(f"pub use {item[2]}" for fact in released if (item := re.match(ITEM, fact)))}
         is_about = re.compile(r"(?:#\[.*?\] )*(pub (\w+ )*essaim::|impl.* for essaim::)").match
-        return {fact for fact in self.facts() if is_about(fact) and fact not in known}
+        return {fact for fact in self.promises() if is_about(fact) and fact not in known}
 
     def compile_uses(self, released):
         """Compiles a program that uses each name in the records `released` that needs no further types."""

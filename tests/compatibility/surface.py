@@ -173,8 +173,8 @@ def python(_, checkout):
 
 
 def rust(user, checkout):
-    """Yields the items of the Rust crates that programs can reach."""
-    yield from Library(checkout, user.folder).facts()
+    """Yields the items of the Rust crates that programs may use."""
+    yield from Library(checkout, user.folder).promises()
 
 
 PARTS = {part.__name__: part for part in [options, defaults, results, http, python, rust]}

@@ -12,8 +12,7 @@ use essaim_node::sandbox::Kind as Sandbox;
 use essaim_node::{Admission, Hours, People, Terms, When, Whose};
 use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
 use essaim_run::{
-    Choices, Given, InputOptions, JobSpec, Options, OutputOptions, ReducePlace, Settings,
-    SettingsExt, TABLE,
+    Choices, Given, InputOptions, JobSpec, Options, OutputOptions, ReducePlace, Settings, TABLE,
 };
 use essaim_worker::native::Terms as NativeTerms;
 

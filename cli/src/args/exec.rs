@@ -9,7 +9,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use essaim_jobs::archive::INDEX_BYTES;
 use essaim_jobs::bounds::DATA_FILES;
 use essaim_net::SwarmName;
-use essaim_run::{Choices, ExecFiles, InputOptions, JobSpec, Row, Settings, SettingsExt, TABLE};
+use essaim_run::{Choices, ExecFiles, InputOptions, JobSpec, Row, Settings, TABLE};
 use essaim_worker::native::in_path_of;
 
 use super::ThisMachine;

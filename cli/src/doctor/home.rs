@@ -7,7 +7,7 @@ use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::Diagnostic;
 use essaim_os::file::lock_holder;
 use essaim_os::private::{access_of_others, restricting_command};
-use essaim_store::{Home, HomeError, HomeExt, Repair, SavedJob, free_bytes};
+use essaim_store::{Home, HomeError, Repair, SavedJob, free_bytes};
 
 use super::Check;
 use crate::fail::{Fail, with_hint};

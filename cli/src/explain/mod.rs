@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use essaim_jobs::{Diagnostic, JobId, NodeId, printable_line};
 use essaim_node::{Cause, ChunkLabels, Finding, JobOutcome, Segment};
 use essaim_service::control;
-use essaim_store::{Home, HomeExt, OutputParts, SavedJob, free_bytes};
+use essaim_store::{Home, SavedJob, free_bytes};
 use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;

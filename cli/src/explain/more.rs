@@ -5,7 +5,7 @@ use std::path::Path;
 use essaim_jobs::JobId;
 use essaim_node::{Cause, Finding, LogReader};
 use essaim_run::chosen_block;
-use essaim_store::{Home, HomeExt, SavedJob};
+use essaim_store::{Home, SavedJob};
 
 use crate::command_line::in_this_folder;
 

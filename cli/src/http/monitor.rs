@@ -12,11 +12,11 @@ use axum::http::StatusCode;
 use essaim_jobs::{JobId, Manifest, printable_line};
 use essaim_net::SwarmName;
 use essaim_node::{
-    Bound, Cause, JobOutcome, JobSnapshot, Node, OpenJob, OutputsBound, Progress, Segment, Traffic,
+    Bound, Cause, JobOutcome, JobSnapshot, Node, OpenJob, Progress, Segment, Traffic, own_bound,
 };
 use essaim_service::Service;
 use essaim_service::control::{JobSummary, NodeStatus};
-use essaim_store::{InputsExt, OutputParts, SavedJob};
+use essaim_store::SavedJob;
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard, watch};
 
 use super::elsewhere::Elsewhere;
@@ -58,7 +58,7 @@ impl Record {
     fn new(segment: Segment) -> Record {
         let (manifest, mut tally) = (segment.manifest.clone(), Tally::new(segment.manifest.chunks));
         tally.count(&segment.outputs);
-        let bound = segment.outputs.bound();
+        let bound = own_bound(&segment.outputs);
         let (segment, traffic, used) = (Some(segment), Traffic::default(), Instant::now());
         Record { tally, snapshot: None, progress: None, traffic, bound, manifest, segment, used }
     }
@@ -77,7 +77,7 @@ impl Record {
             .for_each(|it| it.outputs.look_for_parts());
         let is_new = self.tally.sealed == self.manifest.chunks && self.bound.results() == 0;
         if let Some(segment) = self.segment.as_ref().filter(|_| is_new) {
-            self.bound = segment.outputs.bound();
+            self.bound = own_bound(&segment.outputs);
         }
         self.tally.observe(self.used, snapshot.as_ref());
         self.traffic = snapshot.as_ref().map_or(self.traffic, |job| job.traffic);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use essaim_jobs::NodeId;
 use essaim_node::{JobSnapshot, MemberSnapshot};
-use essaim_store::{Outputs, RunsExt, SealedChunk};
+use essaim_store::{Outputs, SealedChunk};
 use serde::Serialize;
 use utoipa::ToSchema;
 

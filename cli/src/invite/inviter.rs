@@ -11,7 +11,7 @@ use essaim_jobs::{Diagnostic, Keypair, Signed};
 use essaim_net::{
     self as net, AddrPart, Internet, MachineName, Multiaddr, PeerAddr, shared_address,
 };
-use essaim_node::{Gate, GateConfig, Givers, NodeExt, Reception, TabPort, TabPortExt};
+use essaim_node::{Gate, GateConfig, Givers, Reception, TabPort};
 use essaim_service::{Service, blocking, control};
 use essaim_store::PeopleFiles;
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use essaim_jobs::JobId;
 use essaim_service::{Service, control};
-use essaim_store::{Home, HomeExt, JobFiles, SavedJob};
+use essaim_store::{Home, JobFiles, SavedJob};
 use serde_json::json;
 
 use super::find::{self, Access, Unavailable, author_key, finished, report_asking};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use essaim_jobs::{ChunkSet, Diagnostic, JobId};
 use essaim_node::{JobOutcome, saved_progress};
 use essaim_service::control::{self, JobSummary};
-use essaim_store::{Home, HomeExt, SavedJob, SavedJobExt, StoreError};
+use essaim_store::{Home, SavedJob, StoreError};
 
 use crate::fail::Fail;
 use crate::homes::{Reached, reach};

@@ -17,7 +17,7 @@ use essaim_jobs::{BlobRef, Halt, JobOptions, Limits, Mount, bounds};
 use essaim_node::NewJob;
 use essaim_os::file::{Stamp, stamp};
 use essaim_service::Storage;
-use essaim_store::{Code, Demands, Draft, DraftExt, StoreError};
+use essaim_store::{Code, Demands, Draft, StoreError};
 use essaim_worker::{Engine, EngineConfig};
 
 use super::frames::{JobRequest, NativeRequest};

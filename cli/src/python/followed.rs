@@ -8,11 +8,11 @@ use essaim_base::blob::Blob;
 use essaim_jobs::logs::STDERR;
 use essaim_jobs::{Diagnostic, FailureNote};
 use essaim_node::{
-    Bound, End, LogReader, OutputsBound, Reason, Segment, bound_fields, doubt, save_output,
+    Bound, End, LogReader, Reason, Segment, bound_fields, doubt, own_bound, save_output,
 };
 use essaim_run::{JobEnd, Lines};
+use essaim_service::Service;
 use essaim_service::report::{Event, Observer};
-use essaim_service::{Service, ServiceExt};
 use essaim_store::{Outputs, SealedOutput};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
@@ -61,7 +61,7 @@ pub fn send_all(
             outputs.wait_nth(nth).ok_or_else(|| early_end(end().map(|it| it.end), outputs))?;
         // A client that has all results knows their bound.
         if nth + 1 == chunks
-            && outputs.bound() != Bound::default()
+            && own_bound(outputs) != Bound::default()
             && let Some(JobEnd { bounds: (own, all), .. }) = end()
         {
             client.send(

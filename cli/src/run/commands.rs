@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::{Diagnostic, printable_line};
-use essaim_run::{Invocation, InvocationExt};
+use essaim_run::Invocation;
 use essaim_service::Service;
 use essaim_worker::native::{folder_to_allow, in_path_of};
 

@@ -9,7 +9,7 @@ use std::io::{self, IsTerminal};
 use std::sync::Arc;
 use std::time::Duration;
 
-use essaim_run::{Choices, Invocation, InvocationExt, Plan, Run, RunOptions};
+use essaim_run::{Choices, Invocation, Plan, Run, RunOptions};
 use essaim_service::remote::Login;
 use essaim_service::{Service, Storage};
 use serde_json::json;

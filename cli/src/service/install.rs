@@ -9,7 +9,7 @@ use essaim_base::private_files;
 use essaim_jobs::Diagnostic;
 use essaim_node::sandbox::check_public;
 use essaim_os::private::user_name;
-use essaim_service::{Service, ServiceExt};
+use essaim_service::Service;
 use essaim_store::Home;
 use serde_json::json;
 

@@ -12,4 +12,3 @@ pub mod machine;
 pub mod private_files;
 pub mod saved;
 pub mod timers;
-pub use saved::format::FormatExt;

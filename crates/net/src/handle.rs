@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use easy_ext::ext;
 use essaim_base::blob::Pieces;
 use essaim_base::holdings::Holdings;
 use essaim_jobs::{BlobId, BlobRef, Keypair, NodeId};
@@ -411,23 +410,25 @@ impl Handle {
     }
 }
 
-#[ext(HandleExt)]
-pub impl Handle {
+impl Handle {
     /// Remembers addresses that the peer `witness` names for a peer. Those that the witness could
     /// not know are ignored.
-    async fn add_address_from(&self, witness: NodeId, node: NodeId, addresses: Vec<Multiaddr>) {
+    #[doc(hidden)]
+    pub async fn add_address_from(&self, witness: NodeId, node: NodeId, addresses: Vec<Multiaddr>) {
         let [witness, peer] = [witness, node].map(addr::peer_id);
         self.client.tell(Command::Hint { witness, peer, addresses }).await;
     }
 
     /// Returns what the members of a private swarm have told this node about their blobs.
-    fn holdings(&self) -> &Holdings {
+    #[doc(hidden)]
+    pub fn holdings(&self) -> &Holdings {
         &self.holdings
     }
 
     /// Asks an author's node for the other holders of a blob, and tells it if this node `holds` the blob.
     /// A public swarm, a release and a silent node name none.
-    async fn holders(&self, author: NodeId, blob: BlobId, holds: bool) -> Vec<NodeId> {
+    #[doc(hidden)]
+    pub async fn holders(&self, author: NodeId, blob: BlobId, holds: bool) -> Vec<NodeId> {
         if !self.swarm().is_private() || author == self.node {
             return Vec::new();
         }
@@ -436,7 +437,8 @@ pub impl Handle {
     }
 
     /// Waits until a peer answers in less than `round_trip`, or until the network has ended.
-    async fn near_peer(&self, round_trip: Duration) {
+    #[doc(hidden)]
+    pub async fn near_peer(&self, round_trip: Duration) {
         while let Some(peers) = self.client.ask(Command::Peers).await {
             let hello = |peer: &PeerInfo| self.client.open(addr::peer_id(peer.node), Kind::Hello);
             let answers = peers.iter().map(|peer| timeout(round_trip, hello(peer)));
@@ -448,22 +450,26 @@ pub impl Handle {
     }
 
     /// Dials addresses at which members have been. The search for members does not wait for them.
-    async fn try_addresses(&self, addresses: Vec<Multiaddr>) {
+    #[doc(hidden)]
+    pub async fn try_addresses(&self, addresses: Vec<Multiaddr>) {
         self.client.tell(Command::Try(addresses)).await;
     }
 
     /// Searches the internet as a node without members does, or as one with enough, however many are connected.
-    fn seek_member(&self, lacks: bool) {
+    #[doc(hidden)]
+    pub fn seek_member(&self, lacks: bool) {
         self.lacks.send_if_modified(|known| known.replace(lacks) != Some(lacks));
     }
 
     /// Returns the number of bytes of blobs that this node has sent.
-    fn uploaded(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn uploaded(&self) -> u64 {
         self.upload.passed()
     }
 
     /// Connects to the node behind a tunnel that begins at `address`.
-    async fn dial_tunnel(&self, address: Multiaddr) -> Result<NodeId, String> {
+    #[doc(hidden)]
+    pub async fn dial_tunnel(&self, address: Multiaddr) -> Result<NodeId, String> {
         match self.client.ask(|reply| Command::Dial(None, vec![address], reply)).await {
             Some(Dialled::Connected(peer)) => addr::node_id(&peer).ok_or_else(String::new),
             Some(Dialled::Failed(reason)) => Err(reason),
@@ -473,7 +479,8 @@ pub impl Handle {
 
     /// Keeps the tunnel open whose other end has the address `end`. Returns some time after it is
     /// closed or dead.
-    async fn hold(&self, end: &Multiaddr) {
+    #[doc(hidden)]
+    pub async fn hold(&self, end: &Multiaddr) {
         tether::hold(&self.client, end).await;
     }
 }

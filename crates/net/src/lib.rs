@@ -42,7 +42,7 @@ pub use connecting::nat::traversal::Reachability;
 pub use finding::cpu_adverts::Found;
 pub use finding::internet::Internet;
 pub use finding::rendezvous::Unreached;
-pub use handle::{Handle, HandleExt, TooManyGreetings};
+pub use handle::{Handle, TooManyGreetings};
 pub use libp2p::Multiaddr;
 pub use libp2p::multiaddr::Protocol as AddrPart;
 pub use limits::{
@@ -52,7 +52,7 @@ pub use limits::{
 pub use naming::addr::{AddrError, PeerAddr, parse_listen};
 pub use naming::key_folder::KeyFolder;
 pub use naming::own_address::shared_address;
-pub use naming::peer_names::{MachineName, PeerNames, PeerNamesExt};
+pub use naming::peer_names::{MachineName, PeerNames};
 pub use naming::reach::{is_on_loopback, is_public, link_of};
 pub use naming::swarm_key::{SwarmName, swarm_of_link};
 pub use naming::topic::Topic;

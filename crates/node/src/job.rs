@@ -13,7 +13,7 @@ use essaim_jobs::{
     AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, JobId, Keypair, Manifest, NodeId,
     Signed,
 };
-use essaim_store::{CachedBlob, FatalFailure, Inputs, Outputs, OutputsExt, RunsExt, SealedChunk};
+use essaim_store::{CachedBlob, FatalFailure, Inputs, Outputs, SealedChunk};
 use essaim_worker::kind;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;

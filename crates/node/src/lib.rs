@@ -39,12 +39,11 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use easy_ext::ext;
 use essaim_base::machine;
 use essaim_jobs::{AuthorId, JobId, Keypair, NodeId};
 use essaim_net as net;
-use essaim_net::{HandleExt, Internet, KeyFolder};
-use essaim_store::{BlobCache, BlobCacheExt, Blobs, BlobsExt, Home, SavedJob, StoreError};
+use essaim_net::{Internet, KeyFolder};
+use essaim_store::{BlobCache, Blobs, Home, SavedJob, StoreError};
 use essaim_worker::EngineError;
 use essaim_worker::native::Host;
 use essaim_worker::process::Protection;
@@ -57,10 +56,10 @@ use lending::claims::Claims;
 use lending::governor::OwnerRequest;
 use tokio::sync::{mpsc, oneshot, watch};
 
-pub use authoring::bound::{OutputsBound, bound_fields, bound_lines, doubt};
+pub use authoring::bound::{bound_fields, bound_lines, doubt, earlier_bound, own_bound};
 pub use authoring::fold::{FRAME_BYTES, Fold, Frames, Lost, Ordered};
 pub use authoring::handover::Handed;
-pub use authoring::job_handle::{End, Job, JobExt, OpenJob, Progress, ProgressExt};
+pub use authoring::job_handle::{End, Job, OpenJob, Progress};
 pub use authoring::own_nodes::{StartedNode, runs_here, started_here};
 pub use authoring::reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
 pub use authoring::step::{NewStep, StartingHosts, StepEnd, StepNews, save_output};
@@ -79,7 +78,7 @@ pub use lending::people::{People, Person};
 pub use lending::power::on_battery;
 pub use log_book::{ChunkRun, Excerpt, LogReader, RunState};
 pub use observing::bottleneck::{Bottleneck, Limit};
-pub use observing::chunk_label::{ChunkLabel, ChunkLabels, ChunkLabelsExt};
+pub use observing::chunk_label::{ChunkLabel, ChunkLabels};
 pub use observing::diagnosis::standby::StandbyNotice;
 pub use observing::diagnosis::{Cause, Finding};
 pub use observing::outcome::{JobOutcome, outcomes, record_fold, record_parts};
@@ -93,14 +92,14 @@ pub use observing::work_report::{WorkReport, WorkShare, WorkerUse, past_work};
 pub use released::Submission;
 pub use running::assets::spec;
 pub use segment::Segment;
-pub use submitting::opening::{NOTICES, NodeSubmitExt, mounted, saved_progress};
+pub use submitting::opening::{NOTICES, mounted, saved_progress};
 pub use submitting::submission::{NewJob, SubmitError};
 pub use tabs::card::{self, Card};
 pub use tabs::gate::{Gate, GateConfig};
 pub use tabs::givers::{Giver, Givers};
 pub use tabs::messages::{Device, Farewell, Reply as TabReply, TAB_MESSAGE_BYTES, TabHello};
 pub use tabs::offer::{BROWSERS, Worker, obstacle as obstacle_for_tabs};
-pub use tabs::port::{TabPort, TabPortExt, TabStatus};
+pub use tabs::port::{TabPort, TabStatus};
 pub use tabs::reception::Reception;
 pub use tabs::roster::TabReport;
 
@@ -426,10 +425,10 @@ impl Node {
     }
 }
 
-#[ext(NodeExt)]
-pub impl Node {
+impl Node {
     /// Starts a node as [`Node::start`] does, perhaps for the author of a link alone.
-    async fn start_for(
+    #[doc(hidden)]
+    pub async fn start_for(
         config: Config,
         volunteering: Option<Volunteering>,
     ) -> Result<Node, StartError> {
@@ -437,44 +436,52 @@ pub impl Node {
     }
 
     /// Returns a channel with the people for whom the node works.
-    fn engagement(&self) -> watch::Receiver<Engagement> {
+    #[doc(hidden)]
+    pub fn engagement(&self) -> watch::Receiver<Engagement> {
         self.engagement.clone()
     }
 
     /// Returns the people who have asked this machine for work.
-    async fn people(&self) -> Vec<Person> {
+    #[doc(hidden)]
+    pub async fn people(&self) -> Vec<Person> {
         self.ask(Command::People).await.unwrap_or_default()
     }
 
     /// Refuses a person's jobs from now on, also at later nodes of this user, or allows them again.
-    async fn block(&self, person: AuthorId, is_blocked: bool) -> std::io::Result<()> {
+    #[doc(hidden)]
+    pub async fn block(&self, person: AuthorId, is_blocked: bool) -> std::io::Result<()> {
         self.ask(|reply| Command::Block(person, is_blocked, reply)).await.unwrap_or(Ok(()))
     }
 
     /// Hands no job over to `peers`, which are about to end.
-    async fn expect_loss(&self, peers: Vec<NodeId>) {
+    #[doc(hidden)]
+    pub async fn expect_loss(&self, peers: Vec<NodeId>) {
         // A node that has ended hands nothing over.
         let _ = self.commands.send(Command::Ending(peers)).await;
     }
 
     /// Names hosts that will take steps, for the messages about those.
-    async fn expect_hosts(&self, hosts: StartingHosts) {
+    #[doc(hidden)]
+    pub async fn expect_hosts(&self, hosts: StartingHosts) {
         // A node that has ended has no steps.
         let _ = self.commands.send(Command::ExpectHosts(hosts)).await;
     }
 
     /// Pushes a step into an open job. Its channels tell what becomes of it.
-    async fn push_step(&self, step: NewStep) {
+    #[doc(hidden)]
+    pub async fn push_step(&self, step: NewStep) {
         // A node that has ended closes the channels.
         let _ = self.commands.send(Command::Step(Box::new(step))).await;
     }
 
     /// Returns the latest steps of this node's user.
-    async fn timeline(&self) -> Timeline {
+    #[doc(hidden)]
+    pub async fn timeline(&self) -> Timeline {
         self.ask(Command::Timeline).await.unwrap_or_default()
     }
 
-    fn shared_home(&self) -> Arc<Home> {
+    #[doc(hidden)]
+    pub fn shared_home(&self) -> Arc<Home> {
         Arc::clone(&self.home)
     }
 }
@@ -498,11 +505,11 @@ async fn write_to_disk<E: Display + Send + 'static>(
 #[cfg(test)]
 mod tests;
 
-#[ext(NodeLogsExt)]
-pub impl Node {
+impl Node {
     /// Returns the logs of a job of this node's user that a reader has not seen, and the reader after that. For some
     /// seconds, the members then send those of their running chunks.
-    async fn logs(&self, reader: LogReader) -> (Vec<Excerpt>, LogReader) {
+    #[doc(hidden)]
+    pub async fn logs(&self, reader: LogReader) -> (Vec<Excerpt>, LogReader) {
         let (home, mut stored) = (self.home().dir().to_owned(), reader.clone());
         if let Some(read) = self.ask(|reply| Command::Logs(reader.clone(), reply)).await.flatten() {
             return read;

@@ -5,7 +5,7 @@ use essaim_jobs::native::{Native, VARIABLE};
 use essaim_jobs::{JobOptions, ManifestError, Mount, OutFile, Role};
 use essaim_store::{Code, Draft, SavedJob};
 
-use crate::{Job, NewJob, Node, NodeSubmitExt, SubmitError};
+use crate::{Job, NewJob, Node, SubmitError};
 
 /// Job to be submitted.
 #[derive(Debug)]

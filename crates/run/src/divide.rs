@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use essaim_base::blob::Blob;
 use essaim_base::description::{Description, Purpose, first_part};
 use essaim_jobs::{FailureKind, FailureNote, Halt, JobOptions, NodeId};
-use essaim_node::{ChunkLabels, ChunkLabelsExt, Lost, NewJob, Reason, Segment, TextPosition};
+use essaim_node::{ChunkLabels, Lost, NewJob, Reason, Segment, TextPosition};
 use essaim_service::report::{Error, Reporter};
-use essaim_store::{Demands, DraftExt, InputsExt, OutputParts, Parts, RunsExt, SealedOutput};
+use essaim_store::{Demands, Parts, SealedOutput};
 use serde_json::json;
 
 use super::cutting::{Cutting, Piece};

@@ -6,7 +6,6 @@ use essaim_node::{ChunkLabels, Segment};
 use essaim_service::report::Error;
 use essaim_service::report::format::{self, chunk, count};
 use essaim_service::report::labels::place;
-use essaim_store::OutputParts;
 
 /// Maximum number of different errors in an error message.
 const MAX_ERRORS: usize = 10;

@@ -19,7 +19,7 @@ use essaim_os::stdio::stdin_file;
 use essaim_service::Storage;
 use essaim_service::report::format::size;
 use essaim_service::report::{Error, Reporter};
-use essaim_store::{Draft, DraftExt, FileNumber};
+use essaim_store::{Draft, FileNumber};
 use serde_json::json;
 
 /// Number of bytes to read from a file at a time.

@@ -6,7 +6,6 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use easy_ext::ext;
 use essaim_jobs::bounds;
 use essaim_jobs::extras::{self as of_job, Extras};
 use essaim_jobs::native::{Native, Origin, VARIABLE};
@@ -136,16 +135,17 @@ impl Invocation {
     }
 }
 
-#[ext(InvocationExt)]
-pub impl Invocation {
+impl Invocation {
     /// Returns the words of a native job that may be names of commands, except those that travel with it.
-    fn installed_commands(&self) -> Vec<String> {
+    #[doc(hidden)]
+    pub fn installed_commands(&self) -> Vec<String> {
         let names = self.native.iter().flat_map(|native| names(&self.options, native));
         names.filter(|name| !self.software.has(name)).collect()
     }
 
     /// Works as [`Invocation::new`] does, with all options.
-    fn of(choices: Choices, reporter: Reporter) -> Result<Invocation, Error> {
+    #[doc(hidden)]
+    pub fn of(choices: Choices, reporter: Reporter) -> Result<Invocation, Error> {
         let Choices { released: mut options, mut more } = choices;
         let began = Instant::now();
         if more.repeated.is_some() {

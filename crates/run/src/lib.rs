@@ -60,7 +60,7 @@ pub use self::exec::{Exec, ExecFiles, StepOutput};
 pub use self::finished::Finished;
 pub use self::follow::{Ended, Orders, Reader};
 pub use self::handle::{News, Run};
-pub use self::invocation::{Invocation, InvocationExt};
+pub use self::invocation::Invocation;
 pub use self::lines::{Lines, stream_name};
 pub use self::options::{
     DataOption, InputOptions, NativeOptions, OutputOptions, ReducePlace, RunOptions,
@@ -70,7 +70,7 @@ pub use self::plan::Plan;
 pub use self::program::{find as find_program, read as read_program};
 pub use self::queue::SegmentQueue;
 pub use self::remembered::chosen_block;
-pub use self::settings::{Settings, SettingsExt, words};
+pub use self::settings::{Settings, words};
 pub use self::socket::answer;
 pub use self::spec::{JobSpec, Options};
 pub use self::start::{follow, start, start_chosen};

@@ -14,7 +14,7 @@ use essaim_os::stdio::stdin_path;
 use essaim_service::Storage;
 use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, Reporter};
-use essaim_store::{Draft, DraftExt};
+use essaim_store::Draft;
 use essaim_worker::ProgramSpec;
 use serde_json::json;
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf, absolute};
 use essaim_jobs::{Diagnostic, JobId};
 use essaim_os::file::is_of_this_process;
 use essaim_service::report::Reporter;
-use essaim_store::{ChunkSizeKey, JobFiles, JobFilesExt, SavedJob, SavedJobExt, StoredChunkSize};
+use essaim_store::{ChunkSizeKey, JobFiles, SavedJob, StoredChunkSize};
 use serde::{Deserialize, Serialize};
 
 use crate::options::{OutputOptions, is_dash};

@@ -6,7 +6,6 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::{env, io};
 
-use easy_ext::ext;
 use essaim_base::description::ALLOW_BROWSERS;
 use essaim_base::saved::text::decode_string;
 use essaim_base::saved::whole::{self, SHORT_BYTES};
@@ -152,11 +151,11 @@ impl Settings {
     }
 }
 
-#[ext(SettingsExt)]
-pub impl Settings {
+impl Settings {
     /// Returns all options of a job in a swarm. Those that are `given` come before those of its spec.
     /// Fails as [`Settings::complete`] does.
-    fn choose(&self, spec: JobSpec, given: Given, swarm: &SwarmName) -> Result<Choices, Error> {
+    #[doc(hidden)]
+    pub fn choose(&self, spec: JobSpec, given: Given, swarm: &SwarmName) -> Result<Choices, Error> {
         let (inputs, range) = (spec.inputs.iter().map(Into::into).collect(), spec.range.clone());
         let values = (!spec.values.is_empty()).then(|| value_words(&spec.values)).transpose()?;
         let input = InputOptions { files: inputs, values, range, ..InputOptions::default() };
@@ -175,8 +174,9 @@ pub impl Settings {
         Ok(run)
     }
 
-    /// Works as [`SettingsExt::choose`] does, for a job whose input is not that of its spec.
-    fn choose_for(
+    /// Works as [`Settings::choose`] does, for a job whose input is not that of its spec.
+    #[doc(hidden)]
+    pub fn choose_for(
         &self,
         input: InputOptions,
         spec: JobSpec,

@@ -17,7 +17,6 @@ use super::settings::Settings;
 use super::spec::JobSpec;
 use super::start::start_chosen;
 use super::view::JobView;
-use crate::SettingsExt;
 
 /// Runs the job that a program has described on the control socket.
 ///

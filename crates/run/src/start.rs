@@ -8,8 +8,8 @@ use essaim_jobs::{Diagnostic, Manifest};
 use essaim_node::obstacle_for_tabs;
 use essaim_service::report::format::{age, count};
 use essaim_service::report::{Error, Reporter};
-use essaim_service::{Continuing, Opened, Service, ServiceExt, blocking};
-use essaim_store::{Origin, RunsExt};
+use essaim_service::{Continuing, Opened, Service, blocking};
+use essaim_store::Origin;
 use serde_json::json;
 use tokio::runtime::Handle;
 
@@ -26,7 +26,6 @@ use super::plan::Plan;
 use super::steps::{Jobs, Source};
 use super::template::JobTemplate;
 use super::trial::ThreadCount;
-use crate::InvocationExt;
 
 /// Checks, plans and submits a job whose events and output go to the returned handle.
 ///

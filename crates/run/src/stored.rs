@@ -6,14 +6,14 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use essaim_jobs::Diagnostic;
 use essaim_node::{
-    ChunkLabels, Fold, OutputsBound, Segment, bound_fields, bound_lines, doubt, mounted, sandbox,
-    spec,
+    ChunkLabels, Fold, Segment, bound_fields, bound_lines, doubt, earlier_bound, mounted,
+    own_bound, sandbox, spec,
 };
 use essaim_service::control::JobSummary;
 use essaim_service::report::format::{chunk, counts};
 use essaim_service::report::{Error, Reporter};
-use essaim_service::{Service, Storage, StorageExt, blocking};
-use essaim_store::{Inputs, JobFiles, JobFilesExt, OutputParts, Outputs};
+use essaim_service::{Service, Storage, blocking};
+use essaim_store::{Inputs, JobFiles, Outputs};
 use essaim_worker::{Program, StopFlag};
 use serde_json::json;
 
@@ -203,7 +203,7 @@ pub fn write(
 
 /// Reports how far the results from strangers among `outputs` are to be trusted.
 fn report_bound(outputs: &Outputs, reporter: &Reporter) {
-    let (own, earlier) = (outputs.bound(), outputs.earlier_bound());
+    let (own, earlier) = (own_bound(outputs), earlier_bound(outputs));
     let lines: Vec<_> = bound_lines(&own, &earlier).collect();
     if !lines.is_empty() {
         let fields =

@@ -8,7 +8,7 @@ use essaim_base::description::{Description, Purpose};
 use essaim_jobs::{Halt, JobId, JobOptions};
 use essaim_node::NewJob;
 use essaim_service::Storage;
-use essaim_store::{Demands, Draft, DraftExt};
+use essaim_store::{Demands, Draft};
 
 use super::cutting::Cutting;
 use super::data::Data;

@@ -12,7 +12,7 @@ use essaim_jobs::{ChunkInput, Diagnostic, FailureKind, printable_line};
 use essaim_node::{ChunkLabel, TextPosition};
 use essaim_service::report::Error;
 use essaim_service::report::format::{self, chunk, count, exact_duration, running_time, size};
-use essaim_service::{Service, Storage, StorageExt};
+use essaim_service::{Service, Storage};
 use essaim_store::{ChunkSizeKey, StoredChunkSize};
 use essaim_worker::{ChunkSpec, Failure, Outcome, ProgramSpec, StopFlag, on_large_stack};
 use serde_json::{Value, json};

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::replace_in_path;
 use essaim_jobs::{ChunkInput, OutFile, ability, bounds};
-use essaim_node::{ChunkLabel, ChunkLabels, ChunkLabelsExt, Segment};
+use essaim_node::{ChunkLabel, ChunkLabels, Segment};
 use essaim_os::file::{caseless, is_pipe};
 use essaim_os::stdio::{stdin_file, stdout_file};
 use essaim_service::report::Error;
-use essaim_store::{JobFiles, JobFilesExt};
+use essaim_store::JobFiles;
 
 use super::files::name_for_program;
 use super::input::Method;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use coordinator_free::io::Notice;
 use essaim_jobs::{decode, encode};
-use essaim_node::{End, Job, JobExt, NOTICES, NewJob, Progress, Segment, Traffic, mounted};
-use essaim_store::{Draft, JobFilesExt, Outputs, OutputsExt};
+use essaim_node::{End, Job, NOTICES, NewJob, Progress, Segment, Traffic, mounted};
+use essaim_store::{Draft, Outputs};
 use futures::{Stream, StreamExt};
 use serde::de::DeserializeOwned;
 use serde_json::json;

@@ -8,11 +8,8 @@ use std::time::{Duration, Instant};
 use coordinator_free::message::Reason;
 use essaim_jobs::{BlobId, JobId};
 use essaim_net::{Found, SwarmName};
-use essaim_node::{
-    CoreClaim, JOBS_PER_AUTHOR, Job, NewJob, Node, NodeExt, NodeLogsExt, NodeSubmitExt,
-    ProgressExt, SubmitError, Whose, runs_here,
-};
-use essaim_store::{DraftExt, HomeExt, SavedJob, SavedJobExt};
+use essaim_node::{CoreClaim, JOBS_PER_AUTHOR, Job, NewJob, Node, SubmitError, Whose, runs_here};
+use essaim_store::SavedJob;
 use futures::future::{BoxFuture, Either};
 use serde_json::{Value, json};
 use tokio::sync::{RwLock, Semaphore, mpsc, oneshot, watch};

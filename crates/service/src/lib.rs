@@ -21,12 +21,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use easy_ext::ext;
 use essaim_jobs::{JobId, NodeId};
 use essaim_net::SwarmName;
 use essaim_node::{
-    Bottleneck, Engagement, Excerpt, Finding, Job, LogReader, NewJob, Node, NodeExt, Person,
-    StepEnd, StepNews, Submission, SubmitError, Timeline, WorkReport,
+    Bottleneck, Engagement, Excerpt, Finding, Job, LogReader, NewJob, Node, Person, StepEnd,
+    StepNews, Submission, SubmitError, Timeline, WorkReport,
 };
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -41,8 +40,8 @@ use crate::report::{Error, Reporter, labels};
 pub use self::client::RunningStep;
 pub use self::host::{Guest, check_cores};
 pub use self::messages::{About, Continuing, Lender, StepOrder, StepUpdate};
-pub use self::opened::{Opened, OpenedExt};
-pub use self::storage::{Storage, StorageExt};
+pub use self::opened::Opened;
+pub use self::storage::Storage;
 
 /// Access to the user's node. Cloning is cheap.
 #[derive(Clone, Debug)]
@@ -285,10 +284,10 @@ impl Service {
     }
 }
 
-#[ext(ServiceExt)]
-pub impl Service {
+impl Service {
     /// Submits a job, or continues an unfinished one with the same work.
-    async fn open(&self, work: NewJob, rule: Continuing) -> Result<Opened, Error> {
+    #[doc(hidden)]
+    pub async fn open(&self, work: NewJob, rule: Continuing) -> Result<Opened, Error> {
         match &self.host {
             Some(host) => host.submit(work, rule, self.cores).await,
             None => {
@@ -301,14 +300,16 @@ pub impl Service {
 
     /// Keeps the node of another process from leaving for lack of work, while the returned connection is open. Returns
     /// `None` if that node takes no steps any more.
-    async fn reserve(&self) -> Option<Connection> {
+    #[doc(hidden)]
+    pub async fn reserve(&self) -> Option<Connection> {
         let (reply, node) =
             client::exchange(self.about.home.as_ref(), &Call::Reserve).await.ok()?;
         reply_of::<bool>(&reply).ok()?.then_some(node)
     }
 
     /// Calls [`Service::finish`] and returns true, unless a client prepares a step or waits for one.
-    fn finish_unless_reserved(&self) -> bool {
+    #[doc(hidden)]
+    pub fn finish_unless_reserved(&self) -> bool {
         let Some(host) = &self.host else { return false };
         let Ok(_unreserved) = host.reservations.try_write() else { return false };
         host.finish();
@@ -316,13 +317,15 @@ pub impl Service {
     }
 
     /// Gives a step to the node of another process. Returns `None` if that takes no steps any more.
-    async fn step(&self, work: NewJob, order: StepOrder) -> Result<Option<RunningStep>, Error> {
+    #[doc(hidden)]
+    pub async fn step(&self, work: NewJob, order: StepOrder) -> Result<Option<RunningStep>, Error> {
         RunningStep::start(self.about.home.as_ref(), work, order, self.cores).await
     }
 
     /// Runs a step in this process or in another, and passes its end to `take`, which may block. The file of its output
     /// is deleted afterwards.
-    async fn run_step<T>(
+    #[doc(hidden)]
+    pub async fn run_step<T>(
         &self,
         work: NewJob,
         order: StepOrder,
@@ -344,7 +347,8 @@ pub impl Service {
     }
 
     /// Returns the reasons why a job that the node works on makes no progress.
-    async fn explain(&self, job: JobId) -> Vec<Finding> {
+    #[doc(hidden)]
+    pub async fn explain(&self, job: JobId) -> Vec<Finding> {
         let response =
             self.ask::<String>(Call::Control(Request::Explain { job, chunk: None })).await;
         match serde_json::from_str(&response.unwrap_or_default()) {
@@ -354,7 +358,8 @@ pub impl Service {
     }
 
     /// Returns the logs of a job that a reader has not seen.
-    async fn logs(&self, reader: &mut LogReader) -> Vec<Excerpt> {
+    #[doc(hidden)]
+    pub async fn logs(&self, reader: &mut LogReader) -> Vec<Excerpt> {
         let read: Option<(_, _)> = self.ask(Call::Logs(reader.clone())).await.ok();
         read.map_or_else(Vec::new, |(excerpts, after)| {
             *reader = after;
@@ -363,12 +368,14 @@ pub impl Service {
     }
 
     /// Returns the people who have asked the node for work, and those for whom it works now.
-    async fn people(&self) -> (Vec<Person>, Engagement) {
+    #[doc(hidden)]
+    pub async fn people(&self) -> (Vec<Person>, Engagement) {
         self.ask(Call::People).await.unwrap_or_default()
     }
 
     /// Takes charge of a job that the caller has submitted to [`Service::node`].
-    fn adopt(&self, job: Job) -> Option<Opened> {
+    #[doc(hidden)]
+    pub fn adopt(&self, job: Job) -> Option<Opened> {
         self.host.as_ref().map(|host| host.hold(job, None))
     }
 }

@@ -11,8 +11,7 @@ use essaim_jobs::step::Step;
 use essaim_jobs::{BlobId, BlobRef, FailureNote, JobId, NodeId, decode, encode};
 use essaim_node::{End, LogReader, NewJob, Progress, StepEnd, StepNews, SubmitError};
 use essaim_store::{
-    ChunkSizeKey, Code, Draft, DraftParcel, DraftParcelExt, Home, IndexPart, JobFiles, StoreError,
-    StoredChunkSize,
+    ChunkSizeKey, Code, Draft, DraftParcel, Home, IndexPart, JobFiles, StoreError, StoredChunkSize,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,6 @@
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
-use easy_ext::ext;
 use essaim_node::{CoreClaim, Job};
 use tokio::sync::{oneshot, watch};
 
@@ -26,15 +25,16 @@ impl Opened {
     }
 }
 
-#[ext(OpenedExt)]
-pub impl Opened {
+impl Opened {
     /// True if another command has cancelled the job.
-    fn is_cancelled(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_cancelled(&self) -> bool {
         self.cancelled.has_changed().unwrap_or(false)
     }
 
     /// True if the node of another process goes on with the job.
-    fn is_released(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_released(&self) -> bool {
         self.is_released
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use essaim_jobs::{NodeId, decode, encode};
 use essaim_node::Progress;
-use essaim_store::{Draft, DraftParcelExt, IndexPart, JobFiles, Outputs, OutputsExt};
+use essaim_store::{Draft, IndexPart, JobFiles, Outputs};
 use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use essaim_base::description::{Description, Purpose};
 use essaim_jobs::step::{ENTRY_BYTES, Entry, RUNS};
 use essaim_jobs::{BlobId, JobId, encode};
-use essaim_node::{NewJob, NewStep, NodeExt, StepEnd, StepNews, SubmitError, save_output};
-use essaim_store::{Draft, DraftExt, DraftParcelExt, Inputs, InputsExt, StoreError};
+use essaim_node::{NewJob, NewStep, StepEnd, StepNews, SubmitError, save_output};
+use essaim_store::{Draft, Inputs, StoreError};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 

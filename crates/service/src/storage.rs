@@ -8,12 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use easy_ext::ext;
 use essaim_jobs::{FailureNote, JobId, NodeId};
-use essaim_node::{self as node, Node, NodeExt, PeerReputation, record_fold, record_parts};
+use essaim_node::{self as node, Node, PeerReputation, record_fold, record_parts};
 use essaim_store::{
-    ChunkSizeKey, Cleaning, Draft, DraftExt, Home, HomeError, HomeExt, JobFiles, JobFilesExt,
-    SavedJob, StoreError, StoredChunkSize,
+    ChunkSizeKey, Cleaning, Draft, Home, HomeError, JobFiles, SavedJob, StoreError, StoredChunkSize,
 };
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
@@ -101,30 +99,34 @@ impl Storage {
     }
 }
 
-#[ext(StorageExt)]
-pub impl Storage {
+impl Storage {
     /// Returns the chunk size that was measured for some work.
-    fn chunk_size(&self, key: ChunkSizeKey) -> Result<Option<StoredChunkSize>, Error> {
+    #[doc(hidden)]
+    pub fn chunk_size(&self, key: ChunkSizeKey) -> Result<Option<StoredChunkSize>, Error> {
         self.ask(HomeCall::ChunkSize(key))
     }
 
     /// Returns the identifier of the home's node.
-    fn me(&self) -> Result<NodeId, Error> {
+    #[doc(hidden)]
+    pub fn me(&self) -> Result<NodeId, Error> {
         self.ask(HomeCall::Me)
     }
 
     /// Returns the notes of all unfinished jobs.
-    fn notes(&self) -> Result<Vec<Vec<u8>>, Error> {
+    #[doc(hidden)]
+    pub fn notes(&self) -> Result<Vec<Vec<u8>>, Error> {
         self.ask(HomeCall::Notes)
     }
 
     /// Remembers the chunk size that was measured for some work.
-    fn put_chunk_size(&self, key: ChunkSizeKey, size: StoredChunkSize) -> Result<(), Error> {
+    #[doc(hidden)]
+    pub fn put_chunk_size(&self, key: ChunkSizeKey, size: StoredChunkSize) -> Result<(), Error> {
         self.ask(HomeCall::PutChunkSize(key, size))
     }
 
     /// Records whether the outputs of a job could be folded, as [`record_fold`] does.
-    fn record_fold(&self, job: JobId, failure: Option<&FailureNote>) {
+    #[doc(hidden)]
+    pub fn record_fold(&self, job: JobId, failure: Option<&FailureNote>) {
         // Only `essaim explain` misses the record.
         let _ = self.ask::<()>(HomeCall::RecordFold(job, failure.cloned()));
     }

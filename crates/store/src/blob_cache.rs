@@ -16,7 +16,6 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::SystemTime;
 use std::{fs, io};
 
-use easy_ext::ext;
 use essaim_base::blob::{HEAVY_BYTES, Pieces};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
@@ -83,10 +82,10 @@ impl CachedBlob {
     }
 }
 
-#[ext(CachedBlobExt)]
-pub impl CachedBlob {
+impl CachedBlob {
     /// Returns the same as [`CachedBlob::pieces`], with its type.
-    fn partial(&self) -> Arc<PartialBlob> {
+    #[doc(hidden)]
+    pub fn partial(&self) -> Arc<PartialBlob> {
         Arc::clone(&self.blob)
     }
 }
@@ -465,28 +464,31 @@ impl BlobCache {
     }
 }
 
-#[ext(BlobCacheExt)]
-pub impl BlobCache {
+impl BlobCache {
     /// Makes this the cache of a node in a private swarm, whose authors share all space and all blobs.
-    fn for_private_swarm(mut self, swarm: Option<[u8; 32]>) -> BlobCache {
+    #[doc(hidden)]
+    pub fn for_private_swarm(mut self, swarm: Option<[u8; 32]>) -> BlobCache {
         self.budget.private = swarm;
         self
     }
 
     /// True if a job of `author` would find at least a part of the blob `name`.
-    fn has_for(&self, author: AuthorId, name: BlobRef) -> bool {
+    #[doc(hidden)]
+    pub fn has_for(&self, author: AuthorId, name: BlobRef) -> bool {
         self.contains(name) && self.is_for(Some(author), name)
     }
 
     /// Returns the space that the budget and the disk itself have for the data of `payer`, in bytes.
-    fn room_for(&self, payer: Option<AuthorId>) -> u64 {
+    #[doc(hidden)]
+    pub fn room_for(&self, payer: Option<AuthorId>) -> u64 {
         let on_disk = self.free_bytes().saturating_add(self.idle_bytes.load(Ordering::Relaxed));
         payer.map_or(on_disk, |author| self.left_for(author).min(on_disk))
     }
 
     /// Returns the bytes that have arrived of the incomplete heavy blobs in use by `payer`, and their
     /// total length.
-    fn arriving(&self, payer: Option<AuthorId>) -> (u64, u64) {
+    #[doc(hidden)]
+    pub fn arriving(&self, payer: Option<AuthorId>) -> (u64, u64) {
         let all: Vec<_> = self.state.locked().in_use.values().filter_map(Weak::upgrade).collect();
         let heavy = all.iter().filter(|it| it.space.payer == payer && it.name().len >= HEAVY_BYTES);
         PartialBlob::progress(heavy.map(|it| &*it.blob))

@@ -13,7 +13,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
-use easy_ext::ext;
 use essaim_base::blob::{Blob, PIECE, Pieces};
 use essaim_base::locking::Locking;
 use essaim_jobs::{AuthorId, BlobId, BlobRef, JobId};
@@ -334,21 +333,23 @@ impl Blobs {
     }
 }
 
-#[ext(BlobsExt)]
-pub impl Blobs {
+impl Blobs {
     /// Returns the hashes of the user's files.
-    fn hashes(&self) -> Hashes {
+    #[doc(hidden)]
+    pub fn hashes(&self) -> Hashes {
         Hashes::of(&self.dir)
     }
 
     /// True if this process has stored the blob itself, so that nobody else can have changed it.
-    fn has_put(&self, id: &BlobId) -> bool {
+    #[doc(hidden)]
+    pub fn has_put(&self, id: &BlobId) -> bool {
         self.state.locked().known.contains_key(id)
     }
 
     /// Serves the blobs in the files of another person's job to other nodes, as long as `files`
     /// exists.
-    fn serve_kept(&self, files: &Arc<KeptJob>) {
+    #[doc(hidden)]
+    pub fn serve_kept(&self, files: &Arc<KeptJob>) {
         let kept = &mut self.state.locked().kept;
         kept.retain(|other| other.strong_count() > 0);
         kept.push(Arc::downgrade(files));

@@ -14,7 +14,6 @@ use essaim_os::file::{bytes_on_disk, try_lock};
 use super::http_files::UPLOADS;
 use super::layout::{BLOBS, COMPILED, HASHES, HTTP, JOBS, KEPT, LOGS, PAST, STORE, jobs_in};
 use super::{Home, HomeError, result_cache};
-use crate::HomeExt;
 
 /// Disk space of one kind of files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

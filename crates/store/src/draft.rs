@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use easy_ext::ext;
 use essaim_base::blob::Blob;
 use essaim_base::private_files;
 use essaim_jobs::tree::{TablePage, TreeRef};
@@ -24,7 +23,7 @@ use super::rows::JobRow;
 use super::saved_job::{self, SavedJob};
 use super::{CacheKey, Hashes, Home, StoreError, inputs};
 
-pub use self::parcel::{DraftParcel, DraftParcelExt};
+pub use self::parcel::DraftParcel;
 
 /// WebAssembly code of a job's program.
 #[derive(Clone, Debug)]
@@ -423,22 +422,24 @@ impl Draft {
     }
 }
 
-#[ext(DraftExt)]
-pub impl Draft {
+impl Draft {
     /// True if the input of a chunk is too long for the chunk table, and no whole file.
-    fn has_blobs(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_blobs(&self) -> bool {
         self.contents.has_blobs
     }
 
     /// Returns the file to which the blob of the next chunk's tree is to be written, at its position.
-    fn begin_tree(&mut self) -> io::Result<Arc<File>> {
+    #[doc(hidden)]
+    pub fn begin_tree(&mut self) -> io::Result<Arc<File>> {
         let Copies { file, end, .. } = self.copies()?;
         (&**file).seek(SeekFrom::Start(*end)).map(|_| Arc::clone(file))
     }
 
-    /// Gives the next chunk the tree that was written since [`DraftExt::begin_tree`]. `blobs` are the
+    /// Gives the next chunk the tree that was written since [`Draft::begin_tree`]. `blobs` are the
     /// tree's others, which [`Draft::data`] has added. Either all chunks have trees, or none.
-    fn end_tree(&mut self, blobs: &[BlobRef]) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn end_tree(&mut self, blobs: &[BlobRef]) -> io::Result<()> {
         let Copies { number, file, end } = self.copies()?;
         let (offset, len) = (*end, (&**file).stream_position()? - *end);
         let blob = Blob::File { file: Arc::clone(file), offset, len };
@@ -457,7 +458,8 @@ pub impl Draft {
     }
 
     /// Removes all chunks but one. Fails with [`io::ErrorKind::NotFound`] if there is no such chunk.
-    fn keep_only(&mut self, chunk: usize) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn keep_only(&mut self, chunk: usize) -> io::Result<()> {
         let (pages, count) = (self.pages()?, self.chunks() as usize);
         let (number, at) = (chunk / bounds::PAGE_CHUNKS, chunk % bounds::PAGE_CHUNKS);
         let mut page = vec![
@@ -480,7 +482,8 @@ pub impl Draft {
     }
 
     /// Makes the inputs of a complete draft readable without saving it, for as long as it lives. Also returns its first page.
-    fn inputs(&mut self) -> io::Result<(Inputs, TablePage)> {
+    #[doc(hidden)]
+    pub fn inputs(&mut self) -> io::Result<(Inputs, TablePage)> {
         let (pages, dir) = (self.pages()?, self.dir.path());
         self.pages.flush()?;
         self.contents.locations.sort_unstable_by_key(|location| location.blob.id);
@@ -493,58 +496,69 @@ pub impl Draft {
     }
 
     /// Declares that the files are those of a step, which an earlier one may just have written.
-    fn hurry(&mut self) {
+    #[doc(hidden)]
+    pub fn hurry(&mut self) {
         self.hashes.is_hasty = true;
     }
 
     /// Closes the files of a draft that waits beside many others. They are opened again when they are read.
-    fn close_files(&mut self) {
+    #[doc(hidden)]
+    pub fn close_files(&mut self) {
         self.files = Files::of(self.dir.path().to_owned(), self.files.paths());
     }
 
     /// Returns the folder of the draft. All in it is deleted with the draft.
-    fn folder(&self) -> &Path {
+    #[doc(hidden)]
+    pub fn folder(&self) -> &Path {
         self.dir.path()
     }
 
     /// True if a blob of the job is too long for the releases.
-    fn is_large(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_large(&self) -> bool {
         self.contents.locations.iter().any(|it| it.blob.len > bounds::BLOB_BYTES)
     }
 
     /// Returns the name of the first `len` bytes of one of the user's files. Blocks.
-    fn name_of(&self, file: &Arc<File>, len: u64) -> io::Result<BlobRef> {
+    #[doc(hidden)]
+    pub fn name_of(&self, file: &Arc<File>, len: u64) -> io::Result<BlobRef> {
         self.hashes.name(&Blob::File { file: Arc::clone(file), offset: 0, len })
     }
 
-    /// Does the work of [`DraftExt::name_of`] for many files at once, where it can be remembered.
-    fn prepare_names<'a>(&self, paths: impl Iterator<Item = &'a Path>) {
+    /// Does the work of [`Draft::name_of`] for many files at once, where it can be remembered.
+    #[doc(hidden)]
+    pub fn prepare_names<'a>(&self, paths: impl Iterator<Item = &'a Path>) {
         self.hashes.prepare(paths);
     }
 
     /// Stores how the input was cut. A chunk that exceeds a limit then does not end the job, since
     /// the reader of the outputs divides it.
-    fn set_cutting(&mut self, cutting: Vec<u8>) {
+    #[doc(hidden)]
+    pub fn set_cutting(&mut self, cutting: Vec<u8>) {
         self.contents.cutting = Some(cutting);
     }
 
     /// Adds a chunk that consists of a heading and a part of a text, which begins at `offset`.
-    fn push_headed(&mut self, content: &[u8], text: FileNumber, offset: u64) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn push_headed(&mut self, content: &[u8], text: FileNumber, offset: u64) -> io::Result<()> {
         self.contents.positions.extend(inputs::encode_position(text, offset));
         self.push_copy(content)
     }
 
     /// Returns what the job's user demands of its results.
-    fn demands(&self) -> Demands {
+    #[doc(hidden)]
+    pub fn demands(&self) -> Demands {
         self.contents.demands
     }
 
-    fn set_demands(&mut self, demands: Demands) {
+    #[doc(hidden)]
+    pub fn set_demands(&mut self, demands: Demands) {
         self.contents.demands = demands;
     }
 
     /// Creates an empty draft in a home folder that another process may be using.
-    fn in_home(home: &Path) -> io::Result<Draft> {
+    #[doc(hidden)]
+    pub fn in_home(home: &Path) -> io::Result<Draft> {
         Draft::with_files(home, None)
     }
 }

@@ -6,7 +6,6 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use easy_ext::ext;
 use essaim_base::private_files;
 use essaim_base::saved::whole;
 use essaim_jobs::{JobId, Keypair};
@@ -356,13 +355,13 @@ impl Home {
     }
 }
 
-#[ext(HomeExt)]
-pub impl Home {
+impl Home {
     /// Checks that no node has the home folder `dir`, which is not opened.
     ///
     /// # Errors
     /// Returns [`HomeError::InUse`] if a node has the home.
-    fn check_free(dir: &Path) -> Result<(), HomeError> {
+    #[doc(hidden)]
+    pub fn check_free(dir: &Path) -> Result<(), HomeError> {
         let is_used =
             dir.join(LOCK).exists() && matches!(Lock::take(dir, Holder::Visitor), Ok(None));
         if is_used { Err(HomeError::InUse(dir.to_owned())) } else { Ok(()) }
@@ -372,18 +371,21 @@ pub impl Home {
     ///
     /// # Errors
     /// Returns an error if the database cannot be created.
-    fn in_memory(&self) -> Result<Home, StoreError> {
+    #[doc(hidden)]
+    pub fn in_memory(&self) -> Result<Home, StoreError> {
         let store = Arc::new(Store::of(database_file::in_memory()?)?);
         Ok(Home { dir: self.dir.clone(), store, refused: None, lock: Arc::clone(&self.lock) })
     }
 
     /// True if the disk, or the user's quota, has no room for the database to grow.
-    fn is_full(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_full(&self) -> bool {
         database_file::is_full_at(&self.dir)
     }
 
     /// Works as [`Home::peers_dir`] does, for a home that may be in use.
-    fn peers_dir_of(home: &Path) -> PathBuf {
+    #[doc(hidden)]
+    pub fn peers_dir_of(home: &Path) -> PathBuf {
         home.join(PEERS)
     }
 
@@ -392,7 +394,8 @@ pub impl Home {
     ///
     /// # Errors
     /// Returns the errors of [`Home::open`].
-    fn visit(dir: &Path) -> Result<Home, HomeError> {
+    #[doc(hidden)]
+    pub fn visit(dir: &Path) -> Result<Home, HomeError> {
         Home::open_locked(dir, Home::lock(dir, Holder::Visitor)?)
     }
 
@@ -400,7 +403,8 @@ pub impl Home {
     ///
     /// # Errors
     /// Returns the errors of [`Home::open_default`].
-    fn visit_default() -> Result<Home, HomeError> {
+    #[doc(hidden)]
+    pub fn visit_default() -> Result<Home, HomeError> {
         Home::default_by(Home::visit)
     }
 }

@@ -7,7 +7,6 @@ use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use easy_ext::ext;
 use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
@@ -366,10 +365,10 @@ impl Inputs {
     }
 }
 
-#[ext(InputsExt)]
-pub impl Inputs {
+impl Inputs {
     /// Calls `each` with the index of each chunk that `is_wanted`, and with all blobs of its own. Blocks.
-    fn for_each_chunk(
+    #[doc(hidden)]
+    pub fn for_each_chunk(
         &self,
         is_wanted: impl Fn(u32) -> bool,
         mut each: impl FnMut(u32, Vec<BlobRef>),
@@ -395,17 +394,20 @@ pub impl Inputs {
     }
 
     /// Describes an input file that was found changed while it was being sent, behind a chunk that needs it.
-    fn changed_file(&self) -> Option<(u32, &str)> {
+    #[doc(hidden)]
+    pub fn changed_file(&self) -> Option<(u32, &str)> {
         self.unsendable.get().map(|(chunk, fault)| (*chunk, fault.as_str()))
     }
 
     /// Returns the hashes of the home in which the job is.
-    fn hashes(&self) -> Hashes {
+    #[doc(hidden)]
+    pub fn hashes(&self) -> Hashes {
         Hashes::of(self.dir.ancestors().nth(2).unwrap_or(&self.dir))
     }
 
-    /// Returns what [`DraftExt::set_cutting`](super::DraftExt::set_cutting) has stored.
-    fn cutting(&self) -> Option<Vec<u8>> {
+    /// Returns what [`Draft::set_cutting`](super::Draft::set_cutting) has stored.
+    #[doc(hidden)]
+    pub fn cutting(&self) -> Option<Vec<u8>> {
         whole::read(self.dir.join(CUTTING), TABLE_BYTES).ok()
     }
 }

@@ -5,14 +5,12 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use easy_ext::ext;
 use essaim_base::saved::whole::{self, TABLE_BYTES};
 use essaim_jobs::{JobId, bounds};
 use serde::{Deserialize, Serialize};
 
 use super::inputs::{Files, NOTES, PROGRAM};
 use super::{IndexPart, Inputs, JobRow, Outputs, SavedJob, StoreError};
-use crate::OutputsExt;
 
 /// Folder of a stored job, with all that the database knows about it at one moment.
 #[derive(Debug, Serialize, Deserialize)]
@@ -46,10 +44,10 @@ impl JobFiles {
     }
 }
 
-#[ext(JobFilesExt)]
-pub impl JobFiles {
+impl JobFiles {
     /// Adds the outputs that the job has at this moment, as its last ones.
-    fn with_outputs_of(self, saved: &SavedJob) -> Result<JobFiles, StoreError> {
+    #[doc(hidden)]
+    pub fn with_outputs_of(self, saved: &SavedJob) -> Result<JobFiles, StoreError> {
         let outputs = match saved.read_outputs() {
             // The job was never opened.
             Err(StoreError::Io(error)) if error.kind() == ErrorKind::NotFound => saved.outputs(),
@@ -60,17 +58,20 @@ pub impl JobFiles {
     }
 
     /// Returns the notes of [`Draft::set_notes`](super::Draft::set_notes), if the job has any.
-    fn notes(&self) -> Option<Vec<u8>> {
+    #[doc(hidden)]
+    pub fn notes(&self) -> Option<Vec<u8>> {
         whole::read(Path::new(&self.dir).join(NOTES), TABLE_BYTES).ok()
     }
 
     /// Reads the job's program.
-    fn program(&self) -> io::Result<Vec<u8>> {
+    #[doc(hidden)]
+    pub fn program(&self) -> io::Result<Vec<u8>> {
         whole::read(Path::new(&self.dir).join(PROGRAM), bounds::PROGRAM_BYTES)
     }
 
     /// Opens the inputs and the outputs of the job, only for reading.
-    fn open(&self) -> Result<(Inputs, Outputs), StoreError> {
+    #[doc(hidden)]
+    pub fn open(&self) -> Result<(Inputs, Outputs), StoreError> {
         let (dir, manifest) = (Path::new(&self.dir), &self.row.manifest.body);
         let file = File::open(dir.join(super::layout::OUTPUTS))?;
         let outputs = Outputs::mirror(dir, file, self.id, manifest.chunks);

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use easy_ext::ext;
 use essaim_base::blob::{Blob, HEAVY_BYTES};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
@@ -488,11 +487,11 @@ impl Outputs {
     }
 }
 
-#[ext(OutputsExt)]
-pub impl Outputs {
+impl Outputs {
     /// Returns the outputs in the folder `dir`, of which none is known before
     /// [`Outputs::add_part`].
-    fn mirror(dir: &Path, file: File, job: JobId, chunks: u32) -> Outputs {
+    #[doc(hidden)]
+    pub fn mirror(dir: &Path, file: File, job: JobId, chunks: u32) -> Outputs {
         let entries = vec![OutputEntry::default(); chunks as usize];
         let index = OutputIndex { entries, ..OutputIndex::default() };
         Outputs { runs: Runs::open(dir), ..Outputs::of(Arc::new(file), job, index) }
@@ -500,29 +499,34 @@ pub impl Outputs {
 
     /// Returns the pieces of a heavy output that have arrived, also in an earlier process, and its bytes once
     /// all have. Blocks. Fails with [`io::ErrorKind::FileTooLarge`] if too many outputs have never arrived.
-    fn arriving(&self, name: BlobRef) -> io::Result<(Arc<PartialBlob>, Blob)> {
+    #[doc(hidden)]
+    pub fn arriving(&self, name: BlobRef) -> io::Result<(Arc<PartialBlob>, Blob)> {
         let (pieces, offset) = self.arriving.locked().open(name, || self.reserve(name.len))?;
         pieces.verify();
         Ok((pieces, Blob::File { file: Arc::clone(&self.file), offset, len: name.len }))
     }
 
     /// Forgets the pieces of a heavy output that is stored or needless. Blocks.
-    fn discard(&self, name: BlobRef) {
+    #[doc(hidden)]
+    pub fn discard(&self, name: BlobRef) {
         self.arriving.locked().discard(name);
     }
 
     /// Returns the bytes that have arrived of the heavy outputs on their way, and their total length.
-    fn arrived(&self) -> (u64, u64) {
+    #[doc(hidden)]
+    pub fn arrived(&self) -> (u64, u64) {
         self.arriving.locked().arrived()
     }
 
     /// Returns the outputs that became final after the first `skipped` ones.
-    fn part_after(&self, skipped: usize) -> IndexPart {
+    #[doc(hidden)]
+    pub fn part_after(&self, skipped: usize) -> IndexPart {
         self.index.locked().part_after(skipped)
     }
 
     /// Adds outputs that another process has stored and sealed.
-    fn add_part(&self, part: IndexPart) {
+    #[doc(hidden)]
+    pub fn add_part(&self, part: IndexPart) {
         self.index.locked().add_part(part);
         self.changed.notify_all();
     }

@@ -21,7 +21,6 @@ use bao_tree::io::sync::OutboardMut;
 use bao_tree::{BaoTree, TreeNode};
 use blob_exchange::Layout;
 use bytes::Bytes;
-use easy_ext::ext;
 use essaim_base::blob::{Blob, HEAVY_BYTES, PieceError, Pieces};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
@@ -221,10 +220,10 @@ fn write_parts(mut file: &File, mut parts: &mut [IoSlice<'_>], offset: u64) -> i
     Ok(())
 }
 
-#[ext(PartialBlobExt)]
-pub impl PartialBlob {
+impl PartialBlob {
     /// Waits until the stored pieces are safe on the disk.
-    fn sync(&self) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn sync(&self) -> io::Result<()> {
         let folder = self.paths[0].parent();
         self.paths.iter().try_for_each(|path| sync(path))?;
         folder.map_or(Ok(()), sync)
@@ -236,7 +235,8 @@ pub impl PartialBlob {
     /// # Errors
     /// Returns the system's error, and [`io::ErrorKind::FileTooLarge`] if the blob is too large for
     /// the exchange of pieces.
-    fn open(dir: &Path, name: BlobRef) -> io::Result<PartialBlob> {
+    #[doc(hidden)]
+    pub fn open(dir: &Path, name: BlobRef) -> io::Result<PartialBlob> {
         let blob = PartialBlob::create(dir, name)?;
         blob.verify();
         Ok(blob)

@@ -10,7 +10,6 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use easy_ext::ext;
 use essaim_base::blob::{Blob, PIECE};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
@@ -67,10 +66,10 @@ impl Parts {
     }
 }
 
-#[ext(OutputParts)]
-pub impl Outputs {
+impl Outputs {
     /// Begins the file for the parts of a chunk.
-    fn begin_parts(&self, chunk: u32) -> io::Result<Parts> {
+    #[doc(hidden)]
+    pub fn begin_parts(&self, chunk: u32) -> io::Result<Parts> {
         let dir = self.runs().dir().ok_or(io::ErrorKind::NotFound)?;
         let path = dir.join(name(chunk)).with_extension("new");
         let file = private_files::options().create(true).truncate(true).open(&path)?;
@@ -78,8 +77,9 @@ pub impl Outputs {
     }
 
     /// Returns the outputs that stand for the `output` of a chunk: those of its parts if it is among
-    /// [`OutputParts::divided`], and otherwise the output itself. There is at least one.
-    fn standing_for(&self, chunk: u32, output: SealedOutput) -> io::Result<Vec<SealedOutput>> {
+    /// [`Outputs::divided`], and otherwise the output itself. There is at least one.
+    #[doc(hidden)]
+    pub fn standing_for(&self, chunk: u32, output: SealedOutput) -> io::Result<Vec<SealedOutput>> {
         let is_divided = output.failed && self.runs().divided.locked().contains(chunk);
         match self.runs().dir().filter(|_| is_divided) {
             Some(dir) => read(Arc::new(File::open(dir.join(name(chunk)))?)),
@@ -88,26 +88,30 @@ pub impl Outputs {
     }
 
     /// Returns the outputs of the other parts of a chunk of which some parts have failed.
-    fn saved_of(&self, chunk: u32) -> io::Result<Vec<SealedOutput>> {
+    #[doc(hidden)]
+    pub fn saved_of(&self, chunk: u32) -> io::Result<Vec<SealedOutput>> {
         let path = self.runs().dir().map(|dir| dir.join(name(chunk)).with_extension("some"));
         path.filter(|it| it.exists()).map_or(Ok(Vec::new()), |it| read(Arc::new(File::open(it)?)))
     }
 
     /// Returns the chunks that were completed in parts when the outputs were opened, or when
-    /// [`OutputParts::look_for_parts`] was last called. So a reader has the parts of all chunks that it
+    /// [`Outputs::look_for_parts`] was last called. So a reader has the parts of all chunks that it
     /// does not count as failed.
-    fn divided(&self) -> IntervalSet {
+    #[doc(hidden)]
+    pub fn divided(&self) -> IntervalSet {
         self.runs().divided.locked().clone()
     }
 
     /// Adds the chunks that were completed in parts since. Reads the disk.
-    fn look_for_parts(&self) {
+    #[doc(hidden)]
+    pub fn look_for_parts(&self) {
         let found = self.runs().dir().map(divided).unwrap_or_default();
         self.runs().divided.locked().union(&found);
     }
 
     /// Returns the chunks that have failed, and were not completed in parts either.
-    fn failed(&self) -> IntervalSet {
+    #[doc(hidden)]
+    pub fn failed(&self) -> IntervalSet {
         self.given_up().difference(&self.divided())
     }
 }

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use easy_ext::ext;
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, SHORT_BYTES, TABLE_BYTES};
@@ -190,41 +189,47 @@ impl Runs {
     }
 }
 
-#[ext(RunsExt)]
-pub impl Runs {
+impl Runs {
     /// Returns the evidence of each job from which this one has taken outputs. Reads the disk.
-    fn earlier_evidence<T: DeserializeOwned>(&self) -> Vec<T> {
+    #[doc(hidden)]
+    pub fn earlier_evidence<T: DeserializeOwned>(&self) -> Vec<T> {
         let all = self.dir.as_deref().map(earlier_bounds).unwrap_or_default();
         all.iter().filter_map(|bytes| decode(bytes, bytes.len()).ok()).collect()
     }
 
     /// Returns the evidence of [`Runs::set_evidence`]. Reads the disk.
-    fn evidence<T: DeserializeOwned>(&self) -> Option<T> {
+    #[doc(hidden)]
+    pub fn evidence<T: DeserializeOwned>(&self) -> Option<T> {
         read(self.dir.as_ref()?, BOUND)
     }
 
     /// True if [`Runs::add_tab`] was called for the job. Reads the disk.
-    fn is_helped(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_helped(&self) -> bool {
         self.dir.as_ref().is_some_and(|dir| dir.join(HELPED).exists())
     }
 
     /// True if the job's user has set no limit on its outputs. Reads the disk.
-    fn is_unbounded(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_unbounded(&self) -> bool {
         self.dir.as_ref().is_some_and(|dir| dir.join(UNBOUNDED).exists())
     }
 
     /// True if the job's user has set no limit on the memory of its chunks. Reads the disk.
-    fn grows(&self) -> bool {
+    #[doc(hidden)]
+    pub fn grows(&self) -> bool {
         self.dir.as_ref().is_some_and(|dir| dir.join(GROWS).exists())
     }
 
     /// Stores the evidence that the job has earned. An error is only logged.
-    fn set_evidence(&self, evidence: &impl Serialize) {
+    #[doc(hidden)]
+    pub fn set_evidence(&self, evidence: &impl Serialize) {
         self.write(BOUND, evidence);
     }
 
     /// Records that the author's node takes the output of a chunk from a tab for its own.
-    fn add_tab(&self, chunk: u32, id: NodeId, name: impl FnOnce() -> String) {
+    #[doc(hidden)]
+    pub fn add_tab(&self, chunk: u32, id: NodeId, name: impl FnOnce() -> String) {
         let Tabs { names, of_chunk } = &mut *self.tabs.locked();
         if names.is_empty() {
             self.write(HELPED, &());
@@ -235,48 +240,56 @@ pub impl Runs {
     }
 
     /// Returns the identifier and the name of the tab that has run a chunk, if one has.
-    fn tab(&self, chunk: u32) -> Option<(NodeId, String)> {
+    #[doc(hidden)]
+    pub fn tab(&self, chunk: u32) -> Option<(NodeId, String)> {
         let tabs = self.tabs.locked();
         tabs.names.get(*tabs.of_chunk.get(&chunk)?).cloned()
     }
 
     /// Returns the number of chunks that tabs have run.
-    fn by_tabs(&self) -> u32 {
+    #[doc(hidden)]
+    pub fn by_tabs(&self) -> u32 {
         self.tabs.locked().of_chunk.len() as u32
     }
 
     /// Stores which tabs have run which chunks. An error is only logged.
-    fn save_tabs(&self) {
+    #[doc(hidden)]
+    pub fn save_tabs(&self) {
         Some(self.tabs.locked())
             .filter(|it| !it.names.is_empty())
             .inspect(|it| self.write(TABS, &**it));
     }
 
     /// Returns the job whose chunks this one divides, or whose outputs it combines. Reads the disk.
-    fn serves(&self) -> Option<JobId> {
+    #[doc(hidden)]
+    pub fn serves(&self) -> Option<JobId> {
         read(self.dir.as_ref()?, SERVES)
     }
 
     /// Records that the job has accepted outputs that could not be checked. Later jobs that check
     /// results then take none of its outputs. An error is only logged.
-    fn set_unchecked(&self) {
+    #[doc(hidden)]
+    pub fn set_unchecked(&self) {
         self.write(UNCHECKED, &());
     }
 
     /// Returns the share of wrong results that the job's user has asked it to stay below. Reads the
     /// disk.
-    fn wrong_below(&self) -> Option<f64> {
+    #[doc(hidden)]
+    pub fn wrong_below(&self) -> Option<f64> {
         read(self.dir.as_ref()?, WRONG_BELOW)
     }
 
     /// Records that the job's time limit stops it, so that the same command continues it. An error
     /// is only logged.
-    fn set_stopped(&self) {
+    #[doc(hidden)]
+    pub fn set_stopped(&self) {
         self.write(STOPPED, &());
     }
 
     /// Returns the jobs from which this one has taken outputs, the latest first. Reads the disk.
-    fn origins(&self) -> Vec<Origin> {
+    #[doc(hidden)]
+    pub fn origins(&self) -> Vec<Origin> {
         self.dir.as_ref().and_then(|dir| read(dir, ORIGINS)).unwrap_or_default()
     }
 }

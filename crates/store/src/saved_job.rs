@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use easy_ext::ext;
 use essaim_base::blob::Blob;
 use essaim_base::description::is_command_line;
 use essaim_base::private_files;
@@ -259,43 +258,49 @@ impl SavedJob {
     }
 }
 
-#[ext(SavedJobExt)]
-pub impl SavedJob {
+impl SavedJob {
     /// Replaces the job's manifest, in memory only, by one with the same identifier.
-    fn set_manifest(&mut self, manifest: Signed<Manifest>) {
+    #[doc(hidden)]
+    pub fn set_manifest(&mut self, manifest: Signed<Manifest>) {
         assert_eq!(manifest.body.id(), self.id, "the manifest belongs to another job");
         self.row.manifest = manifest;
     }
 
     /// Works as [`SavedJob::reuse`] does. A job that `is_fresh` only continues a stopped one.
-    fn take_earlier(&self, is_fresh: bool) -> Result<u32, StoreError> {
+    #[doc(hidden)]
+    pub fn take_earlier(&self, is_fresh: bool) -> Result<u32, StoreError> {
         let manifest = &self.row.manifest.body;
         cache_lookup::look_up(&self.home, &self.store, self.id, &self.dir, manifest, is_fresh)
             .map_err(|error| error.at(&self.home))
     }
 
     /// Returns the share of wrong results that the job's user has asked it to stay below.
-    fn wrong_below(&self) -> Option<f64> {
+    #[doc(hidden)]
+    pub fn wrong_below(&self) -> Option<f64> {
         super::runs::wrong_below(&self.dir)
     }
 
     /// Returns the chunks that were completed in parts.
-    fn divided(&self) -> IntervalSet {
+    #[doc(hidden)]
+    pub fn divided(&self) -> IntervalSet {
         super::runs::divided(&self.dir)
     }
 
     /// True if the job only serves another one.
-    fn is_auxiliary(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_auxiliary(&self) -> bool {
         super::runs::is_auxiliary(&self.row.manifest.body, &self.dir)
     }
 
     /// True if a command line has submitted the job.
-    fn is_of_command(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_of_command(&self) -> bool {
         self.command().is_some_and(|command| is_command_line(&command))
     }
 
     /// Replaces the notes of an unfinished job in a home that may be in use.
-    fn replace_notes(home: &Path, job: JobId, notes: &[u8]) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn replace_notes(home: &Path, job: JobId, notes: &[u8]) -> io::Result<()> {
         private_files::replace(&job_dir(home, job).join(NOTES), notes)
     }
 }

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use easy_ext::ext;
 use essaim_base::blob::Blob;
 use essaim_jobs::archive::{ArchivePath, Entry, Index, malformed};
 use essaim_jobs::manifest::check_names;
@@ -92,10 +91,10 @@ impl Written {
     }
 }
 
-#[ext(SealedOutputExt)]
-pub impl SealedOutput {
+impl SealedOutput {
     /// Opens the file with the output of a step. The file does not name its worker.
-    fn of_step(path: &Path) -> io::Result<SealedOutput> {
+    #[doc(hidden)]
+    pub fn of_step(path: &Path) -> io::Result<SealedOutput> {
         let file = Arc::new(File::open(path)?);
         let bytes = Blob::File { len: file.metadata()?.len(), file, offset: 0 };
         Ok(SealedOutput { bytes, worker: NodeId([0; 32]), failed: false, cpu: None })
@@ -103,12 +102,14 @@ pub impl SealedOutput {
 
     /// Works as [`SealedOutput::written`] does. Also returns the tree of the files, which is empty unless
     /// the job has trees.
-    fn written_tree(&self) -> io::Result<(Written, Tree)> {
+    #[doc(hidden)]
+    pub fn written_tree(&self) -> io::Result<(Written, Tree)> {
         if self.failed { Ok(Default::default()) } else { parts(&self.bytes) }
     }
 
     /// Returns the [ending](ENDING) in the output of a native step.
-    fn ending(&self) -> io::Result<Option<Blob>> {
+    #[doc(hidden)]
+    pub fn ending(&self) -> io::Result<Option<Blob>> {
         Ok(entries(&self.bytes)?
             .into_iter()
             .find(|(path, _)| path.as_str() == ENDING)

@@ -5,7 +5,6 @@ use axum::Json;
 use axum::extract::{Path, State};
 use essaim_jobs::{NodeId, Trust};
 use essaim_node::{CellSnapshot, Checks, MemberSnapshot, TabReport, bound_fields};
-use essaim_store::SavedJobExt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

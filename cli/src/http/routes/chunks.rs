@@ -5,9 +5,8 @@ use axum::extract::{Path, Query, State};
 use essaim_jobs::printable;
 use essaim_node::{Cause, ChunkLabels, Excerpt, Finding, LogReader, Segment};
 use essaim_run::{Lines, stream_name};
-use essaim_service::ServiceExt;
 use essaim_service::control::JobSummary;
-use essaim_store::{OutputParts, RunsExt, SealedOutput, Written};
+use essaim_store::{SealedOutput, Written};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

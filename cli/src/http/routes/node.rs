@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
-use essaim_node::{NodeExt, Timeline, WorkReport, own_peers, reputations, runs_here};
+use essaim_node::{Timeline, WorkReport, own_peers, reputations, runs_here};
 use essaim_service::control::{self, LendingRequest};
 
 use super::{Reply, Shared};

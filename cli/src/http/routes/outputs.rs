@@ -15,7 +15,7 @@ use bytes::Bytes;
 use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::printable_line;
 use essaim_node::Segment;
-use essaim_store::{OutputParts, SealedOutput};
+use essaim_store::SealedOutput;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use serde::Deserialize;
 use utoipa::IntoParams;

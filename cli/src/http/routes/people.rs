@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::{Path, State};
-use essaim_node::{Engagement, NodeExt, People, Person};
+use essaim_node::{Engagement, People, Person};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

@@ -10,10 +10,7 @@ use axum::extract::{FromRequest, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use essaim_jobs::{BlobId, printable, printable_line, split};
-use essaim_run::{
-    Given, Invocation, InvocationExt, JobSpec, OptionKind, Options, Plan, Row, Settings,
-    SettingsExt, TABLE,
-};
+use essaim_run::{Given, Invocation, JobSpec, OptionKind, Options, Plan, Row, Settings, TABLE};
 use essaim_service::report::{Event, Observer, Reporter};
 use essaim_store::{ProgramName, Programs, UploadNames};
 use serde::Deserialize;

@@ -4,7 +4,6 @@ use std::ffi::OsStr;
 use std::num::NonZeroU64;
 use std::str::FromStr;
 
-use easy_ext::ext;
 use essaim_jobs::split::{Block, Items, Records, TextSplitter};
 use serde::de::IgnoredAny;
 
@@ -290,11 +289,11 @@ impl Format {
     }
 }
 
-#[ext(FormatExt)]
-pub impl Format {
+impl Format {
     /// Works as [`Format::of`] does, for a text that goes on behind `start`. If `start` ends before
     /// its second row, that text may be a table. Rows are safe places to cut any text.
-    fn of_part(name: &OsStr, start: &[u8]) -> Format {
+    #[doc(hidden)]
+    pub fn of_part(name: &OsStr, start: &[u8]) -> Format {
         let format = Format::of(name, start);
         let is_unknown = format == Format::Lines && Format::of_name(name).is_none();
         let text = text::with_line_feeds(start.to_vec());

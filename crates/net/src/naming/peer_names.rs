@@ -8,7 +8,6 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::{Arc, Mutex};
 
-use easy_ext::ext;
 use essaim_base::locking::Locking;
 use essaim_jobs::NodeId;
 
@@ -110,10 +109,10 @@ impl PeerNames {
     }
 }
 
-#[ext(PeerNamesExt)]
-pub impl PeerNames {
+impl PeerNames {
     /// Remembers the name of a peer. Forgets the peer that was met first if there are too many.
-    fn insert(&self, node: NodeId, name: MachineName) {
+    #[doc(hidden)]
+    pub fn insert(&self, node: NodeId, name: MachineName) {
         let known = &mut *self.0.locked();
         if known.names.insert(node, name).is_none() {
             known.order.push_back(node);

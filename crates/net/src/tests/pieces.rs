@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicUsize;
 use blob_exchange::{Layout, PIECE_BYTES};
 use essaim_base::blob::{PieceError, Pieces};
 use essaim_jobs::{BlobRef, IntervalSet};
-use essaim_store::{CompleteBlob, PartialBlob, PartialBlobExt};
+use essaim_store::{CompleteBlob, PartialBlob};
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 

@@ -8,7 +8,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::{Multiaddr, Node, config};
-use crate::HandleExt;
 use crate::connecting::commands::{Command, channel};
 use crate::connecting::streams::OpenError;
 use crate::connecting::tether;

@@ -1,28 +1,26 @@
 //! Bound on a job's wrong results, in the forms in which the doors pass it on.
 
 use coordinator_free::Bound;
-use easy_ext::ext;
 use essaim_jobs::Diagnostic;
-use essaim_store::{Outputs, RunsExt};
+use essaim_store::Outputs;
 use serde_json::{Value, json};
 
 /// Share of wrong results beyond which a bound is of little use.
 const WEAK: f64 = 0.2;
 
-#[ext(OutputsBound)]
-pub impl Outputs {
-    /// Returns the evidence about the job's results from strangers, once all outputs are final. It is
-    /// empty before, and for a job without such results. Reads the disk.
-    fn bound(&self) -> Bound {
-        self.runs().evidence().unwrap_or_default()
-    }
+/// Returns the evidence about the job's results from strangers, once all outputs are final. It is
+/// empty before, and for a job without such results. Reads the disk.
+#[must_use]
+pub fn own_bound(outputs: &Outputs) -> Bound {
+    outputs.runs().evidence().unwrap_or_default()
+}
 
-    /// Returns the same for the earlier jobs from which this one has taken outputs.
-    fn earlier_bound(&self) -> Bound {
-        let mut all = Bound::default();
-        self.runs().earlier_evidence().iter().for_each(|bound| all.add(bound));
-        all
-    }
+/// Returns the same for the earlier jobs from which this one has taken outputs.
+#[must_use]
+pub fn earlier_bound(outputs: &Outputs) -> Bound {
+    let mut all = Bound::default();
+    outputs.runs().earlier_evidence().iter().for_each(|bound| all.add(bound));
+    all
 }
 
 /// Returns a bound as JSON, which is null if no result is from a stranger.

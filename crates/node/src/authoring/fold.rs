@@ -6,7 +6,7 @@ use std::io::Write;
 use bytes::Bytes;
 use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::Role;
-use essaim_store::{OutputParts, SealedOutput};
+use essaim_store::SealedOutput;
 use essaim_worker::{ChunkSpec, Failure, Program, ProgramSpec, StopFlag};
 
 use crate::segment::Segment;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use essaim_base::blob::Blob;
 use essaim_jobs::{BlobRef, IntervalSet, JobId, Manifest, NodeId, bounds, decode, encode};
 use essaim_net as net;
-use essaim_store::{Blobs, CachedBlob, Inputs, InputsExt, KeptJob, Output, Outputs, SealedOutput};
+use essaim_store::{Blobs, CachedBlob, Inputs, KeptJob, Output, Outputs, SealedOutput};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

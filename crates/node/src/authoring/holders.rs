@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use essaim_base::holdings::Holdings;
 use essaim_jobs::{ChunkIndex, ChunkSet, IntervalSet, NodeId};
-use essaim_store::{Inputs, InputsExt};
+use essaim_store::Inputs;
 
 /// Returns each node that holds most bytes of some chunks, with those chunks, except the `done` ones. Blocks.
 pub fn holders(

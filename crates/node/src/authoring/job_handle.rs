@@ -6,7 +6,6 @@ use std::sync::Arc;
 use coordinator_free::io::{Notice, View};
 use coordinator_free::message::Reason;
 use coordinator_free::{Checks, MemberView};
-use easy_ext::ext;
 use essaim_jobs::{JobId, Manifest, NodeId};
 use essaim_store::{Inputs, Outputs};
 use essaim_worker::{DataFile, ProgramSpec};
@@ -56,10 +55,10 @@ impl Job {
     }
 }
 
-#[ext(JobExt)]
-pub impl Job {
+impl Job {
     /// Returns the handle of a new job without earlier results, whose node reports on `channels`.
-    fn on_channels(
+    #[doc(hidden)]
+    pub fn on_channels(
         id: JobId,
         Segment { manifest, inputs, outputs }: Segment,
         data: Arc<[DataFile]>,
@@ -135,16 +134,17 @@ pub struct Progress {
     pub lost_files: bool,
 }
 
-#[ext(ProgressExt)]
-pub impl Progress {
+impl Progress {
     /// Returns the number of cores with which this node's browsers work on the job.
-    fn browser_cores(&self) -> u16 {
+    #[doc(hidden)]
+    pub fn browser_cores(&self) -> u16 {
         let mut members = self.view.iter().flat_map(|view| &view.members);
         members.find(|member| member.node == BROWSERS).map_or(0, |tabs| tabs.load.threads)
     }
 
     /// Returns the peers that take part in the job and respond. `me` is this node.
-    fn live_peers(&self, me: NodeId) -> impl Iterator<Item = &MemberView> {
+    #[doc(hidden)]
+    pub fn live_peers(&self, me: NodeId) -> impl Iterator<Item = &MemberView> {
         let members = self.view.iter().flat_map(|view| &view.members);
         members.filter(move |member| ![me, BROWSERS].contains(&member.node) && member.alive)
     }

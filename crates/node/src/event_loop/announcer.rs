@@ -8,7 +8,7 @@ use bytes::Bytes;
 use coordinator_free::Tuning;
 use essaim_jobs::bounds::Text;
 use essaim_jobs::{BlobId, JobId, NodeId, Signed, encode};
-use essaim_net::{self as net, HandleExt, Topic};
+use essaim_net::{self as net, Topic};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, warn};

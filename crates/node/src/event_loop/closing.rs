@@ -8,7 +8,6 @@ use coordinator_free::io::Input;
 use coordinator_free::message::{Close, Message, Reason};
 use essaim_jobs::{Halt, JobId, Signed, bounds, encode};
 use essaim_net::Topic;
-use essaim_store::RunsExt;
 use essaim_worker::Request;
 use tokio::sync::{mpsc, watch};
 use tracing::{Instrument, info};

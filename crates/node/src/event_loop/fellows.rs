@@ -3,7 +3,7 @@
 
 use essaim_jobs::bounds::Text;
 use essaim_jobs::{JobId, NodeId};
-use essaim_net::{HandleExt, PeerInfo};
+use essaim_net::PeerInfo;
 use essaim_store::write_helpers;
 
 use super::context::Context;

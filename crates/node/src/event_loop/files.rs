@@ -9,8 +9,6 @@ use std::sync::Arc;
 use coordinator_free::io::Input;
 use essaim_base::blob::HEAVY_BYTES;
 use essaim_jobs::{BlobRef, ChunkIndex, FailureKind, FailureNote, JobId, NodeId, bounds};
-use essaim_net::HandleExt;
-use essaim_store::{BlobsExt, InputsExt};
 use essaim_worker::{ProgramSpec, Request, Workers};
 use futures::{StreamExt, stream};
 use tokio::time::Instant;

@@ -2,7 +2,7 @@
 //! node takes no other job. Its peers are other holders of the link, who share files and pass the card on.
 
 use essaim_jobs::{AuthorId, NodeId, Signed, printable_line};
-use essaim_net::{Event, HandleExt};
+use essaim_net::Event;
 
 use super::context::Context;
 use super::history::WorkLog;

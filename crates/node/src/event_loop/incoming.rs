@@ -9,7 +9,7 @@ use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::ENTRY_BYTES;
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, decode};
 use essaim_net::{Event, Topic};
-use essaim_store::{BlobCacheExt, NoRoom, WriteResult as Stored};
+use essaim_store::{NoRoom, WriteResult as Stored};
 use essaim_worker::{ProgramError, ProgramId};
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, info, warn};

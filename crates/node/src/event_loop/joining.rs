@@ -2,7 +2,7 @@
 
 use coordinator_free::invitation::{Candidate, joining_time, lot};
 use essaim_jobs::{AuthorId, BlobRef, Diagnostic, JobId, ManifestError, NodeId, ability};
-use essaim_store::{BlobCacheExt, NoRoom};
+use essaim_store::NoRoom;
 use libp2p::Multiaddr;
 use tracing::{debug, info, warn};
 

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator_free::io::Input;
 use essaim_jobs::AuthorId;
-use essaim_store::BlobCacheExt;
 use tokio::time::Instant;
 
 use super::context::Context;

@@ -10,7 +10,7 @@ use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Tunin
 use essaim_base::description::Description;
 use essaim_jobs::native::{Native, layer_of};
 use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed, ability};
-use essaim_store::{BlobsExt, InputsExt, KeptJob, RunsExt};
+use essaim_store::KeptJob;
 use essaim_worker::Author;
 use tokio::sync::watch;
 use tokio::time::Instant;

@@ -13,7 +13,7 @@ use coordinator_free::io::Input;
 use coordinator_free::message::{MESSAGE_BYTES, Message};
 use essaim_base::blob::Pieces;
 use essaim_jobs::{BlobRef, ChunkIndex, JobId, Leaf, Manifest, NodeId, decode};
-use essaim_store::{BlobCache, BlobsExt, CachedBlob, CompleteBlob, KeptJob, KeptResult};
+use essaim_store::{BlobCache, CachedBlob, CompleteBlob, KeptJob, KeptResult};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;

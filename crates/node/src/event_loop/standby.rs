@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use essaim_jobs::{Diagnostic, JobId, ManifestError, NodeId};
-use essaim_store::{BlobCacheExt, OutputsExt};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{Span, info};

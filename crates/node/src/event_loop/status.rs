@@ -4,7 +4,6 @@ use std::collections::HashSet;
 
 use essaim_jobs::manifest::Name;
 use essaim_jobs::{ChunkIndex, Diagnostic, Leaf, Manifest, NodeId, printable_line};
-use essaim_net::HandleExt;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -11,8 +11,7 @@ use coordinator_free::placement::{Inputs, Move, Placer, Seats};
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::{NEAR_BYTES, RUNS};
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, encode};
-use essaim_net::HandleExt;
-use essaim_store::{InputsExt, SealedOutput, SealedOutputExt};
+use essaim_store::SealedOutput;
 use futures::future::{AbortHandle, abortable};
 
 use super::context::{Context, TaskEvent};

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use coordinator_free::io::Input;
 use essaim_jobs::{ChunkIndex, Diagnostic, Leaf};
-use essaim_store::RunsExt;
 use essaim_worker::{Chunk, ProgramSpec, Report, Request};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;

@@ -12,7 +12,7 @@ use coordinator_free::Ledger;
 use coordinator_free::message::{Ban, Seal};
 use essaim_base::blob::Blob;
 use essaim_jobs::{BlobRef, ChunkIndex, ChunkSet, Diagnostic, JobId, Leaf, NodeId, Signed, encode};
-use essaim_store::{Blobs, CachedBlob, KeptJob, KeptResult, PartialBlobExt};
+use essaim_store::{Blobs, CachedBlob, KeptJob, KeptResult};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

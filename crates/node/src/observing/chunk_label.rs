@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use easy_ext::ext;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
 use essaim_jobs::tree::TablePage;
 use essaim_jobs::{BlobRef, ChunkInput, NodeId, bounds, printable_line};
@@ -209,10 +208,10 @@ impl ChunkLabels {
     }
 }
 
-#[ext(ChunkLabelsExt)]
-pub impl ChunkLabels {
+impl ChunkLabels {
     /// Returns the input of a chunk, unless its file has changed. Reads the disk.
-    fn content(&mut self, chunk: u32) -> Option<Bytes> {
+    #[doc(hidden)]
+    pub fn content(&mut self, chunk: u32) -> Option<Bytes> {
         match self.input(chunk)? {
             ChunkInput::Inline(bytes) => Some(Bytes::copy_from_slice(&bytes)),
             ChunkInput::Blob(blob) | ChunkInput::File { blob, .. } => {
@@ -223,7 +222,8 @@ pub impl ChunkLabels {
     }
 
     /// Returns the position of some bytes of a chunk's input, which count from behind its heading.
-    fn position_within(&mut self, chunk: u32, bytes: Range<u64>) -> Option<TextPosition> {
+    #[doc(hidden)]
+    pub fn position_within(&mut self, chunk: u32, bytes: Range<u64>) -> Option<TextPosition> {
         let inputs = &self.segment.inputs;
         let mut part = inputs.text_part(chunk)?;
         // Only the first job of a run has the beginning of standard input.
@@ -241,7 +241,8 @@ pub impl ChunkLabels {
     }
 
     /// Returns the name in the label of a chunk. That of a file has no folder. Reads the disk.
-    fn short_name(&mut self, chunk: u32) -> Option<String> {
+    #[doc(hidden)]
+    pub fn short_name(&mut self, chunk: u32) -> Option<String> {
         let file = self.file_name(chunk);
         let name =
             file.as_deref().and_then(|file| std::path::Path::new(file).file_name()?.to_str());
@@ -249,7 +250,8 @@ pub impl ChunkLabels {
     }
 
     /// Returns the values of a chunk, its short input, or the name of its file. Reads the disk.
-    fn values(&mut self, chunk: u32) -> Option<Bytes> {
+    #[doc(hidden)]
+    pub fn values(&mut self, chunk: u32) -> Option<Bytes> {
         match self.input(chunk)? {
             ChunkInput::File { name, .. } => Some(name.as_str().to_owned().into()),
             ChunkInput::Blob(blob) if blob.len > bounds::VALUES_BYTES as u64 => None,

@@ -5,10 +5,7 @@ use std::sync::Arc;
 use coordinator_free::message::Reason;
 use essaim_jobs::{FailureNote, IntervalSet, JobId, NodeId};
 use essaim_net::PeerNames;
-use essaim_store::{
-    Home, OUTCOME_BYTES, OutputParts, Outputs, SavedJob, SavedJobExt, Store, StoreError,
-    StoredOutcome,
-};
+use essaim_store::{Home, OUTCOME_BYTES, Outputs, SavedJob, Store, StoreError, StoredOutcome};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

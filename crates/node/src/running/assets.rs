@@ -10,7 +10,7 @@ use essaim_base::description::Description;
 use essaim_jobs::extras::Extras;
 use essaim_jobs::native::layer_of;
 use essaim_jobs::{BlobId, BlobRef, Manifest, encode};
-use essaim_store::{BlobCacheExt, CachedBlob};
+use essaim_store::CachedBlob;
 use essaim_worker::native::{Host, Layer, has_common_data};
 use essaim_worker::{
     Author, DataFile, Input, Mode, PROGRAM_BYTES, ProgramId, ProgramSpec, Stretch,

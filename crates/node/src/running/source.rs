@@ -11,10 +11,8 @@ use bytes::Bytes;
 use essaim_base::blob::{Blob, HEAVY_BYTES, Pieces};
 use essaim_jobs::step::NEAR_BYTES;
 use essaim_jobs::{AuthorId, BlobId, BlobRef, Manifest, NodeId, ability};
-use essaim_net::{self as net, FetchError, HandleExt};
-use essaim_store::{
-    BlobCacheExt, Blobs, BlobsExt, CachedBlob, CachedBlobExt, Outputs, OutputsExt, PartialBlob,
-};
+use essaim_net::{self as net, FetchError};
+use essaim_store::{Blobs, CachedBlob, Outputs, PartialBlob};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;

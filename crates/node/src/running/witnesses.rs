@@ -8,7 +8,7 @@ use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
 use essaim_jobs::{BlobRef, ChunkIndex, FailureKind, FailureNote};
 use essaim_os::file::{Stamp, stamp};
-use essaim_store::{Blobs, BlobsExt};
+use essaim_store::Blobs;
 
 /// Advice for a user whose input has changed.
 pub const HINT: &str = "run the command again; input files must not change until it has ended";

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use easy_ext::ext;
 use essaim_base::blob::{Blob, HEAVY_BYTES};
 use essaim_base::description::Purpose;
 use essaim_jobs::bounds::{self};
@@ -10,11 +9,7 @@ use essaim_jobs::{
     AuthorId, Keypair, Limits, Manifest, ManifestError, Mount, Signed, ability, encode,
 };
 use essaim_net as net;
-use essaim_net::HandleExt;
-use essaim_store::{
-    CacheKey, Code, Demands, Draft, DraftExt, Inputs, InputsExt, JobRow, RunsExt, SavedJob,
-    SavedJobExt, StoreError,
-};
+use essaim_store::{CacheKey, Code, Demands, Draft, Inputs, JobRow, SavedJob, StoreError};
 use essaim_worker::{DataFile, Input, Stretch};
 use futures::future::Either;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -23,7 +18,7 @@ use tokio::time::timeout;
 
 use super::submission::{NewJob, SubmitError};
 use crate::authoring::holders::holders;
-use crate::authoring::job_handle::{Job, JobExt, Progress};
+use crate::authoring::job_handle::{Job, Progress};
 use crate::authoring::reputation::{credible, distrusted};
 use crate::event_loop::Command;
 use crate::job::{AuthorSide, EngineKind};
@@ -204,10 +199,10 @@ impl Node {
     }
 }
 
-#[ext(NodeSubmitExt)]
-pub impl Node {
+impl Node {
     /// Submits a job, or continues a saved one as [`Node::submit_or_find`] finds it.
-    async fn submit_or_attach(
+    #[doc(hidden)]
+    pub async fn submit_or_attach(
         &self,
         work: NewJob,
         is_wanted: Option<impl Fn(&SavedJob) -> bool>,
@@ -220,7 +215,8 @@ pub impl Node {
 
     /// Submits a job, or else returns a saved one that does the same work, and for which `is_wanted`
     /// returns true.
-    async fn submit_or_find(
+    #[doc(hidden)]
+    pub async fn submit_or_find(
         &self,
         NewJob { description, program, mut draft, reuse }: NewJob,
         is_wanted: Option<impl Fn(&SavedJob) -> bool>,

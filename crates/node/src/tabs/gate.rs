@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_jobs::NodeId;
 use essaim_net::{
-    self as net, Event, Events, HandleExt, Internet, Multiaddr, NetError, Verdict, swarm_of_link,
+    self as net, Event, Events, Internet, Multiaddr, NetError, Verdict, swarm_of_link,
 };
 use futures::{sink, stream};
 use tokio::sync::{mpsc, oneshot};

@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use easy_ext::ext;
 use essaim_jobs::{BlobId, Diagnostic, encode};
 use essaim_store::Blobs;
 use essaim_worker::{Chunk, Input};
@@ -161,21 +160,23 @@ impl TabPort {
     }
 }
 
-#[ext(TabPortExt)]
-pub impl TabPort {
+impl TabPort {
     /// Works as [`TabPort::set_link`] does, for a link that has had volunteers before.
-    async fn continue_link(&self, link: u64, givers: Givers) {
+    #[doc(hidden)]
+    pub async fn continue_link(&self, link: u64, givers: Givers) {
         self.ask(|done| TabEvent::Link(Some((link, givers)), done)).await;
     }
 
     /// Believes the holders of the valid link, unless they have returned a wrong result.
-    async fn trust(&self) {
+    #[doc(hidden)]
+    pub async fn trust(&self) {
         // A node that has ended has no tabs.
         let _ = self.events.send(TabEvent::Trust).await;
     }
 
     /// Returns the record of the latest link, unless the node has ended.
-    async fn givers(&self) -> Option<Givers> {
+    #[doc(hidden)]
+    pub async fn givers(&self) -> Option<Givers> {
         self.ask(TabEvent::Givers).await
     }
 }

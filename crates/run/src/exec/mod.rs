@@ -16,8 +16,8 @@ use essaim_jobs::step::{Step, WORDS};
 use essaim_jobs::{Diagnostic, FailureKind, FailureNote, printable_line};
 use essaim_node::{NewJob, StepEnd, StepNews};
 use essaim_service::report::{Error, Event, Observer, Reporter};
-use essaim_service::{RunningStep, Service, ServiceExt, StepOrder, StepUpdate, Storage};
-use essaim_store::{Demands, Draft, DraftExt, SealedOutput, SealedOutputExt};
+use essaim_service::{RunningStep, Service, StepOrder, StepUpdate, Storage};
+use essaim_store::{Demands, Draft, SealedOutput};
 
 use self::outputs::Target;
 use self::streams::Streams;

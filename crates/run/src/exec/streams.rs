@@ -9,7 +9,7 @@ use essaim_jobs::TerminalFilter;
 use essaim_jobs::logs::{Piece, Pieces, STDERR, STDOUT};
 use essaim_jobs::output::STDERR_BYTES;
 use essaim_service::report::{Error, Reporter, Writer};
-use essaim_store::{SealedOutput, SealedOutputExt};
+use essaim_store::SealedOutput;
 
 use crate::output::{OutputError, copy, not_written, unreadable};
 

@@ -6,9 +6,9 @@ use std::task::Poll;
 
 use coordinator_free::message::Reason;
 use essaim_jobs::{JobId, NodeId};
-use essaim_node::{End, Handed, ProgressExt, Segment};
+use essaim_node::{End, Handed, Segment};
 use essaim_service::report::Error;
-use essaim_service::{Continuing, Opened, Service, ServiceExt, Storage};
+use essaim_service::{Continuing, Opened, Service, Storage};
 use serde_json::{Value, json};
 
 use super::stream::Stream;

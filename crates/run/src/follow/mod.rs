@@ -16,10 +16,9 @@ use std::time::{Duration, Instant};
 use coordinator_free::io::Notice;
 use coordinator_free::message::Reason;
 use essaim_jobs::{FailureKind, FailureNote, JobId};
-use essaim_node::{OutputsBound, Progress, Segment};
+use essaim_node::{Progress, Segment, earlier_bound};
 use essaim_service::report::{Error, Reporter};
-use essaim_service::{Opened, OpenedExt, Service, StorageExt};
-use essaim_store::RunsExt;
+use essaim_service::{Opened, Service};
 use essaim_worker::StopFlag;
 use futures::FutureExt;
 use serde_json::json;
@@ -203,7 +202,7 @@ async fn follow(
     let Followed { job, reader, reporter, jobs, stream, divider, detaches, .. } = followed;
     let (id, opened, me) = (job.id, Instant::now(), service.me());
     let earlier = if job.again { view.borrow().sealed } else { 0 };
-    let (is_native, earlier_bound) = (job.manifest.is_native(), job.outputs.earlier_bound());
+    let (is_native, earlier_bound) = (job.manifest.is_native(), earlier_bound(&job.outputs));
     let trusts_all = !job.manifest.options.are_results_checked();
     if let Some(node) = service.node().filter(|_| detaches) {
         node.will_detach(id).await;
@@ -407,7 +406,7 @@ impl State<'_> {
             self.stop.stop();
             self.course.jobs.steps.cancel();
         }
-        if self.course.opened().any(OpenedExt::is_cancelled) {
+        if self.course.opened().any(Opened::is_cancelled) {
             self.course.jobs.steps.cancel_transient();
             if self.combines {
                 self.notices.failure.get_or_insert_with(|| outcome::ended_early(Reason::Cancelled));

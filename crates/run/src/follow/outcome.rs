@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use coordinator_free::message::Reason;
 use essaim_jobs::{Diagnostic, JobId};
 use essaim_node::{Cause, End};
+use essaim_service::Service;
 use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, ErrorKind, Reporter};
-use essaim_service::{OpenedExt, Service};
 use serde_json::{Value, json};
 
 use super::Stop;
@@ -138,7 +138,7 @@ fn left(course: &Course, service: &Service) -> Error {
         course.opened().map(|job| format!("`essaim cancel {}`", job.id.short())).collect();
     let cancel = cancel.join(", ");
     let unread = if unread.is_empty() { String::new() } else { format!("; {unread}") };
-    let is_released = course.opened().any(OpenedExt::is_released);
+    let is_released = course.opened().any(essaim_service::Opened::is_released);
     let is_stopped = service.node().is_none() && !is_released;
     let cause = if is_stopped { ", because your node was stopped" } else { "" };
     let here = format!("{}{cause}: {sealed} of {of} are here", names(course));

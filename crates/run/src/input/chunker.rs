@@ -6,7 +6,7 @@ use std::path::Path;
 use essaim_jobs::Diagnostic;
 use essaim_jobs::split::{Block, Records, SplitError, TextSplitter};
 use essaim_service::report::{Error, Reporter};
-use essaim_store::{Draft, DraftExt, FileNumber};
+use essaim_store::{Draft, FileNumber};
 
 use super::{MAX_CHUNK_BYTES, split_failed};
 use crate::cutting::Layout;

@@ -4,7 +4,6 @@
 use std::ffi::OsStr;
 use std::num::NonZeroU64;
 
-use essaim_base::FormatExt;
 use essaim_base::blob::Blob;
 use essaim_base::saved::format::{self, Format, SAMPLE_BYTES};
 use essaim_base::saved::heading::{self, may_have_names};

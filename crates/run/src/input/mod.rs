@@ -24,7 +24,7 @@ use essaim_jobs::bounds;
 use essaim_jobs::split::SplitError;
 use essaim_service::Storage;
 use essaim_service::report::{Error, Reporter};
-use essaim_store::{Draft, DraftExt};
+use essaim_store::Draft;
 use serde_json::json;
 
 use super::cutting::Cutting;

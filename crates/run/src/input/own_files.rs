@@ -10,7 +10,7 @@ use essaim_jobs::output::archive_path;
 use essaim_jobs::placeholder::{has_placeholder, replace_placeholders, without_values};
 use essaim_jobs::{BlobRef, Diagnostic, tree};
 use essaim_service::report::{Error, Reporter};
-use essaim_store::{Draft, DraftExt};
+use essaim_store::Draft;
 
 use super::Method;
 use crate::choices::More;

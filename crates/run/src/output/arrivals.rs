@@ -13,7 +13,7 @@ use essaim_jobs::{Diagnostic, printable_line};
 use essaim_node::{ChunkLabels, ChunkRun, Excerpt, LogReader, Lost, Segment};
 use essaim_service::report::format::size;
 use essaim_service::report::{Error, Reporter};
-use essaim_store::{SealedOutput, SealedOutputExt};
+use essaim_store::SealedOutput;
 use serde_json::json;
 
 use super::files::ChunkFiles;

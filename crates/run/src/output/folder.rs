@@ -13,10 +13,10 @@ use std::{fs, io};
 
 use essaim_base::blob::Blob;
 use essaim_jobs::bounds;
-use essaim_node::{ChunkLabelsExt, Segment};
+use essaim_node::Segment;
 use essaim_os::file::refusal;
 use essaim_service::report::Error;
-use essaim_store::{OutputParts, SealedOutput, SealedOutputExt};
+use essaim_store::SealedOutput;
 
 use super::files::ChunkFiles;
 use super::labels::Labels;

@@ -16,7 +16,7 @@ use essaim_os::file::AtOffset;
 use essaim_service::report::format::size;
 use essaim_service::report::labels::peer_label;
 use essaim_service::report::{Error, Reporter};
-use essaim_store::{ChunkTimes, OutputParts, SealedOutput};
+use essaim_store::{ChunkTimes, SealedOutput};
 
 use super::{OutputError, not_written, unreadable};
 use crate::options::is_dash;

@@ -12,8 +12,8 @@ use essaim_base::locking::Locking;
 use essaim_jobs::logs::{LOG_BYTES, Piece, STDERR, STDOUT};
 use essaim_jobs::{Diagnostic, IntervalSet, NodeId};
 use essaim_node::{ChunkLabels, ChunkRun, Excerpt, LogReader, Segment};
+use essaim_service::Service;
 use essaim_service::report::Reporter;
-use essaim_service::{Service, ServiceExt};
 use serde_json::json;
 use tokio::runtime::Handle;
 

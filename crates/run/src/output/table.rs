@@ -5,7 +5,7 @@ use std::io::Write;
 
 use essaim_base::saved::table::{Fault, Rows};
 use essaim_base::saved::text::with_line_feeds;
-use essaim_node::{ChunkLabels, ChunkLabelsExt};
+use essaim_node::ChunkLabels;
 use essaim_service::report::Error;
 use essaim_service::report::format::count;
 

@@ -5,7 +5,7 @@ use std::task::Poll;
 
 use coordinator_free::io::Notice;
 use essaim_jobs::{Diagnostic, JobId};
-use essaim_node::{Bound, ChunkLabels, End, OutputsBound, Progress, Segment};
+use essaim_node::{Bound, ChunkLabels, End, Progress, Segment, own_bound};
 use essaim_service::report::format::count;
 use essaim_service::report::labels::peer_label;
 use essaim_service::report::{Error, Reporter};
@@ -200,7 +200,7 @@ impl Jobs {
                 return Some(News::NodeEnded);
             }
             Event::Ended(id, Some(end)) => {
-                let own = self.steps.entry(id)?.job.opened.outputs.bound();
+                let own = own_bound(&self.steps.entry(id)?.job.opened.outputs);
                 let doubts = self.steps.on_end(id, End::clone(&end), &own);
                 doubts.into_iter().for_each(|doubt| report_doubt(&self.reporter, doubt));
                 if has_unchecked(&end.progress) {

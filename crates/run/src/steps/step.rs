@@ -4,7 +4,7 @@ use coordinator_free::io::Notice;
 use essaim_jobs::JobId;
 use essaim_node::{Bound, End, NewJob, Progress, Segment};
 use essaim_service::report::Error;
-use essaim_service::{Continuing, Opened, Service, ServiceExt};
+use essaim_service::{Continuing, Opened, Service};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use essaim_jobs::{NodeId, printable_line};
 use essaim_net as net;
-use essaim_net::HandleExt;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use libp2p::Multiaddr;

@@ -4,7 +4,6 @@ use std::io::{self, BufRead, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::thread;
 
-use essaim_net::HandleExt;
 use essaim_node::Node;
 use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;

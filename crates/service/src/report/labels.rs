@@ -4,7 +4,7 @@
 use std::sync::{LazyLock, OnceLock};
 
 use essaim_jobs::NodeId;
-use essaim_net::{Handle, PeerNames, PeerNamesExt};
+use essaim_net::{Handle, PeerNames};
 use essaim_node::{Node, Worker};
 
 use crate::report::format::short;

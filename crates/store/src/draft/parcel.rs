@@ -7,7 +7,6 @@ use std::mem::take;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use easy_ext::ext;
 use essaim_os::file::{identify, is_of_this_process, try_lock};
 use serde::{Deserialize, Serialize};
 
@@ -34,10 +33,10 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
     Some((id.disk, id.number))
 }
 
-#[ext(DraftParcelExt)]
-pub impl Draft {
+impl Draft {
     /// Completes the draft for [`Draft::of_parcel`]. It is of no other use afterwards.
-    fn parcel(&mut self) -> io::Result<DraftParcel> {
+    #[doc(hidden)]
+    pub fn parcel(&mut self) -> io::Result<DraftParcel> {
         self.pages()?;
         self.pages.flush()?;
         let describe = |path: PathBuf| {
@@ -54,7 +53,8 @@ pub impl Draft {
     }
 
     /// Takes over a client's draft. Fails if this process does not see the client's input files.
-    fn of_parcel(home: &Home, parcel: DraftParcel) -> io::Result<Draft> {
+    #[doc(hidden)]
+    pub fn of_parcel(home: &Home, parcel: DraftParcel) -> io::Result<Draft> {
         let DraftParcel { dir, files, contents } = parcel;
         if let Some((path, _)) = files.iter().find(|(path, id)| identity(path.as_ref()) != *id) {
             let path = Path::new(path).display();
@@ -67,7 +67,8 @@ pub impl Draft {
     }
 
     /// Deletes the drafts of clients that have died.
-    fn sweep(home: &Home) {
+    #[doc(hidden)]
+    pub fn sweep(home: &Home) {
         for entry in fs::read_dir(home.jobs_dir()).into_iter().flatten().flatten() {
             let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
             if entry.file_name().to_string_lossy().starts_with(saved_job::DRAFT)

@@ -3,7 +3,7 @@
 use essaim_base::blob::Pieces;
 
 use super::*;
-use crate::{CompleteBlob, OutputsExt};
+use crate::CompleteBlob;
 
 /// Returns an output of four pieces, all of whose bytes are `byte`.
 fn heavy(byte: u8) -> CompleteBlob {
