@@ -112,12 +112,12 @@ impl Under {
             sender.send(ended).unwrap();
         });
         let workers = workers.unwrap();
-        let (program, spec) = (ProgramId::plain([1; 32]), ProgramSpec::default());
+        let program = ProgramId::plain([1; 32]);
         workers.submit(Request::Load {
             program,
             bytes: std::fs::read(guest("nothing")).unwrap().into(),
         });
-        workers.submit(Request::Job { job: 1, program, spec });
+        workers.submit(Request::Job { job: 1, program, spec: ProgramSpec::default() });
         Under { workers, finished }
     }
 
@@ -125,7 +125,8 @@ impl Under {
     /// that of this process and of the sandbox.
     fn run(&self) -> (f64, f64) {
         let chunks = (0..CHUNKS).map(|chunk| Chunk::new(chunk.into(), chunk, Bytes::new()));
-        let (began, before) = (Instant::now(), self.cpu_seconds());
+        let began = Instant::now();
+        let before = self.cpu_seconds();
         self.workers.submit(Request::Run { job: 1, role: Role::Map, chunks: chunks.collect() });
         let mut left = CHUNKS as usize;
         while left > 0 {

@@ -57,10 +57,14 @@ fn main() {
 
 /// Writes a table in which each row has a quoted cell, and every tenth of them a line end.
 fn write_table(path: &Path, bytes: u64) {
-    let (mut file, mut random) = (BufWriter::new(File::create(path).unwrap()), SplitMix64(7));
-    let (mut written, mut number) = (0, 0_u64);
+    let mut file = BufWriter::new(File::create(path).unwrap());
+    let mut random = SplitMix64(7);
+    let mut written = 0;
+    let mut number = 0_u64;
     while written < bytes {
-        let (x, y, gap) = (random.unit(), random.unit(), if number % 10 == 0 { '\n' } else { ' ' });
+        let x = random.unit();
+        let y = random.unit();
+        let gap = if number % 10 == 0 { '\n' } else { ' ' };
         let row = format!("{number},\"Lyon,{gap}France\",{x:.6},{y:.6},a note without quotes\n");
         file.write_all(row.as_bytes()).unwrap();
         (written, number) = (written + row.len() as u64, number + 1);

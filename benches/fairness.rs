@@ -81,7 +81,8 @@ fn compare(seconds: u32) -> (Vec<Sample>, f64) {
     until("both authors have results", || jobs.iter().all(Job::has_results));
     sleep(WARM);
     let used = || [0, 1].map(|author: usize| jobs[author].used());
-    let (began, before) = (Instant::now(), used());
+    let began = Instant::now();
+    let before = used();
     let mut samples = vec![(0.0, [0.0; 2])];
     for second in 1..=seconds {
         let next = began + Duration::from_secs(second.into());
@@ -134,7 +135,10 @@ fn main() -> ExitCode {
 
 /// Draws an SVG chart of the CPU time that each author has got. The horizontal axis is the time.
 fn draw(samples: &[Sample]) -> String {
-    let (left, top, width, height) = (64.0, 40.0, 620.0, 260.0);
+    let left = 64.0;
+    let top = 40.0;
+    let width = 620.0;
+    let height = 260.0;
     let (last, got) = samples[samples.len() - 1];
     let most = got[0].max(got[1]) * 1.1;
     let x = |seconds: f64| left + width * seconds / last;
@@ -148,7 +152,8 @@ fn draw(samples: &[Sample]) -> String {
     );
     for part in 0..=5 {
         let [time, used] = [last, most].map(|whole| whole * f64::from(part) / 5.0);
-        let (across, up) = (x(time), y(used));
+        let across = x(time);
+        let up = y(used);
         let _ = writeln!(
             svg,
             "<path class=\"grid\" d=\"M{left} {up:.1}h{width}\"/><text x=\"58\" y=\"{:.1}\" text-anchor=\"end\">{used:.0}</text>\
@@ -162,7 +167,8 @@ fn draw(samples: &[Sample]) -> String {
     {
         let point = |(time, got): &Sample| format!("{:.1},{:.1}", x(*time), y(got[author]));
         let points: Vec<String> = samples.iter().map(point).collect();
-        let (points, at) = (points.join(" "), 70 + 130 * author);
+        let points = points.join(" ");
+        let at = 70 + 130 * author;
         let _ = writeln!(
             svg,
             "<polyline fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\" points=\"{points}\"/>\

@@ -136,7 +136,8 @@ fn start(sandbox: Sandbox) -> (Workers, Receiver<u64>) {
 /// Returns the sandbox's total running time for `chunks` chunks that do nothing.
 fn run(workers: &Workers, finished: &Receiver<u64>, chunks: u64) -> Duration {
     let began = Instant::now();
-    let (mut given, mut done) = (0, 0);
+    let mut given = 0;
+    let mut done = 0;
     while done < chunks {
         let more = (chunks - given).min(WINDOW - (given - done));
         if more >= WINDOW / 2 || more > 0 && given + more == chunks {

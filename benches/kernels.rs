@@ -41,7 +41,8 @@ fn main() {
     let build = |name, flags| {
         essaim_kernels::build(Path::new(env!("CARGO_TARGET_TMPDIR")), name, flags).unwrap()
     };
-    let (plain, simd) = (build("plain", ""), build("simd", SIMD));
+    let plain = build("plain", "");
+    let simd = build("simd", SIMD);
     let processes = |cpus: usize| {
         Sandbox::Processes(sandbox_processes(cpus, &cache.path().join(cpus.to_string())))
     };
@@ -49,7 +50,8 @@ fn main() {
         Engine::new(EngineConfig { threads: 1, ..EngineConfig::default() }).unwrap(),
         1,
     );
-    let (usual, metered) = (Mode::default(), Mode { metered: true, strict: false });
+    let usual = Mode::default();
+    let metered = Mode { metered: true, strict: false };
     let strict = Mode { metered: false, strict: true };
     let under = [
         ("usual", Under::start(processes(1), &simd, usual)),

@@ -101,8 +101,8 @@ fn report(looks: &[Look]) {
         let values = || warm.iter().map(|look| of(look));
         (values().fold(f64::MAX, f64::min), values().fold(0.0, f64::max))
     };
-    let ((least, most), (least_sandbox, most_sandbox)) =
-        (range(|look| look.1), range(|look| look.2));
+    let (least, most) = range(|look| look.1);
+    let (least_sandbox, most_sandbox) = range(|look| look.2);
     println!(
         "after {WARM} chunks: node {least:.1} to {most:.1} MiB, sandbox {least_sandbox:.1} to {most_sandbox:.1} MiB"
     );
@@ -114,7 +114,10 @@ fn report(looks: &[Look]) {
 /// Draws an SVG chart of the memory use of the node and its sandbox process. The horizontal axis is
 /// the number of finished chunks.
 fn draw(looks: &[Look]) -> String {
-    let (left, top, width, height) = (64.0, 40.0, 620.0, 260.0);
+    let left = 64.0;
+    let top = 40.0;
+    let width = 620.0;
+    let height = 260.0;
     let most = looks.iter().map(|(_, node, sandbox)| node.max(*sandbox)).fold(10.0, f64::max) * 1.1;
     let x = |chunks: u64| left + width * chunks as f64 / CHUNKS as f64;
     let y = |mib: f64| top + height - height * mib / most;
@@ -148,7 +151,8 @@ fn draw(looks: &[Look]) -> String {
             .iter()
             .map(|look| format!("{:.1},{:.1}", x(look.0.min(CHUNKS)), y(of(look))))
             .collect();
-        let (points, at) = (points.join(" "), 70 + 130 * number);
+        let points = points.join(" ");
+        let at = 70 + 130 * number;
         let _ = writeln!(
             svg,
             "<polyline fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\" points=\"{points}\"/>"

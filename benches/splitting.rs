@@ -86,7 +86,9 @@ fn row(swarm: &Swarm, name: &str, program: &str, text: &[u8], ideal: f64) {
     let by_hand: Vec<f64> = by_hand.iter_mut().map(|times| median(times)).collect();
     let (best, size) =
         by_hand.iter().copied().zip(&sizes).min_by(|one, other| one.0.total_cmp(&other.0)).unwrap();
-    let (ratio, well, better) = (auto / best, ideal / auto, ideal / best);
+    let ratio = auto / best;
+    let well = ideal / auto;
+    let better = ideal / best;
     println!(
         "{name:<22} {ideal:>8.2} {auto:>8.2} {well:>6.3} {best:>8.2} {better:>6.3} {ratio:>6.3}  {chosen:<24} --block {size}"
     );

@@ -149,7 +149,9 @@ fn memory(chunks: u32, order: Order) -> Vec<(&'static str, f64)> {
         let mut done = 0;
         for (part, name) in [first, second].into_iter().zip(names) {
             for batch in part.chunks(BATCH) {
-                let (now, author_id, worker_id) = (pair.step(), pair.id(0), pair.id(1));
+                let now = pair.step();
+                let author_id = pair.id(0);
+                let worker_id = pair.id(1);
                 if author {
                     let results = pair.results(batch);
                     tell(&mut pair.author, now, worker_id, results);
@@ -184,8 +186,11 @@ fn tell(member: &mut Member, now: Duration, from: NodeId, message: Message) {
 /// Delivers the results of `chunks` to the simulated author, and its confirmation to the worker.
 fn work_off(pair: &mut Pair, chunks: &[u32]) {
     for batch in chunks.chunks(BATCH) {
-        let (now, author, worker) = (pair.step(), pair.id(0), pair.id(1));
-        let (results, seal) = (pair.results(batch), pair.seal(batch));
+        let now = pair.step();
+        let author = pair.id(0);
+        let worker = pair.id(1);
+        let results = pair.results(batch);
+        let seal = pair.seal(batch);
         tell(&mut pair.author, now, worker, results);
         tell(&mut pair.worker, now, author, seal);
     }

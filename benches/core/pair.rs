@@ -50,7 +50,8 @@ impl Pair {
     /// Creates a simulated job of `chunks` chunks, and assigns all of them to the worker.
     pub fn new(chunks: u32) -> Pair {
         let key = |number: u8| Keypair::from_seed(&[number; 32]);
-        let (keys, author_key) = ([1, 2, 3].map(key), key(9));
+        let keys = [1, 2, 3].map(key);
+        let author_key = key(9);
         let config = |number: usize| Config {
             job: JOB,
             chunks,
@@ -74,8 +75,8 @@ impl Pair {
             credible: Vec::new(),
             tuning: Tuning::default(),
         };
-        let (author, worker) =
-            (Member::new(config(0), Duration::ZERO), Member::new(config(1), Duration::ZERO));
+        let author = Member::new(config(0), Duration::ZERO);
+        let worker = Member::new(config(1), Duration::ZERO);
         let mut pair = Pair {
             now: Duration::ZERO,
             author_key,
@@ -235,7 +236,8 @@ impl Pair {
     fn split_input(&mut self) -> Vec<Input> {
         self.seq += 1;
         let queued = self.worker.view().members[0].load.queued;
-        let (ask, load) = (self.seq, self.load(queued.saturating_sub(16)));
+        let ask = self.seq;
+        let load = self.load(queued.saturating_sub(16));
         let from = self.id(2);
         [Message::Split { ask, taken: None, load }, Message::Taken { ask }]
             .map(|message| Input::Message { from, message })

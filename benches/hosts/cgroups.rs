@@ -114,7 +114,8 @@ impl Drop for Cgroups {
         set(&self.former, "cgroup.procs", std::process::id());
         let entries = fs::read_dir(&self.root).unwrap().map(|entry| entry.unwrap().path());
         for group in entries.filter(|path| path.is_dir()).chain([self.root.clone()]) {
-            let (pause, patience) = (Duration::from_millis(20), Duration::from_secs(20));
+            let pause = Duration::from_millis(20);
+            let patience = Duration::from_secs(20);
             until_every(pause, patience, "a cgroup is empty", || fs::remove_dir(&group).is_ok());
         }
     }

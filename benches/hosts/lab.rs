@@ -69,14 +69,23 @@ pub struct Lab {
 impl Lab {
     /// Creates a host for each share of a core.
     pub fn new(net: Net, shares: &[f64], has_twin: bool) -> Lab {
-        let (cgroups, switch) = (Cgroups::enter(), Namespace::new("switch"));
+        let cgroups = Cgroups::enter();
+        let switch = Namespace::new("switch");
         // The hosts must not wait for one another's writes to a disk.
         let folder = tempfile::tempdir_in("/dev/shm").unwrap();
         switch.ip("link add br0 up type bridge mcast_snooping 0");
         let cores = sched_getaffinity(None).unwrap();
         let core = has_twin.then(|| set_aside(cores));
-        let (hosts, changes) = (Vec::new(), Mutex::default());
-        let mut lab = Lab { net, hosts, twin: None, changes, switch, cgroups, folder, cores };
+        let mut lab = Lab {
+            net,
+            hosts: Vec::new(),
+            twin: None,
+            changes: Mutex::default(),
+            switch,
+            cgroups,
+            folder,
+            cores,
+        };
         shares.iter().for_each(|share| lab.add_host(*share));
         if has_twin {
             lab.add_host(shares[0]);
@@ -94,8 +103,10 @@ impl Lab {
 
     fn add_host(&mut self, share: f64) {
         let number = self.hosts.len();
-        let (name, address) = (format!("host{number}"), format!("10.77.0.{}", number + 1));
-        let (namespace, folder) = (Namespace::new(&name), self.folder().join(&name));
+        let name = format!("host{number}");
+        let address = format!("10.77.0.{}", number + 1);
+        let namespace = Namespace::new(&name);
+        let folder = self.folder().join(&name);
         fs::create_dir(&folder).unwrap();
         let boot = fs::read_to_string("/proc/sys/kernel/random/uuid").unwrap();
         fs::write(folder.join("boot_id"), boot).unwrap();
@@ -112,13 +123,14 @@ impl Lab {
             mac(number)
         ));
         for ((namespace, device), mbit) in ends.into_iter().zip([self.net.up, self.net.down]) {
-            let (namespace, burst) = (namespace.name(), (mbit * 500).max(16_000));
+            let namespace = namespace.name();
+            let burst = (mbit * 500).max(16_000);
             let words = format!(
                 "-n {namespace} qdisc add dev {device} root tbf rate {mbit}mbit burst {burst} latency 50ms"
             );
             call("tc", &words.split(' ').collect::<Vec<_>>()).unwrap();
         }
-        let (quota, processes) = (self.cgroups.quota(&name, share), Mutex::default());
+        let quota = self.cgroups.quota(&name, share);
         self.hosts.push(Host {
             name,
             address,
@@ -126,7 +138,7 @@ impl Lab {
             folder,
             quota,
             core: None,
-            processes,
+            processes: Mutex::default(),
             namespace,
         });
     }
@@ -160,7 +172,8 @@ impl Lab {
     /// Returns the ideal time of a job in seconds. It is the time from `start` until the shares of
     /// the living hosts add up to `work` seconds of CPU time. All hosts live at the start.
     pub fn ideal(&self, start: Instant, mut work: f64) -> f64 {
-        let (mut speed, mut at) = (self.hosts.iter().map(|host| host.share).sum::<f64>(), start);
+        let mut speed = self.hosts.iter().map(|host| host.share).sum::<f64>();
+        let mut at = start;
         for (time, change) in self.changes.lock().unwrap().iter().filter(|(time, _)| *time > start)
         {
             let done = speed * (*time - at).as_secs_f64();

@@ -116,7 +116,9 @@ fn run(options: &Options) -> Result<(), String> {
     work::compile();
     catch_interrupts();
     println!("{HEADING}");
-    let (mut alone, mut failed, rounds) = (HashMap::new(), Vec::new(), options.rounds.into());
+    let mut alone = HashMap::new();
+    let mut failed = Vec::new();
+    let rounds = options.rounds.into();
     let mut speed_ups = SYSTEMS.map(|name| chart::Line { name: name.into(), points: Vec::new() });
     for case in &cases {
         for system in systems.iter().filter(|name| case.has_rivals || **name == "essaim") {

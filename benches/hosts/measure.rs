@@ -93,7 +93,8 @@ fn round(
 ) -> Result<Round, String> {
     sleep(REST);
     let sent = || lab.author().namespace.traffic().sent;
-    let (mut start, sent_before) = (Instant::now(), sent());
+    let mut start = Instant::now();
+    let sent_before = sent();
     let ran = scope(|scope| {
         let (running, end) = mpsc::sync_channel(1);
         if let Some(trouble) = trouble {
@@ -137,7 +138,8 @@ fn disturb(lab: &Lab, system: &dyn System, trouble: Trouble, end: &Receiver<()>)
         lab.switch_on(host);
         system.start_worker(host);
     };
-    let (victims, mut off) = (lab.workers()[1..].iter(), VecDeque::new());
+    let victims = lab.workers()[1..].iter();
+    let mut off = VecDeque::new();
     match trouble {
         Trouble::PowerCut => {
             if goes_on(end, Duration::from_secs(10)) {

@@ -92,7 +92,8 @@ impl<'a> Nodes<'a> {
 
     /// Runs the job on a host without peers, and returns its end and the CPU time of its results.
     fn run_alone(&self, host: &Host) -> Result<(Instant, f64), String> {
-        let (mut run, log) = (host.command(essaim()), host.folder.join("joblog"));
+        let mut run = host.command(essaim());
+        let log = host.folder.join("joblog");
         run.args(["run", "--no-mdns", "--no-cache", "--cpus", "1", "--swarm"]).arg(&self.name);
         run.arg("--joblog").arg(&log).args(self.options);
         follow(run.args(&self.job.words), drop)?;
@@ -139,7 +140,8 @@ impl System for Nodes<'_> {
     }
 
     fn run(&self, begin: &mut dyn FnMut()) -> Result<Ran, String> {
-        let (author, log) = (self.lab.author(), self.lab.folder().join("joblog"));
+        let author = self.lab.author();
+        let log = self.lab.folder().join("joblog");
         let mut run = self.node(author, "run");
         run.arg("--no-cache").arg("--joblog").arg(&log).args(self.options);
         if self.swarm == Swarm::Public {
@@ -151,13 +153,16 @@ impl System for Nodes<'_> {
         *self.leaked.lock().unwrap() = 0.0;
         let mut lines = Vec::new();
         begin();
-        let (began, since_1970) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap());
+        let began = Instant::now();
+        let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap();
         let (ended, twin) = scope(|scope| {
             let twin = self.lab.twin.as_ref().map(|twin| scope.spawn(|| self.run_alone(twin)));
             follow(run.args(&self.job.words), |line| lines.push((Instant::now(), line)))?;
             Ok::<_, String>((Instant::now(), twin.map(|twin| twin.join().unwrap()).transpose()?))
         })?;
-        let (mut hosts, mut work, mut first) = (Vec::new(), 0.0, f64::MAX);
+        let mut hosts = Vec::new();
+        let mut work = 0.0;
+        let mut first = f64::MAX;
         for (host, start, runtime) in rows(&log) {
             hosts.push(host);
             work += runtime;

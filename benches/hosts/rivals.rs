@@ -103,7 +103,8 @@ impl System for Rival<'_> {
 /// `task HOST SECONDS`.
 fn start_core(host: &Host) {
     let listener = UnixListener::bind(host.folder.join("core")).unwrap();
-    let (name, quota) = (host.name.clone(), host.quota.clone());
+    let name = host.name.clone();
+    let quota = host.quota.clone();
     std::thread::spawn(move || {
         let thread = rustix::thread::gettid().as_raw_nonzero().get().cast_unsigned();
         assert!(quota.add(thread));

@@ -116,7 +116,8 @@ fn draw_panel(svg: &mut String, panel: &Panel, top: f64, attack: f64, end: f64) 
         let points =
             line.points.iter().map(|(at, value)| format!("{:.1},{:.1}", x(*at), y(*value)));
         let points: Vec<String> = points.collect();
-        let (left, below) = (LEFT + 200.0 * number as f64, top + HEIGHT + 40.0);
+        let left = LEFT + 200.0 * number as f64;
+        let below = top + HEIGHT + 40.0;
         let _ = writeln!(
             svg,
             "<polyline fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\" points=\"{}\"/>\n\

@@ -67,7 +67,8 @@ impl Authors<'_> {
     /// Runs jobs one after another for the time `length`, at least one for each author.
     pub fn work(&mut self, length: Duration) -> Result<Vec<Ended>, Interrupted> {
         let until = Instant::now() + length;
-        let (mut ended, mut wrong) = (Vec::new(), 0);
+        let mut ended = Vec::new();
+        let mut wrong = 0;
         while wrong < MOST_WRONG && (ended.len() < AUTHORS.len() || Instant::now() < until) {
             let job = self.run()?;
             wrong += usize::from(job.wrong.is_some());
@@ -164,8 +165,10 @@ fn expected(table: &[u8], values: &[String]) -> String {
 /// Returns the factor and the summand that have the same effect as `left` steps. Squares the steps
 /// repeatedly (Brown, "Random Number Generation with Arbitrary Strides", 1994).
 fn many_steps(mut left: u64) -> (u64, u64) {
-    let (mut factor, mut summand) = (1_u64, 0_u64);
-    let (mut by, mut plus) = (FACTOR, SUMMAND);
+    let mut factor = 1_u64;
+    let mut summand = 0_u64;
+    let mut by = FACTOR;
+    let mut plus = SUMMAND;
     while left > 0 {
         if left % 2 == 1 {
             factor = factor.wrapping_mul(by);

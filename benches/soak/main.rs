@@ -120,7 +120,8 @@ fn soak(options: &Options) -> Result<Report, Interrupted> {
     let quiet = Phase::measure(&nodes, || authors.work(quiet))?;
 
     println!("{} min under attack", options.minutes);
-    let (swarm, only) = (world.swarm().to_owned(), options.only.clone());
+    let swarm = world.swarm().to_owned();
+    let only = options.only.clone();
     let hostile = Hostile::start(&Field { swarm, victims, only });
     pause(BEGIN)?;
     let attack_at = began.elapsed();

@@ -27,7 +27,8 @@ impl Phase {
         nodes: &Nodes,
         work: impl FnOnce() -> Result<Vec<Ended>, Interrupted>,
     ) -> Result<Phase, Interrupted> {
-        let (began, before) = (Instant::now(), nodes.cpu_seconds());
+        let began = Instant::now();
+        let before = nodes.cpu_seconds();
         let jobs = work()?;
         let cores = (nodes.cpu_seconds() - before) / began.elapsed().as_secs_f64();
         Ok(Phase { jobs, cores })
@@ -76,9 +77,12 @@ impl Report {
             "jobs of the", "jobs", "quiet s", "attacked s", "ratio", "worst s"
         );
         for (author, _) in AUTHORS {
-            let (quiet, attacked) = (self.quiet.makespans(author), self.attacked.makespans(author));
-            let (before, after) = (median(&quiet), median(&attacked));
-            let (ratio, worst) = (after / before, attacked.last().copied().unwrap_or(0.0));
+            let quiet = self.quiet.makespans(author);
+            let attacked = self.attacked.makespans(author);
+            let before = median(&quiet);
+            let after = median(&attacked);
+            let ratio = after / before;
+            let worst = attacked.last().copied().unwrap_or(0.0);
             let jobs = quiet.len() + attacked.len();
             println!(
                 "{author:<24} {jobs:>5} {before:>8.2} {after:>10.2} {ratio:>6.2} {worst:>8.2}"
@@ -102,8 +106,8 @@ impl Report {
         let most = |of: fn(&Sample) -> &Vec<u64>| {
             self.samples.iter().flat_map(of).max().copied().unwrap_or(0)
         };
-        let (resident, proportional) =
-            (most(|sample| &sample.resident), most(|sample| &sample.proportional));
+        let resident = most(|sample| &sample.resident);
+        let proportional = most(|sample| &sample.proportional);
         let peak = self.peak_bytes.iter().max().copied().unwrap_or(0);
         let disk = most(|sample| &sample.disk);
         println!(

@@ -31,7 +31,8 @@ fn main() -> io::Result<()> {
 fn build(out: &Path) -> io::Result<PathBuf> {
     // The tests need the target, too. If it is removed, the next build adds it again.
     println!("cargo::rerun-if-changed={}", target::require().display());
-    let (package, built) = (out.join("modules"), out.join("target"));
+    let package = out.join("modules");
+    let built = out.join("target");
     copy("modules/modules.toml", &package.join("Cargo.toml"))?;
     copy("modules/essaim-tab", &package.join("src"))?;
     copy("modules/bin", &package.join("src/bin"))?;

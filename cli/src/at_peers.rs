@@ -77,11 +77,14 @@ pub async fn kept_results(
     }
     ask(options, SurveyPurpose::Return, std::slice::from_mut(&mut job)).await;
     let kept = job.run().difference(&here).len();
-    let (left, id) = (missing.saturating_sub(kept), saved.id());
-    let (forgetful, silent): (Vec<_>, Vec<_>) = (job.forgetful().collect(), job.silent().collect());
+    let left = missing.saturating_sub(kept);
+    let id = saved.id();
+    let forgetful: Vec<_> = job.forgetful().collect();
+    let silent: Vec<_> = job.silent().collect();
     let mut fields = json!({ "job": id.to_string(), "kept": kept, "left": left });
     let results = kept as u32;
-    let (kept, rest) = (count(kept, "chunk"), count(left, "chunk"));
+    let kept = count(kept, "chunk");
+    let rest = count(left, "chunk");
     if left == 0 || forgetful.is_empty() && silent.is_empty() {
         let rest = if left == 0 { String::new() } else { format!(", and none yet of {rest}") };
         let message = format!("peers have the results of {kept}{rest}");

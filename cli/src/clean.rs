@@ -56,7 +56,8 @@ async fn clean_home(
     home: &Path,
     only: Option<JobId>,
 ) -> Result<(), CleanError> {
-    let (node, is_dry) = (Service::connect(home).await, cleaning.is_dry);
+    let node = Service::connect(home).await;
+    let is_dry = cleaning.is_dry;
     cleaning.home(home, only, || node.is_some_and(|node| is_dry || node.home().clean(only).is_ok()))
 }
 
@@ -105,7 +106,9 @@ fn report(console: Console, cleaning: &Cleaning, software: Space, rows: usize) -
         print(format!("{:35}  {freed:>10}  {:>10}", "FILES", "KEPT"))?;
     }
     kinds.into_iter().take(rows).try_for_each(|(kind, name, space)| {
-        let (freed, kept, dry) = (space.freed, space.kept, cleaning.is_dry);
+        let freed = space.freed;
+        let kept = space.kept;
+        let dry = cleaning.is_dry;
         let fields =
             json!({ "kind": kind, "freed_bytes": freed, "kept_bytes": kept, "dry_run": dry });
         console.print(fields, format!("{name:35}  {:>10}  {:>10}", size(freed), size(kept)))

@@ -35,7 +35,8 @@ mod tests {
 
     #[test]
     fn a_command_names_its_folder_only_elsewhere() {
-        let (here, there) = (command_line(), "cd /else/where && essaim run x.wasm");
+        let here = command_line();
+        let there = "cd /else/where && essaim run x.wasm";
         assert!(here.starts_with("cd "), "{here}");
         assert!(in_this_folder(&here).starts_with("essaim"), "{here}");
         assert_eq!(in_this_folder(there), there);

@@ -49,14 +49,16 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
     let allowance = Allowance { gpus: join.gpus.clone(), ..join.native.terms().allowance };
     crate::native::check_rights(console, &allowance, join.native.native, true);
     let options = &options.with_native(join.native());
-    let (hosts, slurm) = (join.cluster.ssh().hosts()?, join.cluster.slurm);
+    let hosts = join.cluster.ssh().hosts()?;
+    let slurm = join.cluster.slurm;
     let (terms, until) = match slurm {
         Some(_) => {
             (Terms { whose: Whose::Own, ..Terms::always(0, half_memory()) }, Until::default())
         }
         None => terms(console, join).await,
     };
-    let (listener, home) = (Listener::bind_if_wanted(&join.http).await?, options.open_home()?);
+    let listener = Listener::bind_if_wanted(&join.http).await?;
+    let home = options.open_home()?;
     let has_workers = !hosts.is_empty() || slurm.is_some();
     let file =
         (has_workers && !options.swarm.is_private()).then(|| Home::occasion_file(home.dir()));
@@ -98,7 +100,8 @@ async fn help(
 ) -> Result<(), Fail> {
     check_public().map_err(with_hint)?;
     let (terms, until) = terms(console, join).await;
-    let (listener, home) = (Listener::bind_if_wanted(&join.http).await?, options.open_home()?);
+    let listener = Listener::bind_if_wanted(&join.http).await?;
+    let home = options.open_home()?;
     let options = &options.for_link(home.dir(), link, join.thank_me_as.clone());
     let resident = Resident::start(console, options, home, Kind::Process, terms).await?;
     talk::during(console, options, resident.service.clone(), resident.stay(listener, until)).await
@@ -106,7 +109,8 @@ async fn help(
 
 /// Returns the conditions for lending, and for leaving. An allocation of Slurm limits both.
 pub async fn terms(console: Console, join: &Join) -> (Terms, Until) {
-    let (began, mut terms) = (Instant::now(), join.terms());
+    let began = Instant::now();
+    let mut terms = join.terms();
     let allocation = Allocation::of_this_process(console).await.unwrap_or_default();
     let allotted = allocation.cores.map(|cores| cores.min(terms.cpus));
     terms.cpus = node::cores(console, join.cpus.or(allotted).unwrap_or(terms.cpus));

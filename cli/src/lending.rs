@@ -32,7 +32,8 @@ pub async fn send(
     options: &NodeOptions,
     request: LendingRequest,
 ) -> Result<(), Fail> {
-    let (mut nodes, homes) = (Vec::new(), options.homes()?);
+    let mut nodes = Vec::new();
+    let homes = options.homes()?;
     for home in homes.iter().cloned() {
         let ask = async || control::lending(&home, request).await;
         let mut status = ask().await;
@@ -91,10 +92,8 @@ pub async fn send(
         )?;
     }
     if let Some(link) = link.filter(|_| !(console.is_json() && is_lending)) {
-        let (left, short) = (
-            invite::time_left(link.seconds_left),
-            link.short_url.iter().map(|it| format!("\n  short: {it}")),
-        );
+        let left = invite::time_left(link.seconds_left);
+        let short = link.short_url.iter().map(|it| format!("\n  short: {it}"));
         let text = format!(
             "your link for volunteers, as {}, for another {left}\n  {}{}",
             link.name,
@@ -147,7 +146,8 @@ fn work_text(work: &WorkReport, people: &[Person]) -> String {
         for WorkShare { name, chunks, cpu_seconds, .. } in shares.iter().take(SHOWN) {
             let person = people.iter().find(|it| word == "for" && it.key == *name);
             let name = person.map_or(name, |it| &it.label);
-            let (time, chunks) = (cpu(*cpu_seconds), count(*chunks, "chunk"));
+            let time = cpu(*cpu_seconds);
+            let chunks = count(*chunks, "chunk");
             text += &format!("\n    {word:3} {name:20} {time:>9}, {chunks}");
         }
     }

@@ -41,8 +41,10 @@ struct Printer {
 
 impl Printer {
     fn print(&mut self, excerpt: &Excerpt, is_last: bool) -> Result<(), Fail> {
-        let (run, state) = (excerpt.run, state_name(excerpt.state));
-        let (chunk, peer): (u32, NodeId) = (self.first + run.chunk, run.worker);
+        let run = excerpt.run;
+        let state = state_name(excerpt.state);
+        let chunk: u32 = self.first + run.chunk;
+        let peer: NodeId = run.worker;
         for (stream, line) in self.lines.add(excerpt, is_last) {
             let name = stream_name(stream);
             if self.latest.replace((run, stream)) != Some((run, stream)) && !self.console.is_json()
@@ -77,7 +79,8 @@ pub async fn logs(console: Console, options: &NodeOptions, wanted: &Logs) -> Res
     let mut reader = LogReader::new(job.job, wanted.chunk.map(|chunk| chunk - job.first_chunk));
     let mut printer =
         Printer { console, first: job.first_chunk, lines: Lines::default(), latest: None };
-    let (mut goes_on, mut passing) = (job.followed, reader.clone());
+    let mut goes_on = job.followed;
+    let mut passing = reader.clone();
     while goes_on {
         for _ in 0..LOOKS {
             let excerpts =

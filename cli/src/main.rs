@@ -98,7 +98,8 @@ fn command() -> ExitCode {
             };
         }
     };
-    let (console, options) = (global.console(), global.node_options());
+    let console = global.console();
+    let options = global.node_options();
     console.start_log();
     if global.unconfined {
         essaim_node::sandbox::allow_unconfined();
@@ -149,7 +150,8 @@ fn command() -> ExitCode {
 /// # Errors
 /// Returns an error if the help text cannot be written to standard output.
 fn print_usage(error: &clap::Error) -> Result<(), Fail> {
-    let (coloured, text) = (error.render().ansi().to_string(), error.to_string());
+    let coloured = error.render().ansi().to_string();
+    let text = error.to_string();
     if !error.use_stderr() && !io::stdout().is_terminal() {
         return stdio::print(text.as_bytes());
     }
@@ -213,12 +215,16 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
 /// Runs the job of `essaim run`, perhaps with a page on which the user can watch it, and with a link
 /// for browsers.
 async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) -> Result<(), Fail> {
-    let (repeated, is_live, mut options) = (run.repeat, run.line_buffer, options.clone());
+    let repeated = run.repeat;
+    let is_live = run.line_buffer;
+    let mut options = options.clone();
     if repeated.is_some() {
         (run.machine.cpus, run.machine.ssh, options.swarm, options.peers) = Default::default();
     }
-    let (listener, mut server) = (Listener::bind_if_wanted(&run.http).await?, None);
-    let (machine, has_page) = (run.machine.resolved(console), listener.is_some());
+    let listener = Listener::bind_if_wanted(&run.http).await?;
+    let mut server = None;
+    let machine = run.machine.resolved(console);
+    let has_page = listener.is_some();
     let invite = run.invite.terms();
     let hosts = run.machine.ssh.hosts()?;
     let rights = run.machine.native.clone();

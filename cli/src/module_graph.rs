@@ -79,8 +79,10 @@ fn paths(tokens: &[String], mut at: usize, mut prefix: Module, paths: &mut Vec<M
 /// Returns the module that defines the item at `path`, following the imports of other modules.
 fn definer(path: &[String], modules: &BTreeMap<Module, String>) -> Option<Module> {
     let len = (0..=path.len()).rfind(|len| modules.contains_key(&path[..*len]))?;
-    let (module, name) = (&path[..len], path.get(len));
-    let (tokens, mut imports) = (tokens(&modules[module]), Vec::new());
+    let module = &path[..len];
+    let name = path.get(len);
+    let tokens = tokens(&modules[module]);
+    let mut imports = Vec::new();
     for at in (0..tokens.len()).filter(|at| tokens[*at] == "use") {
         paths(&tokens, at + 1, module.to_vec(), &mut imports);
     }

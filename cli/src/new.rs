@@ -98,8 +98,8 @@ mod tests {
     #[test]
     fn the_copied_manifests_have_the_values_of_the_workspace() {
         let table = |text: &str| text.parse::<toml::Table>().unwrap();
-        let (workspace, kit) =
-            (&table(include_str!("../../Cargo.toml"))["workspace"], table(KIT_MANIFEST));
+        let workspace = &table(include_str!("../../Cargo.toml"))["workspace"];
+        let kit = table(KIT_MANIFEST);
         let original = table(include_str!("../../jobs/guest/Cargo.toml"));
         for section in ["package", "dependencies"] {
             for (key, value) in original[section].as_table().unwrap() {

@@ -402,7 +402,8 @@ pub async fn add_hosts(
     logins: Vec<Login>,
     options: Vec<String>,
 ) -> Result<(), Fail> {
-    let (mut ssh, host) = (Ssh::default(), service.node().and_then(Node::native));
+    let mut ssh = Ssh::default();
+    let host = service.node().and_then(Node::native);
     let options = if options.is_empty() {
         native::words(host.map(|it| &it.terms.allowance))
     } else {
@@ -451,8 +452,9 @@ pub fn report_gaps(console: Console, node: &Node) {
         let hint = "raise the limit before you start essaim";
         console.warn(&Diagnostic::new(message, hint), "low-limit");
     }
-    let (me, home, namesake) =
-        (node.net().node().short(), node.home().dir().to_owned(), node.net().namesake());
+    let me = node.net().node().short();
+    let home = node.home().dir().to_owned();
+    let namesake = node.net().namesake();
     tokio::spawn(async move {
         let address = namesake.await;
         let message = format!(

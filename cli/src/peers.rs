@@ -44,7 +44,8 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
     if let Some(name) = &peers.forgive {
         return forgive(console, &home, name);
     }
-    let (known, mut own) = (home.reputations()?, home.own_peers()?);
+    let known = home.reputations()?;
+    let mut own = home.own_peers()?;
     if let Some(name) = &peers.not_mine {
         let node = identify(name, own.iter().copied())?;
         return set_own(console, &home, node, false);
@@ -96,8 +97,10 @@ fn list_tabs(console: Console, tabs: &[TabReport]) -> Result<(), Fail> {
             (fields["trusted"], fields["mine"]) = (json!(!tab.banned), json!(false));
             print(fields)?;
         } else {
-            let (cores, device) = (tab.cores.to_string(), tab.device.to_string());
-            let (chunks, address) = (tab.accepted.to_string(), tab.address.to_string());
+            let cores = tab.cores.to_string();
+            let device = tab.device.to_string();
+            let chunks = tab.accepted.to_string();
+            let address = tab.address.to_string();
             row([&label(tab), &cores, &device, &chunks, &trust, &address])?;
         }
     }
@@ -125,10 +128,13 @@ pub struct Lenders {
 /// Searches for peers that lend cores until no new ones appear, for the time `within` at most.
 pub async fn find_lenders(net: &Handle, homes: &[PathBuf], within: Duration) -> Lenders {
     let until = Instant::now() + within;
-    let (mut found, mut own, mut here) = (BTreeMap::new(), BTreeMap::new(), HashSet::new());
+    let mut found = BTreeMap::new();
+    let mut own = BTreeMap::new();
+    let mut here = HashSet::new();
     let mut quiet = 0;
     while Instant::now() < until && quiet < QUIET_QUERIES {
-        let (before, lenders) = (found.len(), net.find_spare().await);
+        let before = found.len();
+        let lenders = net.find_spare().await;
         // A node may start during the search.
         here.extend(homes::nodes(homes).await);
         for lender in lenders {
@@ -249,7 +255,8 @@ fn trust(is_own: bool, seen: Option<&PeerReputation>) -> (String, String) {
         };
         return (word.to_owned(), why.to_owned());
     };
-    let (right, wrong) = (repute.agreed, repute.outvoted);
+    let right = repute.agreed;
+    let wrong = repute.outvoted;
     let why = format!("Of its checked results, {right} were right and {wrong} wrong.");
     match distrusted_for.map(coarse_duration) {
         Some(left) => ("banned".to_owned(), format!("{why} It gets no work for another {left}.")),
@@ -264,7 +271,8 @@ fn list(
     known: &[PeerReputation],
     own: &HashSet<NodeId>,
 ) -> Result<(), Fail> {
-    let (mut cores, mut idle) = (0, 0);
+    let mut cores = 0;
+    let mut idle = 0;
     let width = found.keys().map(|node| peer_label(node).len()).max().unwrap_or(0).max(10);
     if !console.is_json() {
         print_text(format!(
@@ -281,7 +289,8 @@ fn list(
     }
     if !console.is_json() {
         let lend = if found.len() == 1 { "lends" } else { "lend" };
-        let (peers, cores) = (count(found.len() as u64, "peer"), count(cores, "core"));
+        let peers = count(found.len() as u64, "peer");
+        let cores = count(cores, "core");
         let message = format!("essaim: {peers} {lend} {cores}, {idle} of them free");
         console.report(message, "peers", json!({}));
     }
@@ -329,7 +338,8 @@ pub struct PeerReport {
 impl PeerReport {
     /// Describes a peer. `known` are the reputations of all peers that have one.
     pub fn new(peer: &Found, is_own: bool, known: &[PeerReputation]) -> PeerReport {
-        let (advert, seen) = (&peer.advert, known.iter().find(|known| known.node == peer.node));
+        let advert = &peer.advert;
+        let seen = known.iter().find(|known| known.node == peer.node);
         let (credibility, why) = trust(is_own, seen);
         PeerReport {
             peer: peer.node.to_string(),
@@ -355,8 +365,8 @@ impl PeerReport {
     /// Formats the peer as one line, without its label.
     fn as_text(&self) -> String {
         let PeerReport { route, credibility, engine, .. } = self;
-        let (spare, memory) =
-            (format!("{}/{}", self.cores_spare, self.cores), size(self.memory_bytes));
+        let spare = format!("{}/{}", self.cores_spare, self.cores);
+        let memory = size(self.memory_bytes);
         let rtt = format!("{:.1} ms", self.rtt_ms);
         let at = self.addresses.first().map_or("", String::as_str);
         format!("{spare:>5} {memory:>10} {rtt:>8} {route:<7}  {credibility:<11} {engine:<24} {at}")

@@ -97,7 +97,8 @@ pub fn list(console: Console, options: &NodeOptions) -> Result<(), Fail> {
         }
         return Ok(());
     }
-    let (engine, homes) = (engine()?, options.homes()?);
+    let engine = engine()?;
+    let homes = options.homes()?;
     let mut listed = Vec::new();
     for name in names {
         match ListedProgram::read(&programs, name, &engine, &homes) {

@@ -41,7 +41,8 @@ impl Rate {
 
     /// Returns the number of chunks that end per second. Returns none until one has ended.
     pub fn per_second(&self) -> Option<f64> {
-        let ((from, before), (to, after)) = (*self.earlier.front()?, self.latest?);
+        let (from, before) = *self.earlier.front()?;
+        let (to, after) = self.latest?;
         (after > before && to > from).then(|| (after - before) as f64 / (to - from).as_secs_f64())
     }
 

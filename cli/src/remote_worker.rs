@@ -88,7 +88,8 @@ pub async fn work(
     let (terms, until) = join::terms(console, join).await;
     let console = if started.is_tethered { Console::new(false, true, 0) } else { console };
     let resident = Resident::start(console, &options, home, Kind::Process, terms).await?;
-    let (node, service) = (resident.node.clone(), resident.service.clone());
+    let node = resident.node.clone();
+    let service = resident.service.clone();
     let to = stdio::stdout().map_err(stdio::unwritten)?;
     let worked = tokio::select! {
         stayed = resident.stay(None, until) => stayed,

@@ -61,7 +61,8 @@ async fn remove_with(
         }
     }
     let staying: Vec<NodeId> = machines.iter().flat_map(|it| &it.nodes).map(|it| it.0).collect();
-    let (gone, stay) = (labels(&gone), labels(&machines));
+    let gone = labels(&gone);
+    let stay = labels(&machines);
     let silent: Vec<String> = silent.iter().map(|node| net.names().label(node)).collect();
     let mut fields = json!({ "removed": gone, "staying": stay, "silent": silent });
     let mut lists = format!("staying beside this command: {}", listed(&stay));
@@ -98,7 +99,8 @@ async fn remove_with(
 /// True if a word is the name of one of a machine's nodes, the beginning of its identifier, or both.
 fn is_named(machine: &Machine, word: &str) -> bool {
     machine.nodes.iter().any(|(node, name)| {
-        let (id, name) = (node.to_string(), name.as_ref().map(ToString::to_string));
+        let id = node.to_string();
+        let name = name.as_ref().map(ToString::to_string);
         let is_id = |digits: &str| digits.len() >= 4 && id.starts_with(digits);
         match word.split_once('@') {
             Some((digits, _)) => is_id(digits),

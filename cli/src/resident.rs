@@ -64,7 +64,8 @@ async fn at(time: Option<Instant>) {
 /// then accepts no more steps.
 async fn idle_for(node: &Node, service: &Service, time: Option<Duration>) -> Duration {
     let Some(time) = time else { return std::future::pending().await };
-    let (mut status, mut chunks_run) = (node.status(), 0);
+    let mut status = node.status();
+    let mut chunks_run = 0;
     loop {
         let is_busy = |now: &Status| {
             now.chunks_run != chunks_run || now.jobs.iter().any(|job| job.running > 0)
@@ -131,9 +132,11 @@ impl Resident<'_> {
         let Resident { service, node, link, console, options, mut interrupts } = self;
         let server = http::show(console, listener, &service, options, Owner::Api).await?;
         link.inspect(|link| invite::report(console, link));
-        let (status, mut visits, mut runs) = (node.status(), Visits::new(server), JoinSet::new());
-        let (mut reported, mut due) =
-            (Status::default(), std::pin::pin!(until.due(&node, service.clone())));
+        let status = node.status();
+        let mut visits = Visits::new(server);
+        let mut runs = JoinSet::new();
+        let mut reported = Status::default();
+        let mut due = std::pin::pin!(until.due(&node, service.clone()));
         let mut report = tokio::time::interval(STATUS_EVERY);
         let reason = loop {
             tokio::select! {
@@ -186,7 +189,8 @@ impl Resident<'_> {
 
 /// Reports the cores and memory that the node lends, and how other machines can connect to it.
 fn report_start(console: Console, options: &NodeOptions, node: &Node) {
-    let (home, Terms { cpus, memory_bytes, .. }) = (node.home().dir(), node.terms().clone());
+    let home = node.home().dir();
+    let Terms { cpus, memory_bytes, .. } = node.terms().clone();
     let own = node.net().addresses();
     let addresses: Vec<_> = own.iter().map(ToString::to_string).collect();
     let id = node.net().node();

@@ -97,8 +97,9 @@ async fn report_search(console: Console, options: &NodeOptions, node: &Node) {
 
 /// Says where a volunteer's node searches, and what to do while the author of its link does not answer.
 async fn report_absence(console: Console, options: &NodeOptions, node: &Node) {
-    let (mut engagement, mut searchable, is_on_dht) =
-        (node.engagement(), node.net().searchable(), options.internet.is_some());
+    let mut engagement = node.engagement();
+    let mut searchable = node.net().searchable();
+    let is_on_dht = options.internet.is_some();
     let place = if is_on_dht {
         "at its address, in this network, and on BitTorrent's public DHT"
     } else {
@@ -136,8 +137,9 @@ async fn report_absence(console: Console, options: &NodeOptions, node: &Node) {
 
 /// Reports who asks, and for whom the node works on what.
 async fn report_work(console: Console, service: &Service, node: &Node) {
-    let (mut engagement, mut before, mut said) =
-        (node.engagement(), Plea::default(), HashMap::new());
+    let mut engagement = node.engagement();
+    let mut before = Plea::default();
+    let mut said = HashMap::new();
     while engagement.changed().await.is_ok() && !service.is_leaving() {
         let now = engagement.borrow().clone();
         if let Some(plea) = now.plea.filter(|plea| *plea != before) {

@@ -8,7 +8,8 @@ pub fn wrap(text: &str, width: usize, more: &str) -> String {
     let broken = |line: &str| {
         let indent = &line[..line.len() - line.trim_start_matches(' ').len()];
         let hanging = cell_start(line, width).unwrap_or(indent.len() + more.len());
-        let (mut broken, mut column) = (indent.to_owned(), indent.len());
+        let mut broken = indent.to_owned();
+        let mut column = indent.len();
         for (at, word) in words(&line[indent.len()..]).enumerate() {
             let len = measure_text_width(word);
             if at > 0 && column + 1 + len > width {
@@ -43,8 +44,9 @@ fn words(line: &str) -> impl Iterator<Item = &str> {
     let starts = std::iter::once(0).chain(line.match_indices(": ").map(|(at, _)| at + 2));
     let is_command =
         |at: &usize| ["essaim ", "cd ", "sudo "].iter().any(|it| line[*at..].starts_with(it));
-    let (command, mut at, mut is_code) =
-        ({ starts }.find(is_command).unwrap_or(line.len()), 0, false);
+    let command = { starts }.find(is_command).unwrap_or(line.len());
+    let mut at = 0;
+    let mut is_code = false;
     line.split(move |letter: char| {
         (at, is_code) = (at + letter.len_utf8(), is_code ^ (letter == '`'));
         letter == ' ' && !is_code && at <= command

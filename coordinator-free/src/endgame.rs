@@ -73,7 +73,8 @@ impl Endgame {
     /// Moves to the next phase if it has begun. The speed is that of the seals, which includes the
     /// time for transfers: copies would only delay a job that waits for the author's line.
     fn advance(&mut self, ctx: &Context) {
-        let (now, chunks) = (ctx.now, u64::from(ctx.config.chunks));
+        let now = ctx.now;
+        let chunks = u64::from(ctx.config.chunks);
         let open = chunks - ctx.ledger.sealed().len();
         let working = ctx.peers.values().filter(|peer| peer.holds());
         let threads: u64 = working.map(|peer| u64::from(peer.load.threads)).sum();

@@ -166,7 +166,8 @@ impl FailureDetector {
     /// any of them was not stalled before. The author is exempt: if it has no threads it lets
     /// others have its chunks.
     pub(crate) fn find_stalled(&self, ctx: &mut Context, chunks: &Chunks) -> bool {
-        let (now, own) = (ctx.now, chunks.longest_flight(ctx.now));
+        let now = ctx.now;
+        let own = chunks.longest_flight(ctx.now);
         let known = |micros: u64| if micros == 0 { u64::from(UNKNOWN_MICROS) } else { micros };
         let mine = u64::from(chunks.chunk_micros());
         let stall = ctx.stall();
@@ -178,7 +179,8 @@ impl FailureDetector {
         }
         let typical = known(mine.max(own.as_micros() as u64));
         let Range { start: least, end: most } = config.tuning.stall_chunks;
-        let (least, most) = (typical * u64::from(least), typical * u64::from(most));
+        let least = typical * u64::from(least);
+        let most = typical * u64::from(most);
         let sealed = ledger.sealed();
         let open = |record: &Record| {
             let open = record.held.difference(&record.done);

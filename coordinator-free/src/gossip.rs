@@ -153,7 +153,8 @@ impl Gossip {
 
     /// Sends this member's state to the author, and asks the author for missing updates.
     pub(crate) fn hello(&mut self, ctx: &mut Context, chunks: &Chunks) {
-        let (author, record) = (ctx.config.author_node, self.sign_record(ctx, chunks));
+        let author = ctx.config.author_node;
+        let record = self.sign_record(ctx, chunks);
         ctx.send(author, Message::Record(record));
         self.send_digest(ctx, chunks, author);
     }
@@ -285,7 +286,8 @@ impl Gossip {
         known: &'a BTreeMap<Initials, u64>,
     ) -> impl Iterator<Item = &'a Signed<Record>> {
         let version = |node: &NodeId| known.get(&initials(node)).copied();
-        let (me, fellow) = (ctx.config.me, ctx.is_fellow(&from));
+        let me = ctx.config.me;
+        let fellow = ctx.is_fellow(&from);
         let group = ctx.record_of(&from).map(|record| record.group).filter(|_| !fellow);
         // Members of another group tell one another; the author only sees to it that they have met.
         let there = group.into_iter().flat_map(|group| ctx.directory.records_of(group));

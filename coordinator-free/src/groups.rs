@@ -118,7 +118,8 @@ impl Groups {
     /// Sends a list of known members to the member `from`, in answer to its request. The members in
     /// the answer are chosen at random, so that requests spread.
     pub(crate) fn answer_look(&self, ctx: &mut Context, chunks: &Chunks, from: NodeId) {
-        let (group, members) = (ctx.group, ctx.group_size().min(usize::from(u16::MAX)) as u16);
+        let group = ctx.group;
+        let members = ctx.group_size().min(usize::from(u16::MAX)) as u16;
         let left = left_of(&chunks.load());
         let mut contacts = vec![Contact { node: ctx.config.me, group, left_ms: left, members }];
         let fellows = ctx.ledger.records().iter();

@@ -246,7 +246,8 @@ impl Outbox {
             own.into_iter().partition(|(chunk, _)| self.limited.contains(**chunk));
         let (foreign, untimed): (Vec<_>, Vec<_>) =
             foreign.into_iter().partition(|(_, kept)| kept.cpu_micros > 0);
-        let (engine, at_limit) = (self.engine.as_str(), self.engine.clone() + Receipt::MET_LIMIT);
+        let engine = self.engine.as_str();
+        let at_limit = self.engine.clone() + Receipt::MET_LIMIT;
         let mut out = Vec::new();
         for (results, engine) in [(own, engine), (limited, &at_limit), (foreign, ""), (untimed, "")]
         {
@@ -265,8 +266,10 @@ impl Outbox {
         engine: &str,
         key: &Keypair,
     ) -> Results {
-        let (mut chunks, mut leaves) = (ChunkSet::new(), Vec::new());
-        let (mut size, mut cpu_micros) = (0, 0);
+        let mut chunks = ChunkSet::new();
+        let mut leaves = Vec::new();
+        let mut size = 0;
+        let mut cpu_micros = 0;
         let most = (self.tuning.batch_leaves, self.tuning.batch_bytes);
         while let Some((chunk, kept)) = left.next_if(|(_, kept)| {
             leaves.is_empty() || (leaves.len() < most.0 && size + bytes(&kept.leaf) <= most.1)
@@ -305,13 +308,15 @@ mod tests {
 
     #[test]
     fn receipts_tell_which_results_met_a_limit_and_keep_the_times_of_copies() {
-        let (job, key) = (JobId([7; 32]), Keypair::from_seed(&[1; 32]));
+        let job = JobId([7; 32]);
+        let key = Keypair::from_seed(&[1; 32]);
         let mut outbox = Outbox::new(job, "engine".into(), &Tuning::default());
         let leaf = || Leaf::Inline("output".into());
         outbox.limited.add(ChunkIndex(1));
         outbox.add(ChunkIndex(0), leaf(), 10);
         outbox.add(ChunkIndex(1), leaf(), 20);
-        let (chunks, engine) = (ChunkSet::from(2..4), "other".to_owned());
+        let chunks = ChunkSet::from(2..4);
+        let engine = "other".to_owned();
         outbox.expect(&Receipt { job, chunks, root: [0; 32], engine, cpu_micros: 60 });
         outbox.add_foreign(ChunkIndex(2), leaf());
         outbox.add_foreign(ChunkIndex(4), leaf());

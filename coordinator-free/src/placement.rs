@@ -394,7 +394,8 @@ mod tests {
 
     #[test]
     fn the_steps_of_all_jobs_together_fill_each_machine_once() {
-        let (mut placer, seats) = (with(&[&[][..]; 5]), seats(&[(A, 1), (B, 2)]));
+        let mut placer = with(&[&[][..]; 5]);
+        let seats = seats(&[(A, 1), (B, 2)]);
         assert_eq!(nodes(placer.place(&seats, NOW)), [(0, B), (1, A), (2, B)]);
         assert_eq!((placer.place(&seats, NOW).len(), placer.waiting(&seats)), (0, 2));
         placer.on_result(0, B);
@@ -410,7 +411,8 @@ mod tests {
 
     #[test]
     fn a_step_goes_to_its_inputs_and_waits_for_them_as_long_as_sending_would_take() {
-        let (heavy, seats) = (&[(A, 200_000_000)][..], seats(&[(A, 1), (B, 1)]));
+        let heavy = &[(A, 200_000_000)][..];
+        let seats = seats(&[(A, 1), (B, 1)]);
         assert_eq!(nodes(with(&[&[(B, 5)], &[(A, 9)]]).place(&seats, NOW)), [(0, B), (1, A)]);
         let mut placer = with(&[heavy, heavy]);
         assert_eq!(nodes(placer.place(&seats, NOW)), [(0, A)]);
@@ -425,7 +427,8 @@ mod tests {
 
     #[test]
     fn an_old_step_is_not_passed_over_for_ever_by_those_whose_inputs_are_here() {
-        let (seats, later) = (seats(&[(A, 1), (B, 1)]), Duration::from_secs(60));
+        let seats = seats(&[(A, 1), (B, 1)]);
+        let later = Duration::from_secs(60);
         let at = |node| Inputs { bytes: 1_000_000, held: [(node, 1_000_000)].into() };
         for (arrival, first) in [(Duration::from_millis(100), 2), (Duration::from_secs(1), 1)] {
             let mut placer = with(&[&[(B, 1)]]);
@@ -439,7 +442,8 @@ mod tests {
     #[test]
     fn one_step_is_queued_behind_a_running_one_and_a_free_member_takes_it_over_last() {
         let far = &[(NodeId([9; 32]), 1_000)][..];
-        let (mut placer, seats) = (with(&[far; 4]), seats(&[(A, 1), (B, 1)]));
+        let mut placer = with(&[far; 4]);
+        let seats = seats(&[(A, 1), (B, 1)]);
         let send = |step, node, is_queued| Move::Send { step, node, lacking: 1_000, is_queued };
         assert_eq!(placer.place(&seats, NOW), [send(0, B, false), send(1, A, false)]);
         placer.on_start(0, B);
@@ -459,7 +463,8 @@ mod tests {
     #[test]
     fn the_step_of_a_silent_member_runs_again_unless_that_returns_first() {
         let mut placer = with(&[&[], &[]]);
-        let (both, one) = (seats(&[(A, 1), (B, 1)]), seats(&[(A, 1)]));
+        let both = seats(&[(A, 1), (B, 1)]);
+        let one = seats(&[(A, 1)]);
         assert_eq!(nodes(placer.place(&both, NOW)), [(0, B), (1, A)]);
         assert_eq!((placer.waiting(&one), placer.waiting(&both)), (1, 0));
         placer.remove(1);
@@ -469,7 +474,8 @@ mod tests {
 
     #[test]
     fn the_step_of_a_lost_member_is_queued_before_younger_ones() {
-        let (mut placer, one) = (with(&[&[][..]; 2]), seats(&[(A, 1)]));
+        let mut placer = with(&[&[][..]; 2]);
+        let one = seats(&[(A, 1)]);
         placer.place(&seats(&[(A, 1), (B, 1)]), NOW);
         placer.add(2, JOBS[0], Inputs::default(), NOW);
         assert_eq!(
@@ -481,7 +487,8 @@ mod tests {
     #[test]
     fn a_step_that_lacks_memory_tries_each_machine() {
         let members: Vec<_> = (0..9).map(|it| (NodeId([it; 32]), 1)).collect();
-        let (mut placer, seats) = (with(&[&[]]), seats(&members));
+        let mut placer = with(&[&[]]);
+        let seats = seats(&members);
         let note = FailureNote::new(FailureKind::PeerMemory, "", "");
         for (left, (node, _)) in members.into_iter().enumerate().rev() {
             assert_eq!(nodes(placer.place(&seats, NOW)), [(0, node)]);
@@ -492,7 +499,9 @@ mod tests {
     #[test]
     fn a_step_does_not_wait_for_ever_if_it_has_failed_at_all_members_that_stay() {
         let note = FailureNote::new(FailureKind::DiskFull, "", "");
-        let (mut placer, both, one) = (with(&[&[]]), seats(&[(A, 1), (B, 1)]), seats(&[(B, 1)]));
+        let mut placer = with(&[&[]]);
+        let both = seats(&[(A, 1), (B, 1)]);
+        let one = seats(&[(B, 1)]);
         assert_eq!(nodes(placer.place(&both, NOW)), [(0, B)]);
         assert!(placer.on_failure(0, B, &note, &both));
         assert_eq!(nodes(placer.place(&one, NOW)), [(0, B)]);
@@ -502,7 +511,9 @@ mod tests {
     #[test]
     fn a_step_lacks_a_member_while_it_has_a_retry_and_nobody_else_could_run_it() {
         let note = FailureNote::new(FailureKind::Limit, "", "");
-        let (mut placer, both, one) = (with(&[&[]]), seats(&[(A, 1), (B, 1)]), seats(&[(A, 1)]));
+        let mut placer = with(&[&[]]);
+        let both = seats(&[(A, 1), (B, 1)]);
+        let one = seats(&[(A, 1)]);
         assert!(!placer.lacks_member(0, A, &note, &one));
         placer.set_retries(0, 1);
         assert!(placer.lacks_member(0, A, &note, &one) && !placer.lacks_member(0, A, &note, &both));
@@ -513,7 +524,8 @@ mod tests {
     #[test]
     fn a_step_runs_again_only_if_the_machine_may_be_at_fault() {
         let note = |kind| FailureNote::new(kind, "", "");
-        let (mut placer, seats) = (with(&[&[], &[]]), seats(&[(A, 2)]));
+        let mut placer = with(&[&[], &[]]);
+        let seats = seats(&[(A, 2)]);
         placer.place(&seats, NOW);
         assert!(placer.on_failure(0, A, &note(FailureKind::DiskFull), &seats));
         assert_eq!(nodes(placer.place(&seats, NOW)), [], "it waits for the whole machine");

@@ -61,7 +61,8 @@ impl Takeover {
             .map(|(node, signed)| (*node, signed.body.held.difference(ctx.ledger.sealed())))
             .collect();
         let held = held_by_the_living(ctx, chunks);
-        let (now, tuning) = (ctx.now, &ctx.config.tuning);
+        let now = ctx.now;
+        let tuning = &ctx.config.tuning;
         let again = tuning.orphan_grace + 2 * tuning.tell_gap;
         let mut inherited = Vec::new();
         for (node, left) in left {

@@ -37,7 +37,8 @@ async fn sweep(seeds: u64) -> Result<(), Error> {
     let program = swarm.program(PROGRAM).await?;
     let mut results = swarm.map::<_, (u64, f64, f64)>(&program, 1..=seeds).as_completed();
     println!("{:>6} {:>9} {:>8}", "seed", "price", "error");
-    let (mut sum, mut squares) = (0.0, 0.0);
+    let mut sum = 0.0;
+    let mut squares = 0.0;
     while let Some(result) = results.next().await {
         let (_, (seed, price, error)) = result?;
         println!("{seed:>6} {price:>9.4} {error:>8.4}");

@@ -165,7 +165,8 @@ impl<T: Element> IntervalSet<T> {
     #[must_use]
     pub fn intersection(&self, other: &IntervalSet<T>) -> IntervalSet<T> {
         let mut out = IntervalSet::new();
-        let (mut a, mut b) = (self.spans(), other.spans());
+        let mut a = self.spans();
+        let mut b = other.spans();
         while let (Some(x), Some(y)) = (a.first(), b.first()) {
             out.insert(x.start.max(y.start)..x.end.min(y.end));
             if x.end <= y.end {
@@ -228,7 +229,8 @@ fn ending_after(spans: &[Range<u32>], number: u32) -> &[Range<u32>] {
     while spans.get(bound - 1).is_some_and(|span| span.end <= number) {
         bound *= 2;
     }
-    let (from, to) = (bound / 2, spans.len().min(bound - 1));
+    let from = bound / 2;
+    let to = spans.len().min(bound - 1);
     &spans[from + spans[from..to].partition_point(|span| span.end <= number)..]
 }
 

@@ -132,7 +132,9 @@ mod tests {
     #[test]
     fn a_log_has_the_end_of_its_stream_at_the_right_offset() {
         let all: Vec<u8> = (0..4 * LOG_BYTES + 5).map(|n| (n + n / 251) as u8).collect();
-        let (mut log, mut copy, mut end) = (Log::default(), Log::default(), 0);
+        let mut log = Log::default();
+        let mut copy = Log::default();
+        let mut end = 0;
         for len in [1, 99_999, 99_999, 99_999, 7, 2 * LOG_BYTES, 99_999] {
             log.write(&all[end..end + len]);
             end += len;

@@ -290,7 +290,8 @@ pub fn check_names<'a>(names: impl Iterator<Item = &'a str>) -> Result<usize, St
     if let Some([name, _]) = clash {
         return Err((*name).to_owned());
     }
-    let (mut count, mut last) = (0, "");
+    let mut count = 0;
+    let mut last = "";
     for name in names {
         let known = last.split('/').zip(name.split('/')).take_while(|(one, other)| one == other);
         count += name.split('/').count() - known.count();

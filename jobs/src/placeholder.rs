@@ -120,7 +120,8 @@ pub fn has_placeholder(argument: &str) -> bool {
 
 /// Returns an argument that stands for the plain text `text`.
 pub(crate) fn escape(text: &str) -> String {
-    let (mut escaped, mut rest) = (String::new(), text);
+    let mut escaped = String::new();
+    let mut rest = text;
     while let Some(brace) = rest.find('{') {
         let len = placeholder_len(&rest[brace..]);
         let end = brace + len.unwrap_or(1);
@@ -336,14 +337,16 @@ fn folder(path: &str) -> &str {
 fn parse(argument: &str) -> Result<Vec<Piece<'_>>, PlaceholderError> {
     let mut pieces = Vec::new();
     // Bytes before `start` are in `pieces`; between `start` and `at`, there is no placeholder.
-    let (mut start, mut at) = (0, 0);
+    let mut start = 0;
+    let mut at = 0;
     while let Some(brace) = argument[at..].find('{').map(|found| at + found) {
         let Some(len) = placeholder_len(&argument[brace..]) else {
             at = brace + 1;
             continue;
         };
         at = brace + len;
-        let (before, placeholder) = (&argument[start..brace], &argument[brace..at]);
+        let before = &argument[start..brace];
+        let placeholder = &argument[brace..at];
         pieces.extend(match before.strip_suffix('\\') {
             Some(before) => [Piece::Text(before), Piece::Text(placeholder)],
             None => [Piece::Text(before), Piece::of(placeholder)?],
@@ -486,7 +489,8 @@ mod tests {
         assert_eq!(filled(&many, 1, &long), Err(PlaceholderError::TooLong));
         let long = "x".repeat(bounds::VALUES_BYTES + 1);
         assert_eq!(filled("{#}", 1, &long), Err(PlaceholderError::TooLong));
-        let (arguments, values) = (vec!["{}".to_owned(); 8], "\t".repeat(bounds::ARGV / 8));
+        let arguments = vec!["{}".to_owned(); 8];
+        let values = "\t".repeat(bounds::ARGV / 8);
         let replaced = |values: &str| replace_placeholders(&arguments, 255, values.as_bytes(), 0);
         assert_eq!(replaced(&values), Err(PlaceholderError::TooMany));
         assert_eq!(replaced(&values[1..]).map(|all| all.len()), Ok(bounds::ARGV));

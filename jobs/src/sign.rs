@@ -70,7 +70,8 @@ impl<T: Signable> Signed<T> {
     pub fn sign(body: T, keypair: &Keypair) -> Signed<T> {
         let digest = digest(&body);
         let signature = keypair.0.sign(&digest);
-        let (signer, halves) = (keypair.public(), [*signature.r_bytes(), *signature.s_bytes()]);
+        let signer = keypair.public();
+        let halves = [*signature.r_bytes(), *signature.s_bytes()];
         let _valid = cache::lookup((signer, digest, halves), || Ok(()));
         Signed { body, signer, halves }
     }

@@ -49,7 +49,9 @@ impl About {
     /// spare bytes are too few.
     #[must_use]
     pub fn adapt(&self, content: &[u8], root: &[u8]) -> Option<Vec<u8>> {
-        let (mut adapted, mut from, mut owed) = (Vec::new(), 0, 0);
+        let mut adapted = Vec::new();
+        let mut from = 0;
+        let mut owed = 0;
         for to in self.places.iter().map(|at| Some(*at as usize)).chain([None]) {
             let mut part = content.get(from..to.unwrap_or(content.len()))?;
             if let Some(end) = memchr::memchr(0, part).filter(|_| owed > 0) {

@@ -135,7 +135,9 @@ impl Tree {
     /// `None` if it would be too long.
     #[must_use]
     pub fn relocate(&self, argument: &str) -> Option<String> {
-        let (mut result, mut rest, mut is_in_path) = (String::new(), argument, false);
+        let mut result = String::new();
+        let mut rest = argument;
+        let mut is_in_path = false;
         let mut is_behind_dash = false;
         while let Some(next) = rest.chars().next() {
             // A folder that has another name in the tree is not the beginning of a longer name.
@@ -145,7 +147,8 @@ impl Tree {
                         .starts_with(|it: char| it.is_alphanumeric() || "._-".contains(it))
             };
             let fitting = self.moved.iter().filter(|(typed, inner)| {
-                let (typed, inner) = (typed.as_str(), inner.as_str());
+                let typed = typed.as_str();
+                let inner = inner.as_str();
                 !is_in_path && !typed.is_empty() && rest.starts_with(typed) && ends(typed, inner)
             });
             let (old, new) = match fitting.max_by_key(|(typed, _)| typed.as_str().len()) {
@@ -256,7 +259,8 @@ mod tests {
 
     #[test]
     fn a_tree_has_its_contents_and_no_way_out() {
-        let (file, link) = (Kind::File(Content::Packed(3), true), |to| Kind::Link(path(to)));
+        let file = Kind::File(Content::Packed(3), true);
+        let link = |to| Kind::Link(path(to));
         assert!(is_read(
             &[("a/b", file.clone()), ("a/c", link("../a/./b")), ("d", Kind::Folder)],
             3

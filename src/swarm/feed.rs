@@ -70,7 +70,8 @@ impl Series {
             let write = move || inputs::write(&shared.node, arrived.into_iter().map(Ok));
             tokio::task::spawn_blocking(write).await.map_err(|_| Error::Gone)?
         });
-        let (first, mut count) = (Some(first).filter(|draft| draft.chunks() > 0), 0_u32);
+        let first = Some(first).filter(|draft| draft.chunks() > 0);
+        let mut count = 0_u32;
         let start = |draft: Draft| {
             let next = count.checked_add(draft.chunks() as u32).ok_or(Error::Failed);
             let job = next.and_then(|next| self.job(draft, std::mem::replace(&mut count, next)));
@@ -91,7 +92,8 @@ impl Series {
         first_chunk: u32,
     ) -> Result<impl Future<Output = Result<(), Error>> + use<>, Error> {
         let swarm = SwarmRef::new(self.node()?);
-        let (program, options) = (self.program.clone(), self.options.clone());
+        let program = self.program.clone();
+        let options = self.options.clone();
         let events = self.events.clone();
         Ok(async move {
             let compose = move || options.compose(program, draft, false);

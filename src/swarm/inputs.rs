@@ -19,7 +19,8 @@ pub fn encoded(chunk: usize, input: &impl Serialize, is_part: bool) -> Result<Ve
         if is_part { encode_part(input) } else { encode(input).map_err(|error| error.to_string()) };
     let content = content.map_err(refused)?;
     if content.len() as u64 > bounds::BLOB_BYTES {
-        let (len, most) = (content.len(), bounds::BLOB_BYTES);
+        let len = content.len();
+        let most = bounds::BLOB_BYTES;
         return Err(refused(format!("it has {len} bytes; the maximum is {most}")));
     }
     Ok(content)

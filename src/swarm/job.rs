@@ -27,7 +27,8 @@ pub async fn run<T: Send + 'static>(
     results: mpsc::Sender<T>,
     progress: watch::Sender<Progress>,
 ) -> Result<(), Error> {
-    let (step, mut spec) = (swarm.shared.step.clone(), ProgramSpec::default());
+    let step = swarm.shared.step.clone();
+    let mut spec = ProgramSpec::default();
     check_cores(work.draft.demands().wrong_below, step.service.cores())?;
     let open = async {
         let job = swarm.shared.node.submit_or_attach(work, None::<fn(&SavedJob) -> bool>).await?;
@@ -35,9 +36,12 @@ pub async fn run<T: Send + 'static>(
         step.service.adopt(job).ok_or(Error::Gone)
     };
     let (job, ending) = step.add(false, open).await?.ok_or(Error::Gone)?;
-    let (id, mut changes, stop) = (job.id, job.progress.clone(), StopFlag::default());
+    let id = job.id;
+    let mut changes = job.progress.clone();
+    let stop = StopFlag::default();
     let outputs = Reading { program, spec, segment: job.segment.clone(), stop: stop.clone() };
-    let (to, (done, reading)) = (results.clone(), oneshot::channel());
+    let to = results.clone();
+    let (done, reading) = oneshot::channel();
     // The receiver is dropped if the job's result no longer matters.
     let reader = move || drop(done.send(read(outputs, &to)));
     let thread = std::thread::Builder::new().name("results".into()).spawn(reader);

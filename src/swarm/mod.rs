@@ -157,12 +157,13 @@ impl Swarm {
     pub async fn join(config: Config) -> Result<Swarm, Error> {
         let engine = Engine::new(EngineConfig { threads: 1, ..EngineConfig::default() })
             .map_err(StartError::from)?;
-        let (settings, swarm) = (Settings::read()?, config.swarm.clone());
+        let settings = Settings::read()?;
+        let swarm = config.swarm.clone();
         let defaults = settings.choose(JobSpec::default(), Given::default(), &swarm)?;
         let node = config.start().await?;
         let service = Service::start(node.clone(), &swarm, None)?;
-        let ((step, run), leaving) =
-            (Jobs::start(&service, Reporter(Arc::new(Log))), watch::Sender::default());
+        let (step, run) = Jobs::start(&service, Reporter(Arc::new(Log)));
+        let leaving = watch::Sender::default();
         let shared = Arc::new(Shared { node, step, swarm, settings, defaults, leaving });
         Ok(Swarm { shared, engine, runtime: Handle::current(), run })
     }
@@ -191,7 +192,8 @@ impl Swarm {
         if !config.swarm.is_private() {
             config.swarm = config.swarm.with_new_key();
         }
-        let (swarm, mut ssh) = (Swarm::join(config).await?, Ssh::default());
+        let swarm = Swarm::join(config).await?;
+        let mut ssh = Ssh::default();
         (ssh.logins, ssh.command) = (logins, command);
         swarm.shared.step.service.add_hosts(ssh, Reporter(Arc::new(Log))).await?;
         Ok(swarm)

@@ -121,7 +121,8 @@ impl Program {
             }
         };
         let checking = tokio::task::spawn_blocking({
-            let (engine, bytes) = (engine.clone(), bytes.clone());
+            let engine = engine.clone();
+            let bytes = bytes.clone();
             move || engine.check(&bytes, None)
         });
         match checking.await {

@@ -66,7 +66,8 @@ pub fn as_completed<O: DeserializeOwned>(
 
 /// Sends the results of one job of a feed to the host program, in the order in which they arrive.
 pub fn finished(job: Reading, to: &mpsc::Sender<Event>) -> Result<(), Error> {
-    let (manifest, outputs) = (&job.segment.manifest, &job.segment.outputs);
+    let manifest = &job.segment.manifest;
+    let outputs = &job.segment.outputs;
     for nth in 0..manifest.chunks as usize {
         let Some((chunk, sealed)) = outputs.wait_nth(nth) else { break };
         let input = manifest.first_chunk as usize + chunk as usize;

@@ -277,8 +277,8 @@ pub fn messages() -> Vec<Message> {
 }
 
 pub fn step() -> step::Entry {
-    let (words, input) =
-        (vec!["a b".to_owned(), String::new()], ChunkInput::Blob(BlobRef::of(b"in")));
+    let words = vec!["a b".to_owned(), String::new()];
+    let input = ChunkInput::Blob(BlobRef::of(b"in"));
     let step = Step { argv: words.clone(), outputs: words, ..Step::default() };
     step::Entry { step, input: input.clone(), tree: TreeRef { tree: input, blobs: 1, bytes: 9 } }
 }
@@ -346,7 +346,8 @@ fn adverts() -> Vec<Vec<u8>> {
 
 /// The fields of these messages are private, so tuples stand for them.
 fn removals() -> Vec<Vec<u8>> {
-    let (node, signature) = (NodeId([1; 32]), [[5_u8; 32]; 3]);
+    let node = NodeId([1; 32]);
+    let signature = [[5_u8; 32]; 3];
     let renew = encode(&(1_u8, [2_u8; 32], 1_u32, [[3_u8; 32]; 3], vec![node; 2], signature));
     let present = encode(&("lab-3", [4_u8; 16], vec![(node, vec![vec![4_u8, 10, 0, 0, 1]; 2])]));
     assert!(essaim_jobs::decode::<decoders::RemovalRequest>(&renew, renew.len()).is_ok());

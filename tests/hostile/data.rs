@@ -121,7 +121,8 @@ fn chunks_of_a_job_without_data_do_not_keep_the_data_files_of_an_ended_job_open(
     node.forget_job(job);
     let other = node.job_of(job, Vec::new());
     assert!(node.run(other, "").unwrap().is_empty());
-    let (pause, patience) = (Duration::from_millis(10), Duration::from_secs(30));
+    let pause = Duration::from_millis(10);
+    let patience = Duration::from_secs(30);
     until_every(pause, patience, "the file is closed", || {
         essaim_os::file::try_lock(file.as_file()).is_ok()
     });

@@ -42,8 +42,15 @@ impl Node {
             let _ = sender.send(reports);
         });
         let processes = processes.unwrap();
-        let (pending, author) = (Vec::new(), Author::default());
-        Node { processes, reports, pending, programs: 0, tickets: 0, author, _dir: dir }
+        Node {
+            processes,
+            reports,
+            pending: Vec::new(),
+            programs: 0,
+            tickets: 0,
+            author: Author::default(),
+            _dir: dir,
+        }
     }
 
     pub fn next(&mut self) -> Report {
@@ -76,7 +83,8 @@ impl Node {
         data: Vec<DataFile>,
     ) -> Result<u64, ProgramError> {
         self.programs += 1;
-        let (id, job) = (id_of(self.programs), u64::from(self.programs));
+        let id = id_of(self.programs);
+        let job = u64::from(self.programs);
         let spec = ProgramSpec {
             limits,
             data: data.into(),

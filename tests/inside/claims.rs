@@ -27,11 +27,14 @@ struct Lender {
 impl Lender {
     /// Starts the node, with memory for `chunks` chunks, and waits until the stranger's job runs.
     fn start(chunks: u64) -> Lender {
-        let (world, runtime) = (World::new("claims"), Runtime::new().unwrap());
-        let (dir, total_bytes) = (world.dir.path(), chunks * Limits::default().memory_bytes);
+        let world = World::new("claims");
+        let runtime = Runtime::new().unwrap();
+        let dir = world.dir.path();
+        let total_bytes = chunks * Limits::default().memory_bytes;
         // Other tests have sandbox processes, too, so those of this node write down their IDs.
         let script = r#"echo $$ >> "$0"; exec "$@""#;
-        let (ids, command) = (dir.join("processes").into(), essaim().into());
+        let ids = dir.join("processes").into();
+        let command = essaim().into();
         let words = vec!["-c".into(), script.into(), ids, command, "sandbox-process".into()];
         let launch = Launch { program: "/bin/sh".into(), words };
         let processes = sandbox_processes(1, &dir.join("compiled"));
@@ -129,7 +132,8 @@ fn an_own_job_uses_more_cores_than_are_lent_and_a_strangers_job_does_not() {
     let cores = usize::from(essaim::machine::all_cpus());
     assert!(cores >= 2, "this test needs two cores");
     let lender = Lender::start(8);
-    let (small, large) = (lender.node.claim_cores(1), lender.node.claim_cores(2));
+    let small = lender.node.claim_cores(1);
+    let large = lender.node.claim_cores(2);
     let used = || process::cpu_seconds(&lender.strangers.to_string());
     let before = used();
     until("the stranger's chunk has run for another second", || {

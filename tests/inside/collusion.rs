@@ -87,7 +87,8 @@ fn a_job_earns_the_bound_that_is_asked_for_and_says_so() {
     let (_theirs, workers) = strangers(&world, 2, false);
     let options = ["--json", "--cpus", "1", "--wrong-below", "20%"];
     let ran = job(world.alone("run"), &world, &workers, &options).well();
-    let (done, me) = (ran.event("done"), ran.event("done")["me"].as_str().unwrap().to_owned());
+    let done = ran.event("done");
+    let me = ran.event("done")["me"].as_str().unwrap().to_owned();
     let number = |name: &str| done["bound"][name].as_f64().unwrap();
     assert_eq!(lies(&ran), [0; 0]);
     assert!(number("wrong_below") <= 0.2 && number("own_runs") > 0.0, "{done}");
@@ -121,7 +122,8 @@ fn an_author_that_runs_nothing_claims_no_bound_and_cannot_ask_for_one() {
 #[test]
 fn results_that_nobody_could_check_serve_no_later_job_that_checks() {
     let world = World::new("lone-liar");
-    let ((_theirs, liar), home) = (strangers(&world, 1, true), world.dir.path().join("home"));
+    let (_theirs, liar) = strangers(&world, 1, true);
+    let home = world.dir.path().join("home");
     let first = job(world.at(&home, "run"), &world, &liar, &["--json", "--cpus", "0"]).well();
     assert!(lies(&first).len() == 50 && first.event("done")["unchecked"] == 600);
     let again = job(world.at(&home, "run"), &world, &[], &["--json", "--cpus", "1"]).well();

@@ -36,7 +36,8 @@ const DOORS: [(&str, Door); 7] = [
 #[test]
 fn every_door_gives_the_same_bytes_failures_and_settings() {
     let world = World::new("doors").in_swarm("");
-    let (data, config) = (world.dir.path().join("data/essaim"), world.dir.path().join("config"));
+    let data = world.dir.path().join("data/essaim");
+    let config = world.dir.path().join("config");
     std::fs::create_dir_all(&data).unwrap();
     std::fs::create_dir_all(config.join("essaim")).unwrap();
     let swarm = "doors".parse::<SwarmName>().unwrap().with_new_key();
@@ -62,7 +63,8 @@ fn every_door_gives_the_same_bytes_failures_and_settings() {
         let doors = if spec["options"] == calls { &DOORS[..] } else { &DOORS[..6] };
         let mut first = None;
         for (name, door) in doors {
-            let (home, case) = (world.dir.path().join(format!("{name}{number}")), (name, number));
+            let home = world.dir.path().join(format!("{name}{number}"));
+            let case = (name, number);
             let (bytes, is_ok) = door(&world, &home, &spec);
             assert_eq!(
                 (&*String::from_utf8_lossy(&bytes), is_ok),
@@ -145,11 +147,13 @@ fn rust(world: &World, home: &Path, spec: &Value) -> Answer {
 #[ignore = "the test above starts it"]
 async fn host_program() {
     let home = PathBuf::from(std::env::var_os("DOOR_HOME").unwrap());
-    let (answer, listen) = (home.with_extension("json"), parse_listen("127.0.0.1:0").unwrap());
+    let answer = home.with_extension("json");
+    let listen = parse_listen("127.0.0.1:0").unwrap();
     let config = Config { home: Some(home), listen, mdns: false, ..Config::default() };
     let swarm = Swarm::join(config).await.unwrap();
     let spec = serde_json::from_str(&std::env::var("DOOR_SPEC").unwrap()).unwrap();
-    let (mut run, mut output) = (swarm.run(spec).await.unwrap(), Vec::new());
+    let mut run = swarm.run(spec).await.unwrap();
+    let mut output = Vec::new();
     while let Some(news) = run.next().await {
         if let essaim::run::News::Output(piece) = news {
             output.extend(piece);
@@ -170,7 +174,8 @@ fn send(home: &Path, spec: &Value) -> Value {
 }
 
 fn socket(world: &World, home: &Path, spec: &Value) -> Answer {
-    let (mut node, mut spec) = (Worker::start(world.at(home, "join")), spec.clone());
+    let mut node = Worker::start(world.at(home, "join"));
+    let mut spec = spec.clone();
     spec["out"] = json!("relative");
     assert_eq!(send(home, &spec)["message"], "`relative` is no absolute path");
     spec["out"] = json!(home.with_extension("out"));
@@ -183,7 +188,8 @@ fn socket(world: &World, home: &Path, spec: &Value) -> Answer {
 fn python(world: &World, home: &Path, spec: &Value) -> Answer {
     let mut command = world.at(home, "serve");
     let (mut node, _) = spawn(command.arg("--stdio").stdin(Stdio::piped()).stdout(Stdio::piped()));
-    let (mut to, mut from) = (node.stdin.take().unwrap(), node.stdout.take().unwrap());
+    let mut to = node.stdin.take().unwrap();
+    let mut from = node.stdout.take().unwrap();
     let mut take = |len: usize| {
         let mut bytes = vec![0; len];
         from.read_exact(&mut bytes).map(|()| bytes).unwrap()
@@ -193,7 +199,8 @@ fn python(world: &World, home: &Path, spec: &Value) -> Answer {
         let event: Value = serde_json::from_slice(&take(len as usize)).unwrap();
         (take(event["len"].as_u64().unwrap() as usize), event)
     };
-    let (options, values) = (receive().1["options"].take(), texts(&spec["values"][0]));
+    let options = receive().1["options"].take();
+    let values = texts(&spec["values"][0]);
     assert_eq!(options["trust"], "quorum");
     let job = json!({
         "name": "call", "program": spec["program"], "argv": [], "data": [], "copies": 1,

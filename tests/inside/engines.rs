@@ -45,12 +45,14 @@ fn begun_by(world: &World, engine: &str, chunks: u32) -> (PathBuf, JobId) {
 /// Does the same as [`begun_by`]. If the job asks for a bound, the outputs are from a stranger.
 fn begun(world: &World, engine: &str, chunks: u32, wrong_below: Option<f64>) -> (PathBuf, JobId) {
     let folder = || tempfile::tempdir_in(world.dir.path()).unwrap().keep();
-    let (model, path) = (folder(), folder());
+    let model = folder();
+    let path = folder();
     let submitted = echo(world, &model).event("submitted");
     let id = JobId::parse(submitted["job"].as_str().unwrap()).unwrap();
     let model = SavedJob::ended(&Home::open(&model).unwrap(), id).unwrap();
     let home = Home::open(&path).unwrap();
-    let (mut draft, author) = (Draft::new(&home).unwrap(), home.keypair("author").unwrap());
+    let mut draft = Draft::new(&home).unwrap();
+    let author = home.keypair("author").unwrap();
     for input in ["a", "b"] {
         draft.push_inline(input.as_bytes()).unwrap();
     }

@@ -290,7 +290,8 @@ fn a_chunk_runs_for_long_at_one_peer() {
 fn the_authors_disk_is_full() {
     let world = World::new("why-full");
     let Some(disk) = essaim_test_support::full::Disk::new(&world) else { return };
-    let (worker, home) = (Worker::start(world.alone("join")), disk.path("home"));
+    let worker = Worker::start(world.alone("join"));
+    let home = disk.path("home");
     disk.fill(5 << 10);
     let mut command = world.bare("run");
     essaim_test_support::full::job(&mut command, &worker, &home);

@@ -44,7 +44,8 @@ fn a_worker_refuses_a_job_that_needs_an_ability_of_a_later_version() {
     let world = World::new("ability");
     let worker = Worker::start(world.alone("join"));
     let mut later = BareNode::start(&world, &[&worker.address]);
-    let (node, author) = (later.meets(), Keypair::from_seed(&[3; 32]));
+    let node = later.meets();
+    let author = Keypair::from_seed(&[3; 32]);
     let place = (later.net.node(), Vec::new());
     let Announcement { manifest, location } =
         announcement(world.swarm(), &author, place, BlobRef::of(b""), None);

@@ -7,7 +7,8 @@ async fn the_command_sees_and_cancels_the_job_of_a_host_program() {
     let world = World::new("one-host");
     let swarm = crate::host::join(&world, 1, &[]).await;
     let spec = essaim::run::JobSpec::new(guest("stuck")).values(["x"]).option("timeout", "1h");
-    let (limited, home) = (spec.clone().option("wall", "1ms"), swarm.node().home().dir());
+    let limited = spec.clone().option("wall", "1ms");
+    let home = swarm.node().home().dir();
     let job = swarm.run(spec).await.unwrap();
     assert_eq!(world.jobs(home)[0]["state"], "followed");
     run(world.at(home, "cancel").arg(job.job().short()), b"").well();

@@ -180,8 +180,8 @@ fn a_worker_outlives_its_first_peer_if_that_is_not_behind_the_tunnel() {
     let timers = "Connections.keep_alive=10ms,Connections.handshake=1h,Connections.silence=1h";
     worker.env("ESSAIM_TEST_TIMERS", timers);
     let (mut worker, events) = spawn(worker.stdin(Stdio::piped()).stdout(Stdio::piped()));
-    let (mut to, mut from) =
-        (worker.stdin.take().unwrap(), BufReader::new(worker.stdout.take().unwrap()));
+    let mut to = worker.stdin.take().unwrap();
+    let mut from = BufReader::new(worker.stdout.take().unwrap());
     let options = ["--nice=0", "--listen=127.0.0.1:0", &format!("--peer={}", first.address)];
     let key = fs::read_to_string(world.swarm()).unwrap().trim().to_owned();
     to.write_all(Order { key, options: options.map(String::from).to_vec() }.line().as_bytes())
@@ -377,8 +377,8 @@ fn hosts_confine_no_program_only_if_the_author_says_so() {
 #[cfg(linux)]
 fn each_machine_looks_for_an_allowed_path_itself() {
     let lab = Lab::new(&["one", "bare"]);
-    let (link, folder) =
-        (lab.path("reference"), essaim_test_support::native::open_folder(&lab.0, "disk"));
+    let link = lab.path("reference");
+    let folder = essaim_test_support::native::open_folder(&lab.0, "disk");
     fs::set_permissions(lab.path(""), fs::metadata(&folder).unwrap().permissions()).unwrap();
     lab.0.file("disk/chr1", "ACGT\n");
     // The link exists, and leads to the folder, only from the login to `one` on.

@@ -139,7 +139,8 @@ impl Stranger {
     }
 
     async fn aim(&mut self, announced: Announcement) {
-        let (location, chunks) = (announced.location.body, announced.manifest.body.chunks);
+        let location = announced.location.body;
+        let chunks = announced.manifest.body.chunks;
         let addresses = location.addresses.iter().filter_map(|text| text.as_str().parse().ok());
         self.net.add_address(location.node, addresses.collect()).await;
         self.target = Some(Target { job: location.job, chunks, author: location.node });
@@ -189,7 +190,8 @@ impl Stranger {
     fn results(&self, chunks: &ChunkSet, leaf: impl Fn(u32) -> Leaf) -> Results {
         let leaves: Vec<Leaf> = chunks.iter().map(|chunk| leaf(chunk.0)).collect();
         let job = self.target.map_or(JobId([0; 32]), |target| target.job);
-        let (root, engine) = (Receipt::root(&leaves), essaim_worker::tag());
+        let root = Receipt::root(&leaves);
+        let engine = essaim_worker::tag();
         let receipt = Receipt { job, chunks: chunks.clone(), root, engine, cpu_micros: 1 };
         Results { receipt: Signed::sign(receipt, &self.key), leaves }
     }

@@ -69,6 +69,7 @@ fn who_has_worked_for_somebody_gets_more_of_that_persons_machine_than_a_newcomer
     until("the newcomer has a result", || newcomer.results() > 0);
     let before = (giver.results(), newcomer.results());
     until("the giver has many results", || giver.results() >= before.0 + COMPARED);
-    let (given, new) = (giver.results() - before.0, newcomer.results() - before.1);
+    let given = giver.results() - before.0;
+    let new = newcomer.results() - before.1;
     assert!(given >= 3 * new, "{given} results for the giver, {new} for the newcomer");
 }

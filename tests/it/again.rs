@@ -93,7 +93,8 @@ fn cached_outputs_are_reduced_like_new_ones() {
 fn a_job_that_differs_in_anything_is_run() {
     let author = Author(World::new("differs"));
     let data = author.0.file("data", "one");
-    let (here, there) = (format!("x={}", data.display()), format!("y={}", data.display()));
+    let here = format!("x={}", data.display());
+    let there = format!("y={}", data.display());
     let cat = path("cat");
     let first = author.runs(&["--data", &here, &cat, ":::", "x"], 1);
     assert_eq!(first.stdout, b"one");
@@ -143,7 +144,8 @@ fn only_the_chunk_that_differs_is_run() {
 #[test]
 fn without_a_cache_everything_is_run_and_nothing_is_kept() {
     let author = Author(World::new("no"));
-    let (echo, no) = (path("echo"), "--no-cache");
+    let echo = path("echo");
+    let no = "--no-cache";
     author.runs(&[no, &echo, ":::", "a", "b"], 2);
     author.runs(&[&echo, ":::", "a", "b"], 2);
     author.runs(&[no, &echo, ":::", "a", "b"], 2);
@@ -153,8 +155,10 @@ fn without_a_cache_everything_is_run_and_nothing_is_kept() {
 #[test]
 fn a_result_of_one_peer_does_not_count_for_a_job_with_two_copies() {
     let author = Author(World::new("voices"));
-    let (one, two) = (Worker::start(author.0.alone("join")), Worker::start(author.0.alone("join")));
-    let (echo, peers) = (path("echo"), ["--peer", &one.address, "--peer", &two.address]);
+    let one = Worker::start(author.0.alone("join"));
+    let two = Worker::start(author.0.alone("join"));
+    let echo = path("echo");
+    let peers = ["--peer", &one.address, "--peer", &two.address];
     let of = |copies| [&["--copies", copies][..], &peers, &[&echo, ":::", "a", "b", "c"]].concat();
     assert_eq!(counts(&author.on("0", &of("1"))), (0, 3));
     assert_eq!(counts(&author.on("0", &of("2"))), (0, 3));

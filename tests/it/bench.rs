@@ -16,7 +16,8 @@ fn report(world: &World, arguments: &[&str]) -> Value {
 #[test]
 fn workloads_are_measured_checked_and_reported() {
     let world = World::new("bench");
-    let (csv, html) = (world.dir.path().join("b.csv"), world.dir.path().join("b.html"));
+    let csv = world.dir.path().join("b.csv");
+    let html = world.dir.path().join("b.html");
     let files = ["--csv", csv.to_str().unwrap(), "--html", html.to_str().unwrap()];
     let words =
         ["--scale", "0.02", "--on", "1,2", "--simulate", "16", "primes", "wordcount", "fixed-1ms"];
@@ -59,7 +60,8 @@ fn workloads_are_measured_checked_and_reported() {
 #[test]
 fn figures_that_were_not_measured_are_left_out() {
     let world = World::new("bench-two");
-    let (html, program) = (world.dir.path().join("b.html"), guest("moody"));
+    let html = world.dir.path().join("b.html");
+    let program = guest("moody");
     let words = ["--on", "2", "--html", html.to_str().unwrap(), "run", program.to_str().unwrap()];
     let work = &report(&world, &[&words[..], &[":::", "1", "2"]].concat())["workloads"][0];
     let run = &work["runs"][0];

@@ -109,7 +109,8 @@ fn no_chunk_fails_if_all_processes_of_a_worker_get_sigterm() {
 #[test]
 fn workers_are_submitted_once_find_the_submitter_and_are_cancelled() {
     let world = World::new("slurm");
-    let (bin, log) = (world.dir.path().join("bin"), world.dir.path().join("bin/log"));
+    let bin = world.dir.path().join("bin");
+    let log = world.dir.path().join("bin/log");
     let sbatch = "#!/bin/sh\nprintf '%s\\n' \"$@\" >>\"$LOG\"\nfor last; do :; done\n\
                   case $* in *wrong*) echo 'sbatch: no such partition' >&2; exit 1; esac\n\
                   echo Welcome; echo '42;lab'; exec sh \"$last\"";
@@ -150,7 +151,8 @@ fn workers_are_submitted_once_find_the_submitter_and_are_cancelled() {
 #[test]
 fn neither_an_outer_job_nor_the_users_defaults_reach_the_workers_or_their_end() {
     let world = World::new("outer");
-    let (bin, log) = (world.dir.path().join("bin"), world.dir.path().join("bin/log"));
+    let bin = world.dir.path().join("bin");
+    let log = world.dir.path().join("bin/log");
     let variables = "env | grep -E '^(SLURM|SRUN|SBATCH|SCANCEL)_' | cut -d= -f1 | sort | xargs";
     // The login node kills this sbatch, so the job remains in the queue.
     let sbatch = "for word; do [ \"$word\" != -Q ] || exit; done; echo 42; kill -9 $$";

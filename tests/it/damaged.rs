@@ -64,7 +64,8 @@ fn a_damaged_database_is_named_and_its_repair_keeps_keys_jobs_and_outputs() {
         let killed = Killed::new();
         let keys =
             || ["node.key", "author.key"].map(|key| fs::read(killed.home.join(key)).unwrap());
-        let (before, path) = (keys(), killed.home.join("store.redb"));
+        let before = keys();
+        let path = killed.home.join("store.redb");
         let mut bytes = fs::read(&path).unwrap();
         damage(&mut bytes);
         fs::write(&path, &bytes).unwrap();

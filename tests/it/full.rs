@@ -53,7 +53,8 @@ fn prints_to(out: &Path, command: &mut Command) {
 fn an_author_whose_disk_fills_with_outputs_continues_once_there_is_space() {
     let world = World::new("outputs");
     let Some(disk) = Disk::new(&world) else { return };
-    let (worker, home) = (Worker::start(world.alone("join")), disk.path("home"));
+    let worker = Worker::start(world.alone("join"));
+    let home = disk.path("home");
     disk.fill(5 << 10);
     let mut command = world.bare("run");
     job(&mut command, &worker, &home);
@@ -70,7 +71,8 @@ fn an_author_whose_disk_fills_with_outputs_continues_once_there_is_space() {
     // The disk is still full: jobs can be listed, and further attempts lose nothing.
     disk.fill(0);
     let there = world.jobs(&home);
-    let (name, here) = (there[0]["job"].as_str().unwrap(), there[0]["sealed"].as_u64().unwrap());
+    let name = there[0]["job"].as_str().unwrap();
+    let here = there[0]["sealed"].as_u64().unwrap();
     assert!(here > 0 && here < CHUNKS, "{there:?}");
     let refused = run(&mut attach(&world, &worker, &home, name), b"");
     says(&refused, &[&where_, " is full", "make room"]);
@@ -92,9 +94,11 @@ fn an_author_whose_disk_fills_with_outputs_continues_once_there_is_space() {
 fn a_disk_that_fills_during_spooling_or_saving_damages_nothing() {
     let world = World::new("input");
     let Some(disk) = Disk::new(&world) else { return };
-    let (worker, home) = (Worker::start(world.alone("join")), disk.path("home"));
+    let worker = Worker::start(world.alone("join"));
+    let home = disk.path("home");
     let input: String = (0..300_000).map(|n| format!("{n}\n")).collect();
-    let (last, whole) = (world.file("last", "end\n"), format!("{input}end\n").into_bytes());
+    let last = world.file("last", "end\n");
+    let whole = format!("{input}end\n").into_bytes();
     let try_in = |home: &Path| {
         let mut command = world.bare("run");
         command
@@ -146,7 +150,8 @@ fn a_run_succeeds_if_its_disk_refuses_all_writes_after_the_last_output() {
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
     let world = World::new("last");
-    let (worker, home) = (Worker::start(world.alone("join")), world.dir.path().join("home"));
+    let worker = Worker::start(world.alone("join"));
+    let home = world.dir.path().join("home");
     let mut command = world.bare("run");
     job(command.arg("--json"), &worker, &home);
     // The command cannot end before its output is read.
@@ -168,7 +173,8 @@ fn a_run_succeeds_if_its_disk_refuses_all_writes_after_the_last_output() {
 fn an_output_to_a_full_disk_is_not_lost() {
     let world = World::new("stdout");
     let Some(disk) = Disk::new(&world) else { return };
-    let (worker, home) = (Worker::start(world.alone("join")), world.dir.path().join("home"));
+    let worker = Worker::start(world.alone("join"));
+    let home = world.dir.path().join("home");
     disk.fill(300);
     let mut command = world.bare("run");
     job(&mut command, &worker, &home);
@@ -188,7 +194,8 @@ fn output_files_and_folders_on_a_full_disk_have_no_partial_files() {
     let Some(disk) = Disk::new(&world) else { return };
     let worker = Worker::start(world.alone("join"));
     for option in ["--out", "--results", "--joblog"] {
-        let (home, out) = (world.dir.path().join(option), disk.path("out"));
+        let home = world.dir.path().join(option);
+        let out = disk.path("out");
         disk.fill(if option == "--joblog" { 4 } else { 300 });
         let mut command = world.bare("run");
         job(command.arg(option).arg(&out), &worker, &home);
@@ -308,7 +315,8 @@ fn a_worker_whose_disk_is_full_continues_once_there_is_space() {
 fn a_job_that_has_filled_the_disk_is_cancelled_here_and_at_its_peers() {
     let world = World::new("cancel");
     let Some(disk) = Disk::new(&world) else { return };
-    let (worker, home) = (Worker::start(world.alone("join")), disk.path("home"));
+    let worker = Worker::start(world.alone("join"));
+    let home = disk.path("home");
     let at_home = |verb| {
         let mut command = world.at(&home, verb);
         command.args(["--peer", &worker.address]);

@@ -18,7 +18,8 @@ fn refuses(command: &Command, words: &str) {
 #[test]
 fn a_huge_file_is_refused_unread() {
     let world = World::new("huge");
-    let (huge, home) = (world.file("huge", ""), world.dir.path().join("home"));
+    let huge = world.file("huge", "");
+    let home = world.dir.path().join("home");
     File::create(&huge).unwrap().set_len(1 << 40).unwrap();
     for settings in [huge.as_path(), "/dev/zero".as_ref()] {
         refuses(world.bare("config").env("ESSAIM_CONFIG", settings), "it has more than 1.0 MiB");

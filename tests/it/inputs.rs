@@ -92,7 +92,8 @@ fn a_file_whose_length_the_system_does_not_know_is_read_to_its_end() {
 #[test]
 fn a_message_names_the_input_file_that_has_become_shorter() {
     let world = World::new("shorter");
-    let (home, text) = (world.dir.path().join("home"), world.file("text", "a line\n".repeat(100)));
+    let home = world.dir.path().join("home");
+    let text = world.file("text", "a line\n".repeat(100));
     let mut command = world.at(&home, "run");
     command.args(["--json", "--cpus", "0", "--block", "1MiB"]).arg(guest("through")).arg(&text);
     let (mut author, events) = spawn(command.stdout(Stdio::null()));
@@ -127,7 +128,8 @@ fn a_worker_reads_inputs_from_a_shared_folder_if_it_finds_the_same_bytes_there()
     let world = World::private();
     // The two machines have the folder at different paths, and one file differs.
     let [here, there] = ["here", "there"].map(|name| world.dir.path().join(name));
-    let (large, small) = (random_lines(60_000), random_lines(1_100));
+    let large = random_lines(60_000);
+    let small = random_lines(1_100);
     for (folder, small) in [(&here, small.clone()), (&there, small.replace('1', "2"))] {
         fs::create_dir_all(folder.join("texts")).unwrap();
         fs::write(folder.join("texts/large"), &large).unwrap();

@@ -14,7 +14,8 @@ use essaim_test_support::{
 
 /// Returns `bytes` bytes of text: the source code of the library, as often as it fits.
 fn real_text(bytes: usize) -> Vec<u8> {
-    let (mut folders, mut text) = (vec![root().join("crates")], Vec::new());
+    let mut folders = vec![root().join("crates")];
+    let mut text = Vec::new();
     while let Some(folder) = folders.pop() {
         let mut entries: Vec<_> =
             fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -186,8 +187,8 @@ fn the_same_job_gives_the_same_bytes_on_any_number_of_peers() {
 fn a_program_reads_the_data_files_of_its_job_on_every_peer() {
     let world = World::new("data");
     let one = Worker::start(world.alone("join"));
-    let (small, large) =
-        (world.file("small.txt", "some data\n"), world.file("large", vec![b'x'; 3 << 20]));
+    let small = world.file("small.txt", "some data\n");
+    let large = world.file("large", vec![b'x'; 3 << 20]);
     let mut command = world.alone("run");
     command.args(["--cpus", "0", "--peer", &one.address, "--data", small.to_str().unwrap()]);
     command.arg("--data").arg(format!("deep/er={}", large.display())).arg(guest("cat"));

@@ -282,8 +282,8 @@ fn a_job_whose_data_file_was_deleted_can_be_cancelled() {
 #[test]
 fn a_job_can_be_attached_on_another_machine_with_the_authors_key() {
     let begun = Begun::new("elsewhere");
-    let (mut others, mut doomed) =
-        (vec![begun.another_worker(), begun.another_worker()], begun.another_worker());
+    let mut others = vec![begun.another_worker(), begun.another_worker()];
+    let mut doomed = begun.another_worker();
     let (mut author, job) = begun.submit();
     assert!(process::signal(author.child.id(), "INT"));
     let error = wait_for(&author.events, "error");
@@ -363,7 +363,8 @@ fn a_job_can_be_cancelled_on_another_machine_only_with_the_authors_key() {
         assert!(ran.status == 1 && says("message", message) && says("hint", hint), "{error}");
     };
     refused(cancel(&job, None), "there is no job", "--key FILE");
-    let (short, other) = (begun.world.file("short", "x"), begun.world.file("other", [7; 32]));
+    let short = begun.world.file("short", "x");
+    let other = begun.world.file("other", [7; 32]);
     refused(cancel(&job, Some(&short)), "is not an author's key", "author.key");
     refused(cancel(&job, Some(&other)), "another author", "author.key");
     // The worker ignores such a cancellation.
@@ -411,7 +412,8 @@ fn a_worker_returns_to_a_job_that_it_has_dropped_while_the_author_slept() {
     author.args(["--json", "--cpus", "0", "--peer", &worker.address]).arg(guest("slow"));
     author.arg(":::").args((0..CHUNKS).map(|n| n.to_string()));
     let (mut author, events) = spawn(author.stdout(Stdio::piped()));
-    let (mut stdout, mut printed) = (author.stdout.take().unwrap(), vec![0]);
+    let mut stdout = author.stdout.take().unwrap();
+    let mut printed = vec![0];
     stdout.read_exact(&mut printed).unwrap();
     // The worker must not finish the job meanwhile.
     until("a sandbox is stopped", || {

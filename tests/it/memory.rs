@@ -35,7 +35,9 @@ fn large_inputs_and_outputs_are_not_held_in_memory() {
     }
     let mut child = Process(command.stdout(Stdio::piped()).spawn().unwrap());
     let mut stdout = child.stdout.take().unwrap();
-    let (mut read, mut piece, mut author) = (0_u64, vec![0; 1 << 20], 0);
+    let mut read = 0_u64;
+    let mut piece = vec![0; 1 << 20];
+    let mut author = 0;
     loop {
         // Read while the author still prints, as an ended process has no peak.
         author = author.max(peak_mib(child.id()).unwrap_or(0));
@@ -72,7 +74,8 @@ fn the_pieces_of_the_trial_runs_do_not_stay_in_memory() {
         wait_for(&events, "submitted");
         anonymous_bytes(&child.id().to_string()).unwrap() >> 20
     };
-    let (tried, untried) = (after_submitting(&[]), after_submitting(&["--block", "16MiB"]));
+    let tried = after_submitting(&[]);
+    let untried = after_submitting(&["--block", "16MiB"]);
     assert!(tried < untried + 12, "{tried} MiB with a trial, {untried} MiB without");
 }
 

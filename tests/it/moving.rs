@@ -23,7 +23,8 @@ fn staying_peers(command: &mut Command) -> Vec<Value> {
 fn pair(here: &World, take: &mut Command) -> (Vec<Value>, Ran) {
     let (mut offer, events) = spawn(here.bare("pair").args(["--json", "--no-mdns"]));
     let shown = wait_for(&events, "code");
-    let (code, address) = (&shown["code"], &shown["addresses"][0]);
+    let code = &shown["code"];
+    let address = &shown["addresses"][0];
     take.args(["--json", code.as_str().unwrap(), "--peer", address.as_str().unwrap()]);
     let taken = run(take, b"").well();
     assert!(offer.wait().unwrap().success());

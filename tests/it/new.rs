@@ -153,7 +153,8 @@ fn a_signal_during_a_build_ends_cargo() {
     use std::os::unix::fs::PermissionsExt;
 
     let world = World::new("build-signal");
-    let (folder, started) = (broken_program(&world), world.dir.path().join("started"));
+    let folder = broken_program(&world);
+    let started = world.dir.path().join("started");
     // Like a cargo that waits for another one.
     let script = format!("#!/bin/sh\necho $$ > '{}'\nexec sleep 600\n", started.display());
     let cargo = world.file("cargo", script);

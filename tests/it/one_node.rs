@@ -30,7 +30,8 @@ fn homes(world: &World) -> usize {
 
 /// Returns a command whose job of 40 chunks takes a while, and its output.
 fn slow(world: &World) -> (Command, Vec<u8>) {
-    let (mut command, values) = (command(world, "run"), (0..40).map(|value| value.to_string()));
+    let mut command = command(world, "run");
+    let values = (0..40).map(|value| value.to_string());
     command.arg(guest("slow")).arg(":::").args(values.clone());
     (command, values.flat_map(|value| (value + "\n").into_bytes()).collect())
 }
@@ -158,7 +159,8 @@ fn the_page_lists_and_cancels_the_job_of_a_command_with_a_node_of_its_own() {
     let mut stuck = command(&world, "run");
     let mut first =
         Streamed::start(stuck.arg("--timeout=1h").arg(guest("stuck")).args([":::", "x"]));
-    let (job, server) = (submitted(&first.events), Server::start(&mut command(&world, "serve")));
+    let job = submitted(&first.events);
+    let server = Server::start(&mut command(&world, "serve"));
     until("the page has the job", || server.get("/jobs")[0]["job"] == job);
     let refused = server.call("GET", &format!("/jobs/{job}/output"), b"").json(409);
     assert!(refused["message"].to_string().contains("runs in another process"), "{refused}");
@@ -169,7 +171,8 @@ fn the_page_lists_and_cancels_the_job_of_a_command_with_a_node_of_its_own() {
 #[test]
 fn marks_for_peers_reach_the_home_of_the_running_node() {
     let world = World::new("one-marks");
-    let (mut node, peer) = (Worker::start(command(&world, "join")), "ab".repeat(32));
+    let mut node = Worker::start(command(&world, "join"));
+    let peer = "ab".repeat(32);
     run(command(&world, "peers").args(["--mine", &peer]), b"").well();
     node.interrupt();
     let removed = run(command(&world, "peers").args(["--not-mine", "abab"]), b"").well();

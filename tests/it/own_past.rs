@@ -27,8 +27,8 @@ struct Kept {
 impl Kept {
     fn new(name: &str) -> Kept {
         let world = World::new(name);
-        let (worker_home, home) =
-            (world.dir.path().join("worker"), world.dir.path().join("author"));
+        let worker_home = world.dir.path().join("worker");
+        let home = world.dir.path().join("author");
         let worker = Worker::start(world.at(&worker_home, "join"));
         // The worker runs nothing of the job before it is resumed.
         tell(&world, "pause", &worker_home);

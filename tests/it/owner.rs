@@ -47,7 +47,8 @@ fn a_paused_node_stops_its_chunks_and_a_resumed_one_finishes_the_job() {
         (&true.into(), &0.into(), &"paused".into())
     );
     // The node has told the author of the pause, so it has had time to go on with its chunks.
-    let (stopped, job) = (worker.sandboxes(), submitted(&events));
+    let stopped = worker.sandboxes();
+    let job = submitted(&events);
     let used = process::thread_cpu_seconds(stopped[0].0);
     until("the author knows of the pause", || {
         let found = run(world.author("explain").arg(&job), b"").values();

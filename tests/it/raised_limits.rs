@@ -23,7 +23,8 @@ fn assert_failed(world: &World, ran: &Ran, advice: &str) {
         let ran = run(world.at(&world.dir.path().join("author"), verb).args(words), b"").well();
         String::from_utf8(ran.stdout).unwrap()
     };
-    let (listed, explained) = (text("jobs", &[]), text("explain", &[&job]));
+    let listed = text("jobs", &[]);
+    let explained = text("explain", &[&job]);
     assert!(listed.contains("  failed "), "{listed}");
     let words = [": failed ", "folding the outputs failed", advice];
     assert!(words.iter().all(|words| explained.contains(words)), "{explained}");

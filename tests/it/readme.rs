@@ -114,7 +114,8 @@ fn the_first_screen_installs_runs_and_tests() {
 fn two_machines_are_paired_and_work_together() {
     let lines = code("Two machines", "sh");
     let [offer, take, join, both, elsewhere] = &lines[..] else { panic!("{lines:?}") };
-    let (first, second) = (Machine::new(), Machine::new());
+    let first = Machine::new();
+    let second = Machine::new();
 
     let (mut offer, events) = spawn(&mut first.shell(offer));
     let shown = wait_for(&events, "code");
@@ -137,7 +138,8 @@ fn two_machines_are_paired_and_work_together() {
 fn a_volunteer_helps_and_is_thanked() {
     let lines = code("Volunteers", "sh");
     let [serve, join, job, thank] = &lines[..] else { panic!("{lines:?}") };
-    let (teacher, volunteer) = (Machine::new(), Machine::new());
+    let teacher = Machine::new();
+    let volunteer = Machine::new();
     // With many cores, the teacher would end the job alone.
     let (_node, events) = spawn(&mut teacher.shell(&format!("{} --cpus 0", words(serve))));
     let link = wait_for(&events, "invited")["url"].clone();
@@ -164,7 +166,8 @@ fn the_new_program_runs_and_is_the_one_shown() {
 #[test]
 #[cfg(linux)]
 fn the_makefile_sorts() {
-    let (machine, makefile) = (Machine::new(), code("Work of several steps", "make").join("\n"));
+    let machine = Machine::new();
+    let makefile = code("Work of several steps", "make").join("\n");
     essaim_test_support::native::open_folder(&machine.world, "");
     for (name, text) in [("Makefile", &*makefile), ("a.tsv", "3\n1\n"), ("b.tsv", "2\n4\n")] {
         fs::write(machine.clone.join(name), text).unwrap();

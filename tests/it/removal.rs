@@ -114,8 +114,8 @@ fn a_removed_machine_cannot_return_and_the_others_go_on_with_their_job() {
     paired.file("data/essaim/default.swarm", std::fs::read(creator.swarm()).unwrap());
     let (_offer, events) = spawn(stays.world.bare("pair").args(["--json", "--no-mdns"]));
     let shown = wait_for(&events, "code");
-    let (code, address) =
-        (shown["code"].as_str().unwrap(), shown["addresses"][0].as_str().unwrap());
+    let code = shown["code"].as_str().unwrap();
+    let address = shown["addresses"][0].as_str().unwrap();
     run(paired.bare("pair").args([code, "--peer", address]), b"").well();
     one_chunk(&paired, &staying);
 }

@@ -168,7 +168,8 @@ fn results_are_one_file_per_chunk_named_after_its_input() {
     author.runs(&options, "picky", &["a", "b/../c", "x"]);
     assert_eq!((inode(), files(&dir)), (before, found));
 
-    let (one, two) = (author.0.file("one.txt", "same"), author.0.file("two.txt", "same"));
+    let one = author.0.file("one.txt", "same");
+    let two = author.0.file("two.txt", "same");
     let mut command = author.verb("run");
     command
         .args(["--per-file", "--results"])

@@ -27,7 +27,8 @@ fn the_unit_has_the_typed_options_and_whole_paths_but_no_key() {
     install.args(["install", "--print", "--hours", "mon 18:00-20:00", "--on-battery", "--cores=1"]);
     install.args(["--shared-files", "100%", "-vv"]).current_dir(world.dir.path());
     let unit = run(install.env("ESSAIM_SWARM", key.trim()), b"").well().stdout;
-    let (unit, dir) = (String::from_utf8(unit).unwrap(), world.dir.path().display());
+    let unit = String::from_utf8(unit).unwrap();
+    let dir = world.dir.path().display();
     let command = unit.lines().find(|line| line.starts_with("ExecStart=")).unwrap();
     for word in [
         "--hours=mon 18:00-20:00",

@@ -110,8 +110,8 @@ fn values_from_files_fill_placeholders_in_the_arguments() {
 #[test]
 fn lists_columns_and_groups_of_values_fill_placeholders() {
     let author = Author(World::new("groups"));
-    let (args, table) =
-        (path(&guest("args")), path(&author.0.file("table", "a/b.c , 1\nqueen bee,2\n\nd,\n")));
+    let args = path(&guest("args"));
+    let table = path(&author.0.file("table", "a/b.c , 1\nqueen bee,2\n\nd,\n"));
     let linked = author.chunks(&[&args, "--", "{#}{1}{2}", ":::", "a", "b", ":::+", "1", "2"], "");
     assert_eq!(linked, "args\n1a1\na\t1args\n2b2\nb\t2");
     let columns =
@@ -124,7 +124,8 @@ fn lists_columns_and_groups_of_values_fill_placeholders() {
 #[test]
 fn names_of_files_fill_placeholders() {
     let author = Author(World::new("names"));
-    let (args, long) = (path(&guest("args")), "x".repeat(300));
+    let args = path(&guest("args"));
+    let long = "x".repeat(300);
     let bee = path(&author.0.file("queen bee.txt", "honey"));
     let none = path(&author.0.file("none", ""));
     let tar = path(&author.0.file("long.tar.gz", &long));
@@ -142,7 +143,8 @@ fn names_of_files_fill_placeholders() {
 #[test]
 fn options_that_exclude_one_another_are_refused() {
     let world = World::new("both");
-    let (echo, text) = (path(&guest("echo")), path(&world.file("text", "a\n")));
+    let echo = path(&guest("echo"));
+    let text = path(&world.file("text", "a\n"));
     let long = path(&world.file("long", "x".repeat(70_000)));
     let cases: [(&[&str], &[&str]); 17] = [
         (&["--block", "1", "--lines", "1", &echo, &text], &["both", "--block", "--lines"]),
@@ -180,7 +182,8 @@ fn frame(body: &[u8]) -> Vec<u8> {
 #[test]
 fn a_program_with_a_split_splits_its_input_unless_an_option_does() {
     let author = Author(World::new("own"));
-    let (frames, long) = (path(&guest("frames")), vec![b'x'; 300_000]);
+    let frames = path(&guest("frames"));
+    let long = vec![b'x'; 300_000];
     let input = [frame(b"one\n"), frame(b""), frame(&long), frame(b"two\n")].concat();
     let ran = run(&mut author.command(&[&frames]), &input).well();
     assert_eq!(ran.event("submitted")["chunks"], 4);

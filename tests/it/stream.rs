@@ -179,7 +179,8 @@ fn a_closed_output_pipe_ends_the_writer_of_the_input() {
     run.write(b"one\n");
     run.prints(|out| out.len() == 4);
     run.stdout = None;
-    let (mut stdin, text) = (run.stdin.take().unwrap(), lines(0, 64 << 10));
+    let mut stdin = run.stdin.take().unwrap();
+    let text = lines(0, 64 << 10);
     let refused = loop {
         if let Err(error) = stdin.write_all(&text) {
             break error;
@@ -221,7 +222,8 @@ fn reading_is_held_back_by_the_speed_of_processing() {
     let world = World::new("stream");
     let mut lonely = world.alone("run");
     let mut run = Streamed::start(lonely.args(["--json", "--cpus", "0"]).arg(guest("through")));
-    let (mut stdin, text) = (run.stdin.take().unwrap(), lines(0, 1 << 20));
+    let mut stdin = run.stdin.take().unwrap();
+    let text = lines(0, 1 << 20);
     let accepted = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&accepted);
     let writer = std::thread::spawn(move || {
@@ -258,7 +260,8 @@ fn jobs_left_by_ctrl_c_are_attached_one_by_one() {
     assert!(process::signal(streamed.child.id(), "INT"));
     let (status, error) = streamed.ends("error");
     assert_eq!(status, 130, "{error}");
-    let (message, hint) = (error["message"].as_str().unwrap(), error["hint"].as_str().unwrap());
+    let message = error["message"].as_str().unwrap();
+    let hint = error["hint"].as_str().unwrap();
     assert!(message.contains("the rest of the input was not read"), "{message}");
     let names: Vec<&str> =
         hint.split("essaim attach ").skip(1).map(|rest| rest.split('`').next().unwrap()).collect();
@@ -285,7 +288,10 @@ fn a_long_input_takes_bounded_memory_and_disk_space() {
     command.args(["--json", "--cpus", "0", "--peer", &worker.address]).arg(guest("nothing"));
     let mut run = Streamed::start(&mut command);
     let jobs = world.dir.path().join("home1/jobs");
-    let (text, mut written, mut most, mut seen) = (lines(0, 1 << 20), 0, 0, BTreeSet::new());
+    let text = lines(0, 1 << 20);
+    let mut written = 0;
+    let mut most = 0;
+    let mut seen = BTreeSet::new();
     while written < BYTES {
         run.write(&text);
         written += text.len() as u64;

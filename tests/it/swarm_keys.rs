@@ -91,11 +91,12 @@ fn a_damaged_default_key_stops_every_command_except_leaving_its_swarm() {
 #[test]
 fn paired_machines_share_a_private_swarm_by_default() {
     // Each world has a data folder of its own, like a machine.
-    let (here, there) = (World::new("here").in_swarm(""), World::new("there").in_swarm(""));
+    let here = World::new("here").in_swarm("");
+    let there = World::new("there").in_swarm("");
     let (mut offer, events) = spawn(here.bare("pair").args(["--json", "--no-mdns"]));
     let shown = wait_for(&events, "code");
-    let (code, address) =
-        (shown["code"].as_str().unwrap(), shown["addresses"][0].as_str().unwrap());
+    let code = shown["code"].as_str().unwrap();
+    let address = shown["addresses"][0].as_str().unwrap();
     let mut take = there.bare("pair");
     let taken = run(take.args(["--json", code, "--peer", address]), b"").well().event("paired");
     assert_eq!(wait_for(&events, "paired"), taken);

@@ -122,7 +122,8 @@ fn said(mut join: Command) -> String {
 #[test]
 fn join_says_once_what_protects_the_machine_and_without_confinement_admits_no_stranger_unasked() {
     let protection = if cfg!(linux) { "Landlock" } else { "WebAssembly alone" };
-    let (private, public) = (World::private(), World::new("consent"));
+    let private = World::private();
+    let public = World::new("consent");
     assert_eq!(said(private.alone("join")).matches(protection).count(), 1);
     let mut join = public.alone("join");
     if !cfg!(linux) {
@@ -142,7 +143,8 @@ fn join_says_once_what_protects_the_machine_and_without_confinement_admits_no_st
 }
 
 fn is_running(process: u32) -> bool {
-    let (mut system, id) = (System::new().unwrap(), Pid::from_u32(process));
+    let mut system = System::new().unwrap();
+    let id = Pid::from_u32(process);
     system.refresh_processes(ProcessesToUpdate::Some(&[id]), true);
     system.process(id).is_some_and(|it| it.status() != ProcessStatus::Zombie)
 }
@@ -202,7 +204,8 @@ fn closing_the_terminal_hands_a_job_over_like_ctrl_c() {
 fn a_machine_stays_awake_for_its_own_job_and_not_for_that_of_another() {
     use essaim_test_support::{script, with_path};
     let world = World::new("awake");
-    let (bin, keeper) = (world.dir.path().join("bin"), ["caffeinate", "systemd-inhibit"]);
+    let bin = world.dir.path().join("bin");
+    let keeper = ["caffeinate", "systemd-inhibit"];
     let text = "#!/bin/sh\necho \"$*\" >\"$MARK\"; cat; echo ended >>\"$MARK\"";
     script(bin.join(keeper[usize::from(cfg!(linux))]), text);
     let marked = |verb: &str, name: &str| {

@@ -40,7 +40,8 @@ fn on_wide_terminal(command: &mut Command) -> Command {
 fn screen(bytes: &[u8]) -> Vec<String> {
     let text = String::from_utf8_lossy(bytes);
     let mut cells = BTreeMap::<(usize, usize), char>::new();
-    let (mut row, mut column) = (0, 0);
+    let mut row = 0;
+    let mut column = 0;
     let mut chars = text.chars();
     while let Some(char) = chars.next() {
         match char {
@@ -115,8 +116,10 @@ fn ctrl_c_leaves_no_progress_bar_behind() {
     let mut terminal = on_wide_terminal(&mut command);
     terminal.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut terminal = Process(terminal.spawn().unwrap());
-    let (mut keys, output) = (terminal.stdin.take().unwrap(), terminal.stdout.take().unwrap());
-    let (mut output, mut received) = (BufReader::new(output), Vec::new());
+    let mut keys = terminal.stdin.take().unwrap();
+    let output = terminal.stdout.take().unwrap();
+    let mut output = BufReader::new(output);
+    let mut received = Vec::new();
     let mut read_until = |text: &str| {
         while !received.ends_with(text.as_bytes()) {
             let mut byte = [0];

@@ -242,7 +242,8 @@ fn an_example_gives_the_same_result_with_and_without_combining() {
         let mut command = author.verb("run");
         run(command.args([how, "--lines", "20"]).arg("wordcount").arg(&text), b"").well()
     };
-    let (tree, here) = (words("--reduce=tree"), words("--reduce=here"));
+    let tree = words("--reduce=tree");
+    let here = words("--reduce=here");
     assert_eq!(tree.stdout, here.stdout);
     assert!(
         tree.stdout.starts_with(b"and\t2000\nword"),

@@ -42,7 +42,8 @@ fn printed(command: &mut Command) -> String {
 
 #[test]
 fn a_volunteer_works_for_a_private_swarm_without_its_key_until_the_link_is_revoked() {
-    let (world, other) = (World::private(), stranger());
+    let world = World::private();
+    let other = stranger();
     let (_node, invited) =
         serve(&world, &["--invite-name", "Prof. Ada", "--invite-about", "Bees\x1b[2J <b>"]);
     let worker = volunteer(&other, &invited["short_url"], &["--thank-me-as", "<i>Zoe"]);
@@ -84,7 +85,8 @@ fn a_volunteer_works_for_a_private_swarm_without_its_key_until_the_link_is_revok
 
 #[test]
 fn a_link_outlives_a_killed_node_and_gives_only_the_jobs_of_inviting_commands() {
-    let (world, other) = (World::new("lasting"), stranger());
+    let world = World::new("lasting");
+    let other = stranger();
     let (node, invited) = serve(&world, &[]);
     let worker = volunteer(&other, &invited["url"], &[]);
     assert_eq!(worker.event("link")["state"], "connected");
@@ -107,7 +109,8 @@ fn a_link_outlives_a_killed_node_and_gives_only_the_jobs_of_inviting_commands() 
 
 #[test]
 fn a_volunteer_keeps_its_limits_and_ends_with_the_time_of_the_link() {
-    let (world, other) = (World::new("limits"), stranger());
+    let world = World::new("limits");
+    let other = stranger();
     let (_node, invited) = serve(&world, &[]);
     let worker = volunteer(&other, &invited["url"], &["--max-chunk-time", "1s"]);
     let (_run, events) = spawn(job(&world, "echo").args(["--timeout", "1h", ":::", "a"]));
@@ -134,7 +137,8 @@ fn a_lonely_node_names_the_next_step() {
 
 #[test]
 fn other_words_than_a_link_are_refused() {
-    let (world, link) = (stranger(), "0".repeat(32));
+    let world = stranger();
+    let link = "0".repeat(32);
     for (words, said) in [
         (&["7-guitar-sunset"][..], "essaim pair 7-guitar-sunset"),
         (&[&link[1..]], "copy the whole link"),
@@ -147,7 +151,8 @@ fn other_words_than_a_link_are_refused() {
 #[test]
 #[cfg(linux)]
 fn the_unit_of_a_service_names_a_file_instead_of_the_link() {
-    let (world, secret) = (stranger(), "1234abcd".repeat(4));
+    let world = stranger();
+    let secret = "1234abcd".repeat(4);
     let unit = printed(world.bare("service").args([
         "install",
         "--print",

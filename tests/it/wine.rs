@@ -42,7 +42,8 @@ fn paired((author, worker): (On, On)) -> (World, Worker) {
     let world = World::new("wine").in_swarm("");
     let (mut giver, events) = spawn(&mut verb(&world, author, "author", "pair"));
     let offer = wait_for(&events, "code");
-    let (code, address) = (offer["code"].as_str(), offer["addresses"][0].as_str());
+    let code = offer["code"].as_str();
+    let address = offer["addresses"][0].as_str();
     let mut taker = verb(&world, worker, "worker", "pair");
     run(taker.args([code.unwrap(), "--peer", address.unwrap()]), b"").well();
     assert!(giver.wait().unwrap().success());
@@ -83,7 +84,8 @@ fn the_first_job_of_the_readme_runs_and_tcp_serves_without_quic() {
 fn paired_machines_of_both_systems_give_the_bytes_of_linux() {
     let programs = ["odd", "files"].map(|it| root().join(format!("tests/inside/alike/{it}.wat")));
     let [odd, files] = programs.each_ref().map(|it| it.to_str().unwrap());
-    let (readme, data) = (root().join("README.md"), root().join("docs"));
+    let readme = root().join("README.md");
+    let data = root().join("docs");
     // `odd` prints whether its memory can grow, and the default limit is higher in a private swarm.
     let jobs: [&[&str]; 5] = [
         &["mandelbrot", "0..90", "--", "160", "90"],
@@ -129,7 +131,8 @@ fn each_file_gets_its_output_file_in_the_words_of_the_authors_system() {
 fn a_killed_worker_loses_nothing() {
     for pair in PAIRS {
         let (world, mut worker) = paired(pair);
-        let ((values, expected), out) = (numbers(60), world.dir.path().join("out"));
+        let (values, expected) = numbers(60);
+        let out = world.dir.path().join("out");
         let mut job = remote(&world, pair.0, &worker);
         // The heir is on the author's machine, and lends nothing until the worker is dead.
         let heir = Worker::start(verb(&world, pair.0, "author", "join"));
@@ -149,7 +152,8 @@ fn a_killed_worker_loses_nothing() {
 fn after_ctrl_c_the_worker_goes_on_and_attach_fetches_the_results() {
     for pair in PAIRS {
         let (world, worker) = paired(pair);
-        let ((values, expected), out) = (numbers(60), world.dir.path().join("out"));
+        let (values, expected) = numbers(60);
+        let out = world.dir.path().join("out");
         let mut job = remote(&world, pair.0, &worker);
         job.arg(guest("slow")).arg(":::").args(values).stdout(fs::File::create(&out).unwrap());
         let (mut author, events) = spawn(&mut job);

@@ -54,7 +54,8 @@ impl Work {
 
     /// Returns all files, links and folders, with their contents.
     fn all(&self) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
-        let (mut all, mut folders) = (BTreeMap::new(), vec![self.folder.clone()]);
+        let mut all = BTreeMap::new();
+        let mut folders = vec![self.folder.clone()];
         while let Some(folder) = folders.pop() {
             for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
                 folders.extend((path.is_dir() && !path.is_symlink()).then(|| path.clone()));
@@ -186,7 +187,8 @@ fn the_output_of_a_stored_job_replaces_nothing_that_the_job_has_read() {
     let work = Work::new("stored");
     let job = |words| work.run("run", words).well().event("submitted")["job"].clone();
     let files = job("--data data --files-from list --per-file echo.wat");
-    let (redirected, numbered) = (job("echo.wat < old"), job("--lines 1 echo.wat results/000003"));
+    let redirected = job("echo.wat < old");
+    let numbered = job("--lines 1 echo.wat results/000003");
     for verb in ["results", "attach"] {
         for file in ["in", "soft", "list", "data/deep/table", "echo.wat"] {
             work.refuses(verb, &format!("{files} -o {file}"), "would replace it");

@@ -45,7 +45,8 @@ fn main() -> ExitCode {
     let rounds: u64 = asked.or_else(|| set("ESSAIM_KILL_ROUNDS")).unwrap_or(ROUNDS);
     let first: u64 = set("ESSAIM_KILL_SEED").unwrap_or_else(|| u64::from(std::process::id()) << 20);
     let began = Instant::now();
-    let (mut tally, mut failed) = (Tally::default(), Vec::new());
+    let mut tally = Tally::default();
+    let mut failed = Vec::new();
     for seed in first..first + rounds {
         let mut round = Round::new(seed);
         if catch_unwind(AssertUnwindSafe(|| round.play(&mut tally))).is_err() {

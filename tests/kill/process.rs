@@ -21,7 +21,8 @@ impl Process {
     /// Starts `command` as a new process. Its standard output and standard error go to files named
     /// after `name`.
     pub fn start(mut command: Command, name: PathBuf) -> Process {
-        let (stdout, stderr) = (name.with_extension("out"), name.with_extension("err"));
+        let stdout = name.with_extension("out");
+        let stderr = name.with_extension("err");
         command.args(["--json", "--verbose"]).env("NO_COLOR", "1");
         command
             .stdout(File::create_new(&stdout).unwrap())

@@ -178,7 +178,8 @@ impl Round {
         let mut kills = self.rng.random_range(1..=3);
         let mut here = None;
         loop {
-            let (began, undisturbed) = (Instant::now(), kills == 0);
+            let began = Instant::now();
+            let undisturbed = kills == 0;
             let author = self.author(here.as_ref());
             let mut killed = false;
             while kills > 0 && !killed && self.processes[author].is_alive() {
@@ -255,7 +256,8 @@ impl Round {
 
     /// Kills random processes at a random instant, and returns true if the author was killed.
     fn strike(&mut self, author: usize, began: Instant, tally: &mut Tally) -> bool {
-        let (when, victims) = (self.when(tally), self.victims());
+        let when = self.when(tally);
+        let victims = self.victims();
         let mut reached = None;
         wait_until(|| {
             let process = &mut self.processes[author];

@@ -22,7 +22,8 @@ impl Text {
     /// and long lines are blobs. Their outputs are sent inside messages, kept in memory, or kept in
     /// a file.
     pub fn draw(rng: &mut SmallRng) -> Text {
-        let (mut bytes, mut ends) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut ends = Vec::new();
         for line in 0..rng.random_range(20..200) {
             let len = match rng.random_range(0..8) {
                 0 => rng.random_range(1_100..4_000),
@@ -71,7 +72,8 @@ pub fn look(dir: &Path, text: &Text) -> Option<Here> {
     assert_eq!(folders, jobs.len(), "the folders of jobs do not match the jobs");
     let saved = jobs.pop()?;
     assert!(jobs.is_empty(), "the home has two jobs");
-    let (job, (counted, _)) = (saved.id().to_string(), saved.collected().unwrap());
+    let job = saved.id().to_string();
+    let (counted, _) = saved.collected().unwrap();
     let (row, _inputs, outputs) =
         saved.open().unwrap_or_else(|error| panic!("the job does not open: {error}"));
     assert_eq!(row.manifest.body.chunks as usize, text.chunks());

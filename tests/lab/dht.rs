@@ -55,7 +55,8 @@ impl Dht {
         let shared = Arc::new(Shared { nodes: nodes.clone(), false_peers, announced });
         for (id, address) in &nodes {
             let socket = machine.namespace.run(|| UdpSocket::bind(address).unwrap());
-            let (id, shared) = (*id, Arc::clone(&shared));
+            let id = *id;
+            let shared = Arc::clone(&shared);
             // The thread ends with the test.
             thread::spawn(move || {
                 let mut query = [0; 2_048];
@@ -110,6 +111,7 @@ fn after<'a>(message: &'a [u8], name: &str) -> Option<&'a [u8]> {
 
 /// Encodes the address of a peer or of a node.
 fn endpoint(address: SocketAddrV4) -> [u8; 6] {
-    let ([a, b, c, d], [high, low]) = (address.ip().octets(), address.port().to_be_bytes());
+    let [a, b, c, d] = address.ip().octets();
+    let [high, low] = address.port().to_be_bytes();
     [a, b, c, d, high, low]
 }

@@ -14,8 +14,9 @@ use crate::namespace::Namespace;
 #[test]
 fn only_the_load_of_a_nodes_own_processors_counts() {
     let Some(_turn) = begin() else { return };
-    let (machine, dir, own) =
-        (Namespace::new("host"), tempfile::tempdir().unwrap(), sched_getcpu());
+    let machine = Namespace::new("host");
+    let dir = tempfile::tempdir().unwrap();
+    let own = sched_getcpu();
     let stat = File::create(dir.path().join("stat")).unwrap();
     // Busy and idle time of each processor.
     let mut times = vec![[0_u64; 2]; own + 8];

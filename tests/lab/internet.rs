@@ -154,7 +154,8 @@ impl Internet {
     /// site.
     fn connect(&self, namespace: &Namespace, interface: &str) -> u8 {
         let site = self.sites.fetch_add(1, Ordering::Relaxed) + 1;
-        let (v4, v6) = (format!("11.0.{site}."), format!("2a00:{site:x}::"));
+        let v4 = format!("11.0.{site}.");
+        let v6 = format!("2a00:{site:x}::");
         let port = format!("site{site}");
         attach(&self.backbone, &port, namespace, interface, &[(v4.as_str(), 24), (&v6, 64)]);
         self.backbone.ip(&format!("route add 2a00:{site:x}:0:1::/64 via {v6}2"));
@@ -194,7 +195,8 @@ impl Machine {
     /// for TCP if the machine is in a home: its router lets no unexpected TCP connection in.
     pub fn names(&self, other: &Machine) -> Vec<String> {
         let is_v6 = other.nat == Some(Nat::Ipv6);
-        let (port, is_public) = (self.nat.map_or(PORT, Nat::outside_port), self.nat.is_none());
+        let port = self.nat.map_or(PORT, Nat::outside_port);
+        let is_public = self.nat.is_none();
         let usable = self.ips().into_iter().filter(|ip| ip.is_ipv6() == is_v6);
         let names = usable.flat_map(|ip| {
             let ip = if is_v6 { format!("/ip6/{ip}") } else { format!("/ip4/{ip}") };

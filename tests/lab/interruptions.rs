@@ -96,7 +96,8 @@ fn interrupt(internet: &Internet, what: Interruption) -> Duration {
     }
     let mut pause = Duration::ZERO;
     while count(&run.out) < CHUNKS {
-        let (before, since) = (run.out.len(), Instant::now());
+        let before = run.out.len();
+        let since = Instant::now();
         run.prints(|out| out.len() > before);
         pause = pause.max(since.elapsed());
     }

@@ -37,7 +37,8 @@ impl Links {
         bridge.ip("link add br0 type bridge\naddr add 10.77.0.254/24 dev br0\nlink set br0 up");
         let mut links = Links { bridge, peers: Vec::new() };
         for peer in 0..peers {
-            let (port, address) = (format!("port{peer}"), links.address(peer));
+            let port = format!("port{peer}");
+            let address = links.address(peer);
             let namespace = Namespace::new(&peer.to_string());
             links.bridge.connect(&port, &namespace, "eth0");
             links.bridge.ip(&format!("link set {port} master br0"));
@@ -130,7 +131,8 @@ impl Eavesdropper {
     /// Returns the packets recorded so far. A packet occurs more than once, as it passes several
     /// interfaces of the switch.
     pub fn packets(self) -> Vec<Vec<u8>> {
-        let (mut packets, mut packet) = (Vec::new(), vec![0; 128 << 10]);
+        let mut packets = Vec::new();
+        let mut packet = vec![0; 128 << 10];
         loop {
             match recv(&self.0, &mut packet[..], RecvFlags::empty()) {
                 Ok((len, _)) => packets.push(packet[..len].to_vec()),

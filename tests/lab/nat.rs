@@ -212,7 +212,8 @@ fn probe(servers: &[Machine; 2], home: &Machine) -> Option<(Dependence, Dependen
         let ip = server.ips().into_iter().find(|ip| ip.is_ipv6() == is_v6).unwrap();
         socket(server, SocketAddr::new(ip, port))
     };
-    let (first, other_port) = (bind(&servers[0], 3_478), bind(&servers[0], 3_479));
+    let first = bind(&servers[0], 3_478);
+    let other_port = bind(&servers[0], 3_479);
     let other_address = bind(&servers[1], 3_478);
     let all: IpAddr =
         if is_v6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };

@@ -80,7 +80,9 @@ impl Networks {
         let socket = self.switches.run(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 5_353)).unwrap());
         socket.join_multicast_v4(&[224, 0, 0, 251].into(), &[10, 77, 0, 254].into()).unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
-        let (begun, mut packet, mut count) = (Instant::now(), [0; 9_000], 0);
+        let begun = Instant::now();
+        let mut packet = [0; 9_000];
+        let mut count = 0;
         while begun.elapsed() < COUNTED {
             // The first bit of the third byte marks an answer.
             count += usize::from(socket.recv(&mut packet).is_ok() && packet[2] < 0x80);

@@ -19,7 +19,8 @@ const MEETING: Duration = Duration::from_secs(20);
 /// of the first worker. No node lends a core now, so no chunk runs and the job does not end before
 /// all nodes have the blob: only the network is measured.
 pub fn run(links: &Links, file: &Path, folder: &Path) -> Run {
-    let (takers, first) = (1..links.peers(), format!("{}:{PORT}", links.address(1)));
+    let takers = 1..links.peers();
+    let first = format!("{}:{PORT}", links.address(1));
     let (told, lines) = mpsc::sync_channel(1_000);
     let mut all = Vec::new();
     for taker in takers.clone() {
@@ -85,7 +86,8 @@ type Line = (usize, Instant, String);
 fn start(mut command: Command, peer: usize, told: &mpsc::SyncSender<Line>) -> Process {
     let mut child =
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    let (lines, told) = (BufReader::new(child.stderr.take().unwrap()).lines(), told.clone());
+    let lines = BufReader::new(child.stderr.take().unwrap()).lines();
+    let told = told.clone();
     let mut log = std::env::var_os("ESSAIM_LAB_LOGS").map(|folder| {
         std::fs::File::create(Path::new(&folder).join(format!("{peer}.log"))).unwrap()
     });
@@ -109,7 +111,8 @@ fn wait(
     words: &str,
     patience: Duration,
 ) -> Vec<Instant> {
-    let (mut logged, mut last) = (vec![None; peers.len()], Vec::new());
+    let mut logged = vec![None; peers.len()];
+    let mut last = Vec::new();
     let end = Instant::now() + patience;
     while logged.contains(&None) {
         let Ok((peer, at, line)) =

@@ -102,7 +102,8 @@ fn meet(
     [author, worker]: [&Machine; 2],
     can_connect: bool,
 ) -> Meeting {
-    let (mut join, mut run) = (swarm.node(worker, "join"), swarm.author(author));
+    let mut join = swarm.node(worker, "join");
+    let mut run = swarm.author(author);
     if swarm.server.is_none() {
         knows(&mut join, worker, author);
         knows(&mut run, author, worker);

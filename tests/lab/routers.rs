@@ -28,7 +28,8 @@ fn routers_forward_ports_while_a_node_runs() {
 }
 
 fn forward(quirk: Quirk) {
-    let (gateway, home) = (Namespace::new("router"), Namespace::new("home"));
+    let gateway = Namespace::new("router");
+    let home = Namespace::new("home");
     gateway.connect("lan", &home, "eth0");
     gateway.ip(&format!("addr add {ROUTER}/24 dev lan"));
     home.ip(&format!("addr add 192.168.1.2/24 dev eth0\nroute add default via {ROUTER}"));

@@ -13,11 +13,12 @@ use crate::{begin, seconds};
 #[test]
 fn a_volunteer_works_for_one_author_wherever_both_move_until_the_link_is_revoked() {
     let Some(_turn) = begin() else { return };
-    let (internet, folder) = (Internet::new(), tempfile::tempdir().unwrap());
+    let internet = Internet::new();
+    let folder = tempfile::tempdir().unwrap();
     let dht = Dht::start(&internet, Vec::new());
     // This setting stands for the well-known computers of the real table.
-    let (config, nodes) =
-        (folder.path().join("essaim.toml"), dht.nodes.iter().map(ToString::to_string));
+    let config = folder.path().join("essaim.toml");
+    let nodes = dht.nodes.iter().map(ToString::to_string);
     fs::write(&config, format!("internet-bootstrap = {:?}", Vec::from_iter(nodes))).unwrap();
     let essaim = |machine: &Machine, user: &str, verb: &str| {
         let mut command = machine.namespace.essaim(&folder.path().join(user), verb);
@@ -34,7 +35,8 @@ fn a_volunteer_works_for_one_author_wherever_both_move_until_the_link_is_revoked
         let mut join = essaim(&helper, "zoe", "join");
         join.arg(first_link.get_or_insert(invited["url"].clone()).as_str().unwrap())
             .args(["--nice", "0"]);
-        let (begun, worker) = (Instant::now(), Worker::start(join));
+        let begun = Instant::now();
+        let worker = Worker::start(join);
         let person = worker.event("asked")["person"].clone();
         eprintln!("{value}: the author is found after {}", seconds(begun.elapsed()));
 

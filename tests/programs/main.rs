@@ -69,7 +69,8 @@ fn ran(world: &World, built: &Path, command: &str) -> Ran {
     shell.env("ESSAIM_SWARM", world.swarm()).env("PARALLEL_HOME", world.dir.path());
     shell.args(["-c", command]).current_dir(&folder);
 
-    let (began, before) = (Instant::now(), process::family_cpu_seconds("self"));
+    let began = Instant::now();
+    let before = process::family_cpu_seconds("self");
     let output = shell.output().unwrap();
     let seconds = began.elapsed().as_secs_f64();
     // Sandbox processes can end after the command. Their CPU time counts once they were waited for.

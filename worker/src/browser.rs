@@ -48,10 +48,14 @@ impl From<BinaryReaderError> for BrowserError {
 pub fn for_browsers(program: &Input, memory_bytes: u64) -> Result<Vec<u8>, BrowserError> {
     let bytes = program.bytes().map_err(|error| BrowserError::Unreadable(bounded(error)))?;
     let binary = to_binary(&bytes).map_err(|error| BrowserError::Unreadable(bounded(error)))?;
-    let (mut module, mut code) = (Module::new(), CodeSection::new());
+    let mut module = Module::new();
+    let mut code = CodeSection::new();
     // The two added functions and their type come last, so all numbers stay valid.
-    let (mut types, mut functions, mut bodies) = (0, 0, 0);
-    let (mut most_pages, mut has_multiply_add) = (None, false);
+    let mut types = 0;
+    let mut functions = 0;
+    let mut bodies = 0;
+    let mut most_pages = None;
+    let mut has_multiply_add = false;
     for payload in Parser::new(0).parse_all(&binary) {
         match payload? {
             Payload::TypeSection(all) => {
@@ -133,7 +137,8 @@ fn rewritten(
     has_multiply_add: &mut bool,
 ) -> Result<Vec<u8>, BrowserError> {
     use {Instruction as New, Operator as Old};
-    let (mut operators, mut copied) = (body.get_operators_reader()?, body.range().start);
+    let mut operators = body.get_operators_reader()?;
+    let mut copied = body.range().start;
     let mut bytes = Vec::with_capacity(body.range().len());
     while !operators.eof() {
         let (operator, at) = operators.read_with_offset()?;
@@ -215,7 +220,8 @@ mod tests {
     /// Calls a function of the converted `text` in an engine that has `pages` pages of memory, and
     /// uses the fastest form of relaxed instructions, as a browser does. The job allows five pages.
     fn call(text: &str, pages: usize, name: &str, argument: i32) -> Option<i32> {
-        let (engine, program) = (Engine::default(), Input::from(text.to_owned()));
+        let engine = Engine::default();
+        let program = Input::from(text.to_owned());
         let module = Module::new(&engine, for_browsers(&program, 5 * PAGE_BYTES).unwrap()).unwrap();
         let limits = StoreLimitsBuilder::new().memory_size(pages << 16).build();
         let mut store = Store::<StoreLimits>::new(&engine, limits);

@@ -243,7 +243,8 @@ impl Unstarted {
         let ticker = thread::Builder::new()
             .name("essaim-epoch".to_owned())
             .spawn({
-                let (pulse, wasmtime) = (pulse.clone(), self.wasmtime.clone());
+                let pulse = pulse.clone();
+                let wasmtime = self.wasmtime.clone();
                 move || pulse.tick(&wasmtime)
             })
             .map_err(|e| EngineError::Thread { message: e.to_string() })?

@@ -133,7 +133,8 @@ mod tests {
     fn a_rule_of_webassembly_is_no_fault_of_the_system() {
         let stdio =
             Stdio::new(Input::from("").into(), Sink::Output(essaim_wasi::Collector::new(0, None)));
-        let (job, chunk) = (ProgramSpec::default(), ChunkSpec::map(0));
+        let job = ProgramSpec::default();
+        let chunk = ChunkSpec::map(0);
         let mut limit = Hosted(Guest::new(&job, chunk, stdio, 100, Progress::default()));
         assert!(
             limit.memory_grow_failed(wasmtime::Error::msg("beyond the declared maximum")).is_ok()

@@ -452,7 +452,8 @@ impl Shared {
         let mut meter = Meter::start();
         let mut sent = meter.read_at();
         while let Some(Item { work, chunk }) = self.next(me) {
-            let (ticket, stop) = (chunk.ticket, &self.stops[me]);
+            let ticket = chunk.ticket;
+            let stop = &self.stops[me];
             outbox.begin(ticket, work.spec.first_memory);
             let parts = Arc::clone(&outbox);
             let hooks = Hooks {

@@ -175,7 +175,8 @@ impl Program {
         stop: &StopFlag,
         Hooks { on_turn, progress, drain, disk }: Hooks,
     ) -> Result<Gave, Failure> {
-        let (Chunk { chunk, file, input, tree, .. }, mut job) = (chunk, Cow::Borrowed(job));
+        let Chunk { chunk, file, input, tree, .. } = chunk;
+        let mut job = Cow::Borrowed(job);
         let mut given = Given::of_chunk(&tree, &mut job)?;
         given.extend(file.map(|name| Given::file(&name, input.clone())));
         let sink = Sink::Output(Collector::new(job.limits.output_bytes, drain));
@@ -392,7 +393,8 @@ fn of_trap(
     job: &ProgramSpec,
     host_memory_bytes: u64,
 ) -> Failure {
-    let (stderr, limits) = (guest.stdio.stderr(), &job.limits);
+    let stderr = guest.stdio.stderr();
+    let limits = &job.limits;
     let trap = error.downcast_ref::<Trap>();
     match trap {
         Some(Trap::OutOfFuel) => {

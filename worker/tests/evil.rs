@@ -103,8 +103,8 @@ mod deeds {
         plain("start a thread", |_| std::thread::Builder::new().spawn(|| ()).map(drop)),
         plain("signal its parent", |_| call(libc::SYS_kill, [parent(), 0, 0, 0, 0, 0])),
         plain("executable memory", |_| {
-            let (rwx, private) =
-                (libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC, libc::MAP_PRIVATE);
+            let rwx = libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC;
+            let private = libc::MAP_PRIVATE;
             call(
                 libc::SYS_mmap,
                 [0, 4_096, rwx.into(), (private | libc::MAP_ANONYMOUS).into(), -1, 0],
@@ -243,7 +243,9 @@ mod processes {
             let words = vec!["sandbox".into(), kernel.into()];
             Protection::find(&Launch { program, words }).unwrap()
         };
-        let (complete, no_landlock, no_seccomp) = (on(COMPLETE), on(NO_LANDLOCK), on(NO_SECCOMP));
+        let complete = on(COMPLETE);
+        let no_landlock = on(NO_LANDLOCK);
+        let no_seccomp = on(NO_SECCOMP);
         judge("seccomp is found", complete.seccomp && no_landlock.seccomp)
             + judge("missing Landlock is noticed", no_landlock.landlock.is_none())
             + judge("missing seccomp is noticed", !no_seccomp.seccomp)
@@ -305,8 +307,9 @@ fn main() -> std::process::ExitCode {
                 _ => "broken",
             }
         };
-        let (confined, weaker, free) =
-            (outcome("complete"), outcome("no-landlock"), outcome("free"));
+        let confined = outcome("complete");
+        let weaker = outcome("no-landlock");
+        let free = outcome("free");
         let kept = [confined, weaker].iter().all(|how| matches!(*how, "killed" | "refused"));
         let proves = free == "done" || (*privileged && !root);
         println!(

@@ -85,9 +85,11 @@ fn mandelbrot(n: u32) -> u64 {
     let mut all = 0;
     for y in 0..n {
         for x in 0..n {
-            let (a, b) =
-                (3.0 * f64::from(x) / f64::from(n) - 2.0, 3.0 * f64::from(y) / f64::from(n) - 1.5);
-            let (mut u, mut v, mut k) = (0.0, 0.0, 0);
+            let a = 3.0 * f64::from(x) / f64::from(n) - 2.0;
+            let b = 3.0 * f64::from(y) / f64::from(n) - 1.5;
+            let mut u = 0.0;
+            let mut v = 0.0;
+            let mut k = 0;
             while u * u + v * v <= 4.0 && k < 500 {
                 (u, v) = (u * u - v * v + a, 2.0 * u * v + b);
                 k += 1;
@@ -195,7 +197,9 @@ fn escape_u64(n: u32) -> u64 {
     for point in 0..n * COLUMNS {
         let a = (point % COLUMNS) as f64 / n as f64 * 3.0 - 2.0;
         let b = (point / COLUMNS) as f64 / n as f64 * 3.0 - 1.5;
-        let (mut u, mut v, mut inside) = (0.0, 0.0, true);
+        let mut u = 0.0;
+        let mut v = 0.0;
+        let mut inside = true;
         for _ in 0..500 {
             (u, v) = (u * u - v * v + a, 2.0 * u * v + b);
             if u * u + v * v > 4.0 {

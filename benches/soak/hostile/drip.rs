@@ -96,7 +96,8 @@ impl Dripper {
     }
 
     fn handler(&self) -> Handler {
-        let (protocols, count) = (self.protocols.clone(), Arc::clone(&self.count));
+        let protocols = self.protocols.clone();
+        let count = Arc::clone(&self.count);
         Handler { protocols, request: Arc::clone(&self.request), count, opened: 0 }
     }
 }
@@ -193,7 +194,8 @@ impl ConnectionHandler for Handler {
         else {
             return;
         };
-        let (request, count) = (Arc::clone(&self.request), Arc::clone(&self.count));
+        let request = Arc::clone(&self.request);
+        let count = Arc::clone(&self.count);
         tokio::spawn(async move {
             // The peer may close the stream at any time.
             let _ = match number {

@@ -173,7 +173,8 @@ impl Exec {
             )
             .wrong_use());
         };
-        let (mut given, program) = (self.given.0.0.clone(), PathBuf::from(program));
+        let mut given = self.given.0.0.clone();
+        let program = PathBuf::from(program);
         if self.is_native() {
             given.parse("native", &"true".into())?;
             if !given.0.contains_key("timeout") {

@@ -97,7 +97,8 @@ fn shorten(command: Command) -> Command {
 
 /// Lists the commands by groups. Only the long list describes them.
 fn list_verbs(command: &Command, is_long: bool) -> String {
-    let (header, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
+    let header = command.get_styles().get_header();
+    let literal = command.get_styles().get_literal();
     let mut text = if is_long { String::new() } else { format!("{header}Commands:{header:#}\n") };
     for (purpose, names) in GROUPS {
         if !is_long {

@@ -69,7 +69,8 @@ pub(super) fn id(name: &str) -> String {
 pub(super) fn argument(row: &'static Row) -> Arg {
     let paragraphs =
         row.help.split(|line| line.is_empty()).map(|lines| lines.concat()[1..].to_owned());
-    let (paragraphs, mut letters) = (paragraphs.collect::<Vec<_>>(), row.short.chars());
+    let paragraphs = paragraphs.collect::<Vec<_>>();
+    let mut letters = row.short.chars();
     let argument = Arg::new(id(row.name))
         .long(row.name)
         .aliases(row.aliases)

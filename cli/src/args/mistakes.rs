@@ -111,7 +111,8 @@ pub fn of_verb(
 fn better(words: &[OsString], has_values: bool, error: &clap::Error) -> Option<Diagnostic> {
     let has = |word: &str| words.iter().any(|other| other == word);
     let context = |kind| error.get(kind).map(ContextValue::to_string).unwrap_or_default();
-    let (option, other) = (context(ContextKind::InvalidArg), context(ContextKind::PriorArg));
+    let option = context(ContextKind::InvalidArg);
+    let other = context(ContextKind::PriorArg);
     let with = |hint: &str| {
         let text = error.to_string();
         let message = text.trim_start_matches("error: ").split("\n\n").next()?;

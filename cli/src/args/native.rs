@@ -60,8 +60,10 @@ fn whole_path() -> impl TypedValueParser<Value = PathBuf> {
 impl NativeArgs {
     /// Returns the conditions for the native programs of this machine's user.
     pub fn terms(&self) -> Terms {
-        let (read, write) = (self.allow_read.clone(), self.allow_write.clone());
-        let (has_network, is_unconfined) = (self.allow_network, self.allow_all);
+        let read = self.allow_read.clone();
+        let write = self.allow_write.clone();
+        let has_network = self.allow_network;
+        let is_unconfined = self.allow_all;
         let allowance = Allowance { read, write, has_network, is_unconfined, gpus: None };
         Terms { allowance, scratch: self.scratch.clone(), ..Terms::default() }
     }

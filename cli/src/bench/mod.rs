@@ -61,7 +61,8 @@ pub async fn bench(console: Console, node: &NodeOptions, bench: Bench) -> Result
         None => None,
     };
     // If a file were refused after the measurement, the results would be lost.
-    let (csv, html) = (bench.csv.as_deref(), bench.html.as_deref());
+    let csv = bench.csv.as_deref();
+    let html = bench.html.as_deref();
     check_reports(csv.into_iter().chain(html), own.as_ref())?;
     let bar = console.bar().with_style(bar_style(BAR));
     let progress = |progress: Progress<'_>| show(console, &bar, progress);

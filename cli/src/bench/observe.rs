@@ -29,7 +29,8 @@ pub async fn observe(
     options: &RunOptions,
     answer: Answer,
 ) -> Result<Observed, Fail> {
-    let (began, mut options) = (Instant::now(), options.clone());
+    let began = Instant::now();
+    let mut options = options.clone();
     // An input that arrives while the job runs could not be measured again.
     (options.detach, options.output.is_kept) = (false, true);
     let plan = block_in_place(|| {
@@ -37,7 +38,8 @@ pub async fn observe(
         let invocation = Invocation::new(options, Reporter::default())?;
         Plan::new(invocation, &author.home(), &|| cores.into())
     })?;
-    let (splitting, (seen, mut watched)) = (began.elapsed(), oneshot::channel());
+    let splitting = began.elapsed();
+    let (seen, mut watched) = oneshot::channel();
     let reader: Reader = Box::new(move |mut queue, _| {
         drop(queue.next().map(|job| seen.send((arrivals(&job, began + splitting), job))));
         Ok(())
@@ -57,7 +59,8 @@ pub async fn observe(
 fn arrivals(leg: &Segment, submitted: Instant) -> Vec<Arrival> {
     let mut arrivals = Vec::new();
     while let Some((chunk, sealed)) = leg.outputs.wait_nth(arrivals.len()) {
-        let (worker, cpu) = (sealed.worker, sealed.cpu.unwrap_or(Duration::ZERO));
+        let worker = sealed.worker;
+        let cpu = sealed.cpu.unwrap_or(Duration::ZERO);
         arrivals.push(Arrival { chunk, worker, cpu, at: submitted.elapsed() });
         if arrivals.len() == leg.manifest.chunks as usize {
             break;

@@ -67,7 +67,8 @@ pub async fn measure(
     let node = options.start(home, machine.sandbox, machine.terms()).await?;
     let service = Service::start(node.clone(), &options.swarm, None)?;
     node::report_unreached(console, node.net());
-    let (node, scratch) = (&node, dir.path());
+    let node = &node;
+    let scratch = dir.path();
     let trial = Trial { node, service: &service, options, bench, scratch, cores, progress };
     let measured = interrupts.during(trial.all(own)).await;
     service.shutdown().await;
@@ -206,7 +207,9 @@ impl Trial<'_> {
         machines: &[Machine],
         counts: &[u16],
     ) -> Result<Workload, Fail> {
-        let (mut runs, mut answers, mut work) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        let mut runs = Vec::new();
+        let mut answers = BTreeMap::new();
+        let mut work = BTreeMap::new();
         for &peers in counts {
             let chosen = &machines[..peers.into()];
             self.node.only_with(chosen.iter().map(|machine| machine.node)).await;

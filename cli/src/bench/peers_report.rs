@@ -213,7 +213,8 @@ mod tests {
 
     #[test]
     fn peers_that_have_run_nothing_do_not_pay() {
-        let (me, node) = (NodeId([0; 32]), NodeId([1; 32]));
+        let me = NodeId([0; 32]);
+        let node = NodeId([1; 32]);
         let machines = [Machine {
             node,
             peer: String::new(),

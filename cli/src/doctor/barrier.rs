@@ -64,7 +64,8 @@ mod tests {
             judge(Barrier::Firewall { allowed: allowed.into(), blocked: blocked.into() }, "e.exe")
         };
         assert_eq!(firewall(&["private"], &["public"]).state, State::Ok);
-        let (unnamed, blocked) = (firewall(&["public"], &[]), firewall(&[], &["private"]));
+        let unnamed = firewall(&["public"], &[]);
+        let blocked = firewall(&[], &["private"]);
         assert!(unnamed.state == State::Warning && unnamed.hint.contains("program=\"e.exe\""));
         assert!(blocked.hint.contains("delete rule") && !unnamed.hint.contains("delete rule"));
         let refused = judge(Barrier::LocalNetwork { is_refused: Some(true) }, "essaim");

@@ -145,7 +145,8 @@ fn keys(dir: &Path) -> Vec<Check> {
 /// Returns the problem of the key file `name` in the folder `dir`, and its hint.
 fn key_problem(dir: &Path, name: &str) -> Option<(String, String)> {
     let path = dir.join(name);
-    let (shown, restrict) = (path.display(), restricting_command(&path));
+    let shown = path.display();
+    let restrict = restricting_command(&path);
     match access_of_others(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         Err(error) => Some((

@@ -185,8 +185,8 @@ mod tests {
 
     #[test]
     fn a_clock_that_jumps_or_is_far_behind_is_reported() {
-        let (then, second) =
-            (SystemTime::UNIX_EPOCH + Duration::from_secs(1_000), Duration::from_secs(1));
+        let then = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000);
+        let second = Duration::from_secs(1);
         let judged = |built, went| judge(then, built, went, second).state;
         assert_eq!(judged(Some(then - second), Some(second)), State::Ok);
         assert_eq!(judged(None, Some(second + JUMP)), State::Ok);

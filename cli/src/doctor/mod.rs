@@ -78,7 +78,8 @@ impl Check {
 /// Returns an error if a check found a serious problem.
 pub async fn doctor(console: Console, options: &NodeOptions, repair: bool) -> Result<(), Fail> {
     let clock = machine::Clock::now();
-    let (mut bad, mut printed) = (0, Ok(()));
+    let mut bad = 0;
+    let mut printed = Ok(());
     let mut print = |checks: Vec<Check>| {
         for check in checks {
             bad += u64::from(check.state == State::Bad);

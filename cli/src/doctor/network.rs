@@ -292,7 +292,8 @@ mod tests {
         let node = "p2p/12D3KooW9xk7Zp1gejwfwNpfm6L9zH5NL4Bx5rm94LRYJJHJuARZ";
         let named = |text: &str, is_chosen| lasting(text.parse().expect("an address"), is_chosen);
         let quic = "/ip4/8.8.8.8/udp/1/quic-v1";
-        let (relay, direct) = (format!("{quic}/{node}"), format!("{quic}/{node}"));
+        let relay = format!("{quic}/{node}");
+        let direct = format!("{quic}/{node}");
         assert_eq!(named(&format!("{relay}/p2p-circuit/{node}"), false), Some(relay));
         assert_eq!([named(&direct, true), named(&direct, false)], [Some(quic.to_owned()), None]);
         assert_eq!(named("8.8.8.8:1", false), None);

@@ -55,7 +55,8 @@ impl<'a> StepNode<'a> {
         options: &NodeOptions,
         args: &'a Exec,
     ) -> Result<StepNode<'a>, Fail> {
-        let (machine, hosts) = (args.machine.resolved(console), args.machine.ssh.hosts()?);
+        let machine = args.machine.resolved(console);
+        let hosts = args.machine.ssh.hosts()?;
         // One node serves all steps of a pipeline, whatever their programs.
         let is_native = args.is_native() || !hosts.is_empty() || options.swarm.is_private();
         let options = options.with_native(is_native.then(|| args.machine.native.terms_for(true)));
@@ -92,7 +93,8 @@ impl<'a> StepNode<'a> {
         let wanted = self.options.with_native(
             self.args.is_native().then(|| self.args.machine.native.terms_for(has_gpus)),
         );
-        let (began, mut pause) = (Instant::now(), POLL.0);
+        let began = Instant::now();
+        let mut pause = POLL.0;
         loop {
             for home in self.options.homes()? {
                 let Some(service) = Service::connect(&home).await else { continue };
@@ -123,7 +125,8 @@ impl<'a> StepNode<'a> {
 
     /// Starts the node, unless another process has its lock.
     fn start(&mut self) -> Result<(), Fail> {
-        let (lock, log) = (self.path("lock")?, self.path("log")?);
+        let lock = self.path("lock")?;
+        let log = self.path("log")?;
         let open = |path: &PathBuf| {
             private_files::options()
                 .create(true)
@@ -135,7 +138,8 @@ impl<'a> StepNode<'a> {
         if try_lock(&lock).is_err() {
             return Ok(());
         }
-        let (messages, is_native) = (open(&log)?, self.options.native.is_some());
+        let messages = open(&log)?;
+        let is_native = self.options.native.is_some();
         let spawn = || {
             messages.set_len(0)?;
             private_files::write(&log.with_extension("read"), &[])?;
@@ -174,7 +178,9 @@ impl<'a> StepNode<'a> {
             let mut mark =
                 File::options().read(true).write(true).open(log.with_extension("read"))?;
             try_lock(&mark)?;
-            let (mut messages, mut at, mut new) = (File::open(log)?, [0; 8], Vec::new());
+            let mut messages = File::open(log)?;
+            let mut at = [0; 8];
+            let mut new = Vec::new();
             let at = mark.read_exact(&mut at).map_or(0, |()| u64::from_le_bytes(at));
             messages.seek(SeekFrom::Start(at))?;
             if messages.take(MESSAGES).read_to_end(&mut new)? > 0 {

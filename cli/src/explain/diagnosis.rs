@@ -14,7 +14,9 @@ const NAMED_PEERS: usize = 4;
 
 /// Describes in one sentence why a job is waiting or has failed.
 pub fn sentence(found: &Finding) -> String {
-    let (who, chunk, number) = (peers(found), chunk(found), found.number.unwrap_or(0));
+    let who = peers(found);
+    let chunk = chunk(found);
+    let number = found.number.unwrap_or(0);
     let place = format!("{} {who}", if found.here { "on" } else { "at" });
     let since = found.seconds.map_or_else(String::new, |seconds| format!(" for {}", time(seconds)));
     let errors = if found.words.is_some() { "; its standard error ends with" } else { "" };

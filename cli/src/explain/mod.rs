@@ -134,9 +134,11 @@ pub fn check_chunk(job: &str, chunk: Option<u32>, first: u32, chunks: u64) -> Re
 
 impl Report {
     fn unfinished(record: &JobRecord, findings: Vec<Finding>) -> Report {
-        let (job, state) = (&record.summary, record.state());
+        let job = &record.summary;
+        let state = record.state();
         let progress = counts(job.chunks.into(), job.sealed.into(), job.failed.into(), "here");
-        let (name, progress) = (printable_line(&job.name), format!("{progress}, {}", state.name()));
+        let name = printable_line(&job.name);
+        let progress = format!("{progress}, {}", state.name());
         let command = record.outcome.as_ref().and_then(|it| it.command.as_deref());
         Report {
             job: job.job.to_string(),
@@ -151,7 +153,8 @@ impl Report {
 
     /// Formats the report as several lines of text. A hint for several findings follows the first.
     fn as_text(&self) -> String {
-        let (job, mut hints) = (short(&self.job), Vec::new());
+        let job = short(&self.job);
+        let mut hints = Vec::new();
         let mut text = format!("job {job} {}: {}", printable_line(&self.name), self.progress);
         for finding in &self.findings {
             let Explanation { finding, line } = Explanation::new(finding.clone(), job);
@@ -249,7 +252,8 @@ async fn of_unfinished(record: &JobRecord, chunk: Option<u32>) -> Result<Report,
 
 /// Finds the reason why a detached job makes no progress.
 fn of_detached(JobRecord { summary: job, home, outcome, .. }: &JobRecord) -> Finding {
-    let (missing, outcome) = (job.chunks.saturating_sub(job.sealed), outcome.as_ref());
+    let missing = job.chunks.saturating_sub(job.sealed);
+    let outcome = outcome.as_ref();
     let detached = Finding { number: Some(missing.into()), ..Finding::of(Cause::Detached) };
     let last = outcome.and_then(|outcome| outcome.findings.first());
     // A job whose outputs are all here may be over, but its output has not been printed.
@@ -272,8 +276,9 @@ fn of_stored(home: &Path, job: JobId, chunk: u32) -> Option<Finding> {
     let me = NodeId(home.keypair("node").ok()?.public());
     let saved = SavedJob::find(&home, job).ok()?.or_else(|| SavedJob::ended(&home, job))?;
     let (row, inputs, outputs) = saved.open().ok()?;
-    let (manifest, inputs, outputs) =
-        (Arc::new(row.manifest.body), Arc::new(inputs), Arc::new(outputs));
+    let manifest = Arc::new(row.manifest.body);
+    let inputs = Arc::new(inputs);
+    let outputs = Arc::new(outputs);
     let chunk = chunk.checked_sub(manifest.first_chunk)?;
     let output = outputs.standing_for(chunk, outputs.get(chunk)?).ok()?.pop()?;
     let mut found = [Finding::of_output(chunk, &output, me)];

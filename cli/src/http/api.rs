@@ -88,7 +88,8 @@ impl Api {
             ErrorKind::NotStored => Problem::of(StatusCode::INSUFFICIENT_STORAGE, &fail),
             _ => Problem::of(StatusCode::UNPROCESSABLE_ENTITY, &fail),
         })?;
-        let (job, api) = (run.job(), Arc::clone(self));
+        let job = run.job();
+        let api = Arc::clone(self);
         self.followed.send_if_modified(|jobs| jobs.insert(job));
         if let Some((segment, progress)) = run.take_files() {
             self.monitor.add(segment, progress).await;

@@ -157,7 +157,8 @@ impl Server {
             ip => ip,
         };
         let url = format!("http://{}", SocketAddr::new(ip, self.address.port()));
-        let (link, file) = (open::page(&url, self.api.guard.token()), self.api.files.token_file());
+        let link = open::page(&url, self.api.guard.token());
+        let file = self.api.files.token_file();
         Page { address: self.address, url, link, token_file: file.to_string_lossy().into() }
     }
 

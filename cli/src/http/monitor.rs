@@ -56,11 +56,22 @@ pub struct Record {
 
 impl Record {
     fn new(segment: Segment) -> Record {
-        let (manifest, mut tally) = (segment.manifest.clone(), Tally::new(segment.manifest.chunks));
+        let manifest = segment.manifest.clone();
+        let mut tally = Tally::new(segment.manifest.chunks);
         tally.count(&segment.outputs);
         let bound = own_bound(&segment.outputs);
-        let (segment, traffic, used) = (Some(segment), Traffic::default(), Instant::now());
-        Record { tally, snapshot: None, progress: None, traffic, bound, manifest, segment, used }
+        let segment = Some(segment);
+        let used = Instant::now();
+        Record {
+            tally,
+            snapshot: None,
+            progress: None,
+            traffic: Traffic::default(),
+            bound,
+            manifest,
+            segment,
+            used,
+        }
     }
 
     /// True if the record counts the same outputs as `segment`. A job that is continued has others.
@@ -87,7 +98,8 @@ impl Record {
     /// Describes the job while it runs.
     fn info(&self, job: JobId) -> Option<JobInfo> {
         let Tally { sealed, given_up, .. } = self.tally;
-        let (rate, left) = (&self.tally.rate, self.manifest.chunks - sealed);
+        let rate = &self.tally.rate;
+        let left = self.manifest.chunks - sealed;
         let machines = working(self.snapshot.as_ref()?).count() as u32;
         let divided =
             self.segment.as_ref().filter(|_| given_up > 0).map(|it| it.outputs.divided().len());
@@ -184,8 +196,8 @@ impl Monitor {
             jobs.read = Some(Instant::now());
         }
         let is_leaving = self.service.is_leaving();
-        let (node, all) =
-            (describe(&self.node, &self.swarm, self.accepts_jobs, is_leaving), jobs.list());
+        let node = describe(&self.node, &self.swarm, self.accepts_jobs, is_leaving);
+        let all = jobs.list();
         self.state.send_if_modified(|state| state.update(node, all));
     }
 

@@ -49,7 +49,8 @@ impl Preview {
     /// Draws the output of a chunk, if that offers a part of the same picture. Blocks.
     pub fn draw(&mut self, output: &SealedOutput) -> Option<()> {
         let Tile { size, at, whole } = output.stderr().lines().rev().find_map(Tile::parse)?;
-        let (printed, row_bytes) = (output.printed().ok()?, 3 * size[0]);
+        let printed = output.printed().ok()?;
+        let row_bytes = 3 * size[0];
         let start = printed
             .len()
             .checked_sub(row_bytes * size[1])

@@ -31,7 +31,8 @@ pub struct Problem {
 impl Problem {
     /// Creates an error. Control characters in the texts are escaped.
     pub fn new(status: StatusCode, message: impl Display, hint: impl Display) -> Problem {
-        let (message, hint) = (printable(&message.to_string()), printable(&hint.to_string()));
+        let message = printable(&message.to_string());
+        let hint = printable(&hint.to_string());
         Problem { status, message, hint }
     }
 

@@ -150,8 +150,14 @@ impl State {
     pub fn new(node: NodeInfo) -> State {
         let version =
             SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64;
-        let (jobs, job_versions) = (Vec::new(), Vec::new());
-        State { node, jobs, node_version: version, job_versions, oldest: version, version }
+        State {
+            node,
+            jobs: Vec::new(),
+            node_version: version,
+            job_versions: Vec::new(),
+            oldest: version,
+            version,
+        }
     }
 
     /// Replaces the state. Returns true if anything has changed.

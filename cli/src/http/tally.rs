@@ -134,7 +134,8 @@ impl Tally {
         let age = Duration::from_secs(snapshot.map_or(0, |job| job.seconds));
         let (began, age) = *self.began.get_or_insert((now, age));
         let seconds = (age + (now - began)).as_secs_f64();
-        let (mut machines, mut cores) = (0, 0);
+        let mut machines = 0;
+        let mut cores = 0;
         for member in snapshot.into_iter().flat_map(working) {
             (machines, cores) = (machines + 1, cores + u32::from(member.cores));
             NodeId::parse(&member.peer).map(|node| self.index(&node));
@@ -186,7 +187,8 @@ mod tests {
 
     #[test]
     fn a_day_of_slow_chunks_has_a_short_history_and_always_a_rate() {
-        let (mut tally, began) = (Tally::new(2_000), Instant::now());
+        let mut tally = Tally::new(2_000);
+        let began = Instant::now();
         for second in 0..86_400 {
             if second % 60 == 59 {
                 add(&mut tally, second / 60, 1, false);

@@ -68,7 +68,9 @@ struct Inviter {
 /// if the node has the option `--internet`.
 pub fn start(console: Console, service: &Service, mut gate: GateConfig, is_dht_wanted: bool) {
     let Some(node) = service.node() else { return };
-    let (port, net, home) = (node.tabs().clone(), node.net().clone(), node.home());
+    let port = node.tabs().clone();
+    let net = node.net().clone();
+    let home = node.home();
     let peers_dir = Some(home.peers_dir());
     gate.internet = gate.internet.map(|it| Internet { peers_dir, ..it });
     let author = home.keypair("author").ok().filter(|_| node.engagement().borrow().plea.is_none());
@@ -167,7 +169,8 @@ impl Inviter {
 
     /// Saves the record of the volunteers if it has changed, and returns it.
     async fn save(&mut self) -> Option<Givers> {
-        let (open, givers) = (self.open.as_mut()?, self.port.givers().await?);
+        let open = self.open.as_mut()?;
+        let givers = self.port.givers().await?;
         if open.lock.is_some() && givers != open.saved {
             match blocking(|| givers.write(&self.files)) {
                 Ok(()) => open.saved = givers.clone(),
@@ -256,7 +259,9 @@ impl Inviter {
             let hint = "browsers must open it again; `essaim join` finds it with the earlier one";
             self.console.warn(&Diagnostic::new("your link has a new address", hint), "link-moved");
         }
-        let (console, link, saved) = (self.console, record.number(), record.givers(&self.files)?);
+        let console = self.console;
+        let link = record.number();
+        let saved = record.givers(&self.files)?;
         let reception = Arc::new(Reception {
             port: self.port.clone(),
             link,

@@ -106,7 +106,8 @@ impl Link {
         let draw = |code: QrCode| {
             code.render().dark_color(Dense1x2::Light).light_color(Dense1x2::Dark).build()
         };
-        let (text, size) = (qr(&self.url).map(draw).unwrap_or_default(), self.qr_size + 4);
+        let text = qr(&self.url).map(draw).unwrap_or_default();
+        let size = self.qr_size + 4;
         text.lines()
             .skip(1)
             .take(size.div_ceil(2))

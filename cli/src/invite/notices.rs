@@ -96,7 +96,8 @@ pub fn report_tab(console: Console, tab: &TabReport) {
 /// Reports what volunteers have done for a node.
 pub fn report_work(console: Console, tabs: &[TabReport]) {
     let sum = |of: fn(&TabReport) -> u64| tabs.iter().map(of).sum::<u64>();
-    let (accepted, right) = (sum(|tab| tab.accepted), sum(|tab| tab.right.into()));
+    let accepted = sum(|tab| tab.accepted);
+    let right = sum(|tab| tab.right.into());
     let wrong = match sum(|tab| tab.wrong.into()) {
         0 => String::new(),
         wrong => format!(", and rejected {}", count(wrong, "wrong result")),

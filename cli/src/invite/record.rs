@@ -41,14 +41,10 @@ pub(super) struct Record {
 impl Record {
     /// Makes a link. It has the name and the port of the one `before`, whose pages thus learn of its end.
     pub fn new(author: [u8; 32], before: Option<Record>) -> Record {
-        let (seed, code) = (
-            rand::random(),
-            [(); 2].map(|()| format!("{:04}", rand::random_range(0..10_000))).join("-"),
-        );
-        let (mut card, address) = (
-            Card::new(&seed),
-            before.as_ref().map_or((Ipv4Addr::LOCALHOST, 0).into(), |it| it.address),
-        );
+        let seed = rand::random();
+        let code = [(); 2].map(|()| format!("{:04}", rand::random_range(0..10_000))).join("-");
+        let mut card = Card::new(&seed);
+        let address = before.as_ref().map_or((Ipv4Addr::LOCALHOST, 0).into(), |it| it.address);
         card.name = before.map(|it| it.card.name).unwrap_or_default();
         card.last(LIFETIME);
         Record {
@@ -125,7 +121,8 @@ impl Record {
 
     /// Takes the conditions that are given. Returns true if the link has to be served in another way now.
     pub fn apply(&mut self, terms: &Terms) -> bool {
-        let (before, card) = (self.clone(), &mut self.card);
+        let before = self.clone();
+        let card = &mut self.card;
         terms.lifetime.inspect(|time| card.last(*time));
         terms.name.iter().for_each(|name| card.name.clone_from(name));
         terms.about.iter().for_each(|about| card.about.clone_from(about));
@@ -143,7 +140,8 @@ impl Record {
     }
 
     pub fn link(&self) -> Link {
-        let (address, is_direct) = (self.address, self.proxy.is_none());
+        let address = self.address;
+        let is_direct = self.proxy.is_none();
         let is_chosen = self.at.and_then(|(ip, _)| ip) == Some(address.ip());
         Link {
             seconds_left: self.card.left().as_secs(),

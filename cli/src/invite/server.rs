@@ -67,8 +67,8 @@ struct Host {
 impl Host {
     /// True if a device in a local network has typed the short address.
     fn takes_code(&self, given: &str, from: IpAddr) -> bool {
-        let (digits, mut guesses) =
-            (given.replace('-', "").replace("%20", ""), self.guesses.locked());
+        let digits = given.replace('-', "").replace("%20", "");
+        let mut guesses = self.guesses.locked();
         let own = guesses.iter().filter(|it| **it == link_of(from)).count();
         let is_guess =
             digits.len() == self.code.len() && digits.bytes().all(|it| it.is_ascii_digit());
@@ -94,7 +94,8 @@ pub(super) fn router(
     record: &Record,
     closed: watch::Receiver<()>,
 ) -> Router {
-    let (secret, code) = (format!("{:032x}", reception.secret()), record.code.replace('-', ""));
+    let secret = format!("{:032x}", reception.secret());
+    let code = record.code.replace('-', "");
     let host = Arc::new(Host {
         reception,
         secret,
@@ -140,9 +141,11 @@ async fn guard(
 
 /// Says who asks, and for what.
 async fn about(State(host): Shared) -> Json<Value> {
-    let (card, jobs) = (host.reception.card.borrow(), host.reception.port.status().jobs);
+    let card = host.reception.card.borrow();
+    let jobs = host.reception.port.status().jobs;
     let [name, about] = [&card.body.name, &card.body.about].map(|text| printable_line(text));
-    let (key, seconds) = (AuthorId(card.signer).short(), card.body.left().as_secs());
+    let key = AuthorId(card.signer).short();
+    let seconds = card.body.left().as_secs();
     Json(json!({ "name": name, "key": key, "about": about, "jobs": jobs, "seconds": seconds }))
 }
 

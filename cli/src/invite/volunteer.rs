@@ -36,8 +36,8 @@ impl Held {
     /// # Errors
     /// Returns an error if the word is no link, or if a short one gets no answer.
     pub async fn read(word: &str) -> Result<Held, Fail> {
-        let (path, hint) =
-            (Path::new(word), "copy the whole link, which ends with 32 digits and letters");
+        let path = Path::new(word);
+        let hint = "copy the whole link, which ends with 32 digits and letters";
         let text = if path.is_file() {
             read_short(path, BYTES).map_err(|it| cannot("read", path, it, hint))?
         } else {

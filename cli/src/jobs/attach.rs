@@ -25,9 +25,12 @@ use crate::run::watch;
 /// Returns an error if the job cannot be found or opened, or for any reason for which `essaim run`
 /// fails.
 pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) -> Result<(), Fail> {
-    let (began, machine) = (Instant::now(), attach.machine.resolved(console));
-    let (hosts, native) = (attach.machine.ssh.hosts()?, &attach.machine.native);
-    let (given, key) = (attach.out.options(), attach.key.as_deref());
+    let began = Instant::now();
+    let machine = attach.machine.resolved(console);
+    let hosts = attach.machine.ssh.hosts()?;
+    let native = &attach.machine.native;
+    let given = attach.out.options();
+    let key = attach.key.as_deref();
     let to = |job: Option<&JobFiles>| Attaching::new(job, given.clone(), key, console.reporter());
     let mut at_peers = 0;
     let (service, job, to) = match find::open(options, &attach.job).await {
@@ -62,7 +65,8 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
         // The job may be from another machine. With its author's key, any home can continue it.
         Err(Unavailable::HomeInUse(fail)) if key.is_none() => return Err(fail),
         Err(Unavailable::Unknown(_) | Unavailable::HomeInUse(_)) => {
-            let (to, key) = (to(None)?, key.map(author_key).transpose()?);
+            let to = to(None)?;
+            let key = key.map(author_key).transpose()?;
             // The manifest is not known yet.
             let options = options.with_native(native.native.then(|| native.terms_for(true)));
             let service = options.embed(console, options.open_home()?, machine).await?;
@@ -72,7 +76,8 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
         Err(unavailable) => return Err(unavailable.into()),
     };
     node::add_hosts(console, &service, hosts, Vec::new()).await?;
-    let (copies, interrupts) = (job.row().manifest.body.options.copies, Interrupts::listen());
+    let copies = job.row().manifest.body.options.copies;
+    let interrupts = Interrupts::listen();
     let run = to.start(&service, job, began).await?;
     watch(console, service, run, interrupts, Some((copies, at_peers))).await
 }

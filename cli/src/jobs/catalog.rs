@@ -147,7 +147,8 @@ fn with_outcomes(
         } else if outcome.is_over() {
             let JobOutcome { chunks, first_chunk, sealed, failed, ended_ms: created_ms, .. } =
                 outcome;
-            let (name, outcome) = (outcome.name.clone(), Some(outcome));
+            let name = outcome.name.clone();
+            let outcome = Some(outcome);
             let summary = JobSummary {
                 job,
                 name,

@@ -75,7 +75,8 @@ pub fn remedy(cause: Cause, command: Option<&str>) -> String {
 
 /// Returns the error of a command that needs an unfinished job.
 pub fn is_over(outcome: &JobOutcome) -> Fail {
-    let (job, name) = (short(&outcome.job), printable_line(&outcome.name));
+    let job = short(&outcome.job);
+    let name = printable_line(&outcome.name);
     let cause = outcome.cause();
     let more = match cause {
         Cause::Done | Cause::Cancelled => String::new(),

@@ -108,7 +108,8 @@ pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Access, JobFil
         Reached::Node(service) => Access::Node(service),
         Reached::Busy if followed => return Err(Unavailable::Followed { home, id }),
         Reached::Busy => {
-            let (job, home) = (id.short(), home.display());
+            let job = id.short();
+            let home = home.display();
             let message = format!("job {job} is saved in {home}, which another process uses");
             let hint = "end that process first: `essaim stop`, or Ctrl-C where it runs";
             return Err(Unavailable::HomeInUse(Fail::new(message, hint)));

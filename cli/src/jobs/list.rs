@@ -94,8 +94,8 @@ impl Listed {
 
     /// Describes the state of the job, for the line that begins with its identifier and name.
     fn as_text(&self) -> String {
-        let (JobSummary { chunks, sealed, failed, created_ms, .. }, state) =
-            (&self.job.summary, self.job.state());
+        let JobSummary { chunks, sealed, failed, created_ms, .. } = &self.job.summary;
+        let state = self.job.state();
         let counts = |done, place| counts((*chunks).into(), done, (*failed).into(), place);
         let progress = match (self.job.end(), self.peers) {
             (Some(end), _) if state == State::Ended => return ending(end),

@@ -26,8 +26,10 @@ pub struct PeerCores {
 impl PeerCores {
     /// Starts the first search.
     pub fn start(service: Service) -> PeerCores {
-        let (count, wanted) = (Arc::new(AtomicU32::new(0)), Arc::new(Notify::new()));
-        let (found, is_wanted) = (Arc::clone(&count), Arc::clone(&wanted));
+        let count = Arc::new(AtomicU32::new(0));
+        let wanted = Arc::new(Notify::new());
+        let found = Arc::clone(&count);
+        let is_wanted = Arc::clone(&wanted);
         let search = tokio::spawn(async move {
             let settled = Instant::now() + SETTLED;
             loop {

@@ -59,7 +59,8 @@ impl KnownFiles {
             draft.push_copy(input).map_err(unwritten)?;
         }
         let gpus = job.native.as_ref().map_or(0, |it| it.gpus);
-        let (mut files, mut env) = (job.data, Vec::new());
+        let mut files = job.data;
+        let mut env = Vec::new();
         let native = job.native.as_ref().map(NativeRequest::described);
         let program = match job.native {
             Some(native) => {
@@ -92,14 +93,16 @@ impl KnownFiles {
             ..Description::default()
         };
         let is_unbounded = !description.options.are_results_checked();
-        let (wrong_below, grows) = (job.wrong_below, job.grows && is_unbounded);
+        let wrong_below = job.wrong_below;
+        let grows = job.grows && is_unbounded;
         draft.set_demands(Demands { wrong_below, is_unbounded, grows, ..Demands::default() });
         Ok(NewJob { description, program, draft, reuse: job.cache })
     }
 
     /// Gives the next chunk of a draft some files of its own.
     fn add_tree(&mut self, files: &[(String, PathBuf)], draft: &mut Draft) -> Result<(), Fail> {
-        let (mut tree, packed) = (Tree::default(), draft.begin_tree().map_err(unwritten)?);
+        let mut tree = Tree::default();
+        let packed = draft.begin_tree().map_err(unwritten)?;
         draft.hurry();
         for (name, path) in files {
             let content = if tree.blobs.len() < BLOBS {
@@ -140,7 +143,8 @@ impl KnownFiles {
         let file = Arc::new(File::open(path).map_err(unread)?);
         let about = file.metadata().map_err(unread)?;
         if about.len() > bounds::FILE_BYTES {
-            let (len, most) = (size(about.len()), size(bounds::FILE_BYTES));
+            let len = size(about.len());
+            let most = size(bounds::FILE_BYTES);
             let message = format!("the data file {name} has {len}; the maximum is {most}");
             return Err(Fail::new(message, "split it into several files"));
         }

@@ -54,7 +54,9 @@ pub fn send_all(
     tag: u64,
     client: &Client,
 ) -> Result<(), Fail> {
-    let (outputs, chunks, mut ended) = (&job.outputs, job.manifest.chunks as usize, Some(ended));
+    let outputs = &job.outputs;
+    let chunks = job.manifest.chunks as usize;
+    let mut ended = Some(ended);
     let mut end = || ended.take()?.blocking_recv().ok();
     for nth in 0..chunks {
         let (chunk, output) =
@@ -123,7 +125,8 @@ pub fn unread(error: impl Display) -> Fail {
 
 /// Sends the lines that the chunks of a job print, until it ends.
 pub async fn send_lines(service: Service, job: Segment, tag: u64, client: Client) {
-    let (mut reader, mut lines) = (LogReader::new(job.manifest.id(), None), Lines::default());
+    let mut reader = LogReader::new(job.manifest.id(), None);
+    let mut lines = Lines::default();
     while !job.outputs.is_closed() {
         for excerpt in service.logs(&mut reader).await {
             // Standard output has the results.
@@ -141,8 +144,8 @@ pub async fn send_lines(service: Service, job: Segment, tag: u64, client: Client
 fn early_end(end: Option<End>, outputs: &Outputs) -> Fail {
     match end.map_or((None, None), |end| (end.reason, end.trouble)) {
         (Some(Reason::Failed), None) if let Some(fatal) = outputs.runs().fatal() => {
-            let (peer, Diagnostic { message, hint }) =
-                (peer_label(&fatal.worker), fatal.note.diagnostic());
+            let peer = peer_label(&fatal.worker);
+            let Diagnostic { message, hint } = fatal.note.diagnostic();
             Fail::new(format!("batch {} of these calls, on {peer}: {message}", fatal.chunk), hint)
         }
         (_, Some(trouble)) => Fail::new(trouble, "free some disk space, and attach the job"),

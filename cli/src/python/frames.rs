@@ -137,7 +137,8 @@ fn read_frame(from: &mut impl Read) -> io::Result<Frame> {
     };
     let object = take(u32::from_le_bytes(len).into(), OBJECT_BYTES as u64)?;
     let request = serde_json::from_slice(&object).map_err(io::Error::other)?;
-    let (mut inputs, mut left) = (Vec::new(), INPUT_BYTES);
+    let mut inputs = Vec::new();
+    let mut left = INPUT_BYTES;
     if let Request::Submit { job, .. } | Request::Step { job, .. } = &request {
         for len in &job.inputs {
             inputs.push(take(*len, left.min(bounds::BLOB_BYTES))?);

@@ -50,7 +50,8 @@ pub use self::install::install;
 pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Result<(), Fail> {
     let options = &options.with_native(serve.machine.native.given());
     let client = Client::new(stdio::stdout().map_err(stdio::unwritten)?);
-    let (machine, hosts) = (serve.machine.resolved(console), serve.machine.ssh.hosts()?);
+    let machine = serve.machine.resolved(console);
+    let hosts = serve.machine.ssh.hosts()?;
     let settings = settings(&options.swarm_with(&hosts))?;
     let listener = Listener::bind_if_wanted(&serve.http).await?;
     let is_alone = options.native.is_some() && hosts.is_empty() && !options.swarm.is_private();
@@ -70,7 +71,8 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     crate::invite::open(console, &service, serve.invite.terms())
         .await?
         .inspect(|it| crate::invite::report(console, it));
-    let (mut requests, mut interrupts) = (read_requests()?, Interrupts::listen());
+    let mut requests = read_requests()?;
+    let mut interrupts = Interrupts::listen();
     let ready = json!({
         "version": env!("CARGO_PKG_VERSION"),
         "engine": essaim_worker::tag(),
@@ -221,7 +223,8 @@ impl Server {
         };
         let started = json!({ "job": job.id.to_string(), "cores": self.cores.known() });
         self.client.send("started", tag, started, &[]);
-        let (segment, client) = (job.segment.clone(), self.client.clone());
+        let segment = job.segment.clone();
+        let client = self.client.clone();
         self.jobs.insert(tag, job);
         let send = move || {
             followed::send_all(&segment, ended, folder.as_deref(), tag, &client)
@@ -243,7 +246,8 @@ impl Server {
     }
 
     fn push(&mut self, tag: u64, mut job: JobRequest, inputs: &[Vec<u8>], folder: PathBuf) {
-        let (order, client) = (order_of(&mut job), self.client.clone());
+        let order = order_of(&mut job);
+        let client = self.client.clone();
         match self.work(job, inputs) {
             Ok(work) => {
                 client.send("started", tag, json!({ "cores": self.cores.known() }), &[]);
@@ -277,7 +281,8 @@ impl Server {
         let mut described = Vec::from_iter(self.pushed.get(&job).and_then(PushedStep::finding));
         if let Some(id) = self.jobs.get(&job).map(|followed| followed.id) {
             for found in self.service.explain(id).await {
-                let (message, hint) = (sentence(&found), hint(&found, &id.short()));
+                let message = sentence(&found);
+                let hint = hint(&found, &id.short());
                 described.push(json!({ "cause": found.cause, "message": message, "hint": hint }));
             }
         }
@@ -309,7 +314,8 @@ impl Server {
 
     /// Searches for peers in the background, and sends their list to the client.
     fn list_peers(&self, tag: u64) {
-        let (service, client) = (self.service.clone(), self.client.clone());
+        let service = self.service.clone();
+        let client = self.client.clone();
         tokio::spawn(async move {
             let peers = json!({ "peers": service.lenders().await });
             tokio::task::spawn_blocking(move || client.send("peers", tag, peers, &[]));

@@ -45,8 +45,10 @@ impl PushedStep {
         client: Client,
     ) -> PushedStep {
         work.draft.close_files();
-        let (mut task, waiting) = (JoinSet::new(), Arc::<Mutex<_>>::default());
-        let ((to, mut news), latest) = (mpsc::channel(1), Arc::clone(&waiting));
+        let mut task = JoinSet::new();
+        let waiting = Arc::<Mutex<_>>::default();
+        let (to, mut news) = mpsc::channel(1);
+        let latest = Arc::clone(&waiting);
         task.spawn(async move {
             let follow = async {
                 while let Some(next) = news.recv().await {

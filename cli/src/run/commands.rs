@@ -56,7 +56,8 @@ pub fn report(console: Console, service: &Service, invocation: &Invocation, is_a
         if places.is_empty() {
             continue;
         }
-        let (shown, whole) = (file.display(), folder_to_allow(&file).display());
+        let shown = file.display();
+        let whole = folder_to_allow(&file).display();
         let message = format!(
             "your shell runs {shown} as `{name}`, but chunks run {}",
             places.join(", and ")

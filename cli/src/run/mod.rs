@@ -40,7 +40,8 @@ pub async fn run(
     typed: &Words,
     on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
-    let (gpus, is_repeated) = (run.more.gpus, run.more.repeated.is_some());
+    let gpus = run.more.gpus;
+    let is_repeated = run.more.repeated.is_some();
     let corrected = |fail| correction::corrected(typed, fail);
     let invocation =
         Invocation::of(run, meant::reporter(console, typed.clone())).map_err(corrected)?;
@@ -69,7 +70,8 @@ pub async fn run(
         (None, earlier) => {
             let home = earlier.map_or_else(|| options.open_home(), Ok)?;
             if dry_run {
-                let (home, cpus) = (Storage::Open(Arc::new(home)), machine.cpus.into());
+                let home = Storage::Open(Arc::new(home));
+                let cpus = machine.cpus.into();
                 let plan = tokio::task::block_in_place(|| Plan::new(invocation, &home, &|| cpus));
                 return plan.map(|plan| plan.report());
             }
@@ -100,7 +102,8 @@ pub async fn run(
         plan.report();
         return Ok(());
     }
-    let (reason, interrupts) = (plan.needs_own_job(), Interrupts::listen());
+    let reason = plan.needs_own_job();
+    let interrupts = Interrupts::listen();
     let run = plan.submit(&service, None).await?;
     let job = run.job();
     if !run.is_continued() {
@@ -138,7 +141,9 @@ pub async fn watch(
     let (here, lends) = (run.view().borrow().sealed, service.cores() > 0);
     let mut shown =
         shown.map(|(copies, kept)| ProgressView::new(console, lends, copies, here + kept));
-    let (mut view, orders, mut is_leaving) = (run.view(), run.orders().clone(), shown.is_none());
+    let mut view = run.view();
+    let orders = run.orders().clone();
+    let mut is_leaving = shown.is_none();
     let ended = loop {
         tokio::select! {
             ended = run.ended() => break ended,

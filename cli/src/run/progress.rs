@@ -155,8 +155,8 @@ impl ProgressView {
     fn name_workers(&self, state: &JobView) -> String {
         let peers = count(state.workers as u64, "peer");
         let browsers = format!("{} of volunteers", count(state.browser_cores.into(), "core"));
-        let (has_browsers, is_here) =
-            (state.browser_cores > 0, self.working(state) > state.workers);
+        let has_browsers = state.browser_cores > 0;
+        let is_here = self.working(state) > state.workers;
         let parts = [
             (state.workers > 0 || !has_browsers && !is_here).then_some(peers.as_str()),
             has_browsers.then_some(browsers.as_str()),
@@ -219,14 +219,16 @@ impl ProgressView {
     }
 
     fn report_alone(&self, state: &JobView) {
-        let (connected, delays) = (state.connected, state.delays.as_rest());
+        let connected = state.connected;
+        let delays = state.delays.as_rest();
         let fields = json!({
             "connected": connected,
             "lends": self.lends,
             "delays": state.delays.fields(),
         });
         let now = if self.has_had_peers { "any more" } else { "yet" };
-        let (copies, peers) = (self.copies, count(connected as u64, "peer"));
+        let copies = self.copies;
+        let peers = count(connected as u64, "peer");
         let idle = "and this machine lends nothing (--cpus 0)";
         let (message, hint) = match (self.lends, connected) {
             (true, _) if copies > 1 => (

@@ -130,7 +130,8 @@ pub async fn check_swarm(options: &NodeOptions, join: &Join) -> Result<Option<He
 
 /// Says to whom the node of a new service in `home` lends its cores. Waits a moment for the author of a link.
 pub async fn whom(options: &NodeOptions, home: &Path) -> String {
-    let (service, began) = (Service::connect(home).await, Instant::now());
+    let service = Service::connect(home).await;
+    let began = Instant::now();
     while let Some(service) = &service
         && let Some(plea) = service.people().await.1.plea
     {
@@ -184,7 +185,9 @@ pub fn command_line(
     let set = |name| Some((name, std::env::var_os(name).filter(|value| !value.is_empty())?));
     let mut variables: Variables = match scope {
         Scope::System => {
-            let (state, config, runtime) = ("/var/lib/essaim", "/etc", "/run/essaim");
+            let state = "/var/lib/essaim";
+            let config = "/etc";
+            let runtime = "/run/essaim";
             let places = [
                 ("XDG_DATA_HOME", state),
                 ("XDG_CONFIG_HOME", config),
@@ -226,7 +229,8 @@ fn warn_of_hosts(console: Console, scope: Scope, join: &Join) {
 /// Gives the service a copy of the swarm's key, so that it never falls back to the public swarm. A link takes its
 /// place, because other users can read a unit.
 pub fn write_key(options: &NodeOptions, link: Option<Held>, scope: Scope) -> Result<(), Fail> {
-    let (swarm, file) = (options.keys().latest(&options.swarm), scope.key_file()?);
+    let swarm = options.keys().latest(&options.swarm);
+    let file = scope.key_file()?;
     if swarm.is_private() || link.is_some() {
         if scope == Scope::System {
             run("install", &["-d", "-m", "755", "/etc/essaim"])?;
@@ -287,7 +291,8 @@ async fn wait_for_node(scope: Scope, home: &Path) -> Result<(), Fail> {
 }
 
 fn report(console: Console, options: &NodeOptions, scope: Scope, file: &Path, whom: &str) {
-    let (swarm, user) = (&options.swarm, user_name());
+    let swarm = &options.swarm;
+    let user = user_name();
     let mut message =
         format!("essaim: the service lends this machine's cores to {whom} ({})", file.display());
     let linger = || run("loginctl", &["show-user", &user, "--property=Linger"]);

@@ -60,10 +60,14 @@ pub async fn manage(
 async fn status(console: Console, options: &NodeOptions, scope: Scope) -> Result<(), Fail> {
     let [state, boot, restarts] =
         ["ActiveState", "UnitFileState", "NRestarts"].map(|it| scope.property(it));
-    let (state, boot, restarts, file) = (state?, boot?, restarts?, scope.unit_file()?);
+    let state = state?;
+    let boot = boot?;
+    let restarts = restarts?;
+    let file = scope.unit_file()?;
     let unit = file.to_string_lossy();
     let text = format!("service {state}, {boot} at boot, restarts: {restarts}\n  unit {unit}");
-    let (system, restarts) = (scope == Scope::System, restarts.parse::<u64>().ok());
+    let system = scope == Scope::System;
+    let restarts = restarts.parse::<u64>().ok();
     let fields = json!({
         "state": state, "boot": boot, "restarts": restarts, "system": system, "unit": unit,
     });

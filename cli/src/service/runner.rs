@@ -58,7 +58,8 @@ pub async fn run(file: &Path) -> Result<(), Fail> {
         Fail::new(format!("cannot read {}: {error}", file.display()), hint)
     })?);
     close_window();
-    let (mut interrupts, log) = (Interrupts::listen(), log_of(file));
+    let mut interrupts = Interrupts::listen();
+    let log = log_of(file);
     while let Some(definition) = next {
         let mut node = std::pin::pin!(run_node(&definition, &log));
         let ended = tokio::select! {
@@ -118,7 +119,8 @@ mod tests {
     #[test]
     fn two_logs_are_kept_however_much_the_node_says() {
         let dir = tempfile::tempdir().unwrap();
-        let (log, line) = (dir.path().join("service.log"), "x".repeat(LOG_BYTES as usize));
+        let log = dir.path().join("service.log");
+        let line = "x".repeat(LOG_BYTES as usize);
         [&line, &line, &line, "last"].into_iter().for_each(|line| append(&log, line));
         assert!(fs::read_to_string(&log).unwrap().ends_with("Z last\n"));
         let lengths = fs::read_dir(&dir).unwrap().map(|it| it.unwrap().metadata().unwrap().len());

@@ -84,7 +84,8 @@ impl Started {
             let _ = self.stop().await;
             return Err(fail);
         }
-        let (swarm, unit) = (&options.swarm, path.to_string_lossy());
+        let swarm = &options.swarm;
+        let unit = path.to_string_lossy();
         let whom = whom(options, &definition.home).await;
         let message = format!(
             "essaim: the service lends this machine's cores to {whom} ({unit})\n  \
@@ -152,7 +153,8 @@ impl Started {
 
     /// Prints the latest lines of the log, and with `follow` all further ones.
     pub async fn logs(&self, follow: bool) -> Result<(), Fail> {
-        let (log, mut filter) = (log_of(&self.file), TerminalFilter::default());
+        let log = log_of(&self.file);
+        let mut filter = TerminalFilter::default();
         // A log is replaced soon after its first megabyte.
         let mut new = whole::read(&log, 16 * SHORT_BYTES)
             .or_else(|_| self.installed().map(|_| Vec::new()))?;

@@ -197,7 +197,8 @@ fn network_options(node: &Node) -> Vec<String> {
 fn write_files(folder: &Path, order: &Order) -> io::Result<()> {
     let _ = std::fs::remove_dir_all(folder);
     private::new_folder(folder)?;
-    let (command, order_file) = (std::env::current_exe()?, folder.join("order"));
+    let command = std::env::current_exe()?;
+    let order_file = folder.join("order");
     let words = [command.to_str(), Some(ARGUMENT), order_file.to_str()].into_iter();
     let words = words.collect::<Option<Vec<_>>>().and_then(|words| shlex::try_join(words).ok());
     let worker = words.ok_or_else(|| io::Error::other("a path is not UTF-8"))?;

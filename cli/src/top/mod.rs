@@ -50,7 +50,8 @@ pub async fn top(console: Console, options: &NodeOptions) -> Result<(), Fail> {
 
 /// Prints the state of all nodes once.
 async fn once(console: Console, options: &NodeOptions) -> Result<(), Fail> {
-    let (began, mut history) = (Instant::now(), History::default());
+    let began = Instant::now();
+    let mut history = History::default();
     let first = observe(options).await;
     if first.is_empty() {
         let hint = "`essaim join` lends its cores, `essaim run` submits a job; if one of them runs \
@@ -76,9 +77,11 @@ async fn live(options: &NodeOptions) -> Result<(), Fail> {
         Fail::new(format!("cannot draw on this terminal: {error}"), hint)
     };
     let mut terminal = ratatui::try_init().map_err(unusable)?;
-    let (mut observations, mut events, mut interrupts) =
-        (observations(options.clone()), events(), Interrupts::listen());
-    let (began, mut history) = (Instant::now(), History::default());
+    let mut observations = observations(options.clone());
+    let mut events = events();
+    let mut interrupts = Interrupts::listen();
+    let began = Instant::now();
+    let mut history = History::default();
     let mut view = View::new(Model::default());
     let result = loop {
         if let Err(error) = terminal.draw(|frame| draw::draw(frame, &view)) {

@@ -142,7 +142,8 @@ impl History {
     fn add(&mut self, at: Duration, mut snapshot: JobSnapshot) -> Job {
         let Meters { chunks, bytes, by, first, latest, history } =
             self.meters.entry(snapshot.job.clone()).or_default();
-        let (sealed, traffic) = (snapshot.sealed, snapshot.traffic);
+        let sealed = snapshot.sealed;
+        let traffic = snapshot.traffic;
         chunks.observe(at, sealed.into());
         bytes.observe(at, traffic.bytes_in + traffic.bytes_out);
         if let Some((then, before)) = latest.replace((at, sealed)).filter(|(then, _)| *then < at) {
@@ -163,7 +164,8 @@ impl History {
         let rate = chunks.per_second().filter(|_| is_known).unwrap_or(0.0);
         let eta_seconds =
             chunks.seconds_for(snapshot.chunks.saturating_sub(sealed).into()).filter(|_| is_known);
-        let (bytes_rate, rates) = (bytes.per_second().unwrap_or(0.0), history.clone().into());
+        let bytes_rate = bytes.per_second().unwrap_or(0.0);
+        let rates = history.clone().into();
         Job { snapshot, rate, bytes_rate, eta_seconds, rates }
     }
 }

@@ -32,8 +32,8 @@ fn of_node(node: &Node) -> String {
         cpus if !node.lends => format!("has {} for your own jobs", count(cpus.into(), "core")),
         cpus => format!("lends {} of {}", snapshot.lent, count(cpus.into(), "core")),
     };
-    let (peers, run) =
-        (count(snapshot.connected as u64, "peer"), count(snapshot.chunks_run, "chunk"));
+    let peers = count(snapshot.connected as u64, "peer");
+    let run = count(snapshot.chunks_run, "chunk");
     format!(
         "node {}  {lends}, {peers}, {run} run  (home {})",
         label_of(&snapshot.peer, &snapshot.name),
@@ -44,10 +44,12 @@ fn of_node(node: &Node) -> String {
 /// Returns the lines about a job: its progress, its map and its machines.
 fn of_job(job: &Job) -> Vec<String> {
     let snapshot = &job.snapshot;
-    let (here, chunks) = (snapshot.sealed, count(snapshot.chunks.into(), "chunk"));
+    let here = snapshot.sealed;
+    let chunks = count(snapshot.chunks.into(), "chunk");
     let rate = known_rate(job).map_or_else(String::new, |rate| format!("{rate} per second, "));
     let progress = format!("{here} of {chunks}, {rate}{}", eta(job));
-    let (id, name) = (short(&snapshot.job), &snapshot.name);
+    let id = short(&snapshot.job);
+    let name = &snapshot.name;
     let mut lines = vec![format!("job  {id}  {name}  {}: {progress}", state(job))];
     lines
         .extend(chunk_map::lines(&snapshot.cells, MAP.0, MAP.1).iter().map(|it| format!("  {it}")));
@@ -70,7 +72,8 @@ fn of_member(member: &MemberSnapshot) -> String {
     };
     let gone = if member.alive { "" } else { ", silent" };
     let delay = member.delay.as_ref().map_or_else(String::new, |delay| format!("; {delay}"));
-    let (cores, held) = (count(member.cores.into(), "core"), count(member.held, "chunk"));
+    let cores = count(member.cores.into(), "core");
+    let held = count(member.held, "chunk");
     format!("{cores}: {held} held, {} running{sealed}{rate}{gone}{delay}", member.running)
 }
 

@@ -17,7 +17,8 @@ const LEGEND: &str = "< inputs arrive   = the command runs   > outputs leave   x
 pub fn lines(timeline: &Timeline, width: usize) -> Vec<String> {
     let Timeline { now, waiting, ended, bytes_in, bytes_out, limit, runs, .. } = timeline;
     let going = runs.iter().filter(|run| run.ended.is_none()).count();
-    let (inputs, outputs) = (size(*bytes_in), size(*bytes_out));
+    let inputs = size(*bytes_in);
+    let outputs = size(*bytes_out);
     let mut lines = vec![format!(
         "{} ended, {going} running, {waiting} waiting; {inputs} of inputs and {outputs} of outputs moved",
         count(*ended, "step")
@@ -27,10 +28,8 @@ pub fn lines(timeline: &Timeline, width: usize) -> Vec<String> {
     runs.iter().for_each(|run| machines.entry(&run.machine).or_default().push(run));
     let names = machines.keys().map(|name| name.chars().count()).max().unwrap_or(0).min(NAMES);
     let end = |run: &StepRun| run.ended.unwrap_or(*now);
-    let (first, last) = (
-        runs.iter().map(|run| run.placed).fold(*now, f64::min),
-        runs.iter().map(end).fold(0.0, f64::max),
-    );
+    let first = runs.iter().map(|run| run.placed).fold(*now, f64::min);
+    let last = runs.iter().map(end).fold(0.0, f64::max);
     let cells = width.saturating_sub(names + 2).max(1);
     let cell =
         |time: f64| (((time - first) / (last - first) * cells as f64) as usize).min(cells - 1);

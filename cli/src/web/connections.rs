@@ -51,7 +51,8 @@ impl Connection {
 /// If there are too many connections, the oldest one without a secret is closed, of the address with
 /// the most. So a stranger who keeps connections open (slowloris) cannot lock others out.
 pub async fn serve(listener: TcpListener, router: Router, mut closing: watch::Receiver<()>) {
-    let (mut tasks, mut open) = (JoinSet::new(), VecDeque::<(Connection, AbortHandle)>::new());
+    let mut tasks = JoinSet::new();
+    let mut open = VecDeque::<(Connection, AbortHandle)>::new();
     loop {
         let accepted = tokio::select! {
             _ = closing.changed() => break,

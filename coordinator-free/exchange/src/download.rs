@@ -195,7 +195,8 @@ impl Exchange {
     }
 
     pub(super) fn bytes_received(&mut self, from: NodeId, bytes: u64) {
-        let (now, fade) = (self.now, self.tuning.meter_time);
+        let now = self.now;
+        let fade = self.tuning.meter_time;
         let Some(session) = self.sessions.get_mut(&from) else { return };
         session.silent_since = now;
         session.partial = session.partial.saturating_add(bytes);
@@ -207,7 +208,8 @@ impl Exchange {
     }
 
     pub(super) fn piece_received(&mut self, from: NodeId, piece: u32, valid: bool) {
-        let (now, fade) = (self.now, self.tuning.meter_time);
+        let now = self.now;
+        let fade = self.tuning.meter_time;
         let Some(session) = self.sessions.get_mut(&from) else { return };
         if !valid || piece >= self.layout.pieces() {
             return self.disconnect(from, DisconnectReason::InvalidPiece);
@@ -242,7 +244,8 @@ impl Exchange {
 
     /// Cancels all open requests for a piece, and returns the affected peers.
     fn cancel(&mut self, piece: u32) -> Vec<NodeId> {
-        let (now, fade) = (self.now, self.tuning.meter_time);
+        let now = self.now;
+        let fade = self.tuning.meter_time;
         let mut freed = Vec::new();
         for (peer, session) in &mut self.sessions {
             let Some(at) = session.requested.iter().position(|requested| *requested == piece)
@@ -265,7 +268,8 @@ impl Exchange {
     }
 
     pub(super) fn rejected(&mut self, from: NodeId, list: &[u32]) {
-        let (now, fade) = (self.now, self.tuning.meter_time);
+        let now = self.now;
+        let fade = self.tuning.meter_time;
         let Some(session) = self.sessions.get_mut(&from) else { return };
         let mut freed = Vec::new();
         for piece in list {
@@ -356,7 +360,8 @@ impl Exchange {
     }
 
     fn set_degraded(&mut self, peer: NodeId, degraded: bool) {
-        let (now, (first, most)) = (self.now, self.tuning.retry);
+        let now = self.now;
+        let (first, most) = self.tuning.retry;
         let Some(session) =
             self.sessions.get_mut(&peer).filter(|session| session.degraded != degraded)
         else {

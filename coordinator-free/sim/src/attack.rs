@@ -115,7 +115,8 @@ fn lies(world: &mut World, node: usize, fails: bool) -> Results {
         false => Leaf::Inline(format!("lie {}", chunk).into()),
     };
     let leaves: Vec<Leaf> = chunks.iter().map(leaf).collect();
-    let (root, engine) = (Receipt::root(&leaves), "simulated".to_owned());
+    let root = Receipt::root(&leaves);
+    let engine = "simulated".to_owned();
     let receipt = Receipt { job: world.job, chunks, root, engine, cpu_micros: 1 };
     Results { receipt: Signed::sign(receipt, &world.nodes[node].key), leaves }
 }

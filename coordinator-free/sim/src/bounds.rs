@@ -89,7 +89,8 @@ pub fn judge(world: &mut World, needed: f64, longest: f64) {
 /// Checks that a job without faults is no slower with its peers than on the author's node alone.
 /// Peers may be slow, or join late.
 pub fn judge_time(world: &mut World, took: Duration, needed: f64, longest: f64) {
-    let (scenario, author) = (&world.scenario, &world.scenario.peers[0]);
+    let scenario = &world.scenario;
+    let author = &world.scenario.peers[0];
     let is_faultless = scenario.kinds.iter().all(|kind| ["slow", "late"].contains(kind))
         && !world.faults.contains_key("replicas compared");
     if !is_faultless || scenario.costs.is_some() || scenario.copies > 1 || author.threads == 0 {
@@ -154,7 +155,9 @@ fn overtaking(world: &World) -> f64 {
 fn judge_post(world: &mut World) {
     let count = |name: &&str| world.links.faults.get(*name).copied().unwrap_or_default();
     let gone: u64 = ["loss", "partition", "one-way cut", "author away"].iter().map(count).sum();
-    let (sent, twice, arrived) = (world.links.messages, count(&"duplication"), world.arrivals);
+    let sent = world.links.messages;
+    let twice = count(&"duplication");
+    let arrived = world.arrivals;
     if sent + twice != arrived + gone {
         world.checks.fail(format!(
             "{sent} messages were sent, {gone} lost and {twice} duplicated, but {arrived} arrived"

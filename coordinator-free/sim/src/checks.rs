@@ -281,7 +281,8 @@ impl Checks {
     /// Checks the bound that the author states for a job that is done. `aim` is the share that the job
     /// was to earn, if any.
     pub fn bound(&mut self, bound: &Bound, aim: Option<f64>) {
-        let (share, wrong) = (bound.share(), self.wrong as f64);
+        let share = bound.share();
+        let wrong = self.wrong as f64;
         if share.is_some_and(|share| wrong > BEYOND_CHANCE * share * bound.results() as f64) {
             self.fail(format!("{wrong} results are wrong, but the author says: {bound}"));
         }

@@ -34,7 +34,8 @@ impl Clock {
     }
 
     pub fn jump(&mut self, world: Duration, millis: i64) {
-        let (shown, by) = (self.local(world), Duration::from_millis(millis.unsigned_abs()));
+        let shown = self.local(world);
+        let by = Duration::from_millis(millis.unsigned_abs());
         self.local = if millis < 0 { shown.saturating_sub(by) } else { shown + by };
         self.world = world;
     }

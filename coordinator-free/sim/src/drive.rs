@@ -227,7 +227,8 @@ impl World {
                 if at > self.now {
                     self.downloads.begin(chunk);
                 }
-                let (id, life) = (self.nodes[worker].id, self.nodes[0].starts);
+                let id = self.nodes[worker].id;
+                let life = self.nodes[0].starts;
                 self.fetch_output(
                     (worker, 0),
                     chunk,

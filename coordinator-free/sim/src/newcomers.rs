@@ -64,7 +64,8 @@ impl World {
         let Some(mut idle) = self.idle.take() else { return };
         let invitation = self.nodes[0].member.as_ref().map(Member::invitation);
         if let Some(invitation) = invitation {
-            let (swarm, Newcomers { joining, is_everybody, .. }) = (self.nodes.len(), idle.terms);
+            let swarm = self.nodes.len();
+            let Newcomers { joining, is_everybody, .. } = idle.terms;
             let hops = (swarm as f64).log(FANOUT).max(1.0);
             idle.lots.retain(|(node, lot)| {
                 let peer = Candidate { swarm, joining, lot: *lot, is_neighbour: false };

@@ -36,7 +36,9 @@ impl Meter {
     fn roll(&mut self, now: Duration) {
         let number = now.as_secs();
         if number != self.now.number {
-            let (sent, heard, before) = (self.now.sent, self.now.heard, self.before.heard);
+            let sent = self.now.sent;
+            let heard = self.now.heard;
+            let before = self.before.heard;
             let beyond = |sent: u64, heard: u64| sent.saturating_sub(heard);
             self.most.0 = self.most.0.max(beyond(sent.0, heard.0 + before.0));
             self.most.1 = self.most.1.max(beyond(sent.1, heard.1 + before.1));

@@ -90,8 +90,9 @@ impl Transfers {
     /// Divides the lines among the transfers. Returns the time at which the next one begins or
     /// ends.
     fn share(&mut self, now: Duration) -> Option<Duration> {
-        let (mut pairs, mut sent, mut received) =
-            (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let mut pairs = BTreeMap::new();
+        let mut sent = BTreeMap::new();
+        let mut received = BTreeMap::new();
         let mut moving = Vec::new();
         for transfer in &mut self.open {
             transfer.speed = 0.0;
@@ -120,10 +121,15 @@ impl World {
     /// Gives inputs and outputs a size, so that their transfers take time.
     #[must_use]
     pub fn with_lines(mut self, lines: Lines) -> World {
-        let (open, counted) = (Vec::new(), Duration::ZERO);
-        let (disks, hints) = (BTreeMap::new(), Vec::new());
-        self.transfers =
-            Some(Transfers { lines, disks, hints, open, counted, due: None, uploaded: 0.0 });
+        self.transfers = Some(Transfers {
+            lines,
+            disks: BTreeMap::new(),
+            hints: Vec::new(),
+            open: Vec::new(),
+            counted: Duration::ZERO,
+            due: None,
+            uploaded: 0.0,
+        });
         self
     }
 
@@ -145,8 +151,8 @@ impl World {
         else {
             return;
         };
-        let (begins, left) =
-            (self.now + 2 * self.links.latency(&mut self.rng, 0, to), all.lines.input);
+        let begins = self.now + 2 * self.links.latency(&mut self.rng, 0, to);
+        let left = all.lines.input;
         let fetch = |&chunk| Transfer {
             from: all.source(to, chunk),
             to,
@@ -188,7 +194,8 @@ impl World {
         if self.nodes[to].kept.contains_key(&chunk) {
             return self.queue.at(self.now, then);
         }
-        let (left, then) = (transfers.lines.output, Some(then));
+        let left = transfers.lines.output;
+        let then = Some(then);
         self.change_transfers(|open| {
             open.push(Transfer { from, to, chunk, begins, left, speed: 0.0, then });
         });

@@ -304,7 +304,8 @@ impl World {
         let _cache = SignatureCache::new();
         let (total, longest) = self.work();
         let limit = self.limit(total, longest);
-        let (mut events, mut same_time) = (0_u64, 0_u32);
+        let mut events = 0_u64;
+        let mut same_time = 0_u32;
         while let Some((time, event)) = self.queue.pop() {
             same_time = if time == self.now { same_time + 1 } else { 0 };
             if same_time > 2_000_000 {
@@ -553,7 +554,8 @@ fn brief(message: &Message) -> String {
     match message {
         Message::Record(signed) => {
             let record = &signed.body;
-            let (held, done) = (record.held.len(), record.done.len());
+            let held = record.held.len();
+            let done = record.done.len();
             format!(
                 "record #{} of {} held {held} done {done} {:?}",
                 record.seq,

@@ -51,7 +51,8 @@ impl Chunks {
         }
         let given = intervals::last_spans(&given, GRANT_SPANS);
         self.queue = self.queue.difference(&given);
-        let (mut given, mut stop) = (given, Vec::new());
+        let mut given = given;
+        let mut stop = Vec::new();
         // The worker may be just starting a chunk, and would finish a short one before it is stopped.
         let may_recall = self.may_copy || !(1..SHORT_MICROS).contains(&self.chunk_micros());
         if given.len() < wanted && self.waiting_owned > 0 && may_recall {

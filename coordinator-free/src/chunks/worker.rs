@@ -124,7 +124,8 @@ impl Chunks {
     /// Accepts a chunk whose result is accepted already, to compare the two. Returns false if the
     /// worker has the chunk.
     pub(crate) fn run_again(&mut self, now: Duration, chunk: ChunkIndex) -> bool {
-        let (is_new, has_thread) = (!self.flight.contains_key(&chunk), self.has_idle_thread());
+        let is_new = !self.flight.contains_key(&chunk);
+        let has_thread = self.has_idle_thread();
         self.flight.entry(chunk).or_insert_with(|| InFlight::new(now, false, has_thread));
         is_new
     }

@@ -162,7 +162,8 @@ impl Member {
         let known = [mine.chunk_micros, load.chunk_micros, UNKNOWN_MICROS];
         let assumed = known.into_iter().find(|micros| *micros > 0).unwrap_or(UNKNOWN_MICROS);
         let unproven = rate(&Load { threads: FIRST, ..Load::default() }, assumed);
-        let (ctx, verification) = (&self.ctx, &author.verification);
+        let ctx = &self.ctx;
+        let verification = &author.verification;
         let rate_of = |node, load| verification.rate_of(ctx, node, rate(load, assumed), unproven);
         let peers = self.ctx.peers.iter().filter(|(node, peer)| **node != to && peer.holds());
         let others: f64 = peers.map(|(node, peer)| rate_of(node, &peer.load)).sum();

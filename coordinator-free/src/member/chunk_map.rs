@@ -42,8 +42,8 @@ impl Member {
     pub fn map(&self, most: u32) -> Vec<Cell> {
         let sealed = self.ctx.ledger.sealed();
         let mut holders = vec![(self.ctx.config.me, self.chunks.held().clone())];
-        let (mut done, mut running) =
-            (vec![self.chunks.done().clone()], vec![self.chunks.running().collect()]);
+        let mut done = vec![self.chunks.done().clone()];
+        let mut running = vec![self.chunks.running().collect()];
         for (node, signed) in self.ctx.records() {
             let Some(peer) = self.ctx.peers.get(node) else { continue };
             let record = &signed.body;
@@ -63,7 +63,8 @@ impl Member {
         let chunks = self.ctx.config.chunks;
         let held = intervals::union(holders.iter().map(|(_, held)| held));
         let failed = self.author.iter().flat_map(|author| author.failures.chunks()).collect();
-        let (done, running) = (intervals::union(&done), intervals::union(&running));
+        let done = intervals::union(&done);
+        let running = intervals::union(&running);
         cells(chunks, most, [sealed.clone(), failed, done, running, held], &holders)
     }
 }

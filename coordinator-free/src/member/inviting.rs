@@ -52,7 +52,9 @@ impl Member {
     /// members about their speed count only if this node runs no chunks. Then the slowest member
     /// counts, so that liars cannot keep honest peers out by making the job look short.
     fn progress(&self, open: Duration, is_leaving: bool) -> Progress {
-        let (now, config, mine) = (self.ctx.now, &self.ctx.config, self.chunks.load());
+        let now = self.ctx.now;
+        let config = &self.ctx.config;
+        let mine = self.chunks.load();
         let living = || self.ctx.peers.values().filter(|peer| peer.alive());
         // If results are checked, only the author gives chunks away.
         let elsewhere = living().filter(|_| !self.ctx.is_supervised()).map(|peer| peer.queued(now));

@@ -267,7 +267,8 @@ impl Member {
     /// Sends a peer its missing updates, subject to a rate limit. The updates may be far larger
     /// than the digest with which the peer asks for them.
     fn on_digest(&mut self, from: NodeId, sealed: (u64, u64), known: (u16, &[(Initials, u64)])) {
-        let (now, gap) = (self.ctx.now, self.ctx.config.tuning.answer_gap);
+        let now = self.ctx.now;
+        let gap = self.ctx.config.tuning.answer_gap;
         let peer = self.ctx.peers.get_mut(&from);
         if peer.is_some_and(|peer: &mut Peer| !peer.may_compare(now, gap)) {
             return;

@@ -137,7 +137,8 @@ impl Member {
     /// Restores the state saved by an earlier run of this node.
     fn resume(&mut self) {
         let config = &mut self.ctx.config;
-        let (chunks, again) = (config.chunks, config.resume.again);
+        let chunks = config.chunks;
+        let again = config.resume.again;
         let results = std::mem::take(&mut config.resume.results);
         if self.ctx.is_author() {
             let sealed = std::mem::take(&mut self.ctx.config.resume.sealed);

@@ -120,8 +120,8 @@ impl Member {
         let safe = run.iter().filter(|chunk| author.has_vote(node, *chunk)).count();
         let running = u64::from(record.load.running).min(held.len() - run.len());
         if !held.is_empty() {
-            let (held, rerun) =
-                (held.len() - run.len() - running, run.len() - safe as u64 + running);
+            let held = held.len() - run.len() - running;
+            let rerun = run.len() - safe as u64 + running;
             self.ctx.notify(Notice::Lost { peer: node, held, rerun });
         }
         // Its fellows inherit from it.
@@ -207,8 +207,8 @@ impl Member {
         }
         let Context { directory, config, now, .. } = &mut self.ctx;
         let (group, mut contacts) = directory.place(*now, newcomer, &config.tuning);
-        let (node, left_ms) = (config.me, u32::MAX);
-        contacts.push(Contact { node, group: FIRST_GROUP, left_ms, members: 0 });
+        let node = config.me;
+        contacts.push(Contact { node, group: FIRST_GROUP, left_ms: u32::MAX, members: 0 });
         self.ctx.send(newcomer, Message::Place { group, contacts });
         true
     }

@@ -113,7 +113,8 @@ impl Member {
         }
         let Some(author) = &mut self.author else { return };
         if self.ctx.config.tuning.is_open {
-            let (leaf, run) = (leaf.clone(), self.ctx.run_reports.of(chunk, worker));
+            let leaf = leaf.clone();
+            let run = self.ctx.run_reports.of(chunk, worker);
             return self.ctx.emit(Output::Collect { chunk, worker, leaf, run });
         } else if let Leaf::Failed(note) = leaf {
             return self.on_failure(worker, chunk, note);
@@ -158,7 +159,8 @@ impl Member {
             return;
         };
         let config = &self.ctx.config;
-        let (is_checked, is_own) = (config.are_results_checked(), worker == config.me);
+        let is_checked = config.are_results_checked();
+        let is_own = worker == config.me;
         // The author's own run decides, whatever others say.
         let decides = is_checked && is_own && note.deterministic;
         if decides {
@@ -381,7 +383,8 @@ impl Member {
     /// Handles chunks that have failed at every member and have waited too long for a new one.
     pub(super) fn look_after_failures(&mut self) {
         let Some(author) = &mut self.author else { return };
-        let (is_checked, me) = (self.ctx.config.are_results_checked(), self.ctx.config.me);
+        let is_checked = self.ctx.config.are_results_checked();
+        let me = self.ctx.config.me;
         // Failed chunks may also wait because members are busy with one another's failures.
         let is_rest = self.chunks.queued() as usize <= author.failures.len()
             && author.verification.leased().all(|(_, chunks)| chunks.is_empty());

@@ -15,7 +15,8 @@ impl Member {
             self.collect(chunk, worker, leaf);
         }
         let Some(author) = &mut self.author else { return };
-        let (mut again, mut failed) = (Vec::new(), Vec::new());
+        let mut again = Vec::new();
+        let mut failed = Vec::new();
         for chunk in author.verification.draw_sample(self.chunks.chunk_micros()) {
             if self.ctx.ledger.sealed().contains(chunk) || author.is_last(chunk) {
                 let is_new = !author.comparing.contains(chunk);

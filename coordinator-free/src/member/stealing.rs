@@ -24,7 +24,8 @@ impl Member {
         if !self.ctx.learn(from) {
             return Err(Rejection::Full);
         }
-        let (now, load) = (self.ctx.now, clamp(load));
+        let now = self.ctx.now;
+        let load = clamp(load);
         if let Some(grant) = self.chunks.grants().get(&from) {
             if grant.ask == ask {
                 let chunks = grant.chunks.clone();

@@ -23,7 +23,8 @@ impl Member {
     /// True if [`Input::Step`](crate::Input::Step) would let this member run a chunk.
     #[must_use]
     pub fn takes_step(&self, chunk: ChunkIndex) -> bool {
-        let (config, chunks) = (&self.ctx.config, &self.chunks);
+        let config = &self.ctx.config;
+        let chunks = &self.chunks;
         let is_known = [chunks.held(), chunks.done(), self.ctx.ledger.sealed()]
             .iter()
             .any(|it| it.contains(chunk));

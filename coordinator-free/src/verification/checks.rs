@@ -90,7 +90,8 @@ impl Verification {
             return false;
         };
         let is_enough = !self.is_copies() || self.are_copies(*most);
-        let (digest, is_clear) = (*first, *most > *next && is_enough);
+        let digest = *first;
+        let is_clear = *most > *next && is_enough;
         if is_clear {
             self.settle(ctx, chunk, digest);
         }
@@ -250,7 +251,8 @@ impl Verification {
             member.map_or(0, awaited)
         };
         let mut any = || from[(ctx.chance() * from.len() as f64) as usize];
-        let (one, other) = (any(), any());
+        let one = any();
+        let other = any();
         Some(if busy(&other) < busy(&one) { other } else { one })
     }
 

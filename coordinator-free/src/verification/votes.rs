@@ -71,7 +71,8 @@ impl Verification {
         let Some(ballot) = self.ballots.get_mut(&chunk).filter(|b| b.decided.is_none()) else {
             return;
         };
-        let (votes, owner) = (ballot.votes.len(), ballot.owner);
+        let votes = ballot.votes.len();
+        let owner = ballot.owner;
         if ballot.is_unanimous() {
             ballot.is_disputed = false;
             let is_confirmed = ballot.own_runs() >= voices;

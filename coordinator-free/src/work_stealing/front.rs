@@ -25,7 +25,8 @@ const ROUNDS: f64 = 2.0;
 /// Returns the most chunks that this member gives to a thief at once, and true if they come from
 /// the front of the queue.
 pub(crate) fn from_front(ctx: &Context, own: &Chunks, thief: NodeId, load: &Load) -> (u64, bool) {
-    let (mine, is_one_group) = (own.load(), ctx.peers.len() < ctx.config.tuning.group.full);
+    let mine = own.load();
+    let is_one_group = ctx.peers.len() < ctx.config.tuning.group.full;
     // Chunks that have failed here are shared among all idle members at once.
     let applies = ctx.is_author() && is_one_group && mine.blocked == 0;
     let Some(peer) = ctx.peers.get(&thief).filter(|_| applies) else { return (u64::MAX, false) };

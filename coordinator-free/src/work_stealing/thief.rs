@@ -104,9 +104,11 @@ impl WorkStealing {
             return;
         }
         let mut any = || there[(ctx.chance() * there.len() as f64) as usize];
-        let (one, two) = (any(), any());
+        let one = any();
+        let two = any();
         let (victim, left) = if one.1 > two.1 { one } else { two };
-        let (mine, left) = (mine.as_secs_f64(), left.as_secs_f64());
+        let mine = mine.as_secs_f64();
+        let left = left.as_secs_f64();
         let worth = (4.0 * self.round_trip.as_secs_f64()).max(0.1);
         if left > 1.1 * mine + worth
             && ctx.chance() < (left - mine) / mine.max(worth)
@@ -132,7 +134,8 @@ impl WorkStealing {
         let mine = chunks.load();
         let least = (self.round_trip + chunks.own_time()).as_secs_f64();
         let idle = chunks.has_idle_thread();
-        let (mut best, mut race) = (None::<(f64, NodeId)>, None::<(f64, NodeId)>);
+        let mut best = None::<(f64, NodeId)>;
+        let mut race = None::<(f64, NodeId)>;
         for (node, load, queued) in candidates(ctx, chunks) {
             let luck = 0.5 + 0.5 * ctx.chance();
             let micros =
@@ -208,7 +211,8 @@ impl WorkStealing {
         from: NodeId,
         ask: u64,
     ) -> Result<(), Rejection> {
-        let (now, range) = (ctx.now, &ctx.config.tuning.rtt_range);
+        let now = ctx.now;
+        let range = &ctx.config.tuning.rtt_range;
         let peer = ctx.peers.get_mut(&from).ok_or(Rejection::Unasked)?;
         let sent = &mut peer.requests.sent;
         let (_, at) = sent.take_if(|(sent, _)| *sent == ask).ok_or(Rejection::Unasked)?;
@@ -240,7 +244,8 @@ impl WorkStealing {
             self.next = self.next.max(ctx.now + ctx.config.tuning.idle_gap);
         }
         self.skip(ctx, from);
-        let (now, skip) = (ctx.now, ctx.config.tuning.skip);
+        let now = ctx.now;
+        let skip = ctx.config.tuning.skip;
         let author = ctx.peers.get_mut(&from).filter(|_| from == ctx.config.author_node);
         if let Some(author) = author.filter(|it| it.load.queued > 0 && it.load.threads > 0) {
             let requests = &mut author.requests;

@@ -23,7 +23,8 @@ impl WorkStealing {
         let known =
             [mine.chunk_micros, load.chunk_micros, UNKNOWN_MICROS].into_iter().find(|m| *m > 0);
         let assumed = known.unwrap_or(UNKNOWN_MICROS);
-        let (here, there) = (rate(&mine, assumed), rate(load, assumed));
+        let here = rate(&mine, assumed);
+        let there = rate(load, assumed);
         // A thief would have to fetch an arriving input anew, and so would the next one.
         let is_remote = !ctx.is_author() && thief != ctx.config.author_node;
         // A chunk that is about to start here would only wait at a thief whose threads are busy.
@@ -76,7 +77,8 @@ pub(crate) fn duplicates(
     barred: &ChunkSet,
 ) -> ChunkSet {
     let idle = u32::from(load.threads).saturating_sub(load.queued + load.running);
-    let (here, there) = (chunks.chunk_micros(), load.chunk_micros);
+    let here = chunks.chunk_micros();
+    let there = load.chunk_micros;
     let any = here > 0 && there > 0 && f64::from(here) >= FASTER * f64::from(there);
     let overdue = Duration::from_micros(u64::from(here)) * OVERDUE;
     let Some(since) = ctx.now.checked_sub(overdue).filter(|_| here > 0) else {

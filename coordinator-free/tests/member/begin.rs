@@ -51,7 +51,8 @@ fn begin(workers: &[Duration], until: Duration) -> Vec<Option<Duration>> {
     members.resize_with(nodes.len(), || None);
     let mut begun = vec![None; workers.len()];
     let mut under_way: BTreeMap<(Duration, u64), (usize, Input)> = BTreeMap::new();
-    let (mut now, mut sent) = (Duration::ZERO, 0);
+    let mut now = Duration::ZERO;
+    let mut sent = 0;
     while now <= until {
         for (at, comes) in workers.iter().enumerate().filter(|(_, comes)| **comes == now) {
             members[at + 1] = Some(member(at as u8 + 1, *comes));

@@ -122,7 +122,9 @@ fn a_member_compares_with_its_fellows() {
 fn a_hundred_thousand_trivial_chunks_are_run_in_few_outputs() {
     let chunks = 100_000;
     let mut author = member(0, 2, chunks);
-    let (mut now, mut runs, mut sealed) = (Duration::ZERO, 0, 0);
+    let mut now = Duration::ZERO;
+    let mut runs = 0;
+    let mut sealed = 0;
     let mut waiting = Vec::new();
     loop {
         let mut collects = Vec::new();
@@ -231,7 +233,8 @@ fn runs(outputs: &[Output]) -> Vec<ChunkIndex> {
 #[test]
 fn a_member_runs_a_chunk_that_the_author_has_taken_back_and_grants_again() {
     let (mut worker, ask) = asking_worker();
-    let (chunk, chunks) = (ChunkIndex(0), set(&[(0, 1)]));
+    let chunk = ChunkIndex(0);
+    let chunks = set(&[(0, 1)]);
     say(&mut worker, MS * 2, 0, Message::Grant { ask, chunks: chunks.clone() });
     let results = vec![(chunk, right(chunk))];
     worker.handle(MS * 3, Input::Finished { results, cpu_micros: 1, wall_micros: 1 });
@@ -256,7 +259,8 @@ fn a_copy_that_the_author_has_ordered_is_not_copied_again() {
 #[test]
 fn the_only_member_gets_a_chunk_again_some_time_after_its_output_could_not_be_fetched() {
     let mut author = author_of(1);
-    let (chunk, chunks) = (ChunkIndex(0), set(&[(0, 1)]));
+    let chunk = ChunkIndex(0);
+    let chunks = set(&[(0, 1)]);
     say(&mut author, MS, 1, results(1, &chunks, right));
     author.handle(MS, Input::Collected { chunk, worker: node(1), safe: false });
     let is_granted = |second: &u64| {

@@ -97,7 +97,8 @@ impl Job {
     fn finish(&self, author: &mut Member, now: Duration, chunk: u32) {
         say(author, now, 1, results(1, &set(&[(chunk, chunk + 1)]), right));
         if self.slow != Some(chunk) {
-            let (chunk, worker) = (ChunkIndex(chunk), node(1));
+            let chunk = ChunkIndex(chunk);
+            let worker = node(1);
             author.handle(now, Input::Collected { chunk, worker, safe: true });
         }
     }

@@ -195,9 +195,10 @@ fn a_message_beyond_its_bounds_does_not_decode() {
     let digest =
         |n| Message::Digest { term: 0, sealed: 0, banned: 0, records: vec![([1; 8], 1); n] };
     judge("records of a digest", &digest(MEMBERS), &digest(MEMBERS + 1));
-    let (seal, ban) =
-        (Seal { job: JOB, term: 0, chunks: ChunkSet::new() }, Ban { job: JOB, node: node(1) });
-    let (seal, ban) = (Signed::sign(seal, &key(100)), Signed::sign(ban, &key(100)));
+    let seal = Seal { job: JOB, term: 0, chunks: ChunkSet::new() };
+    let ban = Ban { job: JOB, node: node(1) };
+    let seal = Signed::sign(seal, &key(100));
+    let ban = Signed::sign(ban, &key(100));
     let own = Signed::sign(record(1), &key(1));
     let ledger = |seals: usize, bans: usize, records: usize| Message::Ledger {
         seals: vec![seal.clone(); seals],
@@ -220,7 +221,8 @@ fn a_message_beyond_its_bounds_does_not_decode() {
         let note = FailureNote::new(FailureKind::Unknown(200), "", "");
         Leaf::Failed(FailureNote { message: "f".repeat(message), hint: "h".repeat(hint), ..note })
     };
-    let (message, hint) = (bounds::FAILURE_MESSAGE_BYTES, bounds::HINT_BYTES);
+    let message = bounds::FAILURE_MESSAGE_BYTES;
+    let hint = bounds::HINT_BYTES;
     judge("a failure's message", &failed(message, 0), &failed(message + 1, 0));
     judge("a failure's hint", &failed(0, hint), &failed(0, hint + 1));
 }

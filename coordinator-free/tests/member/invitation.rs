@@ -85,7 +85,8 @@ fn dead_peers_at_the_head_of_the_line_do_not_hold_up_a_job() {
 
 #[test]
 fn the_same_peers_come_first_for_the_next_job_with_a_program() {
-    let (first, next) = (invitation(2_000), invitation(3_000));
+    let first = invitation(2_000);
+    let next = invitation(3_000);
     let cold = invited(&first, 1_000, |_| joining_time(1_000_000, 1_000_000));
     assert!(!cold.is_empty());
     let joining = |number| {

@@ -15,7 +15,8 @@ fn author(threads: u16) -> Member {
 
 /// Lets the author's own node finish a chunk that has run for the time `took`.
 fn finish(author: &mut Member, now: Duration, chunk: u32, took: Duration) -> Vec<Output> {
-    let (chunk, micros) = (ChunkIndex(chunk), took.as_micros() as u64);
+    let chunk = ChunkIndex(chunk);
+    let micros = took.as_micros() as u64;
     let results = vec![(chunk, right(chunk))];
     author.handle(now, Input::Finished { results, cpu_micros: micros, wall_micros: micros });
     drain(author)
@@ -85,7 +86,8 @@ fn claims_of_members_do_not_change_an_invitation() {
     let invitation = |claim: Option<Load>| {
         let mut author = author(1);
         if let Some(load) = claim {
-            let (held, done) = ((0..CHUNKS).into(), ChunkSet::new());
+            let held = (0..CHUNKS).into();
+            let done = ChunkSet::new();
             say(&mut author, MS, 1, Message::Record(record(1, 1, held, done, load)));
         }
         finish(&mut author, 100 * MS, 0, 100 * MS);

@@ -106,7 +106,8 @@ fn disputes_wait_for_the_authors_node_however_many_there_are() {
     let mut honest = ChunkSet::new();
     // The author's node finishes nothing. One member is honest, and all others agree on a lie.
     for step in 2..500 {
-        let (now, mut outputs) = (10 * step * MS, Vec::new());
+        let now = 10 * step * MS;
+        let mut outputs = Vec::new();
         for (number, chunks) in std::mem::take(&mut given) {
             if number == 1 {
                 honest.union(&chunks);

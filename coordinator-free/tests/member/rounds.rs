@@ -50,7 +50,9 @@ pub fn run(config: Config, workers: &[Worker]) -> Ended {
 pub fn run_to_any_end(config: Config, workers: &[Worker]) -> Ended {
     let all = set(&[(0, config.chunks)]);
     let mut author = Member::new(Config { engine: workers[0].engine.into(), ..config }, MS);
-    let (mut accepted, mut notices, mut inputs) = (Vec::new(), Vec::new(), Vec::new());
+    let mut accepted = Vec::new();
+    let mut notices = Vec::new();
+    let mut inputs = Vec::new();
     let said = |number, message| Input::Message { from: node(number), message };
     for round in 1..ROUNDS {
         for (number, worker) in

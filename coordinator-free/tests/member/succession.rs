@@ -156,7 +156,9 @@ fn stalls(heir: &mut Member, seconds: std::ops::Range<u32>) {
 
 fn stalls_with(heir: &mut Member, load: Load, seconds: std::ops::Range<u32>) {
     for second in seconds {
-        let (held, done, seq) = ((0..100).into(), (0..50).into(), 2_000 + u64::from(second));
+        let held = (0..100).into();
+        let done = (0..50).into();
+        let seq = 2_000 + u64::from(second);
         let record = Record { job: JOB, seq, group: 0, held, done, load, leaving: None };
         say(heir, MS * 1_000 * second, 9, Message::Record(Signed::sign(record, &key(9))));
         (0..4).for_each(|pulse| heir.tick(MS * (1_000 * second + 250 * pulse)));
@@ -349,7 +351,8 @@ fn inherited_chunks_are_run_after_a_while_if_the_author_does_not_answer() {
     let (mut heir, now, _) = heir_of_nine();
     heir.tick(now + Tuning::default().patience - MS);
     assert_eq!(runs(&drain(&mut heir)), ChunkSet::new(), "the author may still answer");
-    let (mut now, mut all) = (now + MS * 1_000, Vec::new());
+    let mut now = now + MS * 1_000;
+    let mut all = Vec::new();
     heir.tick(now);
     while let started = runs(&drain(&mut heir))
         && !started.is_empty()

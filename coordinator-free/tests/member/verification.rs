@@ -123,7 +123,8 @@ fn only_a_member_that_was_given_a_chunk_may_answer() {
 #[test]
 fn the_first_results_of_a_newcomer_are_held_back_and_checked_by_others() {
     let mut author = checking(Trust::Audit, 1, 0, CHUNKS);
-    let (mine, other) = (take(&mut author, 1, 5), take(&mut author, 2, 5));
+    let mine = take(&mut author, 1, 5);
+    let other = take(&mut author, 2, 5);
     assert!(!mine.is_empty() && !other.is_empty() && mine.intersection(&other).is_empty());
     let outputs = say(&mut author, MS, 1, results(1, &mine, right));
     assert_eq!(collected(&outputs), [], "nobody has confirmed them");
@@ -191,7 +192,8 @@ fn run_with_liar(
     lie: impl Fn(ChunkIndex) -> Leaf,
     ignored: Option<ChunkIndex>,
 ) -> Vec<Output> {
-    let (mut outputs, mut answers) = (Vec::new(), Vec::<(u8, ChunkSet)>::new());
+    let mut outputs = Vec::new();
+    let mut answers = Vec::<(u8, ChunkSet)>::new();
     for ask in 1..401 {
         answers.extend((1..6).map(|number| (number, take(author, number, ask))));
         for (number, mut chunks) in std::mem::take(&mut answers) {
@@ -479,7 +481,8 @@ fn no_result_is_believed_unchecked_while_another_member_still_answers() {
     say(&mut author, MS, 2, Message::Record(record(2, 9, set(&[]), set(&[]), idle(1))));
     let mut mine = take_by(&mut author, 1, fast_split(1));
     let ignored = mine.first().unwrap();
-    let (mut outputs, mut requests) = (Vec::new(), 0);
+    let mut outputs = Vec::new();
+    let mut requests = 0;
     for second in 1..600 {
         let at = Duration::from_secs(second);
         // Member 2 answers each check at once, except those of one chunk.

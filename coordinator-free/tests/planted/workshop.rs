@@ -164,7 +164,8 @@ fn mirror(from: &Path, to: &Path) -> io::Result<()> {
             // `benches/peers/install` puts the rivals there.
             continue;
         }
-        let (old, new) = (entry.path(), to.join(entry.file_name()));
+        let old = entry.path();
+        let new = to.join(entry.file_name());
         names.insert(entry.file_name());
         if entry.file_type()?.is_dir() {
             mirror(&old, &new)?;

@@ -239,7 +239,8 @@ mod tests {
                 assert_eq!(piece[..read], in_memory.read(at, len).unwrap(), "{at} {len}");
             }
             let all = |part: Blob| part.read(0, 300).unwrap();
-            let (part, same) = (in_file.part(at, len as u64), in_memory.part(at, len as u64));
+            let part = in_file.part(at, len as u64);
+            let same = in_memory.part(at, len as u64);
             assert_eq!(part.len(), same.len());
             assert_eq!(all(part), all(same), "{at} {len}");
         }

@@ -84,7 +84,8 @@ mod tests {
 
     #[test]
     fn the_latest_holders_of_the_latest_blobs_are_remembered_and_restored() {
-        let (holdings, blob) = (Holdings::default(), |n: usize| BlobId::of(&n.to_le_bytes()));
+        let holdings = Holdings::default();
+        let blob = |n: usize| BlobId::of(&n.to_le_bytes());
         (0..=2 * BLOBS).for_each(|n| holdings.add(blob(n), NodeId([0; 32])));
         (1..=9).chain([4]).for_each(|n| holdings.add(blob(BLOBS), NodeId([n; 32])));
         let restored = Holdings::default();

@@ -116,7 +116,8 @@ mod tests {
     /// Returns the report on runs with a number of peers, their time, and that of native threads.
     fn report(runs: &[(u16, f64, f64)]) -> Report {
         let rounds = |&(_, seconds, native): &(u16, f64, f64)| {
-            let (took, answer) = (Duration::from_secs_f64(seconds), blake3::hash(b""));
+            let took = Duration::from_secs_f64(seconds);
+            let answer = blake3::hash(b"");
             let phases = Phases { run: seconds, ..Phases::default() };
             let round = Round { took, chunks: 1, phases, spans: Vec::new(), answer };
             Rounds { rounds: vec![round], native: vec![native] }
@@ -130,8 +131,8 @@ mod tests {
     #[test]
     fn a_run_that_is_left_out_is_no_headline() {
         let headlines = |report| page(report).matches("</b><span>").count();
-        let (calm, disturbed) =
-            (report(&[(1, 2.0, 1.0), (2, 1.0, 0.5)]), report(&[(1, 9.0, 1.0), (2, 1.0, 0.5)]));
+        let calm = report(&[(1, 2.0, 1.0), (2, 1.0, 0.5)]);
+        let disturbed = report(&[(1, 9.0, 1.0), (2, 1.0, 0.5)]);
         assert_eq!((headlines(&calm), headlines(&disturbed)), (3, 0));
         assert!(
             disturbed.doubts().unwrap().message.contains("on 2 peers are impossible, and left out")

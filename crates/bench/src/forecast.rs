@@ -134,7 +134,8 @@ mod tests {
     #[test]
     fn a_refused_simulation_gives_a_message_and_a_hint() {
         let error = forecast(&measured(4, 0.1), 4, 0, Duration::ZERO).unwrap_err();
-        let (message, hint) = (error.to_string(), error.hint());
+        let message = error.to_string();
+        let hint = error.hint();
         assert!(message.contains("0 peers") && !hint.is_empty(), "{message} {hint}");
     }
 }

@@ -172,7 +172,8 @@ pub async fn measure_program<S: Swarm>(
 ) -> Result<Vec<report::Workload>, S::Error> {
     let cases = options.strong_cases();
     progress(Progress::Total((cases.len() * usize::from(options.rounds)) as u64));
-    let (mut rounds, mut answer) = (Vec::new(), None);
+    let mut rounds = Vec::new();
+    let mut answer = None;
     for case in &cases {
         swarm.grow(case.peers).await?;
         progress(Progress::Case(&count(case.peers.into(), "peer")));

@@ -61,7 +61,8 @@ pub fn pieces(input: &Input, count: usize) -> Vec<Vec<u8>> {
         }
         Input::Text(text) => {
             let size = text.len().div_ceil(count).max(1);
-            let (mut pieces, mut rest) = (Vec::new(), &text[..]);
+            let mut pieces = Vec::new();
+            let mut rest = &text[..];
             while !rest.is_empty() {
                 let least = size.min(rest.len()) - 1;
                 let end = rest[least..]

@@ -210,7 +210,8 @@ impl Spread {
     #[must_use]
     pub fn of(mut seconds: Vec<f64>) -> Option<Spread> {
         seconds.sort_by(f64::total_cmp);
-        let (min, max) = (*seconds.first()?, *seconds.last()?);
+        let min = *seconds.first()?;
+        let max = *seconds.last()?;
         let outliers = outliers(&seconds);
         Some(Spread { median: seconds[seconds.len() / 2], min, max, outliers })
     }

@@ -80,7 +80,8 @@ fn phases(
     arrivals: &[Arrival],
     spans: &[Span],
 ) -> Phases {
-    let (split, took) = (splitting.as_secs_f64(), took.as_secs_f64());
+    let split = splitting.as_secs_f64();
+    let took = took.as_secs_f64();
     let first = spans.iter().map(|span| span.from).fold(f64::MAX, f64::min);
     let start = if spans.is_empty() { 0.0 } else { first };
     let threads = f64::from(peers.max(1));

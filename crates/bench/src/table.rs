@@ -44,7 +44,8 @@ pub fn table(report: &Report) -> String {
     for workload in &report.workloads {
         for found in &workload.forecasts {
             let millis = found.latency * 1e3;
-            let (peers, seconds) = (found.peers.to_string(), three_digits(found.seconds));
+            let peers = found.peers.to_string();
+            let seconds = three_digits(found.seconds);
             let speedup = factor(found.speedup);
             let efficiency = percent(found.speedup / f64::from(found.peers));
             let rest = format!("simulated, {millis:.0} ms");
@@ -66,7 +67,8 @@ fn row(name: &str, workload: &Workload, run: &Run) -> String {
     let native =
         run.native.map_or_else(|| UNKNOWN.to_owned(), |native| three_digits(native.median));
     let sandbox = workload.sandbox.map_or_else(|| UNKNOWN.to_owned(), factor);
-    let (speedup, efficiency) = (factor(run.speedup), percent(run.efficiency));
+    let speedup = factor(run.speedup);
+    let efficiency = percent(run.efficiency);
     line([name, &peers, &seconds, &native, &speedup, &efficiency, &sandbox, &largest_loss(run)])
 }
 
@@ -113,7 +115,8 @@ mod tests {
         report.scale = 0.1;
         let run = &mut report.workloads[4].runs[1];
         (run.speedup, run.efficiency) = (f64::NAN, f64::NAN);
-        let (table, page) = (table(&report), page(&report));
+        let table = table(&report);
+        let page = page(&report);
         let speedup = factor(report.workloads[5].runs[1].speedup);
         for words in ["medians of 5 rounds, with 0.1 times the usual work", UNKNOWN, &speedup] {
             assert!(table.contains(words) && page.contains(words), "{words:?} is not in {table}");

@@ -364,7 +364,8 @@ impl Handle {
     /// Estimates the number of cores that all peers lend together. Takes no longer than
     /// [`Handle::find_spare`], and makes few connections.
     pub async fn estimate_cores(&self) -> u32 {
-        let (members, joined) = (self.members.clone(), self.joined.clone());
+        let members = self.members.clone();
+        let joined = self.joined.clone();
         cpu_adverts::estimate_cores(&self.client, self.node, members, joined).await
     }
 

@@ -90,8 +90,10 @@ pub struct Roll {
 
 /// Asks all peers for their peers, until no further node turns up. `me` is this node.
 pub async fn call_roll(client: &Client, me: NodeId, membership: &Membership) -> Roll {
-    let (mut asked, mut named) = (HashSet::from([me]), Vec::new());
-    let (mut machines, mut silent) = (BTreeMap::<_, Machine>::new(), Vec::new());
+    let mut asked = HashSet::from([me]);
+    let mut named = Vec::new();
+    let mut machines = BTreeMap::<_, Machine>::new();
+    let mut silent = Vec::new();
     machines.entry(membership.folder.mark()).or_default().is_this = true;
     let mut news = Instant::now();
     while news.elapsed() < REMOVAL.quiet {
@@ -155,7 +157,8 @@ async fn obey(client: &Client, membership: &Membership, said: Signed<Renewal>) -
     if !is_next || !swarm.is_manager(&said.signer) || said.verify().is_err() {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
-    let (Renewal { pass, staying, .. }, membership) = (said.body, membership.clone());
+    let Renewal { pass, staying, .. } = said.body;
+    let membership = membership.clone();
     let saved = spawn_blocking(move || membership.renew(pass)).await;
     client.tell(Command::KeepOnly(staying.into_iter().map(peer_id).collect())).await;
     saved?
@@ -220,11 +223,11 @@ mod tests {
     #[tokio::test]
     async fn only_the_manager_of_this_swarm_gives_a_pass_and_none_twice() {
         let [manager, member] = [1, 2].map(|seed| Keypair::from_seed(&[seed; 32]));
-        let (swarm, dir) =
-            (SwarmName::default().managed_by(&manager), tempfile::tempdir().unwrap());
+        let swarm = SwarmName::default().managed_by(&manager);
+        let dir = tempfile::tempdir().unwrap();
         let folder = KeyFolder::new([dir.path().to_owned()]);
-        let (membership, (client, _commands)) =
-            (Membership::new(&swarm, folder.clone()), channel());
+        let membership = Membership::new(&swarm, folder.clone());
+        let (client, _commands) = channel();
         let said = |id, number, signer| {
             let pass =
                 Pass { edition: Edition::new(swarm.id(), number, &manager), secret: [7; 32] };

@@ -97,7 +97,8 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     let (key, node) = identity(config.seed)?;
     let membership = Membership::new(&config.swarm, keys);
     let me = addr::peer_id(node);
-    let (heard, mdns) = (Heard::default(), uses_local_network(&config));
+    let heard = Heard::default();
+    let mdns = uses_local_network(&config);
     let mut swarm =
         behaviour::swarm(key, config.name.as_ref(), membership.clone(), mdns, heard.clone())?;
     let port = config.internet.as_ref().map_or(0, |_| lasting_port(node));
@@ -115,7 +116,8 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     let (other_versions, other_versions_now) = watch::channel(Vec::new());
     let outboxes = Outboxes::new(client.clone(), event_queue.clone());
     let upload = UploadLimit::new(config.upload);
-    let (packer, holdings) = (Packer::default(), Holdings::default());
+    let packer = Packer::default();
+    let holdings = Holdings::default();
     let uplink =
         Uplink { node, client: client.clone(), upload: upload.clone(), packer: packer.clone() };
     let exchanges = Exchanges::new(uplink, config.serve_pieces);
@@ -151,7 +153,8 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     if let Some((folder, meeting)) = config.local_dir.as_ref().zip(meeting.as_ref()) {
         task.tasks.spawn(local_files::answer(folder, &config.swarm, node, config.serve));
         let own = rendezvous::RendezvousFile::new(meeting, me);
-        let (client, addresses) = (client.clone(), addresses_now.clone());
+        let client = client.clone();
+        let addresses = addresses_now.clone();
         let members = members_now.clone();
         task.tasks.spawn(rendezvous::keep(own, me, client, addresses, members, same_key.clone()));
     }
@@ -241,7 +244,8 @@ mod tests {
         let uses = |mdns, listen: &[&str]| {
             uses_local_network(&Config { mdns, listen: addrs(listen), ..tests::config() })
         };
-        let (here, everywhere) = ("/ip4/127.0.0.1/tcp/0", "/ip4/0.0.0.0/tcp/0");
+        let here = "/ip4/127.0.0.1/tcp/0";
+        let everywhere = "/ip4/0.0.0.0/tcp/0";
         assert!(uses(true, &[]) && uses(true, &[here, everywhere]));
         assert!(!uses(true, &[here]) && !uses(false, &[]));
     }

@@ -146,8 +146,8 @@ mod tests {
     fn a_native_job_is_forwarded_only_in_a_private_swarm() {
         let key = Keypair::from_seed(&[7; 32]);
         let Announcement { manifest, location } = announced(&key, 1);
-        let (mut manifest, (name, value)) =
-            (manifest.body, Native::new(Origin::Worker, "id".into()).variable());
+        let mut manifest = manifest.body;
+        let (name, value) = Native::new(Origin::Worker, "id".into()).variable();
         manifest.env.push((name.try_into().unwrap(), value.try_into().unwrap()));
         manifest.options.trust = Trust::Own;
         let manifest = manifest.needing(&[ability::NATIVE]).unwrap();

@@ -125,7 +125,8 @@ impl JobState {
     /// user.
     pub fn segment(&self) -> Option<Segment> {
         let author = self.author.as_ref()?;
-        let (inputs, outputs) = (Arc::clone(&author.inputs), Arc::clone(&author.outputs));
+        let inputs = Arc::clone(&author.inputs);
+        let outputs = Arc::clone(&author.outputs);
         Some(Segment { manifest: Arc::clone(&self.manifest), inputs, outputs })
     }
 
@@ -285,7 +286,8 @@ impl AuthorSide {
     /// Returns the job's bottleneck, if that is known. This node lends `cpus` cores.
     pub fn bottleneck(&self, member: &Member, cpus: u16) -> Option<Bottleneck> {
         let cores = if cpus == 0 { all_cpus() } else { cpus };
-        let (chunks, checked) = (self.manifest.body.chunks, member.view().checks.checked);
+        let chunks = self.manifest.body.chunks;
+        let checked = member.view().checks.checked;
         let found = self.usage.bottleneck(&self.work, chunks, checked, cores)?;
         // The results of a continued job may have waited at the peers for days.
         Some(Bottleneck { speedup: found.speedup.filter(|_| !self.again), ..found })
@@ -293,7 +295,8 @@ impl AuthorSide {
 
     /// Returns the state needed to continue a job after a restart.
     pub fn resume(&self, me: NodeId) -> Resume {
-        let (sealed, fatal) = (self.outputs.sealed(), self.outputs.runs().fatal());
+        let sealed = self.outputs.sealed();
+        let fatal = self.outputs.runs().fatal();
         let is_wrong = |fatal: &FatalFailure| fatal.note.kind == FailureKind::Disagreement;
         Resume {
             again: self.again,
@@ -324,7 +327,8 @@ impl AuthorSide {
 
     /// Returns the progress of the job. The tabs of this node appear as one member, [`BROWSERS`].
     pub fn progress(&self, member: &Member, connected: usize) -> Progress {
-        let (mut view, mut by) = (member.view(), self.by.clone());
+        let mut view = member.view();
+        let mut by = self.by.clone();
         let me = &mut view.members[0];
         let by_tabs = self.outputs.runs().by_tabs();
         if let Some(own) = by.get_mut(&me.node).filter(|_| by_tabs > 0) {

@@ -168,7 +168,8 @@ impl Node {
             .map_err(StoreError::from)?
             .for_private_swarm(config.swarm.is_private().then(|| config.swarm.id()));
         let blobs = Arc::new(Blobs::new(config.home.dir().to_owned(), cache));
-        let (served, given) = (Arc::clone(&blobs), Arc::clone(&blobs));
+        let served = Arc::clone(&blobs);
+        let given = Arc::clone(&blobs);
         let shared_files = config.shared_files(&blobs)?;
         let peers_dir = Some(config.home.peers_dir());
         let swarm = config.swarm.id();
@@ -226,7 +227,9 @@ impl Node {
         })?;
         let event_loop = tokio::spawn(event_loop.run(events, incoming));
         let event_loop = event_loop.map(|ended| ended.is_ok()).boxed().shared();
-        let (home, terms, status) = (Arc::new(config.home), Arc::new(config.terms), watching);
+        let home = Arc::new(config.home);
+        let terms = Arc::new(config.terms);
+        let status = watching;
         Ok(Node {
             net,
             swarm,
@@ -378,7 +381,8 @@ impl Node {
     /// first. Returns none if there is no such job or chunk.
     pub async fn diagnose(&self, job: JobId, chunk: Option<u32>) -> Option<Vec<Finding>> {
         let (mut findings, segment) = self.ask(|to| Command::Diagnose(job, chunk, to)).await??;
-        let (me, names) = (self.net.node(), self.net.names().clone());
+        let me = self.net.node();
+        let names = self.net.names().clone();
         let complete = move || {
             ChunkLabels::new(segment).complete(&mut findings, me);
             findings.into_iter().map(|found| found.with_names(&names)).collect()
@@ -510,7 +514,8 @@ impl Node {
     /// seconds, the members then send those of their running chunks.
     #[doc(hidden)]
     pub async fn logs(&self, reader: LogReader) -> (Vec<Excerpt>, LogReader) {
-        let (home, mut stored) = (self.home().dir().to_owned(), reader.clone());
+        let home = self.home().dir().to_owned();
+        let mut stored = reader.clone();
         if let Some(read) = self.ask(|reply| Command::Logs(reader.clone(), reply)).await.flatten() {
             return read;
         }

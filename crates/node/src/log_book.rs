@@ -68,7 +68,8 @@ impl LogReader {
 
     /// Returns what is new among the logs that are stored in the home folder `home`. Blocks.
     pub fn read_stored(&mut self, home: &Path) -> Vec<Excerpt> {
-        let (stored, mut book) = (essaim_store::read_logs(home, self.job), LogBook::default());
+        let stored = essaim_store::read_logs(home, self.job);
+        let mut book = LogBook::default();
         let stored: Vec<Excerpt> = decode(&stored, stored.len()).unwrap_or_default();
         stored.iter().for_each(|excerpt| book.add(self.job, excerpt));
         book.read(self, usize::MAX)
@@ -126,7 +127,8 @@ impl LogBook {
 
     /// Adds an excerpt, unless its run has ended before. Forgets others if there are too many.
     pub fn add(&mut self, job: JobId, Excerpt { run, state, pieces }: &Excerpt) {
-        let (key, entry) = ((job, *run), self.runs.entry((job, *run)).or_default());
+        let key = (job, *run);
+        let entry = self.runs.entry((job, *run)).or_default();
         if entry.state == RunState::Failed
             || entry.state == RunState::Done && *state != RunState::Failed
         {
@@ -191,7 +193,8 @@ impl LogBook {
 
     /// Returns what a reader has not seen. It ends soon after `most` bytes; the rest comes next time.
     pub fn read(&self, reader: &mut LogReader, mut most: usize) -> Vec<Excerpt> {
-        let (job, mut excerpts) = (reader.job, Vec::new());
+        let job = reader.job;
+        let mut excerpts = Vec::new();
         reader.seen.retain(|run, _| self.runs.contains_key(&(job, *run)));
         let mut all: Vec<_> = self.runs.range(keys(job, reader.chunk)).collect();
         // A chunk that floods its log must not hold the others back.
@@ -232,7 +235,8 @@ mod tests {
 
     #[test]
     fn a_reader_gets_each_byte_once() {
-        let (mut book, mut reader) = (LogBook::default(), LogReader::new(JOB, None));
+        let mut book = LogBook::default();
+        let mut reader = LogReader::new(JOB, None);
         book.add(JOB, &excerpt(7, RunState::Running, 0, 5));
         assert_eq!(book.read(&mut reader, 99), [excerpt(7, RunState::Running, 0, 5)]);
         book.add(JOB, &excerpt(7, RunState::Failed, 0, 8));

@@ -435,7 +435,8 @@ pub(super) mod tests {
     pub fn announced(author: &Keypair, seq: u64) -> Announcement {
         let job = Description { name: "test".into(), ..Description::default() };
         let manifest = job.manifest(BlobRef::of(b"program"), &[]).unwrap();
-        let (pages, id) = (vec![BlobRef::of(b"page")], AuthorId(author.public()));
+        let pages = vec![BlobRef::of(b"page")];
+        let id = AuthorId(author.public());
         let manifest = Manifest { chunks: 1, pages, author: id, swarm: SWARM, ..manifest };
         let location = AuthorLocation {
             job: manifest.id(),

@@ -51,7 +51,8 @@ pub fn list(
         let message = format!("{} leads back to a folder that contains it", folder.display());
         return Err(Error::new(message, "remove this link, or name the other files with --data"));
     }
-    let (above, before) = ([above, &[id]].concat(), items.len());
+    let above = [above, &[id]].concat();
+    let before = items.len();
     for entry in fs::read_dir(folder).map_err(unreadable)? {
         let inside = entry.map_err(unreadable)?.path();
         let Some(name) = inside.file_name().and_then(OsStr::to_str) else {
@@ -156,7 +157,8 @@ pub fn pack(
     draft: &mut Draft,
 ) -> Result<Vec<StoredInput>, Error> {
     let not_stored = |error| not_stored(home.dir(), &error);
-    let (mut complete, mut archive) = (Vec::new(), Archive::new(draft).map_err(not_stored)?);
+    let mut complete = Vec::new();
+    let mut archive = Archive::new(draft).map_err(not_stored)?;
     let mut filling = Filling::default();
     for item in items {
         if filling.begins_next(&item) {

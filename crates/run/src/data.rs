@@ -89,7 +89,8 @@ impl Data {
         let not_stored = |error| not_stored(home.dir(), &error);
         let mut copies = home.draft().map_err(not_stored)?;
         let files = options.iter().filter(|option| !option.file.is_dir()).count();
-        let (mut items, mut packed) = (Vec::new(), Vec::new());
+        let mut items = Vec::new();
+        let mut packed = Vec::new();
         data.listed.extend((!listing.is_empty()).then(|| ("of --in".to_owned(), listing.bytes())));
         for DataOption { name, file } in options {
             let name = name.clone().map_or_else(|| own_name(file), Ok)?;
@@ -214,7 +215,8 @@ impl Data {
     }
 
     fn mount(&mut self, name: String, location: Location) -> Result<(), Error> {
-        let (blob, file) = (location.blob, Handle::new(Arc::clone(&location.file)));
+        let blob = location.blob;
+        let file = Handle::new(Arc::clone(&location.file));
         self.mounted.push(DataFile { name: name.clone(), len: blob.len, file });
         let name = name
             .try_into()

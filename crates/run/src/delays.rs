@@ -132,8 +132,9 @@ mod tests {
             silent: Duration::ZERO,
             behind: Duration::ZERO,
         };
-        let (members, checks) = (vec![member(0, true), member(1, false)], Checks::default());
-        let view = View { sealed: 0, chunks: 9, rejected: 0, kept: 0, members, checks };
+        let members = vec![member(0, true), member(1, false)];
+        let view =
+            View { sealed: 0, chunks: 9, rejected: 0, kept: 0, members, checks: Checks::default() };
         let slowed = [0, 1].map(|n| NodeId([n; 32])).into();
         let mut delays = Delays::default();
         let progress = Progress { view: Some(view), slowed, ..Progress::default() };

@@ -54,7 +54,8 @@ fn cutting_of(segment: &Segment) -> Option<Cutting> {
 impl Divider {
     /// Creates a divider for the run that `step` belongs to.
     pub fn new(step: &Step, reporter: &Reporter) -> Divider {
-        let (step, reporter) = (step.of(Source::Parts), reporter.clone());
+        let step = step.of(Source::Parts);
+        let reporter = reporter.clone();
         Divider(Some(Arc::new(Shared { step, reporter, divided: Mutex::default() })))
     }
 
@@ -108,7 +109,8 @@ impl Divider {
         segments: impl Iterator<Item = Segment> + Send + 'static,
     ) -> impl Iterator<Item = Result<Blob, Lost>> + Send + 'static {
         let outputs = segments.flat_map(move |segment| {
-            let (divider, chunks) = (self.clone(), 0..segment.manifest.chunks);
+            let divider = self.clone();
+            let chunks = 0..segment.manifest.chunks;
             chunks.flat_map(move |it| divider.outputs(&segment, it, segment.outputs.wait(it)))
         });
         outputs.map(|output| output?.printed().map_err(|_| Lost))
@@ -212,7 +214,8 @@ impl Division<'_> {
                 Some(error).filter(|_| end.reason != Some(Reason::Cancelled))
             };
             for (at, piece) in (0..).zip(pieces) {
-                let (output, piece) = (job.segment.outputs.get(at).ok_or_else(lost)?, Some(piece));
+                let output = job.segment.outputs.get(at).ok_or_else(lost)?;
+                let piece = Some(piece);
                 self.add(Part { output, number: first + at, piece, is_retried: is_last_try })?;
             }
         }
@@ -223,7 +226,8 @@ impl Division<'_> {
     fn give_up(&mut self, part: &Part, note: &FailureNote) -> Result<(), Error> {
         let Division { shared, labels, .. } = self;
         self.is_whole = false;
-        let (worker, me) = (part.output.worker, shared.step.service.me());
+        let worker = part.output.worker;
+        let me = shared.step.service.me();
         // No chunk is smaller than one record.
         let hint = remedy(note).unwrap_or(&note.hint);
         let note = &FailureNote { hint: hint.to_owned(), ..note.clone() };
@@ -235,8 +239,10 @@ impl Division<'_> {
             failed.input = position.as_ref().map(TextPosition::text).or(range);
             failed.print = position.map(|it| it.hint(failed.number)).unwrap_or_default();
         }
-        let (chunk, input, message, hint) =
-            (failed.number, &failed.input, &note.message, &note.hint);
+        let chunk = failed.number;
+        let input = &failed.input;
+        let message = &note.message;
+        let hint = &note.hint;
         let fields = json!({
             "chunk": chunk, "input": input, "peer": worker.to_string(),
             "message": message, "hint": hint,
@@ -256,8 +262,10 @@ impl Division<'_> {
     fn submission(&self, first: u32, pieces: &[Piece], is_retried: bool) -> io::Result<NewJob> {
         let Segment { manifest, inputs, outputs } = self.segment;
         let mut draft = self.shared.step.service.home().draft()?;
-        let (wrong_below, serves) = (outputs.runs().wrong_below(), Some(manifest.id()));
-        let (is_unbounded, grows) = (outputs.runs().is_unbounded(), outputs.runs().grows());
+        let wrong_below = outputs.runs().wrong_below();
+        let serves = Some(manifest.id());
+        let is_unbounded = outputs.runs().is_unbounded();
+        let grows = outputs.runs().grows();
         draft.set_demands(Demands { wrong_below, serves, is_fresh: false, is_unbounded, grows });
         inputs.cutting().filter(|_| !is_retried).into_iter().for_each(|it| draft.set_cutting(it));
         for data in &manifest.data {
@@ -292,7 +300,8 @@ impl Shared {
 
     /// Reports that a chunk is divided. A person reads this only once.
     fn report(&self, labels: &mut ChunkLabels, chunk: u32, note: &FailureNote) {
-        let (number, input) = (labels.number(chunk), labels.text(chunk));
+        let number = labels.number(chunk);
+        let input = labels.text(chunk);
         let name = essaim_service::report::format::chunk(number, input.as_deref());
         let reason = note.diagnostic().message.lines().next().unwrap_or_default().to_owned();
         let fields = json!({ "chunk": number, "input": input, "message": reason });

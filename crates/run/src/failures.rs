@@ -164,7 +164,8 @@ impl Failures {
             message.push_str(&format!("\n  {first}: {text}"));
             if *more > 0 {
                 let rest = if *more > named.len() as u64 { ", …" } else { "" };
-                let (chunks, named) = (count(*more, "more chunk"), named.join(", "));
+                let chunks = count(*more, "more chunk");
+                let named = named.join(", ");
                 message.push_str(&format!("\n  the same error in {chunks}: {named}{rest}"));
             }
         }
@@ -190,7 +191,8 @@ impl Failures {
         let first = |hint: fn(&ChunkError) -> &str| {
             self.errors.iter().map(hint).find(|hint| !hint.is_empty()).unwrap_or_default()
         };
-        let (hint, print) = (first(|error| &error.text.hint), first(|error| &error.print));
+        let hint = first(|error| &error.text.hint);
+        let print = first(|error| &error.print);
         Some(Error::new(message, format::hint([hint, print, rest])))
     }
 }

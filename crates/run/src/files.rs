@@ -93,8 +93,8 @@ impl OpenInput {
     pub fn open(name: &OsStr) -> Result<OpenInput, Error> {
         let opened = if name == "-" { stdin_file() } else { File::open(name) };
         let file = opened.map_err(|error| unreadable(name, &error))?;
-        let (name, ahead) = (name.to_owned(), Bytes::new());
-        Ok(OpenInput { name, file, ahead, has_ended: false, unpacked: None })
+        let name = name.to_owned();
+        Ok(OpenInput { name, file, ahead: Bytes::new(), has_ended: false, unpacked: None })
     }
 
     /// Returns the input in unpacked form, if it is compressed. Waits for its first bytes.
@@ -102,7 +102,8 @@ impl OpenInput {
     /// # Errors
     /// Returns an error if the input cannot be read.
     pub fn unpacked(mut self) -> Result<OpenInput, Error> {
-        let (mut start, mut piece) = (Vec::new(), [0; 16]);
+        let mut start = Vec::new();
+        let mut piece = [0; 16];
         while Packing::is_open(&start) && !self.has_ended {
             let Some(read) = self.read_within(&mut piece, None)? else { continue };
             start.extend_from_slice(&piece[..read]);
@@ -208,7 +209,8 @@ impl OpenInput {
     /// # Errors
     /// Returns an error in the cases of [`OpenInput::read`].
     pub fn read_all(mut self, max: u64) -> Result<Vec<u8>, Error> {
-        let (mut content, mut piece) = (Vec::new(), vec![0; PIECE_BYTES]);
+        let mut content = Vec::new();
+        let mut piece = vec![0; PIECE_BYTES];
         while content.len() as u64 <= max {
             match self.read(&mut piece)? {
                 0 => break,
@@ -239,7 +241,8 @@ impl OpenInput {
         }
         let not_stored = |error| not_stored(home.dir(), &error);
         let (number, file) = draft.scratch().map_err(not_stored)?;
-        let (mut len, mut reported) = (0, FIRST_REPORT_BYTES);
+        let mut len = 0;
+        let mut reported = FIRST_REPORT_BYTES;
         let mut piece = vec![0; PIECE_BYTES];
         loop {
             let n = self.read(&mut piece)?;
@@ -267,7 +270,8 @@ impl OpenInput {
         if !self.is_file() || self.name == "-" || self.unpacked.is_some() {
             return Ok(None);
         }
-        let (len, position) = (self.file.metadata()?.len(), (&self.file).stream_position());
+        let len = self.file.metadata()?.len();
+        let position = (&self.file).stream_position();
         let is_right = match len.checked_sub(1) {
             Some(last) => self.file.read_at(&mut [0], last)? == 1,
             None => self.file.read_at(&mut [0], 0)? == 0,
@@ -313,7 +317,8 @@ fn unpack(
     packed: impl Read,
     to: &SyncSender<io::Result<Bytes>>,
 ) -> io::Result<()> {
-    let (mut unpacked, mut piece) = (packing.unpack(packed)?, vec![0; UNPACKED.0]);
+    let mut unpacked = packing.unpack(packed)?;
+    let mut piece = vec![0; UNPACKED.0];
     loop {
         let read = unpacked.read(&mut piece)?;
         if to.send(Ok(Bytes::copy_from_slice(&piece[..read]))).is_err() || read == 0 {
@@ -323,7 +328,8 @@ fn unpack(
 }
 
 fn not_unpacked(name: &OsStr, packing: Packing, error: &io::Error) -> Error {
-    let (shown, command) = (shown(name), packing.name());
+    let shown = shown(name);
+    let command = packing.name();
     if error.kind() == ErrorKind::FileTooLarge {
         let free = size(FREE_BYTES);
         let message = format!("{shown} unpacks to more than {free} and {MAX_RATIO} times its size");

@@ -164,8 +164,8 @@ pub struct Channels {
 impl Channels {
     /// Returns the channels, and the reporter that feeds them.
     pub fn new() -> (Reporter, Channels) {
-        let ((to_events, events), (to_output, output)) =
-            (mpsc::channel(EVENTS), mpsc::channel(PIECES));
+        let (to_events, events) = mpsc::channel(EVENTS);
+        let (to_output, output) = mpsc::channel(PIECES);
         (Reporter(Arc::new(Senders(to_events, to_output))), Channels { events, output })
     }
 }

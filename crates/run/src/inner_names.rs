@@ -43,7 +43,8 @@ pub fn check(run: &RunOptions, files: &[OsString], reporter: &Reporter) -> Resul
             let Ok(rest) = Path::new(&inner).strip_prefix(&name) else { continue };
             let hidden: std::path::PathBuf = data.file.join(rest).components().collect();
             if differ(&hidden, file.as_ref()) {
-                let (file, hidden) = (shown(file), hidden.display());
+                let file = shown(file);
+                let hidden = hidden.display();
                 let message = format!(
                     "the program would know both the input {file} and the data file {hidden} as {inner}"
                 );

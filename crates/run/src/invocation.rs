@@ -153,8 +153,9 @@ impl Invocation {
                 (false, false, 0, true);
             (options.halt, options.native.tags) = Default::default();
         }
-        let (has_slot, mut software, mut native) =
-            (extras::hide_slots(&mut options)?, Software::default(), None);
+        let has_slot = extras::hide_slots(&mut options)?;
+        let mut software = Software::default();
+        let mut native = None;
         let typed_variables = options.env.len();
         options.env.extend(variables::of_shell(&more, &reporter)?);
         check_words(&options)?;
@@ -266,7 +267,8 @@ fn check_words(options: &RunOptions) -> Result<(), Error> {
     }
     let values = env.iter().flat_map(|(name, value)| [name, value]);
     if let Some(long) = args.iter().chain(values).find(|word| word.len() > bounds::ARG_BYTES) {
-        let (len, most) = (long.len(), bounds::ARG_BYTES);
+        let len = long.len();
+        let most = bounds::ARG_BYTES;
         let message = format!(
             "an argument or environment variable has {len} bytes, and at most {most} are allowed"
         );

@@ -32,7 +32,8 @@ impl Lines {
         Excerpt { run, state, pieces }: &Excerpt,
         is_last: bool,
     ) -> Vec<(u8, String)> {
-        let (is_last, mut lines) = (is_last || *state != RunState::Running, Vec::new());
+        let is_last = is_last || *state != RunState::Running;
+        let mut lines = Vec::new();
         for (stream, (end, rest)) in (0..).zip(self.0.entry(*run).or_default()) {
             let mut add = |line: &str| lines.push((stream, printable(line)));
             for Piece { at, bytes, .. } in pieces.0.iter().filter(|piece| piece.stream == stream) {
@@ -69,8 +70,8 @@ mod tests {
 
     #[test]
     fn pieces_become_whole_and_harmless_lines() {
-        let (mut lines, run) =
-            (Lines::default(), ChunkRun { chunk: 0, worker: NodeId([0; 32]), number: 0 });
+        let mut lines = Lines::default();
+        let run = ChunkRun { chunk: 0, worker: NodeId([0; 32]), number: 0 };
         let mut add = |at, text: &'static str, state| {
             let pieces = Pieces(vec![Piece { stream: STDERR, at, bytes: text.into() }]);
             lines

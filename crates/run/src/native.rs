@@ -61,7 +61,8 @@ pub(super) fn check(run: &RunOptions) -> Result<(), Error> {
 /// Describes the program of a run. A name stands for a command of each worker, and a path for a
 /// file that is sent to them.
 pub(super) fn describe(run: &RunOptions) -> Result<Native, Error> {
-    let (path, NativeOptions { cores, tags, speculates, .. }) = (&run.program, run.native.clone());
+    let path = &run.program;
+    let NativeOptions { cores, tags, speculates, .. } = run.native.clone();
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
     let is_name = path.as_os_str() == name.as_str();
     if check_names([name.as_str()].into_iter()).is_err()

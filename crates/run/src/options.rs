@@ -104,8 +104,18 @@ impl RunOptions {
     #[must_use]
     pub fn of_job(&self) -> JobOptions {
         let RunOptions { limits, strict, ok, trust, copies, retries, halt, .. } = *self;
-        let (reduces, keep_seconds) = (false, self.keep.as_secs().try_into().unwrap_or(u32::MAX));
-        JobOptions { limits, strict, ok, trust, copies, retries, halt, reduces, keep_seconds }
+        let keep_seconds = self.keep.as_secs().try_into().unwrap_or(u32::MAX);
+        JobOptions {
+            limits,
+            strict,
+            ok,
+            trust,
+            copies,
+            retries,
+            halt,
+            reduces: false,
+            keep_seconds,
+        }
     }
 
     /// True if the run takes no results of earlier jobs, except to continue a stopped one.

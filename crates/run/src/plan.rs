@@ -70,7 +70,8 @@ impl Plan {
     ) -> Result<Plan, Error> {
         let Invocation { program, script, args, data, files, method, sources, mut used, .. } =
             invocation;
-        let (options, reporter) = (&invocation.options, &invocation.reporter);
+        let options = &invocation.options;
+        let reporter = &invocation.reporter;
         let mut program = match &invocation.native {
             Some(native) => CheckedProgram::native(reporter, program, native)?,
             None => CheckedProgram::read(reporter, program, options)?,
@@ -204,13 +205,16 @@ impl Plan {
             data,
             folds,
         };
-        let (used, reporter, began) = (Arc::new(used), invocation.reporter, invocation.began);
+        let used = Arc::new(used);
+        let reporter = invocation.reporter;
+        let began = invocation.began;
         Ok(Plan { template, program, draft, cut, combine, used, notes, reporter, began })
     }
 
     /// Describes the job in one line.
     pub(super) fn text(&self) -> String {
-        let (chunks, bytes) = (count(self.draft.chunks(), "chunk"), size(self.draft.bytes()));
+        let chunks = count(self.draft.chunks(), "chunk");
+        let bytes = size(self.draft.bytes());
         let more = if self.cut.rest.is_some() { ", and more is being read" } else { "" };
         let size = self.cut.size.text(Duration::from_millis(self.template.options.limits.millis));
         format!("{}: {chunks} ({bytes}, {size}{more})", self.program.name)
@@ -306,7 +310,8 @@ fn folds(options: &RunOptions, program: &CheckedProgram) -> Result<bool, Error> 
     }
     let folds = can && !options.no_reduce && options.output.can_fold();
     if folds && options.limits.output_bytes > bounds::BLOB_BYTES {
-        let (name, most) = (&program.name, size(bounds::BLOB_BYTES));
+        let name = &program.name;
+        let most = size(bounds::BLOB_BYTES);
         let message = format!("the program {name} combines outputs of at most {most}");
         return Err(Error::new(message, "lower --max-output, or add --no-reduce").wrong_use());
     }

@@ -47,11 +47,14 @@ impl CheckedProgram {
         path: PathBuf,
         options: &RunOptions,
     ) -> Result<CheckedProgram, Error> {
-        let (engine, bytes) = (engine(options.strict)?, read(&path)?);
+        let engine = engine(options.strict)?;
+        let bytes = read(&path)?;
         let outline = engine
             .check(&bytes, options.invoke.as_deref())
             .map_err(|error| Error::new(format!("{}: {error}", path.display()), error.hint()))?;
-        let (reporter, name, compiled) = (reporter.clone(), compile::name(&path), OnceLock::new());
+        let reporter = reporter.clone();
+        let name = compile::name(&path);
+        let compiled = OnceLock::new();
         Ok(CheckedProgram { reporter, name, path, bytes, outline, engine: Some(engine), compiled })
     }
 
@@ -68,7 +71,8 @@ impl CheckedProgram {
         let bytes = if native.origin == Origin::Job { read(&path)? } else { name.clone().into() };
         let (roles, functions, imports) = Default::default();
         let outline = ProgramInfo { roles, functions, imports };
-        let (reporter, compiled) = (reporter.clone(), OnceLock::new());
+        let reporter = reporter.clone();
+        let compiled = OnceLock::new();
         Ok(CheckedProgram { reporter, name, path, bytes, outline, engine: None, compiled })
     }
 

@@ -132,7 +132,8 @@ impl Settings {
         };
         let rival =
             |row: &Row, of: &Given| TABLE.iter().find(|it| of.is_on(it.name) && row.excludes(it));
-        let (mut set, path) = (Given::default(), self.path.as_deref());
+        let mut set = Given::default();
+        let path = self.path.as_deref();
         for row in TABLE.iter().filter(|row| !given.0.contains_key(row.name) && (row.fits)(&case)) {
             let Some(value) = self.of_run(row.name).filter(|_| rival(row, given).is_none()) else {
                 continue;
@@ -156,7 +157,8 @@ impl Settings {
     /// Fails as [`Settings::complete`] does.
     #[doc(hidden)]
     pub fn choose(&self, spec: JobSpec, given: Given, swarm: &SwarmName) -> Result<Choices, Error> {
-        let (inputs, range) = (spec.inputs.iter().map(Into::into).collect(), spec.range.clone());
+        let inputs = spec.inputs.iter().map(Into::into).collect();
+        let range = spec.range.clone();
         let values = (!spec.values.is_empty()).then(|| value_words(&spec.values)).transpose()?;
         let input = InputOptions { files: inputs, values, range, ..InputOptions::default() };
         let mut run = self.choose_for(input, spec, given, swarm)?;

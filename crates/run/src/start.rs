@@ -56,7 +56,8 @@ impl Plan {
     /// Returns the errors of [`Plan::new`].
     pub async fn on(service: &Service, invocation: Invocation) -> Result<Plan, Error> {
         let threads = invocation.method.may_need_trial().then(|| ThreadCount::start(service));
-        let (home, own) = (service.home(), service.cores());
+        let home = service.home();
+        let own = service.cores();
         let known = move || threads.as_ref().map_or(own.into(), ThreadCount::known);
         let planned = tokio::task::spawn_blocking(move || Plan::new(invocation, &home, &known));
         planned.await.map_err(|error| Error::new(error, "please report it"))?
@@ -68,12 +69,14 @@ impl Plan {
     /// # Errors
     /// Returns an error if the output has no place, or if the job cannot be stored or opened.
     pub async fn submit(self, service: &Service, reader: Option<Reader>) -> Result<Run, Error> {
-        let (text, may_continue) = (self.text(), self.needs_own_job().is_none());
+        let text = self.text();
+        let may_continue = self.needs_own_job().is_none();
         let Plan { mut template, program, draft, cut, combine, used, notes, reporter, began } =
             self;
         // Another reader takes each output for that of one chunk.
         template.cutting.take_if(|_| reader.is_some());
-        let (template, home) = (Arc::new(template), service.home());
+        let template = Arc::new(template);
+        let home = service.home();
         let JobTemplate { options, folds, .. } = &*template;
         let is_written = reader.is_none() && !options.output.is_kept;
         let to = || match options.more.repeated {
@@ -87,7 +90,8 @@ impl Plan {
             // A stored job is not touched if its outputs could not be folded.
             blocking(|| program.compiled().map(drop))?;
         }
-        let (chunks, bytes) = (draft.chunks(), draft.bytes());
+        let chunks = draft.chunks();
+        let bytes = draft.bytes();
         let rule = match options.resume {
             true => Continuing::Always,
             false if may_continue && options.more.is_of_command => Continuing::IfSame,
@@ -114,11 +118,13 @@ impl Plan {
         let source = cut.rest.map(input::Reader::start).transpose().map_err(Error::no_thread)?;
         let (jobs, step) = Jobs::new(service, reporter.clone());
         let combiner = combine.filter(|_| to.is_some()).map(|policy| {
-            let (step, template) = (step.of(Source::Combine), Arc::clone(&template));
+            let step = step.of(Source::Combine);
+            let template = Arc::clone(&template);
             let chunks = source.is_none().then_some(job.manifest.chunks);
             Combiner::new(chunks, policy, CombineStep { step, template, job: job.id })
         });
-        let (combines, divides) = (combiner.is_some(), to.is_some() && template.cutting.is_some());
+        let combines = combiner.is_some();
+        let divides = to.is_some() && template.cutting.is_some();
         let divider = if divides { Divider::new(&step, &reporter) } else { Divider::default() };
         let writer = to.map(|to| {
             let to = to.at(service.me()).beside(used, PathBuf::new()).dividing(divider.clone());

@@ -141,10 +141,12 @@ pub fn write(
 ) -> Result<(), Error> {
     let output = &Remembered::of(job).form(output.clone());
     let to = destination(reporter, Some(job), output, PathBuf::new(), None)?;
-    let (me, manifest) = (home.me()?, Arc::new(job.row().manifest.body.clone()));
+    let me = home.me()?;
+    let manifest = Arc::new(job.row().manifest.body.clone());
     let (inputs, outputs) = job.open()?;
     report_bound(&outputs, reporter);
-    let (chunks, sealed) = (manifest.chunks.into(), outputs.sealed().len());
+    let chunks = manifest.chunks.into();
+    let sealed = outputs.sealed().len();
     let here = counts(chunks, sealed, outputs.failed().len(), "are here");
     // `reason` says what the missing outputs mean, and `more` how to get all that are here.
     let incomplete = |reason: &str, more: &str| {
@@ -203,7 +205,8 @@ pub fn write(
 
 /// Reports how far the results from strangers among `outputs` are to be trusted.
 fn report_bound(outputs: &Outputs, reporter: &Reporter) {
-    let (own, earlier) = (own_bound(outputs), earlier_bound(outputs));
+    let own = own_bound(outputs);
+    let earlier = earlier_bound(outputs);
     let lines: Vec<_> = bound_lines(&own, &earlier).collect();
     if !lines.is_empty() {
         let fields =
@@ -254,7 +257,8 @@ fn is_reduced(job: &JobFiles, output: &OutputOptions) -> Result<bool, Error> {
 /// # Errors
 /// Returns an error if the program or its data files cannot be read, or if it does not compile.
 pub fn fold(job: &JobFiles, inputs: &Inputs) -> Result<Fold, Error> {
-    let (program, manifest) = (compile(job)?, &job.row().manifest.body);
+    let program = compile(job)?;
+    let manifest = &job.row().manifest.body;
     Ok(Fold { program, spec: spec(manifest, mounted(inputs, manifest, true)?) })
 }
 

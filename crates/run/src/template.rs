@@ -52,7 +52,8 @@ impl JobTemplate {
             draft.set_notes(notes.clone());
         }
         let options = &self.options;
-        let (is_fresh, wrong_below) = (options.is_fresh(), options.more.wrong_below);
+        let is_fresh = options.is_fresh();
+        let wrong_below = options.more.wrong_below;
         let is_bounded = options.more.limits_output
             || self.folds
             || self.description.options.are_results_checked();
@@ -77,8 +78,12 @@ impl JobTemplate {
         let work = self.describe(draft, first_chunk, Some(serves));
         let options =
             JobOptions { halt: Halt::default(), reduces: false, ..work.description.options };
-        let (purpose, out_files) = (Purpose::Combine, Vec::new());
-        let description = Description { purpose, out_files, options, ..work.description };
+        let description = Description {
+            purpose: Purpose::Combine,
+            out_files: Vec::new(),
+            options,
+            ..work.description
+        };
         NewJob { description, reuse: false, ..work }
     }
 

@@ -86,7 +86,8 @@ impl Listing {
             return self.place_around(typed);
         }
         let inside = name_for_program(format!("{typed}/").as_ref());
-        let (inner, typed) = (archive_path(&inside), with_slashes(typed));
+        let inner = archive_path(&inside);
+        let typed = with_slashes(typed);
         if inside.len() <= typed.len() || is_native && typed.starts_with('/') {
             self.moved.insert(moved(typed.trim_end_matches('/'), &inner));
         }
@@ -188,7 +189,8 @@ impl Listing {
         if names.is_empty() && !inner.is_empty() {
             return self.insert(inner, path, None, Kind::Folder);
         }
-        let (above, below) = ([above, &[id]].concat(), below.filter(|_| target.is_none()));
+        let above = [above, &[id]].concat();
+        let below = below.filter(|_| target.is_none());
         for name in names {
             let Some(name) = name.to_str() else {
                 return wrong("contains a name that is not UTF-8", "rename that file");
@@ -210,7 +212,8 @@ impl Listing {
         let id = identify(path).ok().map(|(id, _)| id);
         let listed = Listed { path: path.to_owned(), id, modified, kind };
         if let Some(other) = self.entries.get(inner).filter(|other| other.id != id) {
-            let (one, other) = (path.display(), other.path.display());
+            let one = path.display();
+            let other = other.path.display();
             let message = format!("the program would know both {one} and {other} as {inner}");
             return Err(Error::new(message, "give their paths without `..`").wrong_use());
         }
@@ -283,11 +286,14 @@ impl Listing {
         let mut lengths: Vec<_> = lengths.filter(|(len, _)| *len > SMALL_BYTES).collect();
         lengths.sort_by_key(|(len, _)| std::cmp::Reverse(*len));
         lengths.truncate(most);
-        let (times, not_stored) = (self.times(), |error| not_stored(home, &error));
-        let (mut tree, mut large, mut to) =
-            (Tree::default(), Vec::<Large>::new(), BufWriter::new(to));
+        let times = self.times();
+        let not_stored = |error| not_stored(home, &error);
+        let mut tree = Tree::default();
+        let mut large = Vec::<Large>::new();
+        let mut to = BufWriter::new(to);
         for (inner, Listed { path, id, modified, kind }) in &self.entries {
-            let (name, mut content) = (path.as_os_str(), Content::Packed(0));
+            let name = path.as_os_str();
+            let mut content = Content::Packed(0);
             let open = || File::open(path).map_err(|error| unreadable(name, &error));
             match (kind, id) {
                 (Kind::File(len, _), _) if *len > bounds::FILE_BYTES => {
@@ -315,7 +321,8 @@ impl Listing {
                 }
                 (Kind::Folder | Kind::Link(_), _) => {}
             }
-            let (age, kind) = (age(*modified, &times, common), kind.clone().map(|_| content));
+            let age = age(*modified, &times, common);
+            let kind = kind.clone().map(|_| content);
             tree.entries.push(Entry { path: text(inner)?, age, kind });
         }
         tree.blobs = large.iter().map(|file| file.blob).collect();
@@ -393,7 +400,8 @@ mod tests {
         let times = |seconds: &[u64]| -> Vec<_> {
             seconds.iter().map(|it| UNIX_EPOCH + Duration::from_secs(*it)).collect()
         };
-        let (common, own) = (times(&[70, 40, 20]), times(&[90, 80, 50, 40, 10]));
+        let common = times(&[70, 40, 20]);
+        let own = times(&[90, 80, 50, 40, 10]);
         let of = |all: &[SystemTime]| -> Vec<_> {
             all.iter().map(|it| (*it, age(*it, all, &common))).collect()
         };

@@ -172,7 +172,8 @@ impl ThreadCount {
     /// Starts counting the cores of peers in the background.
     pub fn start(service: &Service) -> ThreadCount {
         let (service, own) = (service.clone(), service.cores());
-        let (are_elsewhere, are_invited) = (own == 0, service.invites());
+        let are_elsewhere = own == 0;
+        let are_invited = service.invites();
         let (found, known) = watch::channel(Threads { are_elsewhere, are_invited, ..own.into() });
         let search = tokio::spawn(async move {
             loop {
@@ -256,10 +257,18 @@ impl Trial<'_> {
         // The size may have been chosen for a higher limit on memory.
         let known = self.known_size(key)?;
         if let Some(size) = known.filter(|size| size.block <= input.max_chunk()) {
-            let (block, nanos, chosen) =
-                (NonZeroU64::new(size.block), size.nanos, Some((key, size)));
-            let (origin, plain) = (Origin::Remembered, SizeChoice::determined(method));
-            return Ok(SizeChoice { unit, block, nanos, origin, chosen, ..plain });
+            let block = NonZeroU64::new(size.block);
+            let nanos = size.nanos;
+            let chosen = Some((key, size));
+            let plain = SizeChoice::determined(method);
+            return Ok(SizeChoice {
+                unit,
+                block,
+                nanos,
+                origin: Origin::Remembered,
+                chosen,
+                ..plain
+            });
         }
         let mut sizer = ChunkSizer::new(input);
         let tried = on_large_stack(|| self.run_pieces(&mut sizer, &mut sample));
@@ -288,8 +297,10 @@ impl Trial<'_> {
         if let Some(home) = self.home.filter(|_| self.remembers && origin == Origin::Measured) {
             home.put_chunk_size(key, size)?;
         }
-        let (block, chosen) = (Some(block), Some((key, size)));
-        let (starts_slowly, plain) = (sizer.starts_slowly(), SizeChoice::determined(method));
+        let block = Some(block);
+        let chosen = Some((key, size));
+        let starts_slowly = sizer.starts_slowly();
+        let plain = SizeChoice::determined(method);
         Ok(SizeChoice { unit, block, nanos, origin, trouble, chosen, starts_slowly, ..plain })
     }
 
@@ -316,7 +327,8 @@ impl Trial<'_> {
         position: impl FnOnce(&[u8]) -> Option<TextPosition>,
     ) -> Result<(), Error> {
         let Ok(Some((input, _))) = sample(0, len) else { return Ok(()) };
-        let (label, position) = (ChunkLabel::of(&ChunkInput::of(&input)), position(&input));
+        let label = ChunkLabel::of(&ChunkInput::of(&input));
+        let position = position(&input);
         match self.run(input, FIRST_CHUNK_MILLIS)? {
             Err((Failure::OutOfMemory { .. }, _)) if self.may_grow => Ok(()),
             Err((failure, _)) if failure.is_deterministic() => {

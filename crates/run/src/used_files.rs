@@ -64,7 +64,8 @@ pub struct UsedFiles {
 impl UsedFiles {
     /// Adds a file that the command reads, or all files in a folder. Links are followed.
     pub fn add_read(&mut self, path: &Path, purpose: Purpose) {
-        let (mut left, mut folders) = (vec![path.to_owned()], HashSet::new());
+        let mut left = vec![path.to_owned()];
+        let mut folders = HashSet::new();
         // A job with more data files is refused in any case.
         let most = self.existing.len() + bounds::DATA_FILES;
         while let Some(path) = left.pop().filter(|_| self.existing.len() <= most) {
@@ -126,7 +127,8 @@ impl UsedFiles {
     /// Returns an error if the command uses the file, or uses one of its folders as a file.
     pub fn check(&self, path: &Path) -> Result<(), Error> {
         let Some(purpose) = self.purpose_of(path) else { return Ok(()) };
-        let (path, purpose) = (path.display(), purpose.text());
+        let path = path.display();
+        let purpose = purpose.text();
         let message = format!("the command also uses {path}, as {purpose}, and would replace it");
         let hint = "write to another file or another folder, and move the result afterwards";
         Err(Error::new(message, hint).wrong_use())

@@ -65,7 +65,8 @@ pub fn check_run(
     has_trees: bool,
 ) -> Result<UsedFiles, Error> {
     check_options(options)?;
-    let (output, out_files) = (&options.output, &options.out_files[..]);
+    let output = &options.output;
+    let out_files = &options.out_files[..];
     let values = method.values_for(&options.args, out_files);
     // `essaim attach` writes the log of a detached job.
     let continues_log = options.resume || options.detach;
@@ -124,7 +125,8 @@ pub fn check_stored(
         return writes.check(sources, std::iter::empty());
     };
     let manifest = Arc::new(saved.row().manifest.body.clone());
-    let (inputs, outputs) = (inputs.into(), outputs.into());
+    let inputs = inputs.into();
+    let outputs = outputs.into();
     let mut labels = ChunkLabels::new(Segment { manifest: Arc::clone(&manifest), inputs, outputs });
     let chunks = (0..manifest.chunks).map(|chunk| {
         let input = (manifest.values > 0).then(|| labels.values(chunk)).flatten();
@@ -156,7 +158,8 @@ fn check_options(options: &RunOptions) -> Result<(), Error> {
     let out_files = &options.out_files;
     let wrong = |message: String, hint| Err(Error::new(message, hint).wrong_use());
     if out_files.len() > bounds::OUT_FILES {
-        let (count, most) = (out_files.len(), bounds::OUT_FILES);
+        let count = out_files.len();
+        let most = bounds::OUT_FILES;
         let message = format!("there are {count} output files, and at most {most} are allowed");
         return wrong(message, "let the program write into one folder, and use --collect");
     }
@@ -169,7 +172,8 @@ fn check_options(options: &RunOptions) -> Result<(), Error> {
         (None, _) if options.output.is_kept => Ok(()),
         (None, _) => out_files.iter().find_map(no_destination).map_or(Ok(()), Err),
         (Some(folder), Some(file)) => {
-            let (file, folder) = (file.as_str(), folder.display());
+            let file = file.as_str();
+            let folder = folder.display();
             let message = format!("there are two places for a file: {file} and {folder}");
             wrong(message, "with --results DIR, leave out what precedes the `=`")
         }
@@ -278,7 +282,8 @@ impl Paths {
         };
         match self.written.iter().find_map(|path| Some((path, outer(path)?))) {
             Some((path, outer)) => {
-                let (path, outer) = (path.display(), outer.display());
+                let path = path.display();
+                let outer = outer.display();
                 let message = format!("{path} is inside {outer}, and both would be written");
                 let hint = "choose folders that are not inside each other";
                 Err(Error::new(message, hint).wrong_use())
@@ -355,7 +360,8 @@ mod tests {
         fs::write(photos.join("bee.jpg"), "").unwrap();
         symlink(&photos, dir.path().join("link")).unwrap();
         let root = dir.path().display();
-        let (input, long) = (format!("{root}/photos/bee.jpg"), "x".repeat(256));
+        let input = format!("{root}/photos/bee.jpg");
+        let long = "x".repeat(256);
         let check =
             |path, to: &str| checked(vec![file(path, &format!("{root}/{to}"))], &[input.as_str()]);
         for (to, message) in [
@@ -375,7 +381,8 @@ mod tests {
     fn the_name_of_a_file_does_not_lead_out_of_the_folder() {
         assert_eq!(checked(vec![file("/out", "small/{}")], &["../../a.jpg"]), Ok(()));
         let out_files = [file("/out", "small/{}")];
-        let (output, base) = (&OutputOptions::default(), Path::new(""));
+        let output = &OutputOptions::default();
+        let base = Path::new("");
         let writes = Writes {
             output,
             out_files: &out_files,

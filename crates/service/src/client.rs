@@ -55,7 +55,8 @@ pub async fn open(home: &Path, opening: Opening, cores: u16) -> Result<Opened, E
     let (described, node) = begin(home, &Call::Open(opening, cores)).await?;
     let OpenedJob { files, progress, again, reused, distrusted } = described;
     let (inputs, outputs) = blocking(|| files.open())?;
-    let (inputs, outputs) = (Arc::new(inputs), Arc::new(outputs));
+    let inputs = Arc::new(inputs);
+    let outputs = Arc::new(outputs);
     let manifest = Arc::new(files.row().manifest.body.clone());
     let data = mounted(&inputs, &manifest, false)?;
     let (to_notices, notices) = mpsc::channel(NOTICES);

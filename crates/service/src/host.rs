@@ -83,7 +83,8 @@ impl Host {
         network: Option<Vec<String>>,
         session: Session,
     ) -> Result<Arc<Host>, Error> {
-        let (dir, terms) = (node.home().dir().to_owned(), node.terms());
+        let dir = node.home().dir().to_owned();
+        let terms = node.terms();
         let about = About {
             home: std::path::absolute(&dir).unwrap_or_else(|_| dir.clone()).into(),
             me: node.net().node(),
@@ -126,7 +127,8 @@ impl Host {
 
     /// Returns the encoded reply to any call but [`Call::Open`], [`Call::Step`] and [`Call::Reserve`].
     pub async fn answer(&self, call: Call) -> Vec<u8> {
-        let (node, net) = (&self.node, self.node.net());
+        let node = &self.node;
+        let net = self.node.net();
         match call {
             Call::About | Call::Open(..) | Call::Step(..) | Call::Reserve => {
                 reply(Ok(About { invites: node.tabs().status().is_invited, ..self.about.clone() }))
@@ -178,8 +180,10 @@ impl Host {
                 if request == LendingRequest::Finish {
                     self.finish();
                 }
-                let (node, status) = (&self.node, self.node.status().borrow().clone());
-                let (swarm, home) = (self.swarm.as_str(), node.home().dir());
+                let node = &self.node;
+                let status = self.node.status().borrow().clone();
+                let swarm = self.swarm.as_str();
+                let home = node.home().dir();
                 let status = NodeStatus::new(node, swarm, home, &status, self.is_leaving());
                 Response::Status(Box::new(status))
             }
@@ -216,7 +220,9 @@ impl Host {
             );
         }
         check_cores(work.draft.demands().wrong_below, cores.max(self.about.cpus))?;
-        let (options, files, reuse) = (work.description.options, work.draft.files(), work.reuse);
+        let options = work.description.options;
+        let files = work.draft.files();
+        let reuse = work.reuse;
         let is_same = |saved: &SavedJob| {
             saved.row().manifest.body.options == options
                 && saved.row().files == files
@@ -242,7 +248,8 @@ impl Host {
         let share = self.saved(id).ok().and_then(|saved| saved.wrong_below());
         check_cores(share, cores.max(self.about.cpus))?;
         let _opening = self.admit().await?;
-        let (claim, (to, taken)) = (Some(self.node.claim_cores(cores)), oneshot::channel());
+        let claim = Some(self.node.claim_cores(cores));
+        let (to, taken) = oneshot::channel();
         let parked = lock(&self.jobs).get_mut(&id).and_then(|held| held.parked.take());
         drop(parked.map(|parked| parked.send(to)));
         if let Ok(mut opened) = taken.await {
@@ -321,7 +328,8 @@ impl Host {
     }
 
     async fn discard(&self, id: JobId) -> Result<usize, Error> {
-        let (_held, saved) = (self.reserve(id)?, self.saved(id)?);
+        let _held = self.reserve(id)?;
+        let saved = self.saved(id)?;
         let key = saved.author_key().map_err(SubmitError::from)?;
         // A job cannot be opened without room for its outputs, or without its data files.
         let job = if blocking(|| self.node.home().is_full()) {
@@ -340,7 +348,8 @@ impl Host {
     /// Cancels a job as soon as the number of its connected peers is stable, and returns it.
     async fn cancel_everywhere(&self, job: Job) -> usize {
         let workers = || job.progress.borrow().live_peers(self.about.me).count();
-        let (deadline, mut before) = (Instant::now() + PEERS_TIMEOUT, 0);
+        let deadline = Instant::now() + PEERS_TIMEOUT;
+        let mut before = 0;
         while Instant::now() < deadline && !job.outputs.is_closed() {
             tokio::time::sleep(if before == 0 { POLL } else { LATER_POLL }).await;
             if std::mem::replace(&mut before, workers()) == before && before > 0 {

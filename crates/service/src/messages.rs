@@ -236,7 +236,8 @@ pub async fn send(to: &mut (impl AsyncWrite + Unpin), message: &[u8]) -> io::Res
 
 /// Receives an encoded message. Memory is reserved only as its bytes arrive.
 pub async fn receive(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    let (len, mut message) = (from.read_u32_le().await?, Vec::new());
+    let len = from.read_u32_le().await?;
+    let mut message = Vec::new();
     from.take(len.into()).read_to_end(&mut message).await?;
     if message.len() < len as usize {
         Err(io::ErrorKind::UnexpectedEof.into())

@@ -96,7 +96,8 @@ async fn push(
     news: mpsc::Sender<StepNews>,
 ) -> Result<(StepEnd, Draft), Error> {
     let (inputs, mut page) = blocking(|| work.draft.inputs()).map_err(StoreError::from)?;
-    let (inputs, mut blobs) = (Arc::new(inputs), Vec::new());
+    let inputs = Arc::new(inputs);
+    let mut blobs = Vec::new();
     blocking(|| inputs.for_each_chunk(|_| true, |_, own| blobs = own)).map_err(StoreError::from)?;
     let (input, tree) = page
         .inputs
@@ -127,10 +128,12 @@ async fn push(
                 None => open(host, (jobs, kind), &work, &inputs, cores).await?,
             }
         };
-        let ((end, ended), (to, heard)) = (oneshot::channel(), mpsc::channel(NEWS));
-        let (inputs, folder) =
-            ((Arc::clone(&inputs), blobs.clone()), work.draft.folder().to_owned());
-        let (name, entry) = (name.clone(), entry.clone());
+        let (end, ended) = oneshot::channel();
+        let (to, heard) = mpsc::channel(NEWS);
+        let inputs = (Arc::clone(&inputs), blobs.clone());
+        let folder = work.draft.folder().to_owned();
+        let name = name.clone();
+        let entry = entry.clone();
         host.node
             .push_step(NewStep { job, name, entry, retries, inputs, folder, news: to, end })
             .await;
@@ -217,7 +220,8 @@ async fn run_alone(
 ) -> Result<(StepEnd, Draft), Error> {
     work.description.out_files = order.step.out_files().map_err(SubmitError::from)?;
     work.description.argv = order.step.argv;
-    let (host, (mut end, ended)) = (Arc::clone(host), oneshot::channel());
+    let host = Arc::clone(host);
+    let (mut end, ended) = oneshot::channel();
     tokio::spawn(async move {
         let _place = host.single_steps.acquire().await;
         if end.is_closed() {

@@ -134,7 +134,8 @@ impl Storage {
 
 /// Returns the encoded reply of the node in the home folder `dir`, or else of the home itself.
 fn answer_at(dir: &Path, call: HomeCall) -> Result<Vec<u8>, Error> {
-    let (began, request) = (Instant::now(), Call::Home(call.clone()));
+    let began = Instant::now();
+    let request = Call::Home(call.clone());
     loop {
         if let Ok((reply, _)) = Handle::current().block_on(client::exchange(dir, &request)) {
             return Ok(reply);

@@ -256,7 +256,8 @@ impl BlobCache {
         blob: Arc<PartialBlob>,
         space: Arc<Space>,
     ) -> io::Result<Arc<CachedBlob>> {
-        let (name, payer) = (blob.name(), space.payer);
+        let name = blob.name();
+        let payer = space.payer;
         self.add_owner(payer, name)?;
         blob.occupy(Arc::<Space>::downgrade(&space));
         let cached = Arc::new(CachedBlob { blob, space });
@@ -306,8 +307,8 @@ impl BlobCache {
     }
 
     fn add_owner(&self, payer: Option<AuthorId>, name: BlobRef) -> io::Result<()> {
-        let (mut all, owner) =
-            (self.owners(name).unwrap_or_default(), self.owner(payer).unwrap_or_default());
+        let mut all = self.owners(name).unwrap_or_default();
+        let owner = self.owner(payer).unwrap_or_default();
         if all.contains(&owner) {
             return Ok(());
         }

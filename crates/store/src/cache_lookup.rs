@@ -110,7 +110,8 @@ impl<'a> CacheLookup<'a> {
         chunks: u32,
     ) -> Result<CacheLookup<'a>, StoreError> {
         let batch = Batch::default();
-        let (missing, hasher) = (vec![true; chunks as usize], blake3::Hasher::new());
+        let missing = vec![true; chunks as usize];
+        let hasher = blake3::Hasher::new();
         // The end of a ban does not make earlier outputs right.
         let banned = store.peers()?.into_iter().filter(|(_, repute)| repute.banned_ms.is_some());
         Ok(CacheLookup {
@@ -155,11 +156,14 @@ impl<'a> CacheLookup<'a> {
         chosen.reverse();
         chosen.retain(|good| seen.insert(good.chunk));
         chosen.reverse();
-        let (mut hasher, mut ours, mut end) =
-            (blake3::Hasher::new(), self.hasher.clone(), self.end);
+        let mut hasher = blake3::Hasher::new();
+        let mut ours = self.hasher.clone();
+        let mut end = self.end;
         let all_end = batch.end();
-        let (mut piece, mut out) = (Vec::new(), Vec::new());
-        let (mut at, mut next) = (batch.offset, 0);
+        let mut piece = Vec::new();
+        let mut out = Vec::new();
+        let mut at = batch.offset;
+        let mut next = 0;
         while at < all_end {
             piece.resize((all_end - at).min(PIECE as u64) as usize, 0);
             if file.read_exact_at(&mut piece, at).is_err() {
@@ -170,7 +174,8 @@ impl<'a> CacheLookup<'a> {
             out.clear();
             next += chosen[next..].iter().take_while(|good| good.end() <= at).count();
             for good in chosen[next..].iter().take_while(|good| good.offset < piece_end) {
-                let (from, to) = (good.offset.max(at), good.end().min(piece_end));
+                let from = good.offset.max(at);
+                let to = good.end().min(piece_end);
                 out.extend_from_slice(&piece[(from - at) as usize..(to - at) as usize]);
             }
             ours.update(&out);
@@ -296,7 +301,8 @@ fn apply_limits(places: &mut Places, theirs: &Alike, ours: Limits) -> IntervalSe
     }
     let is_raised =
         (limits.memory_bytes, limits.output_bytes) != (ours.memory_bytes, ours.output_bytes);
-    let (limited, len) = (runs::limited(&theirs.dir), places.len());
+    let limited = runs::limited(&theirs.dir);
+    let len = places.len();
     let limited = limited.iter().map(|chunk| chunk as usize).take_while(|chunk| *chunk < len);
     if is_raised {
         limited.for_each(|chunk| places[chunk] = None);
@@ -330,9 +336,11 @@ pub(super) fn look_up(
     let file = Arc::new(private_files::options().create(true).truncate(true).open(path)?);
     let table = Table::open(dir, manifest)?;
     let mut taking = CacheLookup::new(store, id, &file, manifest.chunks)?;
-    let (may_move, mut origins) = (!uses_numbers(dir, manifest), Vec::new());
+    let may_move = !uses_numbers(dir, manifest);
+    let mut origins = Vec::new();
     for theirs in alike {
-        let (job, before) = (theirs.job, taking.count_missing());
+        let job = theirs.job;
+        let before = taking.count_missing();
         if before == 0 {
             break;
         }
@@ -350,7 +358,8 @@ pub(super) fn look_up(
         let decided = if manifest.is_native() { places.clone() } else { Vec::new() };
         runs::add_limited(dir, &apply_limits(&mut places, &theirs, manifest.options.limits))?;
         taking.take_all(job, &outputs, &places)?;
-        let (chunks, created_ms) = (before - taking.count_missing(), theirs.manifest.created_ms);
+        let chunks = before - taking.count_missing();
+        let created_ms = theirs.manifest.created_ms;
         if chunks > 0 {
             runs::inherit_evidence(dir, &theirs.dir)?;
         }

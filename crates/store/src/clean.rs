@@ -117,7 +117,8 @@ impl Cleaning {
     /// # Errors
     /// Returns an error if the database cannot be written.
     pub fn outputs_of(home: &Home, only: Option<JobId>) -> Result<(), HomeError> {
-        let (store, dir) = (home.store(), home.dir());
+        let store = home.store();
+        let dir = home.dir();
         let done = match only {
             Some(job) => result_cache::forget(store, dir, &[job]),
             None => result_cache::forget_all(store, dir).map(drop),

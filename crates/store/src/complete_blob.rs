@@ -56,12 +56,14 @@ impl CompleteBlob {
             None if name.len <= bounds::BLOB_BYTES => return CompleteBlob::new(name, blob).ok(),
             None => saved.save_tree(&blob).ok().and_then(|_| saved.tree(name))?,
         };
-        let (hashed, saved) = (saved.hashed(&blob, name), Some((saved.clone(), OnceLock::new())));
+        let hashed = saved.hashed(&blob, name);
+        let saved = Some((saved.clone(), OnceLock::new()));
         Some(CompleteBlob { name, layout, blob, hashes, saved, hashed, jobs: Vec::new() })
     }
 
     fn outboard(&self, hashes: &Blob) -> PostOrderOutboard<Nodes> {
-        let (root, tree) = (hash_tree::root(self.name), hash_tree::of(self.name));
+        let root = hash_tree::root(self.name);
+        let tree = hash_tree::of(self.name);
         PostOrderOutboard { root, tree, data: Nodes::of(hashes.clone()) }
     }
 

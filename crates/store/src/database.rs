@@ -385,12 +385,14 @@ impl Store {
         mut each: impl FnMut(Batch, Option<BatchDigest>),
     ) -> Result<u32, StoreError> {
         let read = self.read()?;
-        let (outputs, sums, failures) =
-            (read.open_table(OUTPUTS)?, read.open_table(DIGESTS)?, read.open_table(FAILURES)?);
+        let outputs = read.open_table(OUTPUTS)?;
+        let sums = read.open_table(DIGESTS)?;
+        let failures = read.open_table(FAILURES)?;
         let mut next = 0;
         for entry in outputs.range((job.0, 0)..=(job.0, u32::MAX))? {
             let (key, batch) = entry?;
-            let (sum, failed) = (row(&sums, key.value())?, row(&failures, key.value())?);
+            let sum = row(&sums, key.value())?;
+            let failed = row(&failures, key.value())?;
             let batch: Batch = decode(batch.value(), ROW_BYTES)?;
             each(Batch { failed: failed.unwrap_or_default(), ..batch }, sum);
             next = key.value().1 + 1;
@@ -405,7 +407,8 @@ impl Store {
         mut each: impl FnMut(Batch, BatchDigest) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let read = self.read()?;
-        let (outputs, sums) = (read.open_table(OUTPUTS)?, read.open_table(DIGESTS)?);
+        let outputs = read.open_table(OUTPUTS)?;
+        let sums = read.open_table(DIGESTS)?;
         for entry in sums.range((job.0, 0)..=(job.0, u32::MAX))?.rev() {
             let (key, sum) = entry?;
             if let Some(batch) = row(&outputs, key.value())? {

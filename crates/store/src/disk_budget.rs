@@ -238,7 +238,8 @@ mod tests {
         let budget = DiskBudget::new(1 << 20);
         let mut files = Vec::new();
         for number in 1..=6 {
-            let (author, file) = (AuthorId([number; 32]), Arc::new(()));
+            let author = AuthorId([number; 32]);
+            let file = Arc::new(());
             let share = (1 << 20) >> number;
             assert!(!budget.is_used_up(author));
             assert!(refused(budget.reserve(Some(author), share + 1, &file)), "{number}");
@@ -256,7 +257,8 @@ mod tests {
     #[test]
     fn the_space_of_a_dropped_file_is_free_again() {
         let budget = DiskBudget::new(800);
-        let (file, own) = (Arc::new(()), Arc::new(()));
+        let file = Arc::new(());
+        let own = Arc::new(());
         budget.reserve(ONE, 300, &file).unwrap();
         budget.reserve(ONE, 100, &file).unwrap();
         assert_eq!(budget.used(), 400);

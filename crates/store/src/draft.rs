@@ -279,7 +279,8 @@ impl Draft {
             return self.push_inline(content);
         }
         let copies = self.copies()?;
-        let (number, offset) = (copies.number, copies.end);
+        let number = copies.number;
+        let offset = copies.end;
         copies.file.write_all_at(content, offset)?;
         copies.end += content.len() as u64;
         self.push(content, number, offset)
@@ -441,7 +442,8 @@ impl Draft {
     #[doc(hidden)]
     pub fn end_tree(&mut self, blobs: &[BlobRef]) -> io::Result<()> {
         let Copies { number, file, end } = self.copies()?;
-        let (offset, len) = (*end, (&**file).stream_position()? - *end);
+        let offset = *end;
+        let len = (&**file).stream_position()? - *end;
         let blob = Blob::File { file: Arc::clone(file), offset, len };
         let tree = if len <= bounds::INLINE_INPUT as u64 {
             ChunkInput::Inline(blob.read(0, len as usize)?)
@@ -460,8 +462,10 @@ impl Draft {
     /// Removes all chunks but one. Fails with [`io::ErrorKind::NotFound`] if there is no such chunk.
     #[doc(hidden)]
     pub fn keep_only(&mut self, chunk: usize) -> io::Result<()> {
-        let (pages, count) = (self.pages()?, self.chunks() as usize);
-        let (number, at) = (chunk / bounds::PAGE_CHUNKS, chunk % bounds::PAGE_CHUNKS);
+        let pages = self.pages()?;
+        let count = self.chunks() as usize;
+        let number = chunk / bounds::PAGE_CHUNKS;
+        let at = chunk % bounds::PAGE_CHUNKS;
         let mut page = vec![
             0;
             pages.get(number).filter(|_| chunk < count).ok_or(io::ErrorKind::NotFound)?.len
@@ -484,7 +488,8 @@ impl Draft {
     /// Makes the inputs of a complete draft readable without saving it, for as long as it lives. Also returns its first page.
     #[doc(hidden)]
     pub fn inputs(&mut self) -> io::Result<(Inputs, TablePage)> {
-        let (pages, dir) = (self.pages()?, self.dir.path());
+        let pages = self.pages()?;
+        let dir = self.dir.path();
         self.pages.flush()?;
         self.contents.locations.sort_unstable_by_key(|location| location.blob.id);
         inputs::write_locations(&dir.join(inputs::LOCATIONS), &self.contents.locations)?;
@@ -578,7 +583,8 @@ mod tests {
     fn a_shared_file_outlives_the_other_draft() {
         let dir = tempfile::tempdir().unwrap();
         let home = Home::open(dir.path()).unwrap();
-        let (mut one, mut other) = (Draft::new(&home).unwrap(), Draft::new(&home).unwrap());
+        let mut one = Draft::new(&home).unwrap();
+        let mut other = Draft::new(&home).unwrap();
         let (number, file) = one.scratch().unwrap();
         (&*file).write_all(b"content").unwrap();
         other.scratch().unwrap();

@@ -82,7 +82,8 @@ impl Nodes {
 
 impl ReadAt for Nodes {
     fn read_at(&self, at: u64, into: &mut [u8]) -> io::Result<usize> {
-        let (start, mut block) = (at - at % Nodes::BLOCK, self.1.borrow_mut());
+        let start = at - at % Nodes::BLOCK;
+        let mut block = self.1.borrow_mut();
         if block.0 != start {
             *block = (start, self.0.read(start, Nodes::BLOCK as usize)?);
         }
@@ -114,8 +115,10 @@ pub(super) fn encode(
     let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
     let name = BlobRef { id: BlobId(*hashes.root().as_bytes()), len: hashes.tree().size() };
     // The bytes are read to the end with one call, and then move forward between the hashes.
-    let (range, mut encoded) = (layout.range(piece), vec![0; encoded_most(layout)]);
-    let (mut next, mut len) = (encoded.len() - layout.bytes(piece) as usize, 0);
+    let range = layout.range(piece);
+    let mut encoded = vec![0; encoded_most(layout)];
+    let mut next = encoded.len() - layout.bytes(piece) as usize;
+    let mut len = 0;
     data.read_at(&mut encoded[next..], range.start).map_err(invalid)?;
     for part in hashes.tree().ranges_pre_order_chunks_iter_ref(&chunks(layout, piece), 0) {
         match part {
@@ -146,7 +149,9 @@ pub(super) fn decode<'a>(
     piece: u32,
     mut encoded: &'a [u8],
 ) -> Option<(Vec<IoSlice<'a>>, Vec<Pair>)> {
-    let (mut expected, mut leaves, mut pairs) = (vec![root(name)], Vec::new(), Vec::new());
+    let mut expected = vec![root(name)];
+    let mut leaves = Vec::new();
+    let mut pairs = Vec::new();
     for part in of(name).ranges_pre_order_chunks_iter_ref(&chunks(layout, piece), 0) {
         let wanted = expected.pop()?;
         let found = match part {
@@ -234,8 +239,8 @@ mod tests {
     ];
 
     fn with_tree(len: usize) -> (Vec<u8>, PostOrderOutboard<Vec<u8>>) {
-        let (bytes, mut data): (Vec<u8>, _) =
-            ((0..len).map(|n| (n + n / 251) as u8).collect(), Vec::new());
+        let bytes: Vec<u8> = (0..len).map(|n| (n + n / 251) as u8).collect();
+        let mut data = Vec::new();
         let name = in_post_order(&Blob::Memory(bytes.clone().into()), &mut data).unwrap();
         (bytes, PostOrderOutboard { root: root(name), tree: of(name), data })
     }
@@ -243,11 +248,13 @@ mod tests {
     #[test]
     fn pieces_have_the_form_of_bao_and_any_other_byte_is_noticed() {
         for (bytes, hashes) in LENGTHS.map(with_tree) {
-            let (name, blob) = (BlobRef::of(&bytes), Blob::Memory(bytes.clone().into()));
-            let (layout, mut joined) = (Layout::of(name.len).unwrap(), Vec::new());
+            let name = BlobRef::of(&bytes);
+            let blob = Blob::Memory(bytes.clone().into());
+            let layout = Layout::of(name.len).unwrap();
+            let mut joined = Vec::new();
             for piece in 0..layout.pieces() {
-                let (encoded, mut of_bao) =
-                    (encode(&layout, piece, &blob, &hashes, None).unwrap(), Vec::new());
+                let encoded = encode(&layout, piece, &blob, &hashes, None).unwrap();
+                let mut of_bao = Vec::new();
                 encode_ranges_validated(&bytes, &hashes, &chunks(&layout, piece), &mut of_bao)
                     .unwrap();
                 assert!(encoded == of_bao, "{} {piece}", name.len);

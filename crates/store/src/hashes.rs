@@ -116,8 +116,8 @@ impl Hashes {
 
     /// Returns the hash tree of a blob in post-order, if it was saved.
     pub(super) fn tree(&self, name: BlobRef) -> Option<Blob> {
-        let (file, len) =
-            (File::open(self.tree_path(name)).ok()?, hash_tree::of(name).outboard_size());
+        let file = File::open(self.tree_path(name)).ok()?;
+        let len = hash_tree::of(name).outboard_size();
         let is_whole = file.metadata().ok()?.len() == len;
         is_whole.then(|| Blob::File { file: Arc::new(file), offset: 0, len })
     }
@@ -221,10 +221,12 @@ mod tests {
     #[test]
     fn a_damaged_tree_is_computed_again() {
         let home = tempfile::tempdir().unwrap();
-        let (hashes, blob) = (Hashes::of(home.path()), Blob::Memory(vec![1; 1 << 20].into()));
+        let hashes = Hashes::of(home.path());
+        let blob = Blob::Memory(vec![1; 1 << 20].into());
         let name = hashes.save_tree(&blob).unwrap();
         let piece = || CompleteBlob::with(&hashes, name, blob.clone()).unwrap().encode(0).unwrap();
-        let (right, tree) = (piece(), fs::read(hashes.tree_path(name)).unwrap());
+        let right = piece();
+        let tree = fs::read(hashes.tree_path(name)).unwrap();
         fs::write(hashes.tree_path(name), vec![0; tree.len()]).unwrap();
         assert!(piece() == right && fs::read(hashes.tree_path(name)).unwrap() == tree);
     }
@@ -232,14 +234,13 @@ mod tests {
     #[test]
     fn no_piece_is_sent_of_a_file_that_has_changed_a_moment_after_its_hashing() {
         let home = tempfile::tempdir().unwrap();
-        let (hashes, file) =
-            (Hashes::of(home.path()), Arc::new(tempfile::tempfile_in(DISK).unwrap()));
+        let hashes = Hashes::of(home.path());
+        let file = Arc::new(tempfile::tempfile_in(DISK).unwrap());
         file.set_len(HEAVY_BYTES).unwrap();
         let blob = Blob::File { file: Arc::clone(&file), offset: 0, len: HEAVY_BYTES };
         let pieces = CompleteBlob::with(&hashes, hashes.name(&blob).unwrap(), blob).unwrap();
-        let (written, files) = (file.metadata().unwrap().modified().unwrap(), || {
-            fs::read_dir(&hashes.dir).unwrap().count()
-        });
+        let written = file.metadata().unwrap().modified().unwrap();
+        let files = || fs::read_dir(&hashes.dir).unwrap().count();
         let before = (pieces.encode(0).is_ok(), files());
         file.write_all_at(&[1], 5).and_then(|()| file.set_modified(written)).unwrap();
         assert_eq!([before, (pieces.encode(0).is_ok(), files())], [(true, 2), (false, 2)]);
@@ -248,7 +249,8 @@ mod tests {
     #[test]
     fn an_unchanged_file_is_not_read_again_and_a_changed_one_is_whatever_its_time() {
         let home = tempfile::tempdir_in(DISK).unwrap();
-        let (hashes, path) = (Hashes::of(home.path()), home.path().join("film"));
+        let hashes = Hashes::of(home.path());
+        let path = home.path().join("film");
         let mut bytes = vec![1; HEAVY_BYTES as usize];
         fs::write(&path, &bytes).unwrap();
         let name = |options: &mut fs::OpenOptions| {

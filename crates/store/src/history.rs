@@ -96,7 +96,8 @@ mod tests {
 
     #[test]
     fn a_crowd_fills_no_file_and_changes_no_sum() {
-        let (dir, mut history) = (tempfile::tempdir().unwrap(), History::default());
+        let dir = tempfile::tempdir().unwrap();
+        let mut history = History::default();
         let amount = |cpu_micros| Amount { chunks: 1, cpu_micros };
         for day in 0..400 {
             history.add(&format!("{day:010}"), AuthorId([0; 32]), "large", amount(1_000));

@@ -211,7 +211,8 @@ impl Inputs {
         if table.file.metadata()?.len() == 0 {
             table.pages.clear();
         }
-        let (file, BlobRef { id, len }) = (File::open(dir.join(PROGRAM))?, manifest.program);
+        let file = File::open(dir.join(PROGRAM))?;
+        let BlobRef { id, len } = manifest.program;
         Inputs::of(dir, (id, Blob::File { file: Arc::new(file), offset: 0, len }), table, files)
     }
 
@@ -349,7 +350,8 @@ impl Inputs {
     /// Finds the location of the blob with the hash `id`. Uses binary search in the file of
     /// locations. Returns `None` if that file cannot be read.
     fn location(&self, id: &BlobId) -> Option<BlobLocation> {
-        let (mut low, mut high) = (0, self.count);
+        let mut low = 0;
+        let mut high = self.count;
         let mut bytes = [0; LOCATION_BYTES];
         while low < high {
             let middle = low + (high - low) / 2;

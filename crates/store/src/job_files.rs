@@ -72,7 +72,8 @@ impl JobFiles {
     /// Opens the inputs and the outputs of the job, only for reading.
     #[doc(hidden)]
     pub fn open(&self) -> Result<(Inputs, Outputs), StoreError> {
-        let (dir, manifest) = (Path::new(&self.dir), &self.row.manifest.body);
+        let dir = Path::new(&self.dir);
+        let manifest = &self.row.manifest.body;
         let file = File::open(dir.join(super::layout::OUTPUTS))?;
         let outputs = Outputs::mirror(dir, file, self.id, manifest.chunks);
         outputs.add_part(self.outputs.clone());

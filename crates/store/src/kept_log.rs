@@ -97,8 +97,11 @@ impl Log {
     /// Reads and verifies a log. Also returns its intact results, the oldest first.
     pub(super) fn read(path: &Path, job: JobId) -> io::Result<(Log, Vec<KeptResult>)> {
         let file = Arc::new(File::open(path)?);
-        let (mut index, mut results) = (Index::default(), Vec::new());
-        let (mut reader, mut at, mut is_damaged) = (BufReader::new(&*file), 0, false);
+        let mut index = Index::default();
+        let mut results = Vec::new();
+        let mut reader = BufReader::new(&*file);
+        let mut at = 0;
+        let mut is_damaged = false;
         while let Some((entry, len)) = next_entry(&mut reader, job) {
             at += len;
             let is_intact = match &entry {

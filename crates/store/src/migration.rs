@@ -73,7 +73,8 @@ pub(super) fn move_cache_keys(store: &Store) -> Result<(), StoreError> {
         return Ok(());
     }
     store.change(|change| {
-        let (old, mut new) = (change.open_table(OLD_KEYS)?, change.open_table(CACHE_KEYS)?);
+        let old = change.open_table(OLD_KEYS)?;
+        let mut new = change.open_table(CACHE_KEYS)?;
         for entry in old.iter()? {
             let (job, key) = entry?;
             new.insert(job.value(), key.value())?;

@@ -104,7 +104,8 @@ impl OutputIndex {
     pub fn part_after(&self, skipped: usize) -> IndexPart {
         let chunks = self.order.get(skipped..).unwrap_or_default().iter();
         let entries = chunks.map(|chunk| (*chunk, self.entries[*chunk as usize])).collect();
-        let (closed, skip_missing) = (self.closed, self.skip_missing);
+        let closed = self.closed;
+        let skip_missing = self.skip_missing;
         IndexPart { entries, workers: self.workers.all.clone(), closed, skip_missing }
     }
 

@@ -155,17 +155,25 @@ impl Outputs {
         mut on_batch: impl FnMut(Range<u64>) -> io::Result<()>,
     ) -> Result<Outputs, StoreError> {
         let mut entries = vec![OutputEntry::default(); chunks as usize];
-        let (mut end, mut failed) = (0, None);
+        let mut end = 0;
+        let mut failed = None;
         let mut workers = Workers::default();
         let next = store.outputs(job, |batch, sum| {
             let from_cache = sum.is_some_and(|sum| sum.from_cache);
             for (at, Placed { chunk, offset, len, worker }) in (0..).zip(batch.placed()) {
                 let Some(entry) = entries.get_mut(chunk as usize) else { continue };
                 let Some(worker) = batch.workers.get(worker as usize) else { continue };
-                let (worker, state) = (workers.number(*worker), OutputState::Sealed);
+                let worker = workers.number(*worker);
                 let failed = batch.failed.binary_search(&at).is_ok();
-                *entry =
-                    OutputEntry { offset, len, worker, cpu_micros: 0, state, from_cache, failed };
+                *entry = OutputEntry {
+                    offset,
+                    len,
+                    worker,
+                    cpu_micros: 0,
+                    state: OutputState::Sealed,
+                    from_cache,
+                    failed,
+                };
             }
             end = end.max(batch.end());
             failed = on_batch(batch.offset..batch.end()).err().or(failed.take());
@@ -353,7 +361,8 @@ impl Outputs {
 
     /// Writes outputs to the file, from the offset `at` on. Returns their hash, if they are cacheable.
     fn copy(&self, mut at: u64, outputs: &[&Output]) -> io::Result<[u8; 32]> {
-        let (mut hasher, mut piece) = (blake3::Hasher::new(), Vec::new());
+        let mut hasher = blake3::Hasher::new();
+        let mut piece = Vec::new();
         for output in outputs {
             let len = output.bytes.len();
             if piece.len() as u64 + len > PIECE as u64 {
@@ -401,9 +410,16 @@ impl Outputs {
             let worker = index.workers.number(output.worker);
             let entry = &mut index.entries[chunk as usize];
             if entry.state != OutputState::Sealed {
-                let (state, from_cache) = (OutputState::Safe, false);
                 let Output { failed, cpu_micros, .. } = **output;
-                *entry = OutputEntry { offset, len, worker, cpu_micros, state, from_cache, failed };
+                *entry = OutputEntry {
+                    offset,
+                    len,
+                    worker,
+                    cpu_micros,
+                    state: OutputState::Safe,
+                    from_cache: false,
+                    failed,
+                };
             }
         }
         index.next = number + 1;

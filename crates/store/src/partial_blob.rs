@@ -163,8 +163,9 @@ impl PartialBlob {
 
     /// Returns the bytes and the hashes in the files.
     fn stored(&self) -> io::Result<(Blob, PreOrderOutboard<Nodes>)> {
-        let (root, tree, (data, hashes)) =
-            (hash_tree::root(self.name), hash_tree::of(self.name), self.files()?);
+        let root = hash_tree::root(self.name);
+        let tree = hash_tree::of(self.name);
+        let (data, hashes) = self.files()?;
         let hashes = Blob::File { file: Arc::new(hashes), offset: 0, len: tree.outboard_size() };
         Ok((self.bytes_in(data), PreOrderOutboard { root, tree, data: Nodes::of(hashes) }))
     }
@@ -282,7 +283,8 @@ impl Pieces for PartialBlob {
         write_parts(&data, &mut leaves, self.offset + self.layout.range(piece).start)
             .map_err(disk)?;
         // The nodes above another stored piece are in the file.
-        let (have, piece_bytes) = (self.have(), self.layout.bytes(0));
+        let have = self.have();
+        let piece_bytes = self.layout.bytes(0);
         pairs.retain(|(node, _)| {
             let [start, end] = [node.chunk_range().start, node.chunk_range().end]
                 .map(|it| it.to_bytes() / piece_bytes);

@@ -27,12 +27,16 @@ fn name(chunk: u32) -> String {
 }
 
 fn read(file: Arc<File>) -> io::Result<Vec<SealedOutput>> {
-    let (mut outputs, mut offset, end) = (Vec::new(), 0, file.metadata()?.len());
+    let mut outputs = Vec::new();
+    let mut offset = 0;
+    let end = file.metadata()?.len();
     while offset < end || outputs.is_empty() {
-        let (mut worker, mut len) = ([0; 32], [0; 8]);
+        let mut worker = [0; 32];
+        let mut len = [0; 8];
         file.read_exact_at(&mut worker, offset)?;
         file.read_exact_at(&mut len, offset + 32)?;
-        let (start, len) = (offset + HEAD_BYTES as u64, u64::from_le_bytes(len));
+        let start = offset + HEAD_BYTES as u64;
+        let len = u64::from_le_bytes(len);
         offset = start.saturating_add(len);
         let bytes = Blob::File { file: Arc::clone(&file), offset: start, len };
         outputs.push(SealedOutput { bytes, worker: NodeId(worker), failed: false, cpu: None });

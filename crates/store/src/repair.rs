@@ -91,7 +91,8 @@ fn set_aside(home: &Path, path: &Path) -> io::Result<()> {
     if let Some(name) = path.file_name().filter(|_| path.exists()) {
         let lost = home.join(LOST);
         private_files::folder(&lost)?;
-        let (mut to, mut numbers) = (lost.join(name), 2..);
+        let mut to = lost.join(name);
+        let mut numbers = 2..;
         while let Some(number) = numbers.next().filter(|_| to.exists()) {
             to = lost.join(format!("{}.{number}", name.display()));
         }

@@ -64,8 +64,11 @@ pub(super) fn keep(
     is_unchanged: impl FnOnce(JobRow) -> bool,
 ) -> Result<bool, StoreError> {
     let (Some(key), Some(row)) = (store.cache_key(job)?, store.job(job)?) else { return Ok(false) };
-    let (manifest, encoded) = (&row.manifest.body, encode(&row));
-    let (mut good, mut news, mut bytes) = (0, 0, encoded.len() as u64);
+    let manifest = &row.manifest.body;
+    let encoded = encode(&row);
+    let mut good = 0;
+    let mut news = 0;
+    let mut bytes = encoded.len() as u64;
     store.outputs(job, |batch, sum| {
         let here = batch.outputs.len() - batch.failed.len();
         bytes += ROW_BYTES * batch.outputs.len() as u64;

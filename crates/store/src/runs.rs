@@ -115,8 +115,14 @@ impl Runs {
     pub(super) fn open(dir: &Path) -> Runs {
         let times = private_files::options().create(true).truncate(false).open(dir.join(TIMES));
         let tabs = Mutex::new(read(dir, TABS).unwrap_or_default());
-        let (unsaved, divided) = (Mutex::default(), Mutex::new(divided(dir)));
-        Runs { dir: Some(dir.to_owned()), times: times.ok(), unsaved, tabs, divided }
+        let divided = Mutex::new(divided(dir));
+        Runs {
+            dir: Some(dir.to_owned()),
+            times: times.ok(),
+            unsaved: Mutex::default(),
+            tabs,
+            divided,
+        }
     }
 
     pub(super) fn dir(&self) -> Option<&Path> {
@@ -160,8 +166,8 @@ impl Runs {
             .read_exact_at(&mut record, u64::from(chunk) * TIME_BYTES as u64)
             .ok()?;
         let (arrived, cpu) = record.split_first_chunk()?;
-        let (arrived, cpu) =
-            (u64::from_be_bytes(*arrived), u32::from_be_bytes(cpu.try_into().ok()?));
+        let arrived = u64::from_be_bytes(*arrived);
+        let cpu = u32::from_be_bytes(cpu.try_into().ok()?);
         let cpu = (cpu > 0).then(|| Duration::from_micros(cpu.into()));
         (arrived > 0).then(|| ChunkTimes { arrived: Duration::from_millis(arrived), cpu })
     }

@@ -39,7 +39,8 @@ pub struct SavedJob {
 
 impl SavedJob {
     pub(super) fn of(home: &Home, id: JobId, row: JobRow, dir: PathBuf, files: Files) -> SavedJob {
-        let (files, store) = (files.moved(dir.clone()), Arc::clone(home.store()));
+        let files = files.moved(dir.clone());
+        let store = Arc::clone(home.store());
         SavedJob { row, id, dir, home: home.dir().to_owned(), store, files }
     }
 
@@ -189,7 +190,8 @@ impl SavedJob {
     /// Returns the chunks in the job's batches, and the number of failures among them. An output
     /// that has arrived from two nodes is there twice.
     fn read_batches(&self) -> Result<(ChunkSet, u64), StoreError> {
-        let (mut sealed, mut failed) = (ChunkSet::new(), 0);
+        let mut sealed = ChunkSet::new();
+        let mut failed = 0;
         self.store.outputs(self.id, |batch, _| {
             batch.outputs.iter().for_each(|(chunk, ..)| sealed.add(ChunkIndex(*chunk)));
             failed += batch.failed.len() as u64;

@@ -119,7 +119,8 @@ impl SealedOutput {
 
 /// Reads the parts of an output that the program has not printed, and the tree of its files.
 fn parts(output: &Blob) -> io::Result<(Written, Tree)> {
-    let (mut written, mut tree) = (Written::default(), None);
+    let mut written = Written::default();
+    let mut tree = None;
     for (path, content) in entries(output)? {
         if path.as_str() == STDERR {
             let bytes = content.read(0, STDERR_BYTES)?;
@@ -140,7 +141,8 @@ fn parts(output: &Blob) -> io::Result<(Written, Tree)> {
 /// Returns the entries of the archive in an output.
 fn entries(output: &Blob) -> io::Result<Vec<(ArchivePath, Blob)>> {
     let Some(Range { start, end }) = archive(output)? else { return Ok(Vec::new()) };
-    let (archive, mut at) = (output.part(start, end - start), 0);
+    let archive = output.part(start, end - start);
+    let mut at = 0;
     let Index(entries) = Index::read(archive.len(), |at, len| archive.read(at, len as usize))?;
     let content = |Entry { path, len }| {
         at += len;

@@ -47,8 +47,8 @@ fn rows(range: Range<u32>) -> Bytes {
     for (row, column) in range.flat_map(|row| (0..width).map(move |column| (row, column))) {
         let mut sum = [0.0; 3];
         for sample in 0..SAMPLES * SAMPLES {
-            let (across, down) =
-                (at(column, sample % SAMPLES, width), at(row, sample / SAMPLES, height));
+            let across = at(column, sample % SAMPLES, width);
+            let down = at(row, sample / SAMPLES, height);
             let colour = colour(escape(CENTRE.0 + across, CENTRE.1 - down));
             sum = [0, 1, 2].map(|channel| sum[channel] + colour[channel]);
         }
@@ -60,9 +60,11 @@ fn rows(range: Range<u32>) -> Bytes {
 /// Returns the number of iterations until a point escapes, or `None` if it never does. The number
 /// is smoothed.
 fn escape(x: f64, y: f64) -> Option<f64> {
-    let (mut a, mut b) = (0.0_f64, 0.0_f64);
+    let mut a = 0.0_f64;
+    let mut b = 0.0_f64;
     for steps in 0..MAX_STEPS {
-        let (aa, bb) = (a * a, b * b);
+        let aa = a * a;
+        let bb = b * b;
         if aa + bb > 1e4 {
             return Some(f64::from(steps) + 1.0 - ((aa + bb).ln() / 2.0).log2());
         }

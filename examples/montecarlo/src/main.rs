@@ -33,9 +33,11 @@ fn asian_call(seed: u64, steps: u32, paths: u32) -> (f64, f64) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let dt = 1.0 / f64::from(steps);
     let drift = (RATE - VOLATILITY * VOLATILITY / 2.0) * dt;
-    let (mut sum, mut squares) = (0.0, 0.0);
+    let mut sum = 0.0;
+    let mut squares = 0.0;
     for _ in 0..paths {
-        let (mut log_return, mut total) = (0.0_f64, 0.0);
+        let mut log_return = 0.0_f64;
+        let mut total = 0.0;
         for _ in 0..steps {
             log_return += drift + VOLATILITY * dt.sqrt() * normal(&mut rng);
             total += SPOT * log_return.exp();

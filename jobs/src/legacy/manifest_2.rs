@@ -59,7 +59,8 @@ pub fn read(bytes: &[u8]) -> Option<(Signed<Manifest>, &[u8])> {
 
 /// Returns the old encoding of a converted manifest, whose hash is the job's identifier.
 pub(crate) fn encoded(manifest: &Manifest) -> Vec<u8> {
-    let (new, options) = (manifest.clone(), manifest.options);
+    let new = manifest.clone();
+    let options = manifest.options;
     encode(&Old {
         version: new.version,
         name: new.name,
@@ -127,9 +128,11 @@ impl From<Old> for Manifest {
 /// arguments become longer than a manifest.
 pub(crate) fn arguments(argv: &[Arg], values: u8) -> Option<Vec<String>> {
     let each = |name: fn(usize) -> String| (1..=usize::from(values)).map(name).collect::<Vec<_>>();
-    let (numbered, sample) = (|n| format!("{{{n}}}"), |n| format!("{n}"));
+    let numbered = |n| format!("{{{n}}}");
+    let sample = |n| format!("{n}");
     let all = if values == 1 { "{}".to_owned() } else { each(numbered).join(" ") };
-    let (all_samples, input) = (each(sample).join(" "), each(sample).join("\t"));
+    let all_samples = each(sample).join(" ");
+    let input = each(sample).join("\t");
     let mut room = bounds::MANIFEST_BYTES;
     let convert = |argument: &Arg| {
         let new = rewrite(argument.as_str(), escape, &all, numbered)?;
@@ -149,7 +152,8 @@ fn rewrite(
     all: &str,
     one: fn(usize) -> String,
 ) -> Option<String> {
-    let (mut result, mut start) = (String::new(), 0);
+    let mut result = String::new();
+    let mut start = 0;
     for (at, _) in argument.match_indices('{') {
         let inside = &argument[at + 1..];
         let (digits, after) =

@@ -254,7 +254,8 @@ impl ChunkSizer {
 
     /// Returns the program's slow start, if even the longest piece took little more than one item.
     fn seen_start(&self) -> Option<SlowStart> {
-        let (first, one) = (self.trials.first()?, self.one_item_nanos());
+        let first = self.trials.first()?;
+        let one = self.one_item_nanos();
         let longest = self.trials.iter().max_by_key(|piece| piece.len)?;
         let mut slow = SlowStart::new(one);
         slow.measured(longest.len, longest.nanos);
@@ -282,7 +283,8 @@ impl ChunkSizer {
     /// because the first run of a program is slower than later ones.
     #[must_use]
     pub fn next_trial(&self) -> Option<(u64, u64)> {
-        let (here, count) = (self.input.here, self.trials.len());
+        let here = self.input.here;
+        let count = self.trials.len();
         let most = self.input.max_chunk.min(here);
         let len = match self.slow {
             _ if self.is_over => return None,
@@ -375,7 +377,8 @@ impl ChunkSizer {
     /// Records the measurements of a trial run. The run over `len` units took `nanos` of CPU time
     /// and returned `output` bytes.
     pub fn measured(&mut self, len: u64, nanos: u64, output: u64) {
-        let (len, nanos) = (len.max(1), nanos.max(1));
+        let len = len.max(1);
+        let nanos = nanos.max(1);
         self.trials.push(Trial { len, nanos, output });
         if let Some(slow) = &mut self.slow {
             slow.measured(len, nanos);
@@ -386,7 +389,8 @@ impl ChunkSizer {
 
     /// Records that the latest trial run exceeded its time limit.
     pub fn timed_out(&mut self) {
-        let (piece, limit) = (self.next_trial(), self.limit_nanos());
+        let piece = self.next_trial();
+        let limit = self.limit_nanos();
         match (&mut self.slow, piece) {
             (Some(slow), Some((_, len))) if len > 1 => slow.measured(len, limit),
             (slow, _) => self.is_expensive = slow.is_some() || self.trials.len() < MIN_TRIALS,
@@ -448,7 +452,8 @@ impl ChunkSizer {
         let (len, nanos) = warm
             .iter()
             .fold((0.0, 0.0), |sum, one| (sum.0 + one.len as f64, sum.1 + one.nanos as f64));
-        let (mut rate, mut begins) = (nanos / len, 0.0);
+        let mut rate = nanos / len;
+        let mut begins = 0.0;
         for _ in 0..ROUNDS {
             let short = warm.iter().filter(|piece| piece.len <= longest / 8);
             let beyond = short.map(|piece| (piece.nanos as f64 - rate * piece.len as f64).max(0.0));
@@ -491,7 +496,8 @@ impl ChunkSizer {
             telling.map(|piece| ((piece.len as f64).ln(), (piece.output as f64).ln())).collect();
         let count = points.len() as f64;
         let mean = |of: &dyn Fn(&(f64, f64)) -> f64| points.iter().map(of).sum::<f64>() / count;
-        let (x, y) = (mean(&|point| point.0), mean(&|point| point.1));
+        let x = mean(&|point| point.0);
+        let y = mean(&|point| point.1);
         let spread = mean(&|point| (point.0 - x).powi(2));
         let power = (mean(&|point| (point.0 - x) * (point.1 - y)) / spread).clamp(0.0, 1.0);
         power.is_finite().then(|| ((y - power * x).exp(), power))

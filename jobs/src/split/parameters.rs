@@ -211,7 +211,8 @@ impl Parameters {
         if let Some(list) = self.list_with_tab.filter(|_| self.values_per_chunk() > 1) {
             return Err(SplitError::TabInValue { list });
         }
-        let (all, per_chunk) = (self.combinations(), self.per_chunk);
+        let all = self.combinations();
+        let per_chunk = self.per_chunk;
         let chunks = check_count(all.div_ceil(per_chunk))?;
         Ok((0..chunks).map(move |chunk| {
             let begin = u64::from(chunk) * per_chunk;

@@ -229,7 +229,8 @@ impl TextSplitter {
 
     /// Returns the error for a chunk that is too long. The chunk reaches at least to `end`.
     fn too_long(&self, end: u64) -> SplitError {
-        let (start, limit) = (self.start, self.limit);
+        let start = self.start;
+        let limit = self.limit;
         match self.block {
             Block::Bytes(bytes) => {
                 let offset = match self.ends {

@@ -181,7 +181,8 @@ fn chunks_are_longer_if_a_long_chunk_has_less_output_than_its_parts() {
     let text = || InputSize::text(512 << 20, 512 << 20);
     let block =
         |gives: &dyn Fn(u64) -> u64| size_with_outputs(text(), 2, 0, |_| 8, gives).1.block.get();
-    let (none, as_long) = (block(&|_| 0), block(&|len| len));
+    let none = block(&|_| 0);
+    let as_long = block(&|len| len);
     assert_eq!(none, as_long, "the total output does not depend on the chunk length");
     // Roughly the number of different words in a text.
     let words = block(&|len| 20 * (len as f64).powf(0.7) as u64);

@@ -45,7 +45,8 @@ fn items_of<'a>(items: &Items, text: &'a [u8]) -> Vec<&'a [u8]> {
         let Items::Fixed(bytes) = items else { unreachable!() };
         return text.chunks(usize::try_from(bytes.get()).unwrap()).collect();
     };
-    let (mut found, mut rest) = (Vec::new(), text);
+    let mut found = Vec::new();
+    let mut rest = text;
     while let Some(at) = rest.windows(end.len()).position(|window| window == end) {
         let (item, after) = rest.split_at(at + end.len());
         found.push(item);
@@ -58,7 +59,10 @@ fn items_of<'a>(items: &Items, text: &'a [u8]) -> Vec<&'a [u8]> {
 /// Finds the ends of chunks in a slow and obvious way. A chunk is the shortest sequence of whole
 /// items that fills a block.
 fn slow_cuts(items: &Items, size: Block, text: &[u8]) -> Vec<u64> {
-    let (mut cuts, mut len, mut count, mut at) = (Vec::new(), 0, 0, 0);
+    let mut cuts = Vec::new();
+    let mut len = 0;
+    let mut count = 0;
+    let mut at = 0;
     for item in items_of(items, text) {
         len += item.len() as u64;
         count += 1;

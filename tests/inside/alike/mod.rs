@@ -79,7 +79,8 @@ fn run(sandbox: Sandbox, program: &[u8], mode: Mode, chunks: u32) -> Vec<Gave> {
 
 /// Runs a program in every kind of sandbox, and checks that the outputs are the same.
 fn in_all_ways(program: &[u8], mode: Mode, chunks: u32) -> Vec<Gave> {
-    let (cache, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let cache = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     let first = run(processes(1, cache.path()), program, mode, chunks);
     let compiled = || {
         fs::read_dir(cache.path())

@@ -40,7 +40,9 @@ fn number(word: &str) -> u64 {
 
 /// Returns a program that evaluates expressions of a script, and prints each value in eight bytes.
 fn program(expressions: &[&str]) -> String {
-    let (mut imports, mut paths, mut body) = (BTreeSet::new(), String::new(), String::new());
+    let mut imports = BTreeSet::new();
+    let mut paths = String::new();
+    let mut body = String::new();
     for (line, expression) in expressions.iter().enumerate() {
         let (name, words) = expression.split_once(' ').unwrap();
         let mut arguments = Vec::new();
@@ -132,7 +134,9 @@ fn a_folder_lists_itself_and_its_parent() {
 #[test]
 fn a_folder_has_no_right_to_seek_or_to_set_a_size() {
     let values = check("fd_fdstat_get ROOT 0 = OK\ni64.load 8\ni64.load 16");
-    let (seek, set_size, open) = (1 << 2, 1 << 22, 1 << 13);
+    let seek = 1 << 2;
+    let set_size = 1 << 22;
+    let open = 1 << 13;
     assert_eq!(values[1] & (seek | set_size | open), open);
     assert_eq!(values[2] & (seek | set_size), seek | set_size, "its files inherit the rights");
 }

@@ -16,7 +16,8 @@ fn a_node_of_a_public_swarm_ignores_a_native_job_whatever_a_peer_claims() {
     let world = World::new("claims");
     let worker = Worker::start(world.alone("join"));
     let mut liar = BareNode::start(&world, &[&worker.address]);
-    let (node, key) = (liar.meets(), Keypair::from_seed(&[3; 32]));
+    let node = liar.meets();
+    let key = Keypair::from_seed(&[3; 32]);
     let announce = |need: &str| -> JobId {
         let Announcement { manifest, location } = announcement(
             world.swarm(),
@@ -25,12 +26,13 @@ fn a_node_of_a_public_swarm_ignores_a_native_job_whatever_a_peer_claims() {
             BlobRef::of(b"id"),
             None,
         );
-        let (mut manifest, (name, value)) =
-            (manifest.body, Native::new(Origin::Worker, "id".into()).variable());
+        let mut manifest = manifest.body;
+        let (name, value) = Native::new(Origin::Worker, "id".into()).variable();
         manifest.env.push((name.try_into().unwrap(), value.try_into().unwrap()));
         manifest.options.trust = Trust::Own;
         let manifest = manifest.needing(&[need]).unwrap();
-        let (job, location) = (manifest.id(), location.body);
+        let job = manifest.id();
+        let location = location.body;
         let location = Signed::sign(AuthorLocation { job, ..location }, &key);
         let announcement = Announcement { manifest: Signed::sign(manifest, &key), location };
         liar.says(node, encode(&Direct::Announce(Box::new(announcement))));

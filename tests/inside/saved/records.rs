@@ -109,7 +109,8 @@ proptest! {
 
 #[test]
 fn the_command_gives_the_program_whole_records_of_any_file() {
-    let (person, packers) = (Person::new(), packers());
+    let person = Person::new();
+    let packers = packers();
     let config =
         Config { cases: 48, max_shrink_iters: 50, failure_persistence: None, ..Config::default() };
     let cases = (file(), 1..200_u64, proptest::option::weighted(0.8, any::<Index>()));

@@ -233,8 +233,10 @@ fn large_bodies_pass_in_little_memory() {
     let job = server.submit("swell", json!({ "range": "0..4096", "options": ["--block", "1"] }));
     assert_eq!(server.ended(&job)["state"], "done");
     let resident = || process::resident_bytes(&server.process.id().to_string()).unwrap() as usize;
-    let (before, mut most) = (resident(), 0);
-    let (mut stream, piece) = (server.connect(), vec![7; MIB]);
+    let before = resident();
+    let mut most = 0;
+    let mut stream = server.connect();
+    let piece = vec![7; MIB];
     let head = format!(
         "Host: {}\r\n{}\r\nConnection: close\r\nContent-Length: {}",
         server.host,
@@ -353,7 +355,8 @@ fn the_server_works_again_after_its_disk_has_refused_a_write() {
     let job = server.submit("echo", json!({ "values": [["a"]] }));
     server.ended(&job);
     // On a full disk, the database might still find a free page in its file.
-    let (pid, usual) = (Pid::from_raw(server.process.id() as i32), getrlimit(Resource::Fsize));
+    let pid = Pid::from_raw(server.process.id() as i32);
+    let usual = getrlimit(Resource::Fsize);
     prlimit(pid, Resource::Fsize, Rlimit { current: Some(0), ..usual }).unwrap();
     assert_eq!(server.call("DELETE", &job, b"").status, 507);
     prlimit(pid, Resource::Fsize, usual).unwrap();

@@ -97,7 +97,8 @@ fn unknown_methods_are_refused_and_no_other_origin_is_invited() {
 fn only_the_servers_own_names_are_answered() {
     let world = World::new("hosts");
     let server = Server::start(world.author("serve").args(["--http-host", "tunnel:8000"]));
-    let (own, port) = (&server.host, server.host.rsplit(':').next().unwrap());
+    let own = &server.host;
+    let port = server.host.rsplit(':').next().unwrap();
     let others = [
         format!("evil.example:{port}"),
         format!("localhost.evil.example:{port}"),
@@ -134,7 +135,8 @@ fn only_the_servers_own_names_are_answered() {
 fn forms_event_streams_and_web_sockets_of_other_origins_are_refused() {
     let world = World::new("origins");
     let server = Server::new(&world);
-    let (cookie, bearer) = (cookie(&server), server.bearer());
+    let cookie = cookie(&server);
+    let bearer = server.bearer();
     let requests = [
         ("POST /api/v1/node/pause", "Content-Type: application/x-www-form-urlencoded"),
         ("GET /api/v1/events", "Accept: text/event-stream"),
@@ -250,7 +252,8 @@ fn huge_headers_and_bodies_are_not_read() {
     let server = Server::new(&world);
     // Returns the number of MiB that the server takes, of 100.
     let taken = |head: String, filler: &str| {
-        let (mut stream, piece) = (server.connect(), filler.repeat((1 << 20) / filler.len()));
+        let mut stream = server.connect();
+        let piece = filler.repeat((1 << 20) / filler.len());
         stream.write_all(head.as_bytes()).unwrap();
         (0..100).take_while(|_| stream.write_all(piece.as_bytes()).is_ok()).count()
     };
@@ -301,7 +304,8 @@ fn a_job_cannot_name_a_file_of_this_machine() {
     let world = World::new("paths");
     let server = Server::new(&world);
     let secret = world.file("secret", "honey\n");
-    let (path, upload) = (secret.to_str().unwrap(), server.upload("x", b"x"));
+    let path = secret.to_str().unwrap();
+    let upload = server.upload("x", b"x");
     let with = |options: &[&str]| json!({ "values": [["1"]], "options": options });
     let jobs = [
         with(&[path]),

@@ -28,7 +28,8 @@ fn a_chunk_is_never_root_and_has_namespaces_where_they_can_be_had() {
 #[test]
 fn a_chunk_reads_only_what_the_owner_allows_and_never_the_keys() {
     on_each_machine(|machine| {
-        let (file, all) = (machine.own_file("diary"), machine.path("").display().to_string());
+        let file = machine.own_file("diary");
+        let all = machine.path("").display().to_string();
         fails(&machine.sh(&[], "cat $1", &file), &[&format!("--allow-read {file}")]);
         assert_eq!(text(machine.sh(&["--allow-read", &all], "cat $1", &file)), "private");
         for key in ["author/author.key", "author/node.key", "lab.swarm"].map(|it| machine.path(it))
@@ -47,10 +48,12 @@ fn a_chunk_reads_only_what_the_owner_allows_and_never_the_keys() {
 #[test]
 fn a_chunk_changes_only_its_own_folders_and_what_the_owner_allows() {
     on_each_kernel(|machine| {
-        let (file, folder) = (machine.own_file("diary"), machine.path("own").display().to_string());
+        let file = machine.own_file("diary");
+        let folder = machine.path("own").display().to_string();
         let state =
             || fs::metadata(&file).map(|it| (it.mode(), it.len(), it.mtime_nsec())).unwrap();
-        let (before, readable) = (state(), ["--allow-read", &folder]);
+        let before = state();
+        let readable = ["--allow-read", &folder];
         let hint = format!("--allow-write {folder}");
         fails(&machine.sh(&readable, "echo more >>$1", &file), &[&hint]);
         let scripts = [
@@ -96,8 +99,8 @@ fn a_chunk_has_no_network_unless_allowed() {
 #[test]
 fn a_chunk_never_meets_another_program_at_a_local_socket() {
     on_each_kernel(|machine| {
-        let (outer, name) =
-            (open_folder(&machine.world, "own"), format!("essaim-test-{}", std::process::id()));
+        let outer = open_folder(&machine.world, "own");
+        let name = format!("essaim-test-{}", std::process::id());
         let folder = open_folder(&machine.world, "own/agent");
         let [stream, datagrams] = ["stream", "datagrams"].map(|it| folder.join(it));
         let unnamed = SocketAddr::from_abstract_name(&name).unwrap();
@@ -190,7 +193,8 @@ fn in_a_job_of_slurm_chunks_work_in_its_temporary_folder() {
 #[test]
 fn an_unconfined_chunk_has_the_rights_of_its_user_and_keeps_its_limits() {
     on_each_machine(|machine| {
-        let (file, socket) = (machine.own_file("diary"), machine.path("own/socket"));
+        let file = machine.own_file("diary");
+        let socket = machine.path("own/socket");
         let _listener = UnixListener::bind(&socket).unwrap();
         fs::set_permissions(&socket, fs::Permissions::from_mode(0o777)).unwrap();
         let script = "echo more >>$1 && perl -MIO::Socket::UNIX -e 'IO::Socket::UNIX->new(shift) or die' \
@@ -216,7 +220,8 @@ fn a_chunk_cannot_end_the_process_that_watches_it() {
 #[test]
 fn a_process_that_leaves_its_group_ends_with_its_chunk() {
     on_each_machine(|machine| {
-        let (time, folder) = (long_time(1), open_folder(&machine.world, "own"));
+        let time = long_time(1);
+        let folder = open_folder(&machine.world, "own");
         let script = format!(
             "cd {}; if [ $1 = first ]; then setsid sh -c 'sleep {time} & echo $! >pid' >&- 2>&-
              else kill -0 $(cat pid) || [ -e /proc/$(cat pid) ] || echo gone; fi",
@@ -311,7 +316,8 @@ fn names_are_resolved_by_a_list_of_servers_that_lies_elsewhere() {
         mount -t overlay none -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/work /etc
         ln -sf /run/NetworkManager/resolv.conf /etc; exec \"$@\"";
     let job = |options: &[&str]| {
-        let (inner, mut command) = (author(&world, &[]), Command::new("unshare"));
+        let inner = author(&world, &[]);
+        let mut command = Command::new("unshare");
         command
             .args(["--mount", "sh", "-ec", link, "sh"])
             .arg(inner.get_program())

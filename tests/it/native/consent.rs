@@ -52,8 +52,8 @@ fn machines_that_do_not_suit_stand_by_and_explain_says_why() {
         join.args(options).args(peers.iter().flat_map(|peer| ["--peer", &peer.address]));
         Worker::with_cores(join, cores)
     };
-    let (tagged, allowed) =
-        (["--native", "--tag", "big,gpu"], ["--allow-read", tools.to_str().unwrap()]);
+    let tagged = ["--native", "--tag", "big,gpu"];
+    let allowed = ["--allow-read", tools.to_str().unwrap()];
     let mut without_tool = world.alone("join");
     without_tool.args(tagged);
     let mut unsuited = [

@@ -67,7 +67,8 @@ fn a_result_follows_its_input_to_another_place_unless_the_number_is_used() {
             ran.stderr,
         )
     };
-    let (first, other) = (draw("", &["a", "b"]).0, draw("", &["c"]).0);
+    let first = draw("", &["a", "b"]).0;
+    let other = draw("", &["c"]).0;
     let (all, said) = draw("", &["new", "c", "a", "a", "b"]);
     assert_eq!([&all[1], &all[2], &all[4]], [&other[0], &first[0], &first[1]]);
     assert_ne!(all[2], all[3]);

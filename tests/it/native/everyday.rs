@@ -23,7 +23,8 @@ fn thirty_everyday_commands_give_the_results_of_a_shell() {
     }
     let scripts: Vec<&str> = SCRIPTS.lines().collect();
     let in_shell = |script: &&str| {
-        let (folder, mut shell) = (tempfile::tempdir().unwrap(), Command::new("/bin/sh"));
+        let folder = tempfile::tempdir().unwrap();
+        let mut shell = Command::new("/bin/sh");
         shell.env_clear().env("LANG", "C.UTF-8").current_dir(&folder);
         text(run(shell.args(["-c", RUN, "sh", script]), b""))
     };

@@ -67,7 +67,8 @@ fn a_chunk_opens_only_its_own_gpus_and_can_start_cuda() {
 #[test]
 fn a_chunk_opens_only_its_own_gpu_of_amd() {
     let world = private();
-    let (devices, root) = (open_folder(&world, "amd/dev/dri"), world.dir.path().join("amd"));
+    let devices = open_folder(&world, "amd/dev/dri");
+    let root = world.dir.path().join("amd");
     // The first card is one of Intel.
     for (number, vendor) in [(128, "0x8086"), (129, "0x1002"), (130, "0x1002")] {
         let folder = root.join(format!("sys/class/drm/renderD{number}/device"));
@@ -88,7 +89,8 @@ fn a_chunk_opens_only_its_own_gpu_of_amd() {
 #[test]
 fn a_job_that_is_attached_gets_the_gpus_of_this_machine_again() {
     let world = private();
-    let (root, folder) = (mock(&world, "a", 1), open_folder(&world, "shared"));
+    let root = mock(&world, "a", 1);
+    let folder = open_folder(&world, "shared");
     let script = "cd $1; echo >>log; [ -e go ] || sleep 900; echo $CUDA_VISIBLE_DEVICES";
     let mut command = author(&world, &[]);
     command.env(MOCK, &root).args(["--gpus", "1", "--allow-write"]).arg(&folder);

@@ -29,7 +29,8 @@ fn values_and_names_stay_text() {
 
 #[test]
 fn a_large_input_passes_through_a_command_on_a_peer() {
-    let (world, input) = (private(), random_lines(100_000));
+    let world = private();
+    let input = random_lines(100_000);
     let peer = worker(&world, &[]);
     for (command, expected) in [("cat", input.as_str()), ("true", "")] {
         let ran = run(
@@ -241,7 +242,8 @@ fn a_failure_at_one_machine_is_retried_at_another_and_counts_against_nobody() {
 #[test]
 fn a_killed_worker_and_an_interrupted_author_lose_nothing() {
     let world = private();
-    let (folder, time) = (open_folder(&world, "shared"), long_time(5));
+    let folder = open_folder(&world, "shared");
+    let time = long_time(5);
     let allowed = ["--allow-write", folder.to_str().unwrap()];
     let mut doomed = worker(&world, &["--allow-read", folder.to_str().unwrap()]);
     let lasting = worker(&world, &allowed);

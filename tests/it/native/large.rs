@@ -28,7 +28,8 @@ fn until_explained(world: &World, job: &str, text: &str) {
 fn files_above_the_size_of_a_blob_of_the_releases_pass_in_little_memory() {
     let world = private();
     let peer = worker(&world, &[]);
-    let (film, len) = (File::create(world.dir.path().join("film")).unwrap(), 260 << 20);
+    let film = File::create(world.dir.path().join("film")).unwrap();
+    let len = 260 << 20;
     film.write_all_at(b"end", len - 3).unwrap();
     let mut native = author(&world, &[&peer]);
     native.args(["--trc", "{}.1", "cp", "--", "{}", "{}.1", ":::", "film"]);
@@ -52,7 +53,8 @@ fn files_above_the_size_of_a_blob_of_the_releases_pass_in_little_memory() {
 #[test]
 fn inputs_and_outputs_are_not_sent_to_a_swarm_that_has_them() {
     let world = private();
-    let (first, second) = (worker(&world, &["--memory", "550MiB"]), worker(&world, &[]));
+    let first = worker(&world, &["--memory", "550MiB"]);
+    let second = worker(&world, &[]);
     let content = noise(9 << 20);
     world.file("a", &content);
     let mut command = author(&world, &[&first]);
@@ -110,7 +112,8 @@ fn a_chunk_whose_input_and_output_do_not_fit_together_waits_for_room_for_both() 
 #[test]
 fn an_input_that_changes_before_it_is_sent_ends_the_job_with_its_name() {
     let world = private();
-    let (peer, file) = (worker(&world, &[]), world.file("late", noise(2 << 20)));
+    let peer = worker(&world, &[]);
+    let file = world.file("late", noise(2 << 20));
     let mut command = author(&world, &[&peer]);
     command.arg("--transfer");
     assert!(process::signal(peer.process(), "STOP"));

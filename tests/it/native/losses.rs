@@ -92,7 +92,8 @@ fn sigterm_to_all_processes_of_a_worker_neither_fails_nor_cuts_a_chunk() {
         let world = private();
         let folder = open_folder(&world, "shared");
         let allowed = ["--allow-write", folder.to_str().unwrap()];
-        let (doomed, next) = (worker(&world, &allowed), worker(&world, &allowed));
+        let doomed = worker(&world, &allowed);
+        let next = worker(&world, &allowed);
         let script = format!(
             "{start} cd {}; [ -e log ] || {{ echo >log; sleep {time}; }}; echo $1",
             folder.display()

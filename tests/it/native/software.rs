@@ -37,7 +37,8 @@ fn new_bytes(ran: &Ran) -> u64 {
 #[test]
 fn an_environment_travels_once_and_after_a_change_only_that_travels() {
     let world = private();
-    let (prefix, peer) = (conda(&world), worker(&world, &[]));
+    let prefix = conda(&world);
+    let peer = worker(&world, &[]);
     let greet = |words: &[&str]| {
         let mut command = with_path(author(&world, &[&peer]), prefix.join("bin"));
         run(command.args(words).args(["{}", ":::", "a", "b"]), b"").well()
@@ -133,7 +134,8 @@ fn a_command_travels_with_its_libraries() {
         return cannot_run("with cc");
     }
     let world = private();
-    let (tools, peer) = (open_folder(&world, "tools"), worker(&world, &[]));
+    let tools = open_folder(&world, "tools");
+    let peer = worker(&world, &[]);
     world.file("half.c", "int half(int n) { return n / 2; }");
     world.file("main.c", "#include <stdio.h>\nint half(int); int main(int n, char **v) { printf(\"%s %s %d\\n\", v[0], v[1], half(84)); }");
     let build = "cc -shared -fPIC -o libhalf.so half.c && cc -o tools/halve main.c -L. -lhalf -Wl,-rpath,$PWD";
@@ -153,7 +155,8 @@ fn a_venv_travels_with_its_python() {
     if !venv.status().is_ok_and(|status| status.success()) {
         return cannot_run("with Python's venv");
     }
-    let (prefix, peer) = (world.dir.path().join("venv"), worker(&world, &[]));
+    let prefix = world.dir.path().join("venv");
+    let peer = worker(&world, &[]);
     let library = fs::read_dir(prefix.join("lib")).unwrap().next().unwrap().unwrap().path();
     fs::write(library.join("site-packages/mine.py"), "WORD = 'mine'").unwrap();
     // No file of the worker's own Python is used, also by a child.

@@ -243,7 +243,8 @@ fn what_will_differ_from_a_run_in_the_shell_is_named() {
 #[test]
 fn paths_that_leave_the_working_folder_lead_to_the_same_files_as_here() {
     let pipeline = Pipeline::new(1);
-    let (side, own) = (pipeline.world.dir.path().join("side"), pipeline.path("own"));
+    let side = pipeline.world.dir.path().join("side");
+    let own = pipeline.path("own");
     fs::create_dir(&side).unwrap();
     [side.join("a"), own.clone()].iter().for_each(|path| fs::write(path, "x").unwrap());
     let script = "p=-I../side; cat ${p#-I}/a; echo ../side/* ${PWD##*/} >../side/out";
@@ -252,7 +253,8 @@ fn paths_that_leave_the_working_folder_lead_to_the_same_files_as_here() {
         b"x"
     );
     assert_eq!(fs::read_to_string(side.join("out")).unwrap(), "../side/a work\n");
-    let (side, own) = (side.display(), own.to_str().unwrap());
+    let side = side.display();
+    let own = own.to_str().unwrap();
     let script = format!(
         "test -e own && echo -I{side} {own} {}s",
         pipeline.world.dir.path().join("work").display()
@@ -390,8 +392,8 @@ fn a_step_runs_where_its_input_was_made_or_fetches_it_from_there() {
         assert!(ran.stdout == fs::read(pipeline.path(side)).unwrap());
         let timeline = pipeline.timeline();
         let runs = timeline["runs"].as_array().unwrap();
-        let (made, near) =
-            (runs.iter().find(|run| run["name"] == side).unwrap(), runs.last().unwrap());
+        let made = runs.iter().find(|run| run["name"] == side).unwrap();
+        let near = runs.last().unwrap();
         assert_eq!((&near["machine"], &near["bytes_in"]), (&made["machine"], &0.into()));
     }
     // To send a file, the author's node would read it.
@@ -399,7 +401,8 @@ fn a_step_runs_where_its_input_was_made_or_fetches_it_from_there() {
         let counts = fs::read_to_string(format!("/proc/{}/io", pipeline.nodes()[0])).unwrap();
         counts.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
     };
-    let (before, left) = (read(), fs::read(pipeline.path("left")).unwrap());
+    let before = read();
+    let left = fs::read(pipeline.path("left")).unwrap();
     let ran = pipeline.run(&["--needs", "right", "--in", "left"], "cksum <left").well();
     assert!(read() - before < 600_000, "{}", read() - before);
     assert_eq!(ran.stdout, run(&mut Command::new("cksum"), &left).stdout);

@@ -15,7 +15,8 @@ fn lines(count: u32) -> String {
 
 #[test]
 fn compressed_files_and_pipes_are_unpacked_with_all_their_members() {
-    let (person, text) = (Person::new(), lines(30_000));
+    let person = Person::new();
+    let text = lines(30_000);
     for packer in packers() {
         let (one, two) = text.split_at(100_003);
         let members = [packed(packer, one), packed(packer, two)].concat();
@@ -37,7 +38,8 @@ fn compressed_files_and_pipes_are_unpacked_with_all_their_members() {
 
 #[test]
 fn whatever_the_tool_of_a_format_reads_is_unpacked() {
-    let (person, text) = (Person::new(), lines(1_000));
+    let person = Person::new();
+    let text = lines(1_000);
     let with = |tool: &str, option: &str| {
         run(Command::new(tool).arg(option), text.as_bytes()).well().stdout
     };
@@ -65,7 +67,8 @@ fn an_unknown_binary_file_is_not_cut() {
 
 #[test]
 fn a_long_first_read_does_not_hide_the_format() {
-    let (person, long) = (Person::new(), "A".repeat(70_000));
+    let person = Person::new();
+    let long = "A".repeat(70_000);
     let reads = [format!("@a\n{long}\n+\n{long}\n"), "@b\nA\n+\nI\n".to_owned()];
     assert!(person.chunks("--block 1", reads.concat()) == reads.map(String::into_bytes));
 }
@@ -95,7 +98,8 @@ fn a_stray_quotation_mark_is_reported_with_its_line() {
 
 #[test]
 fn some_options_get_the_bytes_unchanged() {
-    let (person, gzip) = (Person::new(), packed("gzip", lines(1_000)));
+    let person = Person::new();
+    let gzip = packed("gzip", lines(1_000));
     person.save("log.gz", &gzip);
     for option in ["--per-file", "--records=7", "--format=raw"] {
         assert_eq!(person.run(&format!("{option} @through log.gz"), "").well().stdout, gzip);

@@ -88,7 +88,8 @@ fn a_pipe_that_pauses_in_its_heading_or_first_record_is_cut_like_a_file() {
 
 #[test]
 fn a_heading_of_any_length_is_printed_once_and_a_difference_is_shown() {
-    let (person, names) = (Person::new(), "name,".repeat(20_000));
+    let person = Person::new();
+    let names = "name,".repeat(20_000);
     person.save("a", format!("{names}x\n1\n2\n"));
     person.save("b", format!("{names}y\n3\n"));
     let ran = person.run("--header 1 --out-header 1 --lines 1 @through a b", "");

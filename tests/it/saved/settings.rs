@@ -34,7 +34,8 @@ fn every_form_of_the_settings_has_the_same_effect() {
 
 #[test]
 fn a_tilde_in_any_path_of_the_settings_is_the_home_folder() {
-    let (person, home) = (Person::new(), tempfile::tempdir().unwrap());
+    let person = Person::new();
+    let home = tempfile::tempdir().unwrap();
     std::fs::write(home.path().join("table"), "content").unwrap();
     let settings = "home = '~/store'\n[run]\nout = '$HOME/out'\njoblog = '+~/log'\n\
                     data = ['t=~/table']\nout-file = ['~/copy=/out']\n";

@@ -160,7 +160,8 @@ impl Response {
 
     #[track_caller]
     pub fn json(self, status: u16) -> Value {
-        let (found, body) = (self.status, String::from_utf8(self.body().unwrap()).unwrap());
+        let found = self.status;
+        let body = String::from_utf8(self.body().unwrap()).unwrap();
         assert_eq!(found, status, "{body}");
         serde_json::from_str(&body).unwrap()
     }

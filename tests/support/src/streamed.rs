@@ -40,7 +40,8 @@ impl Streamed {
     #[track_caller]
     pub fn start_for(command: &mut Command, patience: Duration) -> Streamed {
         let (mut child, events) = spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
-        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
+        let stdin = child.stdin.take();
+        let stdout = child.stdout.take();
         let (_patience, waiting) = mpsc::sync_channel(0);
         let id = child.id();
         std::thread::spawn(move || {

@@ -113,7 +113,8 @@ pub(super) fn run(mode: Mode, nice: u8, memory_bytes: u64, file_bytes: u64) -> R
         frame::write(&*node, word)
     };
     let pool = {
-        let (say, running) = (say.clone(), engine.clone());
+        let say = say.clone();
+        let running = engine.clone();
         let report = move |reports: Vec<Report>| {
             let worn = running.is_worn().then_some(Message::Worn);
             let reports = framed(reports).into_iter().map(Message::Reports);
@@ -194,7 +195,8 @@ fn with_files(data: &[DataFile], from: &mut FromParent) -> Result<Data, String> 
 
 /// Splits reports into messages of at most [`frame::REPORTS_BYTES`].
 fn framed(reports: Vec<Report>) -> Vec<Vec<Report>> {
-    let (mut frames, mut bytes) = (Vec::<Vec<Report>>::new(), 0);
+    let mut frames = Vec::<Vec<Report>>::new();
+    let mut bytes = 0;
     for report in reports {
         let output = match &report {
             Report::Part { bytes, .. } | Report::Finished { output: bytes, .. } => bytes.len(),

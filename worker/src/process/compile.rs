@@ -200,8 +200,10 @@ fn run(
     command.stdin(Stdio::piped()).stdout(to).stderr(Stdio::piped());
     let purpose = Purpose::Compile { seconds, memory_bytes: terms.memory_bytes };
     let mut child = Handle::start(command, purpose, nice)?;
-    let (stdin, stderr) = (child.child.stdin.take(), child.child.stderr.take());
-    let (clock, started) = (child.clock(), child.clock().read());
+    let stdin = child.child.stdin.take();
+    let stderr = child.child.stderr.take();
+    let clock = child.clock();
+    let started = child.clock().read();
     {
         let mut state = cancel.state();
         (state.started, state.needed) = (started, needed);

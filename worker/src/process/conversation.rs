@@ -142,9 +142,11 @@ fn send_with<'a>(
     request: &Request,
     files: impl IntoIterator<Item = &'a Handle>,
 ) -> io::Result<()> {
-    let (frame, files) = (frame::frame(request)?, files.into_iter().filter_map(Handle::file));
+    let frame = frame::frame(request)?;
+    let files = files.into_iter().filter_map(Handle::file);
     let files: Vec<_> = files.collect();
-    let (mut bytes, mut files) = (&frame[..], &files[..]);
+    let mut bytes = &frame[..];
+    let mut files = &files[..];
     while files.len() > FILES {
         to.send(&bytes[..1], files[..FILES].iter().copied())?;
         (bytes, files) = (&bytes[1..], &files[FILES..]);

@@ -150,7 +150,8 @@ impl Shared {
 
     fn compile(&self, next: &Uncompiled, terms: Terms) {
         let Uncompiled { program, bytes, cancel, native } = next;
-        let (program, stops) = (*program, cancel.stops());
+        let program = *program;
+        let stops = cancel.stops();
         let mut copies = Vec::new();
         let compiled = match (native, &self.config.native) {
             (Some(job), Some(host)) => host.prepare(job, bytes).map(|(order, held)| {

@@ -63,8 +63,8 @@ impl Processes {
         });
         // The threads end when this value is dropped, so it is created before them.
         let processes = Processes { shared };
-        let (shared, refused) =
-            (&processes.shared, |e| EngineError::Thread { message: bounded(e) });
+        let shared = &processes.shared;
+        let refused = |e| EngineError::Thread { message: bounded(e) };
         for _ in 0..shared.config.cpus {
             worker::add(shared, &mut shared.queue(), Some(Core::Lent)).map_err(refused)?;
         }
@@ -178,7 +178,8 @@ impl Processes {
             Some(Loading { compiled: None, .. }) => return,
             Some(Loading { compiled: Some(_), .. }) => Report::Loaded { program },
             None if queue.programs.len() < PROGRAMS => {
-                let (cancel, source) = (Cancel::default(), Some(bytes.clone()));
+                let cancel = Cancel::default();
+                let source = Some(bytes.clone());
                 let loading = Loading {
                     bytes: source,
                     compiled: None,

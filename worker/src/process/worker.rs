@@ -52,7 +52,8 @@ pub(super) fn assign_cores(shared: &Arc<Shared>, mut queue: MutexGuard<'_, Queue
 
 /// Starts the thread of a further worker.
 pub(super) fn add(shared: &Arc<Shared>, queue: &mut Queue, core: Option<Core>) -> io::Result<()> {
-    let (shared, number) = (Arc::clone(shared), queue.workers.len());
+    let shared = Arc::clone(shared);
+    let number = queue.workers.len();
     let thread = thread::Builder::new().name(format!("essaim-worker-{number}"));
     // The thread finds its state, because the queue is locked until then.
     thread.spawn(move || serve(&shared, number))?;
@@ -334,7 +335,8 @@ fn settle_dead(shared: &Shared, worker: usize, process: &Process, error: &io::Er
     let quit = queue.quit;
     let state = &mut queue.workers[worker];
     let (mut window, abandoned) = state.clear();
-    let (killed, started) = (state.killed.take(), state.started.take());
+    let killed = state.killed.take();
+    let started = state.started.take();
     let evicted = std::mem::take(&mut state.evicted);
     if quit {
         return;

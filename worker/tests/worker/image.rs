@@ -34,7 +34,8 @@ fn with_image(job: ProgramSpec) -> (Arc<File>, ProgramSpec) {
 
 #[test]
 fn each_chunk_starts_from_the_image_and_leaves_nothing_behind() {
-    let (program, (_, imaged)) = (load(&program()), with_image(job()));
+    let program = load(&program());
+    let (_, imaged) = with_image(job());
     for _ in 0..20 {
         assert_eq!(run(&program, &imaged, "").unwrap(), b"firstotherthird");
         assert_eq!(run(&program, &job(), "").unwrap(), [0; 15]);

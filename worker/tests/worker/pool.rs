@@ -287,7 +287,8 @@ fn what_is_said_of_a_program_holds_when_it_is_heard() {
         let loaded = Report::Loaded { program: program(1) };
         assert_eq!(harness.next(), loaded);
         harness.load(1, &echo(), job());
-        let (mut again, mut finished) = (false, false);
+        let mut again = false;
+        let mut finished = false;
         while !(again && finished) {
             match harness.next() {
                 Report::Finished { ticket, .. } => finished = ticket == round,
@@ -399,7 +400,8 @@ fn a_chunk_that_may_have_more_than_there_is_runs_alone_and_with_all_of_it() {
     harness.load(2, &hoard, limits(|l| l.memory_bytes = 64 << 20));
     harness.run(1, 0..3);
     harness.run(2, 3..6);
-    let (mut refused, mut finished) = (BTreeSet::new(), BTreeSet::new());
+    let mut refused = BTreeSet::new();
+    let mut finished = BTreeSet::new();
     while refused.len() + finished.len() < 6 {
         match harness.next() {
             Report::Failed { ticket, failure: Failure::HostMemory { .. }, .. } => {

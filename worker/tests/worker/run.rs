@@ -382,7 +382,8 @@ fn each_run_starts_afresh() {
 fn a_running_chunk_is_stopped() {
     let stop = StopFlag::default();
     let runner = thread::spawn({
-        let (spin, stop) = (load(&spin()), stop.clone());
+        let spin = load(&spin());
+        let stop = stop.clone();
         move || spin.run(&job(), ChunkSpec::map(0), Bytes::new(), &stop)
     });
     stop.stop();

@@ -40,9 +40,11 @@ fn a_stream_longer_than_any_limit_in_bounded_memory() {
             self.1.fetch_sub(1, Ordering::Relaxed);
         }
     }
-    let (live, most) = (Arc::new(AtomicI64::new(0)), Arc::new(AtomicI64::new(0)));
+    let live = Arc::new(AtomicI64::new(0));
+    let most = Arc::new(AtomicI64::new(0));
     let pieces = {
-        let (live, most) = (live.clone(), most.clone());
+        let live = live.clone();
+        let most = most.clone();
         (0..PIECES).map(move |_| {
             most.fetch_max(live.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
             Bytes::from_owner(Live(vec![b'a'; PIECE], live.clone()))
@@ -139,7 +141,8 @@ fn stop_ends_a_stream_that_computes_and_one_that_reads() {
     for program in [spin(), echo()] {
         let stop = StopFlag::default();
         let runner = std::thread::spawn({
-            let (program, stop) = (load(&program), stop.clone());
+            let program = load(&program);
+            let stop = stop.clone();
             let forever = std::iter::repeat(Bytes::from_static(b"x"));
             move || {
                 program.run_streaming(

@@ -25,7 +25,8 @@ pub fn with_values<'a>(
     chunk: &Chunk,
 ) -> Result<Cow<'a, ProgramSpec>, ChunkError> {
     if let Some(step) = &chunk.step {
-        let (argv, out_files) = (step.argv.clone(), [&step.outputs[..], &step.logs].concat());
+        let argv = step.argv.clone();
+        let out_files = [&step.outputs[..], &step.logs].concat();
         return Ok(Cow::Owned(ProgramSpec { argv, out_files, ..job.clone() }));
     } else if role != Role::Map
         || job.values == 0 && job.out_files.is_empty() && job.chunk_env.is_empty()
@@ -125,7 +126,8 @@ mod tests {
     #[test]
     fn the_paths_of_output_files_are_replaced_even_if_the_chunks_have_no_values() {
         let job = |values, path: &str| {
-            let (argv, out_files) = (vec!["{}".to_owned()], vec![path.to_owned()]);
+            let argv = vec!["{}".to_owned()];
+            let out_files = vec![path.to_owned()];
             ProgramSpec { argv, out_files, values, ..ProgramSpec::default() }
         };
         let chunk = Chunk::new(0, 6, Bytes::from(vec![b'x'; 1_000]));

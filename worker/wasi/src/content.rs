@@ -75,11 +75,13 @@ impl Content {
         if len == 0 {
             return Ok(0);
         }
-        let (into, end) = (&mut into[..len], at + len as u64);
+        let into = &mut into[..len];
+        let end = at + len as u64;
         read_data(self.data.as_ref(), into, at)?;
         // Returns the range of `into` that a part of the file covers, and its offset in the part.
         let overlap = |number: u64, bytes: u64| {
-            let (from, to) = (at.max(number * bytes), end.min((number + 1) * bytes));
+            let from = at.max(number * bytes);
+            let to = end.min((number + 1) * bytes);
             ((from - at) as usize..(to - at) as usize, from - number * bytes)
         };
         let block_bytes = BLOCK_BYTES as u64;
@@ -99,7 +101,8 @@ impl Content {
     pub(crate) fn write(&mut self, bytes: &[u8], at: u64, room: Room<'_>) -> Result<usize, i32> {
         let end = at.checked_add(bytes.len() as u64);
         end.filter(|end| *end <= FILE_BYTES).ok_or(errno::FBIG)?;
-        let (most, mut written) = (self.memory_bytes().saturating_add(room.bytes), 0);
+        let most = self.memory_bytes().saturating_add(room.bytes);
+        let mut written = 0;
         while written < bytes.len() {
             let position = at + written as u64;
             let room = Room { bytes: most.saturating_sub(self.memory_bytes()), ..room };
@@ -116,7 +119,8 @@ impl Content {
 
     /// Writes as many bytes as belong to one block or extent, and returns their number.
     fn write_part(&mut self, bytes: &[u8], at: u64, room: Room<'_>) -> Result<usize, i32> {
-        let (number, start) = (at / EXTENT_BYTES, at % EXTENT_BYTES);
+        let number = at / EXTENT_BYTES;
+        let start = at % EXTENT_BYTES;
         if let Some(disk) = room.disk.filter(|_| !self.extents.contains_key(&number)) {
             (room.bytes >= EXTENT_MEMORY).then_some(()).ok_or(errno::NOSPC)?;
             let first = number * EXTENT_BYTES;
@@ -130,7 +134,8 @@ impl Content {
             let len = ((EXTENT_BYTES - start) as usize).min(bytes.len());
             return extent.write(&bytes[..len], start).map(|()| len);
         }
-        let (number, start) = (at / BLOCK_BYTES as u64, (at % BLOCK_BYTES as u64) as usize);
+        let number = at / BLOCK_BYTES as u64;
+        let start = (at % BLOCK_BYTES as u64) as usize;
         let block = match self.blocks.entry(number) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(_) if room.bytes < BLOCK_BYTES as u64 => return Err(errno::NOSPC),

@@ -34,7 +34,8 @@ fn first_piece(
     }
     for number in 0..count {
         let entry = iovs.wrapping_add(8 * number);
-        let (at, len) = (memory.u32(entry)?, memory.u32(entry.wrapping_add(4))?);
+        let at = memory.u32(entry)?;
+        let len = memory.u32(entry.wrapping_add(4))?;
         if len > 0 {
             return Ok(Ok((at, len.min(PIECE_BYTES))));
         }

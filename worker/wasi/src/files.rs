@@ -90,7 +90,8 @@ impl Files {
     /// Adds an input of the chunk. A file takes the place of a data file or an empty folder with the same
     /// path. Fails if the path leads out of the root folder, or through a file.
     pub(crate) fn add_input(&mut self, given: Given) -> Result<(), i32> {
-        let (tree, path) = (self.tree(), given.path.trim_start_matches('/').to_owned());
+        let tree = self.tree();
+        let path = given.path.trim_start_matches('/').to_owned();
         match tree.remove_file(ROOT, &path).or_else(|_| tree.remove_folder(ROOT, &path)) {
             Ok(replaced) => tree.forget(replaced),
             Err(errno::NOTEMPTY) if given.kind == essaim_jobs::tree::Kind::Folder => return Ok(()),
@@ -167,7 +168,8 @@ impl Files {
 
     /// Changes the number of an open file descriptor from `from` to `to`, which is closed.
     pub(crate) fn renumber(&mut self, from: u32, to: u32) -> Result<(), i32> {
-        let (moved, inode) = (*self.get(from)?, self.get(to)?.inode);
+        let moved = *self.get(from)?;
+        let inode = self.get(to)?.inode;
         let open = self.open.to_mut();
         open[from as usize] = None;
         open[to as usize] = Some(moved);

@@ -51,7 +51,8 @@ impl Given {
     ) -> io::Result<()> {
         let mut parts = Vec::new();
         for DataFile { name, len, file } in files {
-            let (whole, mut at) = (Input::File(Stretch::of(file.clone(), *len)), 0);
+            let whole = Input::File(Stretch::of(file.clone(), *len));
+            let mut at = 0;
             if name.starts_with(tree::MOUNTS) {
                 parts.push(whole);
                 continue;

@@ -49,7 +49,8 @@ impl Guest {
     ) -> Guest {
         let mut random = ChaCha12Rng::from_seed(job.seed);
         random.set_stream(chunk.stream());
-        let (mut arguments, mut environment) = (Strings::default(), Strings::default());
+        let mut arguments = Strings::default();
+        let mut environment = Strings::default();
         iter::once(&job.name).chain(&job.argv).for_each(|argument| arguments.push(&[argument]));
         for (name, value) in &job.env {
             if name != "ESSAIM_CHUNK" && name != "ESSAIM_ROLE" {

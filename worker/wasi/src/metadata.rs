@@ -119,7 +119,8 @@ pub fn fd_filestat_set_times(
 
 /// Sets those times of a node that `flags` selects.
 pub(crate) fn set_times(guest: &mut Guest, inode: Inode, given: Times, flags: u32) -> Answer {
-    let (before, now) = (attempt!(guest.files.tree().status(inode)).times, guest.clock.wall());
+    let before = attempt!(guest.files.tree().status(inode)).times;
+    let now = guest.clock.wall();
     let choose = |(to_given, to_now), before, given| match (flags & to_given, flags & to_now) {
         (0, 0) => Ok(before),
         (_, 0) => Ok(given),

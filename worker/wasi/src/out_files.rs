@@ -259,7 +259,10 @@ pub fn with_archive(
     add: impl Fn(&mut Collector, &str, u64) -> Result<(), ChunkError>,
     mut errors: &[u8],
 ) -> Result<Output, ChunkError> {
-    let (printed, most, count, all_errors) = (output.len(), output.most, files.len(), errors);
+    let printed = output.len();
+    let most = output.most;
+    let count = files.len();
+    let all_errors = errors;
     let stderr = || String::from_utf8_lossy(all_errors).into_owned();
     let entry = |(path, len): (String, u64)| match ArchivePath::try_from(path) {
         Ok(path) => Ok(Entry { path, len }),
@@ -344,7 +347,8 @@ mod tests {
         });
         assert_eq!(range.start as u64, output.printed);
         let text = |bytes| std::str::from_utf8(bytes).unwrap();
-        let (printed, archive) = (text(&output.bytes[..range.start]), &output.bytes[range]);
+        let printed = text(&output.bytes[..range.start]);
+        let archive = &output.bytes[range];
         if archive.is_empty() {
             return (printed, Vec::new());
         }
@@ -417,7 +421,8 @@ mod tests {
             guest.add_input(crate::Given::file("/home/bee.jpg", bytes)).unwrap();
             guest
         };
-        let (named, all) = (job(&["/home/bee.jpg"]), job(&["/"]));
+        let named = job(&["/home/bee.jpg"]);
+        let all = job(&["/"]);
         let file = |content| vec![("home/bee.jpg".to_owned(), content)];
         let output = of(&mut input(&named), &named, "").unwrap();
         assert_eq!(parts(&output).1, file("a photo"));

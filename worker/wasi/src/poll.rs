@@ -76,7 +76,8 @@ fn wanted(
 ) -> Result<(u64, u8, Wanted), Breach> {
     let at = list.wrapping_add(number * SUBSCRIPTION_BYTES);
     let field = |offset| at.wrapping_add(offset);
-    let (userdata, kind) = (u64::from_le_bytes(memory.read(at)?), memory.read::<1>(field(8))?[0]);
+    let userdata = u64::from_le_bytes(memory.read(at)?);
+    let kind = memory.read::<1>(field(8))?[0];
     let what = memory.u32(field(16))?;
     let wanted = match kind {
         0 => {

@@ -237,7 +237,8 @@ impl Tree {
     /// Returns the path of a file from the root on, such as `folder/file`. Fails if the file was
     /// removed, or if the path has more names than that of a data file can have.
     pub(crate) fn path(&self, file: Inode) -> Result<String, i32> {
-        let (mut names, mut inode) = (Vec::new(), file);
+        let mut names = Vec::new();
+        let mut inode = file;
         while inode != ROOT {
             let folder = self.parent(inode)?;
             let name = self.folder(folder)?.inodes.get(&inode).ok_or(errno::NOENT)?;

@@ -158,9 +158,11 @@ pub async fn show_map(State(api): Shared, Path(path): Path<JobPath>) -> Reply<Ch
     let job = api.monitor.find(&path.job).await?.summary.job;
     let fatal = fatal_chunks(api.monitor.outcome(job).await.as_ref());
     let record = api.monitor.record(job).await?;
-    let (tally, snapshot) = (&record.tally, record.snapshot.as_ref());
-    let (chunks, first_chunk, width) =
-        (record.manifest.chunks, record.manifest.first_chunk, tally.width);
+    let tally = &record.tally;
+    let snapshot = record.snapshot.as_ref();
+    let chunks = record.manifest.chunks;
+    let first_chunk = record.manifest.first_chunk;
+    let width = tally.width;
     let index = |member: &MemberSnapshot| {
         let node = NodeId::parse(&member.peer)?;
         tally.workers.iter().position(|worker| worker.node == node)
@@ -206,8 +208,9 @@ pub async fn show_activity(State(api): Shared, Path(path): Path<JobPath>) -> Rep
     let job = api.monitor.find(&path.job).await?.summary.job;
     let bottleneck = api.monitor.node.bottleneck(job).await.map(|found| found.to_string());
     let record = api.monitor.record(job).await?;
-    let (tally, options, me) =
-        (&record.tally, &record.manifest.options, api.monitor.node.net().node());
+    let tally = &record.tally;
+    let options = &record.manifest.options;
+    let me = api.monitor.node.net().node();
     let tabs = api.monitor.node.tabs().status().tabs;
     let member = |worker: &Worker| {
         let machine = Machine::of(worker, &tabs);
@@ -215,8 +218,9 @@ pub async fn show_activity(State(api): Shared, Path(path): Path<JobPath>) -> Rep
             record.snapshot.iter().flat_map(|job| &job.members).find(|it| it.peer == machine.peer);
         let MemberSnapshot { alive, cores, running, held, rate, delay, .. } =
             now.cloned().unwrap_or_default();
-        let (here, sealed, cpu_seconds) =
-            (worker.node == me, worker.sealed, worker.cpu_micros as f64 / 1e6);
+        let here = worker.node == me;
+        let sealed = worker.sealed;
+        let cpu_seconds = worker.cpu_micros as f64 / 1e6;
         Member { machine, here, alive, cores, running, held, sealed, cpu_seconds, rate, delay }
     };
     let checks = record.progress.as_ref().map(|progress| progress.borrow().checks);

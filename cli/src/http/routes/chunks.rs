@@ -91,7 +91,8 @@ pub struct ChunkLog {
 
 impl ChunkLog {
     fn of(excerpt: &Excerpt) -> Vec<ChunkLog> {
-        let (worker, lines) = (excerpt.run.worker, Lines::default().add(excerpt, true));
+        let worker = excerpt.run.worker;
+        let lines = Lines::default().add(excerpt, true);
         let log = |lines: &[(u8, String)]| ChunkLog {
             peer: worker.to_string(),
             name: peer_name(&worker),
@@ -187,8 +188,10 @@ impl Chunks {
 
     /// Lists up to `limit` chunks that pass the filter. Blocks.
     fn page(mut self, filter: &Filter, limit: usize) -> ChunkPage {
-        let (first, count) = (self.segment.manifest.first_chunk, self.segment.manifest.chunks);
-        let (mut chunks, mut matching) = (Vec::new(), std::collections::HashMap::new());
+        let first = self.segment.manifest.first_chunk;
+        let count = self.segment.manifest.chunks;
+        let mut chunks = Vec::new();
+        let mut matching = std::collections::HashMap::new();
         for index in filter.from.unwrap_or(0).saturating_sub(first)..count {
             let output = self.output(index);
             let is_of = |peer: &String| {
@@ -293,7 +296,8 @@ async fn explain(
     job: &JobInfo,
     chunk: Option<u32>,
 ) -> Result<Vec<Explanation>, Problem> {
-    let (node, id) = (&api.monitor.node, job.summary.job);
+    let node = &api.monitor.node;
+    let id = job.summary.job;
     let index = chunk.map(|chunk| index_of(&job.summary, chunk)).transpose()?;
     let mut findings = node.diagnose(id, chunk).await;
     if let (None, Some(index)) = (&findings, index) {
@@ -337,7 +341,8 @@ fn with_api_hint(found: Finding) -> Finding {
 
 /// Describes a chunk of a job that does not run, if the chunk has a final result on the disk.
 async fn of_output(api: &Api, job: &JobSummary, index: u32) -> Option<Vec<Finding>> {
-    let (segment, net) = (api.monitor.segment(job.job).await.ok()?, api.monitor.node.net());
+    let segment = api.monitor.segment(job.job).await.ok()?;
+    let net = api.monitor.node.net();
     tokio::task::block_in_place(|| {
         let output =
             segment.outputs.standing_for(index, segment.outputs.get(index)?).ok()?.pop()?;

@@ -33,8 +33,10 @@ pub async fn fold(api: Arc<Api>, segment: Segment) -> Result<Blob, Problem> {
         return Err(Problem::conflict(message, hint));
     }
     let is_stored = api.monitor.find(&job.to_string()).await?.stored;
-    let (permit, stopper) = (Arc::clone(&api.folds).acquire_owned().await, Stopper::default());
-    let (stop, shared) = (stopper.0.clone(), Arc::clone(&api));
+    let permit = Arc::clone(&api.folds).acquire_owned().await;
+    let stopper = Stopper::default();
+    let stop = stopper.0.clone();
+    let shared = Arc::clone(&api);
     let run = move || {
         let _permit = permit;
         let failed = |fail: Fail| {

@@ -32,7 +32,8 @@ pub async fn read_metrics(State(api): Shared) -> impl IntoResponse {
 }
 
 fn text(state: &state::State) -> String {
-    let (status, lending) = (&state.node.status, &state.node.status.lending);
+    let status = &state.node.status;
+    let lending = &state.node.status.lending;
     let in_state = |wanted| state.jobs.iter().filter(move |job| job.state == wanted);
     let of_node: [(&str, &str, u64); 6] = [
         ("cores", "Maximum number of cores that the node lends.", lending.cpus.into()),

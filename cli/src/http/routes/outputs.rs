@@ -75,8 +75,8 @@ pub async fn read_output(
     Query(wanted): Query<Selection>,
 ) -> Result<Response, Problem> {
     let job = api.monitor.find(&path.job).await?.summary;
-    let (segment, is_partial) =
-        (api.monitor.segment(job.job).await?, wanted.partial.unwrap_or(false));
+    let segment = api.monitor.segment(job.job).await?;
+    let is_partial = wanted.partial.unwrap_or(false);
     let from = wanted.from.map_or(Ok(0), |from| index_of(&job, from))?;
     let to = wanted.to.map_or(job.chunks, |to| to.saturating_sub(job.first_chunk).min(job.chunks));
     let name = job.job.short();
@@ -109,7 +109,8 @@ pub async fn read_chunk_output(
     Query(part): Query<Part>,
 ) -> Result<Response, Problem> {
     let job = api.monitor.find(&path.job).await?.summary;
-    let (index, chunk) = (index_of(&job, path.chunk)?, path.chunk);
+    let index = index_of(&job, path.chunk)?;
+    let chunk = path.chunk;
     let segment = api.monitor.segment(job.job).await?;
     let outputs = &segment.outputs;
     let output =
@@ -149,7 +150,8 @@ pub async fn read_preview(
     Path(path): Path<JobPath>,
 ) -> Result<Vec<u8>, Problem> {
     let job = api.monitor.find(&path.job).await?.summary.job;
-    let (segment, mut all) = (api.monitor.segment(job).await, api.previews.lock().await);
+    let segment = api.monitor.segment(job).await;
+    let mut all = api.previews.lock().await;
     let mut preview =
         all.extract_if(.., |it| it.job == job).next().unwrap_or_else(|| Preview::new(job));
     // The picture stays when the files of the job are gone.
@@ -175,7 +177,8 @@ pub async fn read_preview(
 
 /// Checks that no chunk is known to stay without an output, unless the client accepts that.
 fn check(segment: &Segment, mut chunks: Range<u32>, is_partial: bool) -> Result<(), Problem> {
-    let (is_closed, divided) = (segment.outputs.is_closed(), segment.outputs.divided());
+    let is_closed = segment.outputs.is_closed();
+    let divided = segment.outputs.divided();
     let is_lost = |chunk: &u32| {
         segment.outputs.get(*chunk).map_or(is_closed, |it| it.failed && !divided.contains(*chunk))
     };
@@ -267,7 +270,8 @@ impl Reader {
 
     /// Reads the next bytes that have arrived, at most [`PIECE`]. Blocks for the disk.
     fn read(&mut self) -> Result<Vec<u8>, Problem> {
-        let (mut piece, is_closed) = (Vec::new(), self.job.outputs.is_closed());
+        let mut piece = Vec::new();
+        let is_closed = self.job.outputs.is_closed();
         for _ in 0..CHUNKS_AT_ONCE {
             if let Some(blob) = self.rest.pop_front() {
                 let read = blob.read(0, PIECE - piece.len()).map_err(|error| unreadable(&error))?;

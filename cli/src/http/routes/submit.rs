@@ -109,7 +109,8 @@ async fn submit(
     let folder = api.files.names().map_err(|error| Problem::of_disk(&error))?;
     let mut names = Names { folder, given: Vec::new() };
     let (spec, given) = block_in_place(|| spec(&api, job, &mut names))?;
-    let (service, swarm) = (&api.monitor.service, &api.monitor.swarm);
+    let service = &api.monitor.service;
+    let swarm = &api.monitor.swarm;
     let warnings = Arc::new(Warnings(Mutex::new(Some(Vec::new()))));
     let reporter = Reporter(warnings.clone());
     let plan = async {

@@ -56,8 +56,9 @@ pub async fn upload_file(
         Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, message, hint))
     };
     check(body.size_hint().lower())?;
-    let (mut upload, mut pieces, mut bytes) =
-        (api.files.upload().map_err(of_disk)?, body.into_data_stream(), 0);
+    let mut upload = api.files.upload().map_err(of_disk)?;
+    let mut pieces = body.into_data_stream();
+    let mut bytes = 0;
     while let Some(piece) =
         tokio::time::timeout(BODY_TIMEOUT, pieces.next()).await.map_err(|_| too_slow())?
     {

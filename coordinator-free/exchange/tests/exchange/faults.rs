@@ -303,7 +303,8 @@ fn a_peer_that_requests_more_is_not_served_more() {
     ] {
         uploader.handle(now, input);
     }
-    let (mut counts, mut next) = ([0_u32; 2], 0);
+    let mut counts = [0_u32; 2];
+    let mut next = 0;
     for _ in 0..12 {
         let mut gives = Vec::new();
         while let Some(output) = uploader.poll() {

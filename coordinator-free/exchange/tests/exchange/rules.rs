@@ -113,10 +113,12 @@ fn unverified_bytes_do_not_win_a_source_more_requests() {
 fn only_a_distant_source_gets_the_largest_window() {
     // The source sends one piece per millisecond.
     let most_open = |latency: u64| {
-        let (from, mut downloader) = (id(1), downloader(4_000));
+        let from = id(1);
+        let mut downloader = downloader(4_000);
         downloader.handle(Duration::ZERO, Input::Connected(from));
         downloader.handle(Duration::ZERO, has(from, 0..4_000));
-        let (mut open, mut most) = (VecDeque::new(), 0);
+        let mut open = VecDeque::new();
+        let mut most = 0;
         for ms in 0..3_000 {
             open.extend(wants(&mut downloader, from).into_iter().map(|it| (ms + latency, it)));
             most = most.max(open.len());

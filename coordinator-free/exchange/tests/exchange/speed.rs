@@ -94,7 +94,8 @@ fn sixteen_downloaders_take_little_longer_than_one_and_the_author_sends_little_m
 /// Home uplinks: every node except the author downloads a hundred times faster than it uploads.
 #[test]
 fn all_slow_uplinks_are_used() {
-    let (rate, downloaders) = (100_000, 8);
+    let rate = 100_000;
+    let downloaders = 8;
     let layout = Layout::of(SIZE / 8).unwrap();
     for seed in 1..4 {
         let mut world = World::new(seed, layout, Tuning::default(), fair(20));

@@ -325,7 +325,8 @@ impl World {
 
     /// Moves as many grains into a socket as fit.
     fn feed(&mut self, from: usize, to: usize) {
-        let (now, room) = (self.now, self.weather.socket);
+        let now = self.now;
+        let room = self.weather.socket;
         loop {
             let link = &mut self.nodes[from].link;
             let grain = link.grain();
@@ -386,7 +387,8 @@ impl World {
                 link.turns.push_back(to);
             }
             link.busy = true;
-            let (session, leaves) = (socket.session, self.now + time(item.bytes(), link.up_rate));
+            let session = socket.session;
+            let leaves = self.now + time(item.bytes(), link.up_rate);
             self.at(leaves, Event::Out { from, to, session, item });
             return;
         }

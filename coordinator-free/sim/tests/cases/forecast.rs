@@ -138,7 +138,8 @@ fn the_last_chunks_go_to_the_peer_that_can_begin_them_first() {
         // late.
         let even = Profile { costs_micros: vec![100_000; 64], seed, ..profile(2, 0) };
         let forecast = forecast(&even);
-        let (took, ideal) = (forecast.makespan, forecast.ideal);
+        let took = forecast.makespan;
+        let ideal = forecast.ideal;
         assert!(took < ideal + 50 * MS, "{took:?} and not {ideal:?}, with seed {seed}");
     }
 }
@@ -150,7 +151,8 @@ fn crashed_peers_are_replaced_and_their_chunks_run_again() {
     profile.lifetimes = Some(Duration::from_secs(10));
     let forecast = forecast(&profile);
     assert!(forecast.run_twice > steady.run_twice, "a peer crashed while it ran a chunk");
-    let (took, without) = (forecast.makespan, steady.makespan);
+    let took = forecast.makespan;
+    let without = steady.makespan;
     assert!(
         took > without.mul_f64(1.005),
         "crashes cost time: {took:?}, and {without:?} without crashes"

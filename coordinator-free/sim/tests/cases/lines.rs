@@ -17,7 +17,8 @@ const SLOW: Net = (30, 2.0, 2.0);
 
 /// Returns a job of equal chunks on nodes with one thread. The peers join one after the other.
 fn scenario(net: Net, peers: usize, trust: Trust, (chunks, seconds): (usize, f64)) -> Scenario {
-    let (nodes, deadline) = (vec![Peer::new(1, 1.0); peers + 1], Duration::from_secs(2_000));
+    let nodes = vec![Peer::new(1, 1.0); peers + 1];
+    let deadline = Duration::from_secs(2_000);
     let mut scenario = Scenario::calm(nodes, vec![seconds; chunks], trust, deadline);
     scenario.weather = Weather::fair(Duration::from_millis(net.0), 0.0, 0.05);
     for node in 1..=peers {
@@ -186,11 +187,13 @@ fn ideal(scenario: &Scenario) -> f64 {
 /// Turns crashes into power cuts. Nobody hears of one for six seconds, and a node that is back needs
 /// 1.5 s to find the job again.
 fn with_power_cuts(mut scenario: Scenario) -> Scenario {
-    let (nodes, mut off) = (scenario.peers.len(), Vec::new());
+    let nodes = scenario.peers.len();
+    let mut off = Vec::new();
     for (at, fault) in std::mem::take(&mut scenario.faults) {
         match fault {
             Fault::Crash { node, .. } => {
-                let (from, to) = ([node].into(), (0..nodes).filter(|it| *it != node).collect());
+                let from = [node].into();
+                let to = (0..nodes).filter(|it| *it != node).collect();
                 let cut =
                     Cut { number: node, name: "partition", from, to, both: true, noticed: false };
                 scenario.fault(at, Fault::Cut(cut));

@@ -48,7 +48,8 @@ fn a_job_ends_as_early_as_if_all_joined_where_joining_is_free() {
             let free = Newcomers { joining: Duration::ZERO, is_everybody, silent: 0 };
             run(300, 2, chunks, Trust::Own, free).makespan.as_secs_f64()
         };
-        let (invited, all) = (time(false), time(true));
+        let invited = time(false);
+        let all = time(true);
         assert!(invited <= 1.05 * all, "{chunks} chunks: {invited} s and {all} s");
     }
 }

@@ -146,7 +146,8 @@ fn cut(
     ends: [BTreeSet<usize>; 2],
     most: f64,
 ) {
-    let (at, number) = (world.early(rng), world.faults.len());
+    let at = world.early(rng);
+    let number = world.faults.len();
     let until = world.heal.min(at + world.heal.mul_f64(most * rng.between(0.3, 1.0)));
     let [from, to] = ends;
     let cut = Cut { number, name, from, to, both: name != "one-way cut", noticed: rng.chance(0.4) };
@@ -252,7 +253,8 @@ fn slow(world: &mut Scenario, rng: &mut Rng) -> bool {
 
 fn slowdown(world: &mut Scenario, rng: &mut Rng) -> bool {
     let Some(node) = world.victim(rng) else { return false };
-    let (at, slowness) = (world.early(rng), world.peers[node].slowness * rng.between(2.0, 20.0));
+    let at = world.early(rng);
+    let slowness = world.peers[node].slowness * rng.between(2.0, 20.0);
     world.fault(at, Fault::Slowness(node, slowness));
     true
 }
@@ -268,7 +270,8 @@ fn skew(world: &mut Scenario, rng: &mut Rng) -> bool {
 
 fn jump(world: &mut Scenario, rng: &mut Rng) -> bool {
     for _ in 0..=rng.below(3) {
-        let (at, node) = (world.early(rng), rng.below(world.peers.len() as u64) as usize);
+        let at = world.early(rng);
+        let node = rng.below(world.peers.len() as u64) as usize;
         let seconds = if rng.chance(0.6) { rng.between(0.0, 50.0) } else { rng.between(-5.0, 0.0) };
         world.fault(at, Fault::Jump(node, (seconds * 1e3) as i64));
     }

@@ -154,11 +154,13 @@ impl Totals {
                 "liars, and the author's node {name}: {wrong} of {chunks} results wrong, {bans} honest bans"
             );
         }
-        let (percent, seed) = (self.most_wrong.0 as f64 / 1e4, self.most_wrong.1);
+        let percent = self.most_wrong.0 as f64 / 1e4;
+        let seed = self.most_wrong.1;
         println!(
             "the worst large job whose author runs chunks: {percent:.2} % wrong (seed {seed})"
         );
-        let ((jobs, failed), (stated, untrue)) = (self.lied_to, self.bounds);
+        let (jobs, failed) = self.lied_to;
+        let (stated, untrue) = self.bounds;
         println!("{failed} of {jobs} jobs with liars or tabs failed, and named a wrong output");
         println!("{untrue} of the {stated} bounds that the others stated were false");
         println!("messages {:?}", self.kinds);
@@ -180,10 +182,12 @@ impl Runner {
         if one {
             println!("{:#?}", draw(self.seeds.start, &self.menu));
         } else {
-            let (from, seeds) = (self.seeds.start, self.seeds.end - self.seeds.start);
+            let from = self.seeds.start;
+            let seeds = self.seeds.end - self.seeds.start;
             println!("cargo sim --from {from} --seeds {seeds}{}", self.menu.options());
         }
-        let (next, totals) = (AtomicU64::new(self.seeds.start), Mutex::new(Totals::default()));
+        let next = AtomicU64::new(self.seeds.start);
+        let totals = Mutex::new(Totals::default());
         let work = || {
             loop {
                 let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -330,7 +334,8 @@ pub fn on_all_cores<T: Send>(
     numbers: Range<u64>,
     run: impl Fn(u64) -> T + Sync,
 ) -> BTreeMap<u64, T> {
-    let (next, results) = (AtomicU64::new(numbers.start), Mutex::new(BTreeMap::new()));
+    let next = AtomicU64::new(numbers.start);
+    let results = Mutex::new(BTreeMap::new());
     let work = || {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);

@@ -12,7 +12,8 @@ struct Tally {
 
 /// Lets one stranger run all chunks of a job until it is banned. Each check ends at once.
 fn audit(chunks: u32, seed: u8, lies: impl Fn(u32) -> bool) -> (Tally, Standing) {
-    let (mut auditor, mut tally) = (Auditor::new([seed; 32]), Tally::default());
+    let mut auditor = Auditor::new([seed; 32]);
+    let mut tally = Tally::default();
     let mut standing = Standing::default();
     auditor.add(0, standing);
     for chunk in (0..=chunks).map(ChunkIndex) {

@@ -44,7 +44,9 @@ fn digest(is_right: bool) -> BlobId {
 fn play(author: Author, liar: Liar, seed: u64) -> Option<(Bound, u32)> {
     let mut sample = Sample::new(author.aim, CHUNKS, BlobId::of(&seed.to_le_bytes()).0);
     sample.own_runs = if author.is_fast { u64::MAX } else { 0 };
-    let (mut wrong, mut printed, mut is_caught) = (BTreeSet::new(), 0, false);
+    let mut wrong = BTreeSet::new();
+    let mut printed = 0;
+    let mut is_caught = false;
     // Returns false if the job fails.
     let run = |sample: &mut Sample, wrong: &mut BTreeSet<u32>, printed: u32| {
         let Some(chunk) = sample.due().next() else { return true };
@@ -131,7 +133,8 @@ fn the_bound_of_several_jobs_is_true_if_a_liar_tries_its_luck_in_each() {
         (sample.bound(), u32::from(!is_caught))
     };
     let honest = Liar { wanted: 0, after: 0, withdraws: false, persists: false };
-    let (mut all, mut lies) = (Bound::default(), 0);
+    let mut all = Bound::default();
+    let mut lies = 0;
     let large = (0..20).filter_map(|seed| play(author, honest, seed));
     for (bound, wrong) in large.chain((0..1_000).map(job)) {
         all.add(&bound);
@@ -162,7 +165,8 @@ fn trust_in_helpers_spares_no_member_and_no_asked_bound() {
         sample.draw_rest();
         sample.backlog()
     };
-    let (helper, member) = (Stranger::Helper(1), Stranger::Member(NodeId([2; 32])));
+    let helper = Stranger::Helper(1);
+    let member = Stranger::Member(NodeId([2; 32]));
     let usual = draws(Aim::Usual(0.05), false, helper);
     assert!(usual > 50);
     assert_eq!(draws(Aim::Usual(0.05), true, helper), 0);

@@ -74,7 +74,9 @@ impl<'a> Rows<'a> {
 
     /// Reads a cell, and returns true with the last one of a row.
     fn cell(&mut self) -> Result<(Vec<u8>, bool), FaultKind> {
-        let (all, mut cell, mut piece) = (self.rest, Vec::new(), [0; 256]);
+        let all = self.rest;
+        let mut cell = Vec::new();
+        let mut piece = [0; 256];
         let (is_last, has_end) = loop {
             let (result, read, written) = self.reader.read_field(self.rest, &mut piece);
             self.rest = &self.rest[read..];

@@ -88,7 +88,8 @@ fn utf16(start: &[u8]) -> Option<&'static Encoding> {
 
 fn to_utf8(mut saved: &[u8], encoding: &'static Encoding) -> Result<Vec<u8>, Diagnostic> {
     let mut decoder = encoding.new_decoder_without_bom_handling();
-    let (mut text, mut piece) = (Vec::with_capacity(saved.len()), [0; 4_096]);
+    let mut text = Vec::with_capacity(saved.len());
+    let mut piece = [0; 4_096];
     loop {
         let (result, read, written) =
             decoder.decode_to_utf8_without_replacement(saved, &mut piece, true);
@@ -98,7 +99,8 @@ fn to_utf8(mut saved: &[u8], encoding: &'static Encoding) -> Result<Vec<u8>, Dia
             DecoderResult::InputEmpty => return Ok(text),
             DecoderResult::OutputFull => {}
             DecoderResult::Malformed(..) => {
-                let (line, name) = (line_at(&text, text.len()), encoding.name());
+                let line = line_at(&text, text.len());
+                let name = encoding.name();
                 let message = format!("line {line} is not {name}");
                 return Err(Diagnostic::new(message, "save the file as UTF-8"));
             }
@@ -111,7 +113,8 @@ fn to_utf8(mut saved: &[u8], encoding: &'static Encoding) -> Result<Vec<u8>, Dia
 #[must_use]
 pub fn with_line_feeds(mut text: Vec<u8>) -> Vec<u8> {
     let end = text.len() - usize::from(text.last() == Some(&END_OF_FILE));
-    let (mut from, mut to) = (0, 0);
+    let mut from = 0;
+    let mut to = 0;
     while from < end {
         while text[from..end].starts_with(MARK) {
             from += MARK.len();

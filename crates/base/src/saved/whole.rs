@@ -17,7 +17,8 @@ pub const TABLE_BYTES: u64 = 1 << 30;
 /// # Errors
 /// Returns the system's error, or [`ErrorKind::InvalidData`] if the file has more than `most` bytes.
 pub fn read(path: impl AsRef<Path>, most: u64) -> io::Result<Vec<u8>> {
-    let (file, mut content) = (File::open(path)?, Vec::new());
+    let file = File::open(path)?;
+    let mut content = Vec::new();
     let len = file.metadata()?.len();
     if len <= most {
         content.try_reserve_exact(len as usize)?;

@@ -53,7 +53,8 @@ pub fn phases(workloads: &[Workload]) -> Markup {
         let mut end = 0.0;
         let parts = PHASES.each_ref().map(|phase| {
             let time = non_negative((phase.seconds)(&run.phases));
-            let (start, share) = (end, time / total.max(f64::MIN_POSITIVE));
+            let start = end;
+            let share = time / total.max(f64::MIN_POSITIVE);
             end = start + share;
             (phase, time, start, share)
         });

@@ -117,7 +117,8 @@ pub fn speedup(title: &str, lines: &[Line<'_>], cores: u16) -> Option<Markup> {
     if scale.max_peers < 2 {
         return None;
     }
-    let (right, end) = (scale.x(scale.max_peers), f64::from(scale.max_peers));
+    let right = scale.x(scale.max_peers);
+    let end = f64::from(scale.max_peers);
     let labels = label_heights(&scale, lines);
     Some(html! {
         svg class="plot" viewBox={ "0 0 " (PLOT.0) " " (PLOT.1) } role="img" aria-label=(title) {
@@ -208,8 +209,10 @@ fn draw(scale: &Scale, line: &Line<'_>, label: f64) -> Markup {
     let mark = MARKS[line.number % MARKS.len()];
     let path: Vec<String> =
         line.points.iter().map(position).map(|(x, y)| format!("{x:.1} {y:.1}")).collect();
-    let (end, is_whole) = (position(last), last.0 == scale.max_peers);
-    let (from, to) = (end.0 + 7.0, AREA.0 + 26.0);
+    let end = position(last);
+    let is_whole = last.0 == scale.max_peers;
+    let from = end.0 + 7.0;
+    let to = AREA.0 + 26.0;
     html! {
         g class={ "c" (line.number % COLOURS) } {
             path class="line" d={ "M" (path.join("L")) } {}
@@ -258,7 +261,8 @@ mod tests {
         assert!(speedup("t", &[line(0, &[(1, 1.0)])], 2).is_none());
         for most in [2, 8, 64, 500] {
             let scale = Scale::of(&[line(0, &[(1, 1.0), (most, 0.4)])]);
-            let (x, y) = (scale.x(most), scale.y(most.into()));
+            let x = scale.x(most);
+            let y = scale.y(most.into());
             assert!((0.0..=AREA.1).contains(&y) && (x - AREA.0).abs() < 0.01, "{most}: {x} {y}");
             assert!((2..=16).contains(&scale.ticks().len()), "{most}: {:?}", scale.ticks());
         }

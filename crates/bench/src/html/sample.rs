@@ -119,8 +119,8 @@ pub fn empty() -> Report {
 }
 
 fn machine(cores: u16) -> Machine {
-    let (processor, system) =
-        ("Sample & Sons 3000 @ 2.40 GHz".to_owned(), "Linux 6.12, 8 GiB".to_owned());
+    let processor = "Sample & Sons 3000 @ 2.40 GHz".to_owned();
+    let system = "Linux 6.12, 8 GiB".to_owned();
     let load = Some(0.1);
     Machine { processor, cores, system, version: "0.1.0", began: 1_795_243_200, load }
 }
@@ -146,10 +146,11 @@ fn run(sample: &Sample, peers: u16, times: u16) -> Run {
         free[peer] = to;
         spans.push(Span { chunk: n as u32, peer: peer as u16, from, to });
     }
-    let (first, last) =
-        (free.iter().copied().fold(f64::MAX, f64::min), free.iter().copied().fold(0.0, f64::max));
-    let (split, running, tail) =
-        (0.04 * (1.0 - lost), work / f64::from(peers), (last - first) * 0.7);
+    let first = free.iter().copied().fold(f64::MAX, f64::min);
+    let last = free.iter().copied().fold(0.0, f64::max);
+    let split = 0.04 * (1.0 - lost);
+    let running = work / f64::from(peers);
+    let tail = (last - first) * 0.7;
     let total = split + last;
     let other = (total - split - start - running - tail).max(0.0);
     let phases = Phases { split, start, run: running, tail, other };

@@ -226,7 +226,8 @@ fn describe_peer(peer: usize, blocks: &[Block], end: f64) -> String {
 fn phases(run: &Run, end: f64, bottom: usize) -> Markup {
     let share =
         |time: f64| if time.is_finite() { (time / end * 100.0).clamp(0.0, 100.0) } else { 0.0 };
-    let (start, tail) = (share(run.phases.start), share(run.phases.tail));
+    let start = share(run.phases.start);
+    let tail = share(run.phases.tail);
     html! {
         @for (class, name, from, width) in [("start", "starting", 0.0, start), ("tail", "tail", 100.0 - tail, tail)] {
             @if width > 0.0 {

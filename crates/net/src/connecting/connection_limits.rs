@@ -127,7 +127,8 @@ impl Behaviour {
         }
         let ends = self.established.values().filter(|(other, _)| other == peer);
         let is_known = |address: &Multiaddr| {
-            let (mut ends, address) = (ends.clone(), slice::from_ref(address));
+            let mut ends = ends.clone();
+            let address = slice::from_ref(address);
             ends.any(|(_, end)| !reach::worth_trying(address, end, self.own.iter()).is_empty())
         };
         let is_honest = addresses.len() <= limits::DIALLED_AGAIN && addresses.iter().all(is_known);
@@ -304,7 +305,8 @@ mod tests {
 
         /// Establishes a connection to `peer` at `address`. Returns false if it is denied.
         fn dial(&mut self, peer: PeerId, address: &Multiaddr) -> bool {
-            let (role_override, port_use) = (Endpoint::Dialer, PortUse::New);
+            let role_override = Endpoint::Dialer;
+            let port_use = PortUse::New;
             let is_begun = dials(self, peer, slice::from_ref(address));
             let id = ConnectionId::new_unchecked(self.connections);
             let limits = &mut self.limits;
@@ -347,8 +349,8 @@ mod tests {
 
     #[test]
     fn silent_connections_from_one_address_leave_places_to_others() {
-        let (half, share) =
-            (limits::CONNECTIONS_PENDING / 2, limits::CONNECTIONS_PENDING_PER_ADDRESS);
+        let half = limits::CONNECTIONS_PENDING / 2;
+        let share = limits::CONNECTIONS_PENDING_PER_ADDRESS;
         for [attacker, other] in [["203.0.113.1", "203.0.113.2"], ["10.0.0.1", "10.0.0.2"]] {
             let mut node = Node::new();
             assert_eq!(node.silent(&format!("/ip4/{attacker}/tcp/9")), half);
@@ -377,7 +379,8 @@ mod tests {
 
     #[test]
     fn a_peer_has_few_connections_and_leaves_nothing_behind() {
-        let (mut node, remote) = (Node::new(), at("/ip4/203.0.113.1/tcp/9"));
+        let mut node = Node::new();
+        let remote = at("/ip4/203.0.113.1/tcp/9");
         let peer = PeerId::random();
         let open: Vec<_> = std::iter::from_fn(|| node.connect(peer, &remote)).collect();
         assert_eq!(open.len(), limits::CONNECTIONS_PER_PEER);
@@ -416,8 +419,10 @@ mod tests {
 
     #[test]
     fn a_connected_peer_is_dialled_only_at_addresses_that_it_can_know() {
-        let (mut node, public) = (Node::new(), "/ip4/203.0.113.7/udp/1/quic-v1");
-        let (listener_id, own) = (ListenerId::next(), at("/ip4/10.0.0.2/tcp/1"));
+        let mut node = Node::new();
+        let public = "/ip4/203.0.113.7/udp/1/quic-v1";
+        let listener_id = ListenerId::next();
+        let own = at("/ip4/10.0.0.2/tcp/1");
         let listens = FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr: &own });
         node.limits.on_swarm_event(listens);
         let [far, near, here] =
@@ -457,7 +462,8 @@ mod tests {
 
     #[test]
     fn peers_that_ask_for_many_dials_leave_places_to_others() {
-        let (mut node, remote) = (Node::new(), at("/ip4/127.0.0.1/tcp/9"));
+        let mut node = Node::new();
+        let remote = at("/ip4/127.0.0.1/tcp/9");
         let mut dialled = 0;
         for _ in 0..limits::CONNECTIONS_PENDING {
             let peer = PeerId::random();
@@ -474,13 +480,15 @@ mod tests {
     #[test]
     fn attackers_cannot_take_all_places_by_being_dialled() {
         // One attacker names its many identities in the DHT.
-        let (mut node, attacker) = (Node::new(), at("/ip4/203.0.113.1/tcp/9"));
+        let mut node = Node::new();
+        let attacker = at("/ip4/203.0.113.1/tcp/9");
         while node.dial(PeerId::random(), &attacker) {}
         assert!(node.connect(PeerId::random(), &at("/ip4/198.51.100.1/tcp/9")).is_some());
         // Attackers at many addresses ask to be dialled back.
         let mut node = Node::new();
         for last in 0..=u8::MAX {
-            let (peer, address) = (PeerId::random(), at(&format!("/ip4/203.0.113.{last}/tcp/9")));
+            let peer = PeerId::random();
+            let address = at(&format!("/ip4/203.0.113.{last}/tcp/9"));
             if node.connect(peer, &address).is_some() {
                 while node.dial(peer, &address) {}
             }

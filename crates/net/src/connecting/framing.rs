@@ -133,7 +133,8 @@ pub fn encode_blob_ref(name: BlobRef) -> [u8; BLOB_REF_BYTES] {
 
 /// Decodes a blob's hash and length.
 pub fn decode_blob_ref(bytes: &[u8; BLOB_REF_BYTES]) -> BlobRef {
-    let (mut id, mut len) = ([0; 32], [0; 8]);
+    let mut id = [0; 32];
+    let mut len = [0; 8];
     id.copy_from_slice(&bytes[..32]);
     len.copy_from_slice(&bytes[32..]);
     BlobRef { id: BlobId(id), len: u64::from_be_bytes(len) }

@@ -81,7 +81,8 @@ pub async fn listen<B: NetworkBehaviour>(
             // The system confirms no listener if the machine has no address of this kind. The
             // second kind is optional.
             let is_needed = waiting.is_empty() && own_address::source_ip(loopback).is_some();
-            let ([tcp, _], [_, quic]) = (addr::both(all, 0), addr::both(all, quic_port));
+            let [tcp, _] = addr::both(all, 0);
+            let [_, quic] = addr::both(all, quic_port);
             for address in [tcp, quic] {
                 match begin(swarm, &address) {
                     Err(error) if is_spare(&error, &address, true) => {}

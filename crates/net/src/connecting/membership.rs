@@ -50,7 +50,8 @@ impl Membership {
 
     /// Handles the edition of a peer's pass. Returns true if it replaces this node's.
     pub async fn learn(&self, edition: Edition) -> bool {
-        let (swarm, folder) = (self.swarm(), self.folder.clone());
+        let swarm = self.swarm();
+        let folder = self.folder.clone();
         let is_later = swarm.is_replaced_by(edition);
         if is_later && !*self.outdated.borrow() {
             // Without the file, the next node learns it from a peer again.

@@ -149,8 +149,8 @@ mod tests {
     async fn connection(heard: &Heard) -> (Connected, Connected) {
         let new =
             |heard| transport(&Keypair::generate_ed25519(), &SwarmName::default(), None, heard);
-        let (mut dialler, mut listener) =
-            (new(Heard::default()).unwrap(), new(heard.clone()).unwrap());
+        let mut dialler = new(Heard::default()).unwrap();
+        let mut listener = new(heard.clone()).unwrap();
         listener.listen_on(ListenerId::next(), "/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
         let at = listener.select_next_some().await.into_new_address().unwrap();
         let options = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };

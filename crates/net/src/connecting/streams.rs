@@ -456,7 +456,8 @@ mod tests {
 
     #[test]
     fn streams_use_the_latest_direct_connection() {
-        let (mut streams, peer) = (Behaviour::new(&SwarmName::default()), PeerId::random());
+        let mut streams = Behaviour::new(&SwarmName::default());
+        let peer = PeerId::random();
         let id = ConnectionId::new_unchecked;
         let mut connect = |number, is_relayed| {
             let link = Link { id: id(number), is_relayed };
@@ -471,7 +472,8 @@ mod tests {
 
     #[test]
     fn a_node_that_has_found_a_relay_dials_once_more() {
-        let (mut streams, peer) = (Behaviour::new(&SwarmName::default()), PeerId::random());
+        let mut streams = Behaviour::new(&SwarmName::default());
+        let peer = PeerId::random();
         let (reply, _opened) = oneshot::channel();
         streams.open(peer, Opening { kind: Kind::Direct, reply });
         streams.actions.clear();
@@ -485,7 +487,8 @@ mod tests {
 
     #[test]
     fn an_address_that_arrives_during_a_dial_is_tried_before_a_stream_fails() {
-        let (mut streams, peer) = (Behaviour::new(&SwarmName::default()), PeerId::random());
+        let mut streams = Behaviour::new(&SwarmName::default());
+        let peer = PeerId::random();
         let connection_id = ConnectionId::new_unchecked(1);
         let dial = |streams: &mut Behaviour| {
             streams.actions.clear();
@@ -519,7 +522,8 @@ mod tests {
     #[test]
     fn a_relay_is_dialled_at_all_addresses_that_a_peer_behind_it_has_named() {
         let mut streams = Behaviour::new(&SwarmName::default());
-        let (peer, relay) = (PeerId::random(), PeerId::random());
+        let peer = PeerId::random();
+        let relay = PeerId::random();
         let circuit = format!("{}/p2p/{relay}/p2p-circuit", port(1));
         streams.hint(peer, [circuit.parse().expect("a multiaddr")]);
         let id = ConnectionId::new_unchecked(1);

@@ -80,7 +80,8 @@ pub fn transport(
     let both = OwnPort::new(both.boxed())
         .and_then(|connected, endpoint| ready(as_dialled(connected, &endpoint)))
         .boxed();
-    let (me, membership) = (key.public().to_peer_id(), membership.into());
+    let me = key.public().to_peer_id();
+    let membership = membership.into();
     if !membership.swarm().is_private() {
         return Ok(in_time(both));
     }
@@ -342,7 +343,8 @@ mod tests {
     use crate::SwarmName;
 
     fn proof(secret: u8, dialer: PeerId, listener: PeerId) -> Proof {
-        let (membership, secret) = ((&SwarmName::default()).into(), [secret; 32]);
+        let membership = (&SwarmName::default()).into();
+        let secret = [secret; 32];
         let role = Endpoint::Dialer;
         Proof { membership, secret, pass: (secret, None), role, dialer, listener, in_order: true }
     }
@@ -430,8 +432,11 @@ mod tests {
             ("/ip4/203.0.113.9/udp/1/quic-v1", Endpoint::Dialer),
         ] {
             let address = address.parse().expect("a multiaddr");
-            let (role_override, port_use) = (Endpoint::Listener, PortUse::Reuse);
-            let endpoint = ConnectedPoint::Dialer { address, role_override, port_use };
+            let endpoint = ConnectedPoint::Dialer {
+                address,
+                role_override: Endpoint::Listener,
+                port_use: PortUse::Reuse,
+            };
             assert_eq!(Proof::new((&SwarmName::default()).into(), me, peer, &endpoint).role, role);
         }
     }

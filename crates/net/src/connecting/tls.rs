@@ -111,7 +111,8 @@ impl<C: AsyncRead + AsyncWrite + Send + Unpin + 'static> OutboundConnectionUpgra
             return with_noise(self.noise.upgrade_outbound(socket, NOISE));
         };
         Box::pin(async move {
-            let (name, socket) = (Ipv4Addr::UNSPECIFIED, BufReader::with_capacity(BYTES, socket));
+            let name = Ipv4Addr::UNSPECIFIED;
+            let socket = BufReader::with_capacity(BYTES, socket);
             let stream = tls.connect(name.into(), socket).await?;
             let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let shown = certificate::parse(shown.ok_or(io::ErrorKind::InvalidData)?);

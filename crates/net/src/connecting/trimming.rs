@@ -175,7 +175,8 @@ mod tests {
                 }
                 let is_in_mesh = self.mesh(node) < MESH[0] && self.mesh(other) < MESH[2];
                 for (from, peer) in [(node, other), (other, node)] {
-                    let (is_chosen, since) = (from == node, self.minute);
+                    let is_chosen = from == node;
+                    let since = self.minute;
                     self.nodes[from].push(End { peer, is_in_mesh, is_chosen, since });
                 }
             }
@@ -184,7 +185,8 @@ mod tests {
 
         /// Adds members to the mesh of a node, or removes some.
         fn heartbeat(&mut self, node: usize) {
-            let (mesh, ends) = (self.mesh(node), self.nodes[node].clone());
+            let mesh = self.mesh(node);
+            let ends = self.nodes[node].clone();
             let (inside, outside): (Vec<End>, Vec<End>) =
                 ends.into_iter().partition(|end| end.is_in_mesh);
             let changed: Vec<End> = if mesh < MESH[0] {

@@ -151,7 +151,8 @@ pub async fn estimate_cores(
 
 /// Returns the number of cores that `all` peers lend if `asked` of them lend `cores`.
 fn scaled(cores: u32, asked: usize, all: usize) -> u32 {
-    let (asked, all) = (asked.max(1) as u64, all as u64);
+    let asked = asked.max(1) as u64;
+    let all = all as u64;
     u32::try_from(u64::from(cores).saturating_mul(all) / asked).unwrap_or(u32::MAX)
 }
 
@@ -254,8 +255,8 @@ mod tests {
 
     #[test]
     fn a_search_in_a_large_swarm_samples_different_keys_each_time() {
-        let (one, other): (HashSet<_>, HashSet<_>) =
-            (keys_to_try(12).into_iter().collect(), keys_to_try(12).into_iter().collect());
+        let one: HashSet<_> = keys_to_try(12).into_iter().collect();
+        let other: HashSet<_> = keys_to_try(12).into_iter().collect();
         assert!(one.len() > 80 && one != other, "{}", one.len());
     }
 

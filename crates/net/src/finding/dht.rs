@@ -271,9 +271,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_public_peer_passes_on_private_addresses_that_only_their_neighbours_dial() {
-        let (near, far) = ("/ip4/10.0.0.9/udp/1/quic-v1", "/ip4/192.168.0.9/udp/1/quic-v1");
+        let near = "/ip4/10.0.0.9/udp/1/quic-v1";
+        let far = "/ip4/192.168.0.9/udp/1/quic-v1";
         let public = "/ip4/203.0.113.9/tcp/1";
-        let (key, provider) = (kad::RecordKey::new(&[1; 32]), PeerId::random());
+        let key = kad::RecordKey::new(&[1; 32]);
+        let provider = PeerId::random();
         let mut dht = connected(provider, "/ip4/198.51.100.7/tcp/1");
         let announced = Received::AddProvider {
             key: key.clone(),
@@ -291,7 +293,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_query_dials_only_once_it_may_and_loses_no_dial() {
-        let (peer, other, end) = (PeerId::random(), PeerId::random(), "/ip4/198.51.100.7/tcp/1");
+        let peer = PeerId::random();
+        let other = PeerId::random();
+        let end = "/ip4/198.51.100.7/tcp/1";
         let mut dht = connected(peer, end);
         dht.add_address(&other, addrs(&[end]).remove(0));
         dht.get_closest_peers(other);
@@ -324,7 +328,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_announcement_arrives_although_a_peer_names_others_that_do_not_exist() {
-        let (peer, end) = (PeerId::random(), "/ip4/198.51.100.7/tcp/1");
+        let peer = PeerId::random();
+        let end = "/ip4/198.51.100.7/tcp/1";
         let mut dht = connected(peer, end);
         dht.add_address(&peer, addrs(&[end]).remove(0));
         let query_id = dht.start_providing(kad::RecordKey::new(&[1; 32])).expect("a record");

@@ -67,7 +67,8 @@ mod tests {
     #[test]
     fn a_failed_announcement_is_repeated_ever_less_often_and_reported_until_it_succeeds() {
         let key = kad::RecordKey::new(&[1; 32]);
-        let (wanted, start) = (HashSet::from([key.clone()]), Instant::now());
+        let wanted = HashSet::from([key.clone()]);
+        let start = Instant::now();
         let mut failed = FailedAnnouncements::default();
         failed.on_outcome(&key, false, start);
         let mut attempts = Vec::new();

@@ -52,7 +52,8 @@ pub async fn listen(
 /// Only IP addresses with a port are accepted: anybody in the local network can send a packet, and
 /// the user reads the address.
 fn addresses(packet: &[u8], me: &PeerId) -> Vec<Multiaddr> {
-    let (text, end) = (String::from_utf8_lossy(packet), format!("/p2p/{me}"));
+    let text = String::from_utf8_lossy(packet);
+    let end = format!("/p2p/{me}");
     let entries = text.split("dnsaddr=").skip(1);
     let named = entries.filter_map(|entry| entry.split_once(&end)?.0.parse::<Multiaddr>().ok());
     // This node's own addresses at relays are not among those on which it listens.
@@ -65,7 +66,8 @@ mod tests {
 
     #[test]
     fn only_addresses_of_the_own_identity_are_read() {
-        let (me, other) = (PeerId::random(), PeerId::random());
+        let me = PeerId::random();
+        let other = PeerId::random();
         let packet = format!(
             "\0\u{84}dnsaddr=/ip4/10.0.0.2/tcp/1/p2p/{other}\u{c}\
              dnsaddr=/ip4/10.0.0.3/tcp/1/p2p/{me}\0\

@@ -103,7 +103,8 @@ impl ProviderStore {
         let Some(at) = provider.keys.iter().position(|(other, _)| other == key) else { return };
         provider.keys.remove(at);
         self.records -= 1;
-        let (network, is_last) = (provider.network, provider.keys.is_empty());
+        let network = provider.network;
+        let is_last = provider.keys.is_empty();
         if is_last {
             self.providers.remove(peer);
         }

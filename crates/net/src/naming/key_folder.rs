@@ -65,7 +65,8 @@ impl KeyFolder {
     /// Returns the system's error if the folder cannot be written.
     pub fn create(&self, name: &SwarmName) -> io::Result<SwarmName> {
         let seed = rand::random();
-        let (swarm, text) = (name.managed_by(&Keypair::from_seed(&seed)), HEX.encode(&seed) + "\n");
+        let swarm = name.managed_by(&Keypair::from_seed(&seed));
+        let text = HEX.encode(&seed) + "\n";
         let write = |path: &Path| private_files::replace(path, text.as_bytes());
         write_first(self.paths(&swarm, "manager"), write).map(|_| swarm)
     }

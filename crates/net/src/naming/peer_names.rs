@@ -168,7 +168,8 @@ mod tests {
 
     #[test]
     fn the_longest_name_arrives_in_the_version_text() {
-        let (names, node) = (PeerNames::default(), NodeId([0x1a; 32]));
+        let names = PeerNames::default();
+        let node = NodeId([0x1a; 32]);
         assert_eq!(names.label(&node), "1a1a1a1a");
         names.learn(node, "essaim/9 manifest/9 name/a\u{202e}b");
         assert_eq!(names.of(&node), None, "an invalid name");

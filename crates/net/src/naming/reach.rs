@@ -448,7 +448,8 @@ mod tests {
             ("/ip4/192.168.0.9/tcp/1", "/ip4/192.168.0.1/tcp/80"),
             ("/ip4/127.0.0.1/tcp/1", "/ip4/127.0.0.1/tcp/631"),
         ] {
-            let (near, service) = (addrs(&[near, &format!("{near}/{relay}")]), addrs(&[service]));
+            let near = addrs(&[near, &format!("{near}/{relay}")]);
+            let service = addrs(&[service]);
             assert_eq!(worth_trying(&service, &near[0], lan.iter()), service);
             assert_eq!(worth_trying(&service, &near[1], lan.iter()), [], "{service:?}");
             assert_eq!(worth_dialling(&service, &near[1]), []);

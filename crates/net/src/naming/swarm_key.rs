@@ -377,7 +377,8 @@ mod tests {
             assert_eq!(written.parse::<SwarmName>(), Ok(lab()), "{written:?}");
         }
         assert_eq!(SwarmName::default().key_text(), None);
-        let (one, other) = (lab().with_new_key(), lab().with_new_key());
+        let one = lab().with_new_key();
+        let other = lab().with_new_key();
         assert_ne!(one, other);
         let text = one.key_text().expect("a private swarm");
         assert_eq!(text.parse::<SwarmName>(), Ok(one));

@@ -44,7 +44,8 @@ pub fn obstacle(agent: &str, needs: &[&str]) -> Option<Diagnostic> {
     } else {
         "the two cannot work together".to_owned()
     };
-    let (theirs, ours) = (word(agent, "essaim").unwrap_or("?"), env!("CARGO_PKG_VERSION"));
+    let theirs = word(agent, "essaim").unwrap_or("?");
+    let ours = env!("CARGO_PKG_VERSION");
     let message = format!(
         "the peer runs essaim {theirs} (manifest {manifest}), this machine {ours} (manifest \
          {VERSION}): {reason}"

@@ -129,7 +129,8 @@ mod tests {
     #[test]
     fn the_key_arrives_only_with_the_right_code() {
         let [taker, giver] = [(); 2].map(|()| PeerId::random());
-        let (lab, right) = (lab(), code("7-guitar-sunset"));
+        let lab = lab();
+        let right = code("7-guitar-sunset");
         for (typed, is_right) in [("7-guitar-sunset", true), ("7-guitar-summer", false)] {
             let (state, first) = Taker::start(&code(typed), taker, giver);
             let (givers, second) = answer(&right, taker, giver, &first).expect("a message");
@@ -145,7 +146,8 @@ mod tests {
     #[test]
     fn an_eavesdropper_can_neither_find_the_code_nor_read_the_key() {
         let [taker, giver] = [(); 2].map(|()| PeerId::random());
-        let (lab, code) = (lab(), code("7-guitar-sunset"));
+        let lab = lab();
+        let code = code("7-guitar-sunset");
         let (state, first) = Taker::start(&code, taker, giver);
         let (givers, second) = answer(&code, taker, giver, &first).expect("a message");
         let sealed = givers.seal(&lab).expect("a private swarm");

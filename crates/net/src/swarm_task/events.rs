@@ -158,7 +158,8 @@ impl SwarmTask {
         peer.is_chosen |= is_chosen;
         let is_own_port =
             matches!(endpoint, ConnectedPoint::Dialer { port_use: PortUse::Reuse, .. });
-        let (address, dialled) = (reach::far_end(endpoint).clone(), endpoint.is_dialer());
+        let address = reach::far_end(endpoint).clone();
+        let dialled = endpoint.is_dialer();
         tracing::debug!(parent: span(node), %address, dialled, "connected");
         let state = Connection { address, dialled, is_own_port };
         peer.connections.insert(connection, state);
@@ -201,7 +202,8 @@ impl SwarmTask {
     fn on_member(&mut self, id: PeerId) {
         let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.member) else { return };
         peer.member = true;
-        let (node, claimed) = (peer.node, peer.claimed.clone());
+        let node = peer.node;
+        let claimed = peer.claimed.clone();
         let ip = peer.ip();
         self.strangers.retain(|stranger| *stranger != id);
         self.update_members();
@@ -218,7 +220,8 @@ impl SwarmTask {
         let Some(peer) = self.peers.get(&id).filter(|peer| !peer.member) else { return };
         let dialled = peer.connections.values().find(|connection| connection.dialled);
         let note = dialled.map(|connection| {
-            let (address, name) = (&connection.address, &self.parts.name);
+            let address = &connection.address;
+            let name = &self.parts.name;
             format!("{id} at {address} is not in the swarm {name}; it is ignored")
         });
         if note.is_some() {
@@ -438,7 +441,8 @@ impl SwarmTask {
                     .copied()
                     .collect();
                 found.extend(&new);
-                let (few, enough) = (*most <= limits::BLOB_PROVIDERS, found.len() >= *most);
+                let few = *most <= limits::BLOB_PROVIDERS;
+                let enough = found.len() >= *most;
                 // Their addresses are known only while the query runs, so they are dialled now.
                 for peer in new {
                     if few || self.peers.len() < limits::CONNECTIONS / 2 {
@@ -477,7 +481,8 @@ impl SwarmTask {
         // A stream beyond the peer's limit is dropped, which the peer notices.
         let Ok(share) = peer.streams.clone().try_acquire_owned() else { return };
         if kind == Kind::Pieces {
-            let (exchanges, node) = (self.parts.exchanges.clone(), peer.node);
+            let exchanges = self.parts.exchanges.clone();
+            let node = peer.node;
             let answer = async move {
                 if let Err(error) = exchanges.answer(node, stream, share).await {
                     tracing::debug!(%error, "a session about a blob was not accepted");
@@ -486,12 +491,14 @@ impl SwarmTask {
             self.tasks.spawn(answer.instrument(span(node)));
             return;
         }
-        let (parts, client) = (&self.parts, || self.parts.client.clone());
+        let parts = &self.parts;
+        let client = || self.parts.client.clone();
         let answered = match (kind, &parts.shared_files) {
             (Kind::Blob, _) => {
                 let packer = parts.packer.is_reader(&peer.node).then(|| parts.packer.clone());
                 let places = self.serving.of(peer.node, peer.public_network());
-                let (serve, upload) = (parts.serve.clone(), parts.upload.clone());
+                let serve = parts.serve.clone();
+                let upload = parts.upload.clone();
                 blob_fetch::answer(stream, serve, places, upload, packer).boxed()
             }
             (Kind::DialBack, _) => dial_back::answer(stream, id, client()).boxed(),
@@ -521,7 +528,9 @@ impl SwarmTask {
     pub fn start_reader(&mut self, id: PeerId, stream: Stream) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let Ok(share) = peer.streams.clone().try_acquire_owned() else { return };
-        let (node, events, before) = (peer.node, self.parts.events.clone(), peer.reader.take());
+        let node = peer.node;
+        let events = self.parts.events.clone();
+        let before = peer.reader.take();
         // A peer that has left its previous stream has probably changed its network.
         if before.as_ref().is_some_and(|reader| !reader.0.is_finished()) {
             self.parts.outboxes.reopen(node);

@@ -143,10 +143,13 @@ impl SwarmTask {
     /// Tells peers how others can connect to this node, and offers the services for which it is
     /// reachable enough.
     pub fn publish_reachability(&mut self) {
-        let (nat, swarm) = (&mut self.nat, &mut self.parts.swarm);
+        let nat = &mut self.nat;
+        let swarm = &mut self.parts.swarm;
         nat.traversal.listening.clone_from(&self.parts.addresses.borrow());
-        let (addresses, reachability) = (nat.traversal.addresses(), nat.traversal.reachability());
-        let (behaviour, punched) = (swarm.behaviour_mut(), nat.traversal.punched());
+        let addresses = nat.traversal.addresses();
+        let reachability = nat.traversal.reachability();
+        let behaviour = swarm.behaviour_mut();
+        let punched = nat.traversal.punched();
         if punched != nat.punched {
             punched.iter().for_each(|address| behaviour.nat.punch_at(address));
             nat.punched = punched;
@@ -182,7 +185,8 @@ impl SwarmTask {
     /// a while. libp2p punches once for each relayed connection, with the public addresses that it
     /// knows at this time. After a change of the addresses, another relayed connection is needed.
     fn replace_relayed(&mut self, now: Instant) {
-        let (mut ends, mut again) = (Vec::new(), Vec::new());
+        let mut ends = Vec::new();
+        let mut again = Vec::new();
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.member) {
             let relayed = peer.connections.iter().filter(|(_, end)| is_relayed(&end.address));
             let relayed: Vec<ConnectionId> = relayed.map(|(connection, _)| *connection).collect();

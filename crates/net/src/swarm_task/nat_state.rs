@@ -128,7 +128,8 @@ mod tests {
 
     #[test]
     fn a_relay_that_is_lost_again_and_again_leaves_room_for_other_members() {
-        let (mut nat, now) = (Nat::new(), Instant::now());
+        let mut nat = Nat::new();
+        let now = Instant::now();
         let [relay, member] = [(); 2].map(|()| PeerId::random());
         for _ in 0..limits::RECONNECTED {
             nat.reconnect(now, [relay]);
@@ -141,7 +142,8 @@ mod tests {
     fn a_peer_on_ipv4_proves_nothing_about_ipv6() {
         let own: Multiaddr = "/ip6/2001:db8::9/udp/1/quic-v1".parse().expect("a multiaddr");
         let reachability = |end| {
-            let (mut nat, mut peer) = (Nat::new(), member(&[end]));
+            let mut nat = Nat::new();
+            let mut peer = member(&[end]);
             nat.traversal.listening = vec![own.clone()];
             peer.connections.values_mut().for_each(|end| end.dialled = false);
             nat.on_identify(ConnectionId::new_unchecked(0), &peer, &own);

@@ -140,7 +140,8 @@ impl PeerState {
         let mut addresses = reach::widest(direct.cloned());
         // Most machines have an IPv4 address.
         addresses.sort_by_key(|at| addr::ip(at).is_none_or(|ip| ip.is_ipv6()));
-        let (network, rtt) = (self.public_network(), self.rtt.unwrap_or(Duration::MAX));
+        let network = self.public_network();
+        let rtt = self.rtt.unwrap_or(Duration::MAX);
         (!addresses.is_empty()).then_some(Relay { peer, addresses, network, rtt })
     }
 
@@ -229,14 +230,16 @@ pub mod tests {
     fn a_peer_whose_answer_waits_behind_a_file_is_not_disconnected() {
         let relay = "p2p/12D3KooW9xk7Zp1gejwfwNpfm6L9zH5NL4Bx5rm94LRYJJHJuARZ/p2p-circuit";
         let relayed = format!("/ip4/203.0.113.9/udp/1/quic-v1/{relay}");
-        let (quic, tcp) = ("/ip4/203.0.113.8/udp/1/quic-v1", "/ip4/203.0.113.8/tcp/1");
+        let quic = "/ip4/203.0.113.8/udp/1/quic-v1";
+        let tcp = "/ip4/203.0.113.8/tcp/1";
         for (ends, next) in [
             (&[&*relayed][..], Step::Wait),
             (&[tcp], Step::Wait),
             (&[quic], Step::Close),
             (&[tcp, &relayed], Step::Close),
         ] {
-            let (mut peer, began) = (member(ends), Instant::now());
+            let mut peer = member(ends);
+            let began = Instant::now();
             let (_reply, answered) = oneshot::channel();
             peer.probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
             peer.on_heard(began + CONNECTIONS.probe_answer);
@@ -268,7 +271,8 @@ pub mod tests {
 
     #[test]
     fn a_peer_with_a_place_at_this_node_is_known_by_its_address() {
-        let (me, end) = (PeerId::random(), "/ip4/198.51.100.7/tcp/1");
+        let me = PeerId::random();
+        let end = "/ip4/198.51.100.7/tcp/1";
         let told = addrs(&[end, &format!("/ip4/203.0.113.9/tcp/1/p2p/{me}/p2p-circuit")]);
         let mut peer = member(&[end]);
         peer.claimed = reach::worth_dialling(&told, &told[0]);

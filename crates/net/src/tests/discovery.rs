@@ -98,7 +98,8 @@ async fn a_named_peer_that_starts_later_is_connected() {
     let mut missing = early.net.unreached();
     timeout(DEADLINE, missing.wait_for(|all| all.is_empty())).await.unwrap().unwrap();
     // The peer is connected again after it was down.
-    let (gone, seed) = (late.id(), [9; 32]);
+    let gone = late.id();
+    let seed = [9; 32];
     late.net.shutdown().await;
     early.down(gone).await;
     let again = Node::new(Config { listen, seed, ..config() }).await;
@@ -134,8 +135,8 @@ async fn nodes_of_different_swarms_never_meet() {
 
 #[tokio::test]
 async fn a_port_that_is_taken_is_reported() {
-    let (tcp, udp) =
-        (TcpListener::bind("127.0.0.1:0").unwrap(), UdpSocket::bind("127.0.0.1:0").unwrap());
+    let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
+    let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
     let node = Node::new(config()).await;
     let (own, _) = crate::naming::addr::split_peer(node.multiaddr());
     let taken = [
@@ -219,7 +220,8 @@ async fn a_node_with_enough_peers_joins_the_dht_without_being_asked_to() {
 async fn nodes_of_one_machine_with_the_same_key_learn_of_each_other() {
     let folder = tempfile::tempdir().unwrap();
     let copied = || Config { seed: [8; 32], local_dir: Some(folder.path().to_owned()), ..config() };
-    let (one, other) = (Node::new(copied()).await, Node::new(copied()).await);
+    let one = Node::new(copied()).await;
+    let other = Node::new(copied()).await;
     for (node, namesake) in [(&one, &other), (&other, &one)] {
         let found = timeout(DEADLINE, node.net.namesake()).await.unwrap();
         assert_eq!(found, crate::naming::addr::split_peer(namesake.multiaddr()).0);
@@ -228,7 +230,8 @@ async fn nodes_of_one_machine_with_the_same_key_learn_of_each_other() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_provider_is_found_on_the_dht_until_it_stops_announcing() {
-    let (blob, other) = (BlobId::of(b"one"), BlobId::of(b"another"));
+    let blob = BlobId::of(b"one");
+    let other = BlobId::of(b"another");
     let middle = Node::new(config()).await;
     let mut holder = Node::knowing(&middle).await;
     holder.up(middle.id()).await;
@@ -287,7 +290,8 @@ async fn few_of_many_providers_are_returned_and_announcements_are_bounded() {
     let all: Vec<BlobId> =
         (0..2 * limits::BLOBS_PROVIDED as u64).map(|n| BlobId::of(&n.to_be_bytes())).collect();
     first.net.provide(all.iter().copied()).await;
-    let (within, beyond) = (all[limits::BLOBS_PROVIDED - 1], all[limits::BLOBS_PROVIDED]);
+    let within = all[limits::BLOBS_PROVIDED - 1];
+    let beyond = all[limits::BLOBS_PROVIDED];
     eventually("the last blob within the limit is found", || async {
         !taker.net.providers(within).await.is_empty()
     })

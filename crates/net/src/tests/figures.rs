@@ -12,7 +12,8 @@ use super::*;
 
 fn told(what: &str, times: &mut [Duration]) {
     times.sort();
-    let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
+    let median = times[times.len() / 2];
+    let worst = times[times.len() - 1];
     eprintln!("{what}: median {median:.2?}, worst {worst:.2?} of {}", times.len());
 }
 
@@ -27,7 +28,8 @@ async fn figures() {
         eventually("its file is there", || async { folder.path().join("test").exists() }).await;
         let began = Instant::now();
         let mut other = Node::new(in_folder()).await;
-        let (first, second) = (one.id(), other.id());
+        let first = one.id();
+        let second = other.id();
         tokio::join!(one.up(second), other.up(first));
         meetings.push(began.elapsed());
     }
@@ -54,7 +56,10 @@ async fn figures() {
     drop(chain);
 
     let (mut one, mut other) = Node::pair().await;
-    let (net, back, first, second) = (one.net.clone(), other.net.clone(), one.id(), other.id());
+    let net = one.net.clone();
+    let back = other.net.clone();
+    let first = one.id();
+    let second = other.id();
     let mut trips = Vec::new();
     for _ in 0..2_000 {
         let began = Instant::now();

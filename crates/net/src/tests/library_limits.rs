@@ -53,7 +53,8 @@ async fn a_new_peer_hears_a_node_with_the_most_topics() {
         busy.net.subscribe(topic(number)).await;
     }
     let mut new = Node::new(Config { swarm, peers: vec![busy.addr()], ..config() }).await;
-    let (last, message) = (topic(limits::TOPICS - 1), Bytes::from_static(b"hello"));
+    let last = topic(limits::TOPICS - 1);
+    let message = Bytes::from_static(b"hello");
     new.net.subscribe(last).await;
     publish(&busy, last, &message).await;
     assert_eq!(next_gossip(&mut new).await, message);
@@ -99,8 +100,8 @@ async fn gossip_until(
             if let Ok((SwarmEvent::Behaviour(event), at)) = next.map(|(event, at, _)| (event, at))
                 && let gossipsub::Event::Message { propagation_source, message_id, .. } = event
             {
-                let (gossip, accept) =
-                    (nodes[at].behaviour_mut(), gossipsub::MessageAcceptance::Accept);
+                let gossip = nodes[at].behaviour_mut();
+                let accept = gossipsub::MessageAcceptance::Accept;
                 gossip.report_message_validation_result(&message_id, &propagation_source, accept);
                 receiver = Some(at);
             }
@@ -118,7 +119,9 @@ async fn a_peer_with_the_default_limit_of_gossipsub_hears_a_busy_node() {
     // Outside of the mesh, the peer learns of messages only from lists of their identifiers.
     theirs.mesh_n(0).mesh_n_low(0).mesh_n_high(0).mesh_outbound_min(0);
     let mut nodes = [ours.clone(), ours, theirs.build().unwrap()].map(|it| gossiper(&name, it));
-    let (author, busy, old) = (0, 1, 2);
+    let author = 0;
+    let busy = 1;
+    let old = 2;
     for number in 1..limits::PORTABLE_TOPICS {
         nodes[busy].behaviour_mut().subscribe(&topic(number).name(&name)).unwrap();
     }

@@ -21,7 +21,8 @@ async fn the_right_code_hands_the_key_over() {
     let [here, there] = ["here", "there"].map(|name| folder.path().join(name));
     for listen in ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1"] {
         let (offer, address) = offer(listen).await;
-        let (code, lab) = (offer.code().clone(), lab());
+        let code = offer.code().clone();
+        let lab = lab();
         let peers = [address];
         let (given, taken) = tokio::join!(offer.give(&lab, &here), take(&code, &peers, &there));
         given.unwrap();
@@ -35,7 +36,9 @@ async fn the_giver_has_the_key_if_the_taker_does_not_confirm_it() {
     let folder = tempfile::tempdir().unwrap();
     let here = folder.path().join("here");
     let (offer, address) = offer("/ip4/127.0.0.1/tcp/0").await;
-    let (code, lab, peers) = (offer.code().clone(), lab(), [address]);
+    let code = offer.code().clone();
+    let lab = lab();
+    let peers = [address];
     // The taker cannot replace a folder by its key file.
     let (given, taken) = tokio::join!(offer.give(&lab, &here), take(&code, &peers, folder.path()));
     assert!(matches!(taken, Err(PairError::Unsaved { .. })), "{taken:?}");
@@ -47,7 +50,8 @@ async fn the_giver_has_the_key_if_the_taker_does_not_confirm_it() {
 #[tokio::test]
 async fn a_wrong_code_is_the_only_guess() {
     let (offer, address) = offer("/ip4/127.0.0.1/tcp/0").await;
-    let (right, lab) = (offer.code().clone(), lab());
+    let right = offer.code().clone();
+    let lab = lab();
     // The number is public, so an attacker knows it.
     let number = right.to_string().split('-').next().unwrap().to_owned();
     let guesses = ["guitar-sunset", "sunset-guitar"]
@@ -68,7 +72,8 @@ async fn a_wrong_code_is_the_only_guess() {
 #[tokio::test]
 async fn a_code_with_another_number_does_not_count_as_a_guess() {
     let (offer, address) = offer("/ip4/127.0.0.1/tcp/0").await;
-    let (right, lab) = (offer.code().clone(), lab());
+    let right = offer.code().clone();
+    let lab = lab();
     let others = ["1-guitar-sunset", "2-guitar-sunset"].map(|code| code.parse::<Code>().unwrap());
     let other = others.iter().find(|code| code.number() != right.number()).unwrap();
     let peers = [address];

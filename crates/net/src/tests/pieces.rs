@@ -140,7 +140,8 @@ async fn several_complete_sources_send_few_pieces_twice() {
     let counted = Counted::new(&bytes, false);
     let givers = [(); 3].map(|()| giving(counted.clone(), Some(4_000_000)));
     let givers = futures::future::join_all(givers).await;
-    let (taker, into) = (Node::new(config()).await, place(name));
+    let taker = Node::new(config()).await;
+    let into = place(name);
     let sources = sources(&taker, &givers.iter().collect::<Vec<_>>()).await;
     within(taker.net.download(name, into.pieces.clone(), sources)).await.unwrap();
     assert!(content(&into) == bytes);
@@ -195,7 +196,8 @@ async fn a_download_completes_with_a_killed_a_lying_and_a_trickling_source() {
     let (named, sources) = mpsc::channel(4);
     let add = async |node: &Node| add_source(&taker, node, &named).await;
     let downloading = tokio::spawn({
-        let (net, into) = (taker.net.clone(), into.pieces.clone());
+        let net = taker.net.clone();
+        let into = into.pieces.clone();
         async move { net.download(name, into, sources).await }
     });
     add(&slow).await;
@@ -223,7 +225,8 @@ async fn a_downloading_node_passes_pieces_on() {
     let [middle, last] = [Node::new(config()).await, Node::new(config()).await];
     let [first_place, second_place] = [place(name), place(name)];
     let download = |node: &Node, place: &Place, sources| {
-        let (net, into) = (node.net.clone(), place.pieces.clone());
+        let net = node.net.clone();
+        let into = place.pieces.clone();
         tokio::spawn(async move { net.download(name, into, sources).await })
     };
     let from_author = sources(&middle, &[&author]).await;
@@ -301,12 +304,14 @@ async fn a_download_without_a_source_fails() {
 #[tokio::test]
 async fn a_search_that_has_found_nothing_leaves_no_session() {
     let name = BlobRef::of(&bytes(2));
-    let (taker, peer) = (Node::new(config()).await, Node::new(config()).await);
+    let taker = Node::new(config()).await;
+    let peer = Node::new(config()).await;
     let into = place(name);
     // As further sources may be named, the download goes on until it is given up.
     let (_named, sources) = mpsc::channel(1);
     let downloading = tokio::spawn({
-        let (net, into) = (taker.net.clone(), into.pieces.clone());
+        let net = taker.net.clone();
+        let into = into.pieces.clone();
         async move { net.download(name, into, sources).await }
     });
     let open = session(&peer, &taker, name).await;
@@ -373,7 +378,8 @@ async fn figures() {
             let taker = &nodes[number + 1];
             let others: Vec<&Node> = nodes.iter().take(number + 1).collect();
             let sources = sources(taker, &others).await;
-            let (net, into) = (taker.net.clone(), place.pieces.clone());
+            let net = taker.net.clone();
+            let into = place.pieces.clone();
             downloads.push(tokio::spawn(async move { net.download(name, into, sources).await }));
         }
         for download in downloads {

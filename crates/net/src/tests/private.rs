@@ -149,7 +149,8 @@ async fn a_node_answers_nobody_without_the_key() {
 async fn a_port_scanner_learns_nothing() {
     let lab = "secret-lab".parse::<SwarmName>().unwrap().with_new_key();
     let [tcp, quic] = TRANSPORTS.map(|listen| at(listen, &lab, Vec::new()));
-    let (tcp, quic) = (Node::new(tcp).await, Node::new(quic).await);
+    let tcp = Node::new(tcp).await;
+    let quic = Node::new(quic).await;
     let scans = [&b"GET / HTTP/1.1\r\n\r\n"[..], b"SSH-2.0-scanner\r\n", &[0; 100], &[255; 100]];
     // The node offers encryption to libp2p clients.
     let tls = if essaim_os::machine::has_aes() { &b"\x15\x0b/tls/1.0.0\n"[..] } else { b"\x09" };

@@ -152,8 +152,10 @@ async fn relay_tcp(to: SocketAddr, count: Arc<AtomicU64>) -> Protocol<'static> {
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
         loop {
-            let (near, far) = (listener.accept().await.unwrap().0, TcpStream::connect(to).await);
-            let ((from, back), (answers, forth)) = (near.into_split(), far.unwrap().into_split());
+            let near = listener.accept().await.unwrap().0;
+            let far = TcpStream::connect(to).await;
+            let (from, back) = near.into_split();
+            let (answers, forth) = far.unwrap().into_split();
             let count = count.clone();
             tokio::spawn(async move {
                 tokio::try_join!(copy(from, forth, &count), copy(answers, back, &count))
@@ -187,7 +189,9 @@ async fn relay_udp(to: SocketAddr, count: Arc<AtomicU64>) -> Protocol<'static> {
     far.connect(to).await.unwrap();
     let port = near.local_addr().unwrap().port();
     tokio::spawn(async move {
-        let (mut client, mut forth, mut back) = (to, [0; 2_048], [0; 2_048]);
+        let mut client = to;
+        let mut forth = [0; 2_048];
+        let mut back = [0; 2_048];
         loop {
             tokio::select! {
                 packet = near.recv_from(&mut forth) => {

@@ -20,7 +20,8 @@ fn numbered(n: u32) -> Bytes {
 #[tokio::test]
 async fn a_thousand_messages_each_way_arrive_in_order() {
     let (mut one, mut other) = Node::pair().await;
-    let (ids, nets) = ([one.id(), other.id()], [one.net.clone(), other.net.clone()]);
+    let ids = [one.id(), other.id()];
+    let nets = [one.net.clone(), other.net.clone()];
     let send = |net: Handle, to| async move {
         for n in 0..1_000 {
             net.send(to, numbered(n)).await.unwrap();
@@ -125,8 +126,10 @@ async fn a_blob_whose_file_has_changed_is_fetched_over_the_network() {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(&[2; 1 << 20]).unwrap();
     let changed = Blob::File { file: Arc::new(file), offset: 0, len: 1 << 20 };
-    let (name, requests) = (BlobRef::of(&bytes), Arc::new(AtomicU64::new(0)));
-    let (right, count) = (Blob::Memory(bytes.clone()), Arc::clone(&requests));
+    let name = BlobRef::of(&bytes);
+    let requests = Arc::new(AtomicU64::new(0));
+    let right = Blob::Memory(bytes.clone());
+    let count = Arc::clone(&requests);
     // The first request is that for the file.
     let serve = move |_| {
         let is_first = count.fetch_add(1, Ordering::Relaxed) == 0;
@@ -145,10 +148,13 @@ async fn a_blob_whose_file_has_changed_is_fetched_over_the_network() {
 async fn a_node_of_another_swarm_gets_no_files() {
     let folder = tempfile::tempdir().unwrap();
     let of_swarm = |swarm: &str| {
-        let (swarm, local_dir) = (swarm.parse().unwrap(), Some(folder.path().to_owned()));
+        let swarm = swarm.parse().unwrap();
+        let local_dir = Some(folder.path().to_owned());
         Node::new(Config { swarm, local_dir, ..config() })
     };
-    let (one, same, other) = (of_swarm("a").await, of_swarm("a").await, of_swarm("b").await);
+    let one = of_swarm("a").await;
+    let same = of_swarm("a").await;
+    let other = of_swarm("b").await;
     assert!(same.net.is_local(&one.id()) && !other.net.is_local(&one.id()));
 }
 

@@ -29,7 +29,8 @@ async fn connect(from: &Node, to: &Node) -> (Multiaddr, JoinHandle<()>) {
 
 #[tokio::test]
 async fn a_tether_does_not_end_with_a_later_connection_to_the_same_peer() {
-    let (author, worker) = (Node::new(config()).await, Node::new(config()).await);
+    let author = Node::new(config()).await;
+    let worker = Node::new(config()).await;
     let (tunnel, _task) = connect(&author, &worker).await;
     let (_, later) = connect(&author, &worker).await;
     let mut stream = None;

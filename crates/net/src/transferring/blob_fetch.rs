@@ -385,7 +385,8 @@ async fn reply(
     packer: &Option<Packer>,
 ) -> io::Result<()> {
     let _permits = places.take().await?;
-    let (serve, first) = (Serve::clone(serve), packer.clone());
+    let serve = Serve::clone(serve);
+    let first = packer.clone();
     // The store may read the disk. The length is sent together with the first bytes.
     let found = spawn_blocking(move || {
         let Some(blob) = serve(id).filter(|blob| blob.len() <= max_len) else { return Ok(None) };
@@ -396,7 +397,8 @@ async fn reply(
     let Some((blob, mut piece)) = found.await.map_err(io::Error::other)?? else {
         return write_all(stream, &NOT_THERE.to_be_bytes()).await;
     };
-    let (mut floor, mut at) = (RateFloor::new(&places.all), 0);
+    let mut floor = RateFloor::new(&places.all);
+    let mut at = 0;
     loop {
         for part in piece.chunks(limits::PART) {
             upload.acquire(part.len()).await;
@@ -406,7 +408,8 @@ async fn reply(
         if at >= blob.len() {
             return Ok(());
         }
-        let (blob, packer) = (blob.clone(), packer.clone());
+        let blob = blob.clone();
+        let packer = packer.clone();
         piece = spawn_blocking(move || piece_at(&blob, at, packer))
             .await
             .map_err(io::Error::other)??;

@@ -26,7 +26,8 @@ pub async fn ask(
     let opened = client.open(addr::peer_id(keeper), Kind::Holders).await;
     let mut stream = opened.map_err(io::Error::other)?;
     send(&mut stream, &[&[holds.into()][..], &blob.0].concat()).await?;
-    let ([count], mut holders) = (read_array(&mut stream).await?, Vec::new());
+    let [count] = read_array(&mut stream).await?;
+    let mut holders = Vec::new();
     for _ in 0..HOLDERS.min(count.into()) {
         holders.push(NodeId(read_array(&mut stream).await?));
     }

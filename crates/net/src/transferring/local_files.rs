@@ -226,7 +226,8 @@ async fn pass_file(
     full_name: blake3::Hash,
     serve: Serve,
 ) -> io::Result<()> {
-    let (mut meant, mut request) = ([0; blake3::OUT_LEN], [0; BLOB_REF_BYTES]);
+    let mut meant = [0; blake3::OUT_LEN];
+    let mut request = [0; BLOB_REF_BYTES];
     stream.read_exact(&mut meant).await?;
     if stream.user()? != User::This || full_name != meant {
         return Ok(());
@@ -310,8 +311,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_of_another_swarm_gets_no_file_at_a_socket_with_the_same_path() {
-        let (folder, bytes) = (tempfile::tempdir().unwrap(), vec![7; 100_000]);
-        let (name, served) = (BlobRef::of(&bytes), in_file(&bytes, 100_000));
+        let folder = tempfile::tempdir().unwrap();
+        let bytes = vec![7; 100_000];
+        let name = BlobRef::of(&bytes);
+        let served = in_file(&bytes, 100_000);
         let [own, other]: [SwarmName; 2] = ["own", "other"].map(|name| name.parse().unwrap());
         tokio::spawn(answer(folder.path(), &own, HOLDER, Arc::new(move |_| Some(served.clone()))));
         let at =

@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn only_connected_peers_with_the_ability_are_readers() {
-        let (packer, [old, new]) = (Packer::default(), [1, 2].map(|n| NodeId([n; 32])));
+        let packer = Packer::default();
+        let [old, new] = [1, 2].map(|n| NodeId([n; 32]));
         packer.learn(old, "essaim/0.1.0 manifest/7 name/zstd");
         packer.learn(new, &versions::agent());
         assert!(!packer.is_reader(&old) && packer.is_reader(&new));

@@ -86,7 +86,8 @@ impl SharedFiles {
         let opened = client.open(addr::peer_id(from), Kind::Place).await;
         let mut stream = opened.map_err(io::Error::other)?;
         send(&mut stream, &name.id.0).await?;
-        let (offset, mut path) = (read_array(&mut stream).await?, Vec::new());
+        let offset = read_array(&mut stream).await?;
+        let mut path = Vec::new();
         stream.take(limits::PATH_BYTES).read_to_end(&mut path).await?;
         let file = self.blocking(move |shared| shared.open(name_of_bytes(&path).as_ref()));
         let file = Arc::new(file.await??);

@@ -245,7 +245,8 @@ fn needed(
 /// and, last, their list; returns nothing if no chunk is sealed. Blocks the thread.
 fn bundle(outputs: &Outputs, sealed: &IntervalSet, store: &Blobs) -> std::io::Result<Vec<BlobRef>> {
     let mut bundles = Vec::new();
-    let (mut bundle, mut size) = (Bundle::default(), 0);
+    let mut bundle = Bundle::default();
+    let mut size = 0;
     let mut finish = |bundle: &mut Bundle| -> std::io::Result<()> {
         bundles.push(store.put(&encode(&std::mem::take(bundle)).into())?);
         Ok(())
@@ -280,7 +281,8 @@ pub async fn keep(
     files: Option<Arc<KeptJob>>,
 ) -> (Vec<BlobRef>, Vec<u16>) {
     let payer = source.payer;
-    let (mut kept, mut without) = (Vec::new(), Vec::new());
+    let mut kept = Vec::new();
+    let mut without = Vec::new();
     for (index, name) in (0_u16..).zip(blobs) {
         // A large output goes to a file of its own first, and is copied from there. Without space
         // for both, the output would be fetched in vain, and again whenever the worker offers it.
@@ -289,7 +291,8 @@ pub async fn keep(
             without.push(index);
             continue;
         }
-        let (store, files) = (Arc::clone(&source.blobs), files.clone());
+        let store = Arc::clone(&source.blobs);
+        let files = files.clone();
         let put = |(blob, held): (Blob, Option<Arc<CachedBlob>>)| async move {
             let put = move || match (files, &blob) {
                 (Some(files), _) => files.put_blob(name, &blob),

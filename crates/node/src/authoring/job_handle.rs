@@ -65,16 +65,15 @@ impl Job {
         channels: (mpsc::Receiver<Notice>, watch::Receiver<Progress>, oneshot::Receiver<End>),
     ) -> Job {
         let (notices, progress, ended) = channels;
-        let (distrusted, again, reused) = (0, false, 0);
         Job {
             id,
             manifest,
             data,
-            distrusted,
+            distrusted: 0,
             inputs,
             outputs,
-            again,
-            reused,
+            again: false,
+            reused: 0,
             notices,
             progress,
             ended,
@@ -86,8 +85,9 @@ impl Segment {
     /// Treats a submitted job as one part (segment) of a longer run.
     #[must_use]
     pub fn of(job: &Job) -> Segment {
-        let (manifest, inputs, outputs) =
-            (Arc::clone(&job.manifest), Arc::clone(&job.inputs), Arc::clone(&job.outputs));
+        let manifest = Arc::clone(&job.manifest);
+        let inputs = Arc::clone(&job.inputs);
+        let outputs = Arc::clone(&job.outputs);
         Segment { manifest, inputs, outputs }
     }
 }

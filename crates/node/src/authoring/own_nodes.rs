@@ -69,7 +69,8 @@ fn register(node: &NodeId, home: &Path, swarm: &SwarmName) -> io::Result<()> {
     private_files::folder(&place)?;
     let folder = place.join(FOLDER);
     private_files::folder(&folder)?;
-    let (peer, home) = (node.to_string(), home.canonicalize()?);
+    let peer = node.to_string();
+    let home = home.canonicalize()?;
     let started = StartedNode { peer, home, swarm: swarm.as_str().into(), swarm_id: swarm.id() };
     // JSON has no form for a path that is not UTF-8.
     let content = serde_json::to_vec(&started).unwrap_or_default();

@@ -118,8 +118,8 @@ impl Observations {
             let before = self.written.insert(node, (agreed, outvoted)).unwrap_or_default();
             let banned = self.banned.remove(&node);
             if before != (agreed, outvoted) || banned {
-                let (agreed, outvoted) =
-                    (agreed.saturating_sub(before.0), outvoted.saturating_sub(before.1));
+                let agreed = agreed.saturating_sub(before.0);
+                let outvoted = outvoted.saturating_sub(before.1);
                 let banned_ms = banned.then_some(now);
                 let repute = Reputation {
                     agreed: agreed.into(),
@@ -179,7 +179,8 @@ mod tests {
     #[test]
     fn each_observation_is_recorded_once() {
         let mut observed = Observations::default();
-        let (one, other) = (NodeId([1; 32]), NodeId([2; 32]));
+        let one = NodeId([1; 32]);
+        let other = NodeId([2; 32]);
         let counts = |news: &[(NodeId, Reputation)]| -> Vec<_> {
             news.iter()
                 .map(|(node, new)| (node.0[0], new.agreed, new.outvoted, new.banned_ms.is_some()))

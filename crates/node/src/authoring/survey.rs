@@ -56,8 +56,14 @@ impl SurveyedJob {
         let keepers = read_keepers(&home, id).into_iter().map(|(node, addresses)| {
             (node, addresses.into_iter().filter_map(|bytes| bytes.try_into().ok()).collect())
         });
-        let (records, answered) = (BTreeMap::new(), BTreeSet::new());
-        SurveyedJob { home, id, chunks, keepers: keepers.collect(), records, answered }
+        SurveyedJob {
+            home,
+            id,
+            chunks,
+            keepers: keepers.collect(),
+            records: BTreeMap::new(),
+            answered: BTreeSet::new(),
+        }
     }
 
     /// Returns the chunks that peers claim to have run, and whose results they keep.
@@ -143,7 +149,9 @@ pub async fn survey(
     // Only a node that takes part in a job searches the DHT for members.
     net.subscribe(Topic::Job(first.id)).await;
     let ids: Vec<JobId> = jobs.iter().map(|job| job.id).collect();
-    let (mut asking, mut asked, mut awaited) = (JoinSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut asking = JoinSet::new();
+    let mut asked = BTreeSet::new();
+    let mut awaited = BTreeSet::new();
     for (node, addresses) in jobs.iter().flat_map(|job| &job.keepers) {
         if awaited.insert(*node) {
             net.add_address(*node, addresses.clone()).await;
@@ -151,7 +159,8 @@ pub async fn survey(
         }
     }
     let end = Instant::now() + Duration::from_secs(seconds);
-    let (mut connected_at, is_return) = (Instant::now(), purpose == SurveyPurpose::Return);
+    let mut connected_at = Instant::now();
+    let is_return = purpose == SurveyPurpose::Return;
     loop {
         // A list also counts the peers, so it waits for those that were asked.
         let may_end = is_return || awaited.is_empty();

@@ -24,7 +24,8 @@ const MORE_KEPT: usize = BUNDLES + 1;
 /// Updates the network location of a job's author when the job is announced again. The author
 /// may have moved to another node.
 pub(super) fn on_author_location(ctx: &mut Context, announcement: VerifiedAnnouncement) {
-    let (me, location) = (ctx.node.me, announcement.location());
+    let me = ctx.node.me;
+    let location = announcement.location();
     let Some(state) = ctx.jobs.get_mut(&location.job) else { return };
     if location.node == me && state.author.is_some() {
         // This node's own announcement has come back.
@@ -126,8 +127,10 @@ pub(super) fn on_custody_request(
     };
     state.keeping = true;
     let files = state.safekeeping.as_ref().map(|keeping| Arc::clone(&keeping.files));
-    let (holders, payer) = (state.holders.subscribe(), state.payer());
-    let (store, net) = (Arc::clone(&ctx.node.blobs), ctx.node.net.clone());
+    let holders = state.holders.subscribe();
+    let payer = state.payer();
+    let store = Arc::clone(&ctx.node.blobs);
+    let net = ctx.node.net.clone();
     let source = Source::shared(&store, &net, holders, payer);
     ctx.tasks.spawn_event(async move {
         let (kept, without) = handover::keep(source, blobs, files).await;

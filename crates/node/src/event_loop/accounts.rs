@@ -97,7 +97,8 @@ impl Accounts {
     /// Saves changes in the reputation of peers that run jobs for this node's user, and their work.
     pub(super) async fn record_all(&self, ctx: &mut Context) {
         let me = ctx.node.me;
-        let (mut news, mut work) = (Vec::new(), Vec::new());
+        let mut news = Vec::new();
+        let mut work = Vec::new();
         for state in ctx.jobs.states_mut() {
             if let Some(author) = &mut state.author {
                 news.extend(author.observations.news(votes(&state.member, me)));

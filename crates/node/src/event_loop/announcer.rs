@@ -98,7 +98,8 @@ impl Announcer {
             return;
         }
         // The core assumes the speed of this round trip until a nearer member shows a higher one.
-        let (near, peers) = (Tuning::default().rtt_start, ctx.node.net.peers().await);
+        let near = Tuning::default().rtt_start;
+        let peers = ctx.node.net.peers().await;
         if are_far(peers.iter().map(|peer| peer.rtt), near)
             && let Some(author) = ctx.jobs.author_mut(&job)
         {
@@ -270,7 +271,8 @@ impl Announcer {
 /// True if a job of this node's user can do without peers, and its inputs would reach a far one too
 /// late. Until the program is loaded, only the size of the inputs is known.
 fn needs_near_peers(state: &JobState) -> bool {
-    let (member, author) = (&state.member, state.author.as_ref());
+    let member = &state.member;
+    let author = state.author.as_ref();
     let is_large = || author.is_some_and(|author| author.inputs.mean_bytes() > SMALL_INPUT);
     let is_loading = member.load().threads == 0;
     member.invitation().needed == 0

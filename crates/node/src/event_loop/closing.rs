@@ -90,9 +90,11 @@ impl EventLoop {
                 fellows::remember_helpers(&self.ctx, &author).await;
                 author.evidence.bottleneck = author.bottleneck(&member, self.cores.own(&self.ctx));
                 self.diagnoses.on_end(job, author.evidence.bottleneck);
-                let (node, evidence) = (&self.ctx.node, std::mem::take(&mut author.evidence));
+                let node = &self.ctx.node;
+                let evidence = std::mem::take(&mut author.evidence);
                 let is_handed_over = reason.is_none() && author.handed.is_some();
-                let (me, names) = (node.me, node.net.names().clone());
+                let me = node.me;
+                let names = node.net.names().clone();
                 let end = LocalEnd { reason, evidence, is_handed_over, me, names };
                 outcome::record(&node.store, segment, end).await;
             }
@@ -169,7 +171,8 @@ impl EventLoop {
         let Some((segment, author)) = state.segment().zip(state.author.as_mut()) else { return };
         let (answer, answers) = mpsc::channel(ANSWERS);
         (author.handing, author.grace) = (Some(answer), grace);
-        let (blobs, net) = (Arc::clone(&self.ctx.node.blobs), self.ctx.node.net.clone());
+        let blobs = Arc::clone(&self.ctx.node.blobs);
+        let net = self.ctx.node.net.clone();
         let handover = Handover { job, segment, blobs, net, peers, answers };
         self.ctx.tasks.spawn_event(async move {
             let outcome = handover.run().await;

@@ -64,7 +64,8 @@ impl Diagnoses {
         let half_heard: Vec<_> = half_heard.map(|(chunk, voters)| (chunk.0, voters)).collect();
         let open =
             |node| state.member.open_of(node, MAX_CHUNKS).into_iter().map(u32::from).collect();
-        let (sealed, given_up) = (author.outputs.sealed(), author.outputs.given_up());
+        let sealed = author.outputs.sealed();
+        let given_up = author.outputs.given_up();
         let diagnosis = Diagnosis {
             me: ctx.node.me,
             lends: ctx.node.cpus > 0,

@@ -97,7 +97,8 @@ impl Ends {
         if self.unsaved.len() < MAX_ENDED {
             // The author's clock may be fast, and this node's clock may be slow.
             let until = since_1970() + keep + 2 * CLOCK_TOLERANCE;
-            let (until_ms, statement) = (until.as_millis() as u64, encode(&statement));
+            let until_ms = until.as_millis() as u64;
+            let statement = encode(&statement);
             self.unsaved.push(ClosedJob { job, until_ms, statement });
         }
         if self.ended.len() >= MAX_ENDED {
@@ -218,7 +219,8 @@ impl Ends {
     /// Returns the author's statement that an announced job has ended, if this node has received
     /// one.
     pub(super) fn end_of(&mut self, announcement: &VerifiedAnnouncement) -> Option<Signed<Close>> {
-        let (job, manifest) = (announcement.location().job, announcement.manifest());
+        let job = announcement.location().job;
+        let manifest = announcement.manifest();
         if let Some(statement) = self.unknown_closes.take(job, manifest.signer()) {
             self.remember_end(job, statement, keep_time(&manifest.options));
         }
@@ -293,7 +295,8 @@ mod tests {
 
     #[test]
     fn only_a_later_announcement_leads_back_to_a_job_that_was_left() {
-        let (job, another) = (JobId([1; 32]), JobId([2; 32]));
+        let job = JobId([1; 32]);
+        let another = JobId([2; 32]);
         for (of, term, seq, returns) in [
             (job, 2, 5, false),
             (job, 1, 9, false),
@@ -312,7 +315,8 @@ mod tests {
     fn a_closed_job_stays_closed_after_a_restart() {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("store.redb");
-        let (job, another) = (JobId([1; 32]), JobId([2; 32]));
+        let job = JobId([1; 32]);
+        let another = JobId([2; 32]);
         let close = Close { job, reason: Reason::Done };
         let close = Signed::sign(close, &Keypair::from_seed(&[7; 32]));
         let keep = Duration::from_secs(60);

@@ -53,7 +53,8 @@ pub(super) async fn remember_helpers(ctx: &Context, author: &AuthorSide) {
     let addresses = peers.iter().filter_map(|peer| Some(peer.addresses.first()?.to_vec()));
     let addresses: Vec<Vec<u8>> = addresses.take(REMEMBERED).collect();
     if !addresses.is_empty() {
-        let (home, swarm) = (ctx.node.home.clone(), ctx.node.swarm);
+        let home = ctx.node.home.clone();
+        let swarm = ctx.node.swarm;
         let search = ctx.node.search.clone();
         let write = move || write_helpers(&home, &swarm, &search, &addresses);
         write_to_disk("the workers of a job were not recorded", write).await;

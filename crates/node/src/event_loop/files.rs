@@ -47,8 +47,9 @@ pub(super) fn widen(ctx: &Context, spec: &mut ProgramSpec, (is_unbounded, grows)
 pub(super) fn inform(ctx: &mut Context, job: JobId, member: NodeId) {
     let Some(state) = ctx.jobs.get_mut(&job) else { return };
     let Some(author) = &mut state.author else { return };
-    let (input_bytes, (is_unbounded, grows), told) =
-        (author.input_bytes, author.defaults, &mut author.informed);
+    let input_bytes = author.input_bytes;
+    let (is_unbounded, grows) = author.defaults;
+    let told = &mut author.informed;
     let is_wider = (is_unbounded || grows) && ctx.node.net.swarm().is_private();
     let is_told = told.get(&member).is_some_and(|at| at.elapsed() < TUNING.repeat_notice_after);
     if !is_told && (is_wider || input_bytes >= HEAVY_BYTES) {

@@ -44,7 +44,8 @@ impl Helping {
 
     pub(super) fn plea(&self, ctx: &Context, work: &WorkLog) -> Plea {
         let Some(Signed { body, signer, .. }) = &self.card else { return Plea::default() };
-        let (person, about) = (work.people.label(AuthorId(*signer)), printable_line(&body.about));
+        let person = work.people.label(AuthorId(*signer));
+        let about = printable_line(&body.about);
         let is_blocked =
             self.state == PleaState::Connected && !ctx.node.admission.serves(&AuthorId(*signer));
         Plea {
@@ -84,7 +85,8 @@ impl Helping {
     /// Begins a visit if the gate has answered, or ends it, as the node lends `cores` cores.
     pub(super) fn follow(&mut self, ctx: &Context, programs: &mut Programs, cores: u16) {
         let Some(Signed { body, signer, .. }) = &self.card else { return };
-        let (gate, author) = (body.gate, AuthorId(*signer));
+        let gate = body.gate;
+        let author = AuthorId(*signer);
         let may_begin = std::mem::take(&mut self.is_answered) && self.visit.is_none();
         if cores == 0 || !ctx.node.admission.serves(&author) {
             self.leave(ctx, programs, self.state);
@@ -153,7 +155,8 @@ impl Helping {
         from: NodeId,
         card: Signed<Card>,
     ) {
-        let (author, is_gate) = (AuthorId(card.signer), from == card.body.gate);
+        let author = AuthorId(card.signer);
+        let is_gate = from == card.body.gate;
         if !is_gate && self.card.as_ref().is_some_and(|old| old.body.edition >= card.body.edition) {
             return;
         }

@@ -38,7 +38,8 @@ impl WorkLog {
 
     /// Counts finished chunks of a job.
     pub(super) fn add(&mut self, manifest: &Manifest, chunks: usize, cpu_micros: u64) {
-        let (today, program) = (jiff::Zoned::now().date(), printable_line(manifest.name.as_str()));
+        let today = jiff::Zoned::now().date();
+        let program = printable_line(manifest.name.as_str());
         let amount = Amount { chunks: chunks as u64, cpu_micros };
         self.history.add(&today.to_string(), manifest.author, &program, amount);
         self.is_saved = false;
@@ -47,7 +48,8 @@ impl WorkLog {
     /// Writes the history to the disk if it has changed.
     pub(super) async fn save(&mut self, ctx: &Context) {
         if !std::mem::replace(&mut self.is_saved, true) {
-            let (history, home) = (self.history.clone(), ctx.node.home.clone());
+            let history = self.history.clone();
+            let home = ctx.node.home.clone();
             write_to_disk("this node's work was not recorded", move || history.write(&home)).await;
         }
         self.save_people().await;

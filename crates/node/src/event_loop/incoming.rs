@@ -186,7 +186,8 @@ impl EventLoop {
                 }
             }
             PoolEvent::Finished { number, finished } => {
-                let (results, cpu_micros) = (&finished.results, finished.cpu_micros);
+                let results = &finished.results;
+                let cpu_micros = finished.cpu_micros;
                 self.tabs.on_finished(&mut self.ctx, number, results, cpu_micros);
                 self.status.on_finished(results);
                 if let Some(state) = self.ctx.jobs.numbered(number).filter(|_| self.ctx.node.lends)

@@ -24,7 +24,8 @@ impl EventLoop {
     /// Handles a peer's announcement of a job. Fetches the job's assets to join it, if the node is
     /// invited and free to.
     pub(super) async fn on_announcement(&mut self, from: NodeId, announcement: Announcement) {
-        let (job, author) = (announcement.location.body.job, announcement.location.body.node);
+        let job = announcement.location.body.job;
+        let author = announcement.location.body.node;
         let announcement = match announcement.verify(&self.ctx.node.swarm, since_1970()) {
             Ok(verified) => verified,
             Err(AnnouncementError::Manifest(ManifestError::Version(version))) => {
@@ -203,12 +204,14 @@ fn make_room_to_join(
 /// True if this node is among the peers that an announced job can use. An absent author cannot
 /// invite more of them.
 async fn is_invited(ctx: &Context, announcement: &VerifiedAnnouncement) -> bool {
-    let (manifest, location) = (announcement.manifest(), announcement.location());
+    let manifest = announcement.manifest();
+    let location = announcement.location();
     let is_absent = location.left || announcement.age(since_1970()) >= TUNING.silent_after;
     let invitation = location.invitation.after_segments(manifest.first_chunk.into());
     let invitation = if is_absent { invitation.without_author() } else { invitation };
     let data = manifest.data.iter().map(|mount| mount.blob.len);
-    let (program, data) = (manifest.program.len, data.fold(0, u64::saturating_add));
+    let program = manifest.program.len;
+    let data = data.fold(0, u64::saturating_add);
     let joining = if manifest.is_native() {
         let is_here = |blob: &&BlobRef| ctx.node.blobs.cache().has_for(manifest.author, **blob);
         let unpacked = unpacked(manifest, ctx.node.native.as_deref(), false);
@@ -260,8 +263,8 @@ fn join(
     }
     let payer = Some(announcement.manifest().author);
     let source = Source::shared(&ctx.node.blobs, &ctx.node.net, holders, payer);
-    let (program, host) =
-        (programs.recent(announcement.manifest().program), ctx.node.native.clone());
+    let program = programs.recent(announcement.manifest().program);
+    let host = ctx.node.native.clone();
     ctx.tasks.spawn_event(async move {
         if let Some(author) = author {
             source.net.add_address(author, addresses).await;
@@ -277,7 +280,8 @@ fn join(
 /// Tells the author of a job later that this node is still fetching the program and the data,
 /// if that takes long.
 fn report_fetching(ctx: &Context, announcement: &VerifiedAnnouncement, author: NodeId) {
-    let (job, manifest) = (announcement.location().job, announcement.manifest());
+    let job = announcement.location().job;
+    let manifest = announcement.manifest();
     let data = manifest.data.iter().map(|mount| mount.blob.len);
     let bytes = data.fold(manifest.program.len, u64::saturating_add);
     report_later(ctx, TaskEvent::StillFetching { job, author, payer: manifest.author, bytes });

@@ -47,7 +47,8 @@ pub(super) fn limit(ctx: &mut Context) {
 /// Runs postponed chunks again if there is space for their files by now. Those that have
 /// waited too long fail, so that other members run them.
 fn run_postponed(ctx: &mut Context) {
-    let (cache, now) = (ctx.node.blobs.cache(), Instant::now());
+    let cache = ctx.node.blobs.cache();
+    let now = Instant::now();
     let mut left = BTreeMap::new();
     let mut failed = Vec::new();
     for state in ctx.jobs.states_mut().filter(|state| !state.postponed.is_empty()) {
@@ -68,7 +69,8 @@ fn run_postponed(ctx: &mut Context) {
 /// True if this node has memory for the index of `more` further blobs that it keeps for an
 /// absent author.
 pub(super) fn has_custody_room(ctx: &Context, author: AuthorId, more: usize) -> bool {
-    let (mut own, mut others) = (more, 0);
+    let mut own = more;
+    let mut others = 0;
     for state in ctx.jobs.states() {
         let sum = if state.manifest.author == author { &mut own } else { &mut others };
         *sum += state.custody.len();

@@ -51,7 +51,8 @@ impl Logs {
         pieces: Pieces,
         is_first: bool,
     ) {
-        let (chunk, worker) = (chunk.0, ctx.node.me);
+        let chunk = chunk.0;
+        let worker = ctx.node.me;
         let mut running =
             self.book.running(job, Some(chunk)).into_iter().find(|run| run.worker == worker);
         running

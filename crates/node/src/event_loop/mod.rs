@@ -169,8 +169,11 @@ impl EventLoop {
     /// Creates an event loop, and the handle through which browsers work for it.
     pub fn new(parts: Parts<'_>) -> Result<(EventLoop, TabPort), StartError> {
         let Parts { config, alarm, net, search, keypair, author, blobs, sandbox, .. } = parts;
-        let (home, terms, store) = (config.home.dir(), &config.terms, config.home.store());
-        let (me, swarm) = (net.node(), config.swarm.id());
+        let home = config.home.dir();
+        let terms = &config.terms;
+        let store = config.home.store();
+        let me = net.node();
+        let swarm = config.swarm.id();
         let named = store.own_peers()?;
         let incarnation = store.next_incarnation(since_1970())?;
         let closed = store.closed_jobs(since_1970().as_millis() as u64)?;
@@ -180,7 +183,8 @@ impl EventLoop {
         let (reporter, reports, disk) =
             Reporter::new(Arc::clone(&blobs), payers.clone(), gauges.clone());
         let witnesses = reporter.witnesses.clone();
-        let (native, reporter) = (sandbox.native(), Arc::new(reporter));
+        let native = sandbox.native();
+        let reporter = Arc::new(reporter);
         let (port, tab_events, tab_status) = TabPort::new();
         let tabs = Tabs::new(port.events.clone(), tab_status, Arc::clone(&reporter));
         let pool = Arc::new(Workers::new(sandbox, move |reports| reporter.take(reports))?);
@@ -190,7 +194,8 @@ impl EventLoop {
         } else {
             let governor = Governor::new(terms.clone(), essaim_base::machine::all_cpus());
             let guard = alarm.watch(NodeFailure::Governor);
-            let (workers, power) = (Arc::clone(&pool), Power::new(super::on_battery));
+            let workers = Arc::clone(&pool);
+            let power = Power::new(super::on_battery);
             let crowded = Arc::clone(&is_crowded);
             let lent = watch_machine(governor, workers, parts.requests, power, guard, crowded);
             lent.map_err(|error| EngineError::Thread { message: error.to_string() })?
@@ -199,7 +204,8 @@ impl EventLoop {
         let shares = if config.swarm.is_private() { 2 } else { 1 };
         let input_budgets = InputBudgets::new(blobs.cache().max_bytes().saturating_mul(shares));
 
-        let (work, mut admission) = (WorkLog::open(home), terms.admission.clone());
+        let work = WorkLog::open(home);
+        let mut admission = terms.admission.clone();
         if terms.lends_to_others() {
             admission.never_authors.extend(work.people.blocked().map_err(StoreError::from)?);
         }
@@ -261,19 +267,22 @@ impl EventLoop {
     /// Runs the event loop until the node leaves the swarm or an essential task fails. The loop
     /// also ends when the node is dropped.
     pub async fn run(mut self, mut events: Events, mut commands: mpsc::Receiver<Command>) {
-        let (alarm, cpus) = (self.ctx.node.alarm.clone(), self.ctx.node.cpus);
+        let alarm = self.ctx.node.alarm.clone();
+        let cpus = self.ctx.node.cpus;
         let _guard = alarm.watch(NodeFailure::EventLoop);
         // Each node passes announcements on, as no node is connected to all others.
         self.ctx.node.net.subscribe(Topic::Jobs).await;
         self.cores.advertise(&self.ctx, &self.status).await;
         self.restore().await;
-        let (mut announce, mut report) = (timer(TUNING.announce_every), timer(TUNING.report_every));
+        let mut announce = timer(TUNING.announce_every);
+        let mut report = timer(TUNING.report_every);
         let mut record = timer(TUNING.record_every);
         let mut find_workers = timer(TUNING.find_workers_every);
         // The first tick would come at once, but a new job decides itself if it needs a search.
         find_workers.reset();
         let mut leave_by = None;
-        let (mut reports, mut tab_events) = (Vec::new(), Vec::new());
+        let mut reports = Vec::new();
+        let mut tab_events = Vec::new();
         // True if nothing has happened since the latest report of the status.
         let mut is_current = false;
         loop {

@@ -40,7 +40,8 @@ const BATCHES: usize = 8_192;
 impl EventLoop {
     /// Starts work on a job submitted by this node's user.
     pub(super) async fn open_own(&mut self, author: AuthorSide, assets: Assets) {
-        let (manifest, is_resumed) = (author.manifest.clone(), author.again);
+        let manifest = author.manifest.clone();
+        let is_resumed = author.again;
         let job = manifest.body.id();
         self.ends.reopen(&self.ctx, job).await;
         self.ctx.node.blobs.serve(job, Arc::clone(&author.inputs));
@@ -133,7 +134,8 @@ impl EventLoop {
         let manifest = Arc::new(manifest.body.clone());
         let job = manifest.id();
         let number = self.ctx.jobs.take_number();
-        let (name, role) = (manifest.name.as_str(), manifest.role.as_str());
+        let name = manifest.name.as_str();
+        let role = manifest.role.as_str();
         let by = manifest.author;
         info!(name, role, chunks = manifest.chunks, author = %by, "job opened");
         self.announcer.subscribe(&self.ctx, job, author.is_some()).await;
@@ -242,7 +244,8 @@ fn safekeeping(
     assets: &Assets,
     dormant: Option<&Dormant>,
 ) -> Safekeeping {
-    let (home, blobs) = (&ctx.node.home, &ctx.node.blobs);
+    let home = &ctx.node.home;
+    let blobs = &ctx.node.blobs;
     let files = dormant.map(|dormant| Arc::clone(&dormant.files)).unwrap_or_else(|| {
         let files = Arc::new(KeptJob::new(home, blobs.cache(), manifest.id(), manifest.author));
         blobs.serve_kept(&files);

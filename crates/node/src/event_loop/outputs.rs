@@ -229,7 +229,8 @@ fn collect(
 
 /// Starts the thread that writes a job's outputs to disk. The thread runs until the job ends.
 pub(super) fn store(ctx: &Context, job: JobId, outputs: &Arc<Outputs>) -> std::io::Result<()> {
-    let (outputs, sender) = (Arc::clone(outputs), ctx.tasks.sender.clone());
+    let outputs = Arc::clone(outputs);
+    let sender = ctx.tasks.sender.clone();
     let guard = ctx.node.alarm.watch(NodeFailure::Outputs);
     let thread = std::thread::Builder::new().name("outputs".into());
     thread.spawn(move || {
@@ -250,7 +251,8 @@ pub(super) fn on_finished(ctx: &mut Context, number: u32, finished: Finished) {
         let stored = results.iter().filter_map(|(_, leaf)| stored_blob(leaf));
         return stored.for_each(|id| ctx.node.blobs.forget(&id));
     };
-    let (job, count) = (state.location.job, results.len().max(1) as u64);
+    let job = state.location.job;
+    let count = results.len().max(1) as u64;
     let run = KeptRun { cpu_micros: cpu_micros / count, wall_micros: wall_micros / count };
     for (chunk, leaf) in &results {
         keep(state, &ctx.node.blobs, *chunk, leaf, Some(run));

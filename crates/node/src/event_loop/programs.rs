@@ -106,8 +106,8 @@ impl Programs {
     /// their author is there, this node lends some `cores`, and a quarter of the machine's memory is free.
     pub(super) fn forget_idle(&mut self, ctx: &Context, cores: u16) {
         let stays = |(author, since): &(NodeId, Instant)| {
-            let (Memory { total, available }, is_there) =
-                (Memory::now(), *author == ctx.node.me || ctx.peers.connected().contains(author));
+            let Memory { total, available } = Memory::now();
+            let is_there = *author == ctx.node.me || ctx.peers.connected().contains(author);
             is_there && cores > 0 && since.elapsed() < WARM && available > total / 4
         };
         while let Some(program) = self.idle.pop_due(Instant::now()) {

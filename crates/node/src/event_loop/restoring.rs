@@ -119,7 +119,8 @@ impl DormantJobs {
         ctx: &Context,
         ends: &Ends,
     ) -> Vec<(Dormant, Option<Assets>)> {
-        let (home, cache) = (ctx.node.home.clone(), Arc::clone(ctx.node.blobs.cache()));
+        let home = ctx.node.home.clone();
+        let cache = Arc::clone(ctx.node.blobs.cache());
         let all = spawn_blocking(move || KeptJob::all(&home, &cache)).await.unwrap_or_default();
         let mut found = Vec::new();
         for (files, header) in all {
@@ -155,7 +156,8 @@ impl DormantJobs {
     /// Reserves the disk space of a job that was read, and returns its announcement. Deletes the job
     /// if there is no space.
     pub(super) async fn admit(&mut self, dormant: Dormant) -> Option<VerifiedAnnouncement> {
-        let (announcement, files) = (dormant.announcement.clone(), Arc::clone(&dormant.files));
+        let announcement = dormant.announcement.clone();
+        let files = Arc::clone(&dormant.files);
         let job = announcement.location().job;
         if let Ok(Err(error)) = spawn_blocking(move || files.occupy()).await {
             warn!(job = %job.short(), %error, "a job on the disk is deleted");
@@ -205,20 +207,24 @@ fn is_refused(ctx: &Context, dormant: &Dormant, allowed: &[(Dormant, Option<Asse
 /// Reads the results of a job on the disk. Returns its program and data, if they are complete and
 /// the job belongs to this swarm.
 async fn read_files(ctx: &Context, dormant: &mut Dormant) -> io::Result<Option<Assets>> {
-    let (files, engine) = (Arc::clone(&dormant.files), ctx.node.engine_tag.clone());
+    let files = Arc::clone(&dormant.files);
+    let engine = ctx.node.engine_tag.clone();
     let results = spawn_blocking(move || files.read(&engine)).await??;
     let manifest = Manifest::clone(dormant.announcement.manifest());
     if manifest.swarm != ctx.node.swarm {
         return Ok(None);
     }
     dormant.results = results;
-    let (blobs, files) = (Arc::clone(&ctx.node.blobs), Arc::clone(&dormant.files));
+    let blobs = Arc::clone(&ctx.node.blobs);
+    let files = Arc::clone(&dormant.files);
     blobs.serve_kept(&files);
-    let (cache, described) = (Arc::clone(blobs.cache()), manifest.clone());
+    let cache = Arc::clone(blobs.cache());
+    let described = manifest.clone();
     let Some(_held) = spawn_blocking(move || open_assets(&cache, &files, &described)).await? else {
         return Ok(None);
     };
-    let (net, holders) = (ctx.node.net.clone(), watch::channel(Holders::default()).1);
+    let net = ctx.node.net.clone();
+    let holders = watch::channel(Holders::default()).1;
     let source = Source::shared(&blobs, &net, holders, Some(manifest.author));
     Ok(Assets::fetch(&source, &manifest, None, None).await.ok())
 }

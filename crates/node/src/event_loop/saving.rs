@@ -26,7 +26,8 @@ fn save(ctx: &mut Context, job: JobId) {
     let Some(state) = ctx.jobs.get_mut(&job) else { return };
     let Some(save) = state.due_save(false) else { return };
     let number = state.number;
-    let (blobs, engine) = (Arc::clone(&ctx.node.blobs), ctx.node.engine_tag.clone());
+    let blobs = Arc::clone(&ctx.node.blobs);
+    let engine = ctx.node.engine_tag.clone();
     ctx.tasks.spawn_event(async move {
         let saved = spawn_blocking(move || save.write(&blobs, &engine)).await.ok()?;
         Some(TaskEvent::Saved { job, number, saved })
@@ -73,7 +74,8 @@ pub(super) fn on_saved(ctx: &mut Context, job: JobId, number: u32, mut saved: Sa
 /// Saves a job for the next run of this node, and waits for the disk.
 pub(super) async fn save_finally(ctx: &Context, state: &mut JobState) {
     let Some(save) = state.due_save(true) else { return };
-    let (blobs, engine) = (Arc::clone(&ctx.node.blobs), ctx.node.engine_tag.clone());
+    let blobs = Arc::clone(&ctx.node.blobs);
+    let engine = ctx.node.engine_tag.clone();
     let write = move || save.write(&blobs, &engine).error.map_or(Ok(()), Err);
     write_to_disk("a job of an absent author was not saved", write).await;
 }

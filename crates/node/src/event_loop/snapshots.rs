@@ -18,10 +18,11 @@ use crate::observing::snapshot::{
 impl EventLoop {
     /// Takes a snapshot of this node and its jobs.
     pub(super) fn snapshot(&self) -> Snapshot {
-        let (ctx, status) = (&self.ctx, self.status.current());
+        let ctx = &self.ctx;
+        let status = self.status.current();
         let jobs = ctx.jobs.len().max(1);
-        let (members, cells) =
-            ((MEMBERS / jobs).max(LEAST_MEMBERS), (CELLS / jobs).max(LEAST_CELLS));
+        let members = (MEMBERS / jobs).max(LEAST_MEMBERS);
+        let cells = (CELLS / jobs).max(LEAST_CELLS);
         Snapshot {
             peer: ctx.node.me.to_string(),
             name: name_of(ctx, &ctx.node.me),
@@ -45,8 +46,8 @@ impl EventLoop {
     /// Returns the jobs of this node's user, each with at most `cells` chunk ranges.
     pub(super) fn open_jobs(&self, cells: u32) -> Vec<OpenJob> {
         let open = |state: &JobState| {
-            let (segment, progress) =
-                (state.segment()?, state.author.as_ref()?.progress.subscribe());
+            let segment = state.segment()?;
+            let progress = state.author.as_ref()?.progress.subscribe();
             Some(OpenJob { segment, progress, snapshot: self.of_job(state, MEMBERS, cells) })
         };
         self.ctx.jobs.states().filter(|state| state.is_of_user()).filter_map(open).collect()
@@ -65,8 +66,8 @@ impl EventLoop {
         tabs.sort_by_key(|tab| !tab.alive);
         members.extend(tabs.into_iter().take(max_members - members.len()));
         let mut cells = state.member.map(max_cells);
-        let (mut chunks, sealed) =
-            (state.manifest.chunks, cells.iter().map(|cell| cell.sealed).sum());
+        let mut chunks = state.manifest.chunks;
+        let sealed = cells.iter().map(|cell| cell.sealed).sum();
         if state.is_open() {
             // Nobody knows how many steps will come.
             (chunks, cells) =
@@ -89,7 +90,9 @@ impl EventLoop {
 
     /// Describes a member of a job.
     fn of_member(&self, state: &JobState, member: &MemberView) -> MemberSnapshot {
-        let (ctx, load, node) = (&self.ctx, &member.load, &member.node);
+        let ctx = &self.ctx;
+        let load = &member.load;
+        let node = &member.node;
         let author = state.author.as_ref();
         let rate = |micros| f64::from(load.threads) * 1e6 / f64::from(micros);
         let delay = if *node == ctx.node.me {

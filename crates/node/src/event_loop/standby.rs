@@ -127,7 +127,8 @@ impl Standby {
         if author != ctx.node.me && self.sent.is_news(author, job, notice, Instant::now()) {
             if let Some(StandbyNotice { cause, text }) = notice {
                 let span = job.map_or_else(Span::current, spans::job);
-                let (cause, reason) = (cause.name(), text.inline());
+                let cause = cause.name();
+                let reason = text.inline();
                 info!(parent: &span, cause, reason, "the author of a job is told about a delay");
             }
             ctx.node.post(author, &standby::message(job, notice));

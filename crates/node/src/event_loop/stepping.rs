@@ -57,8 +57,8 @@ pub(super) fn tell(
     (job, chunk): (JobId, ChunkIndex),
     mut pieces: Pieces,
 ) -> Option<Pieces> {
-    let (author, has_printed) =
-        (ctx.jobs.get(&job).filter(|state| state.is_open())?.author_node?, !pieces.0.is_empty());
+    let author = ctx.jobs.get(&job).filter(|state| state.is_open())?.author_node?;
+    let has_printed = !pieces.0.is_empty();
     if author == ctx.node.me {
         return Some(pieces);
     }

@@ -184,10 +184,17 @@ impl Steps {
             bytes_in,
             ..StepRun::default()
         };
-        let (fetch, failure) = (None, None);
         self.runs.insert(
             id,
-            Run { step: number, worker, ordered: now, is_queued, fetch, failure, shown },
+            Run {
+                step: number,
+                worker,
+                ordered: now,
+                is_queued,
+                fetch: None,
+                failure: None,
+                shown,
+            },
         );
         order(ctx, id, worker, step);
     }
@@ -249,7 +256,9 @@ impl Steps {
         else {
             return;
         };
-        let (note, seats, now) = (note.clone(), self.seats(ctx), ctx.node.now());
+        let note = note.clone();
+        let seats = self.seats(ctx);
+        let now = ctx.node.now();
         let is_new = self.jobs.get(&id.0).is_some_and(|job| now < job.opened + ANSWERED);
         let is_joining = |peer: &NodeId| {
             let notice = ctx.jobs.author(&id.0).and_then(|it| it.evidence.notice_of(peer));
@@ -268,7 +277,8 @@ impl Steps {
     /// Takes the output of a run, or the reason why it has not arrived.
     pub(super) fn on_output(&mut self, ctx: &mut Context, id: RunId, saved: Result<PathBuf, Lack>) {
         let Some(Run { step, worker, shown, .. }) = self.runs.get(&id) else { return };
-        let (number, worker) = (*step, *worker);
+        let number = *step;
+        let worker = *worker;
         match saved {
             Ok(path) => {
                 if shown.bytes_out >= NEAR_BYTES {
@@ -368,7 +378,8 @@ impl Steps {
 
     /// Ends the steps that nobody waits for or whose inputs have changed, repeats orders, and closes idle jobs.
     pub(super) fn tend(&mut self, ctx: &mut Context) {
-        let (now, seats) = (ctx.node.now(), self.seats(ctx));
+        let now = ctx.node.now();
+        let seats = self.seats(ctx);
         let passed = now - std::mem::replace(&mut self.tended, now);
         let is_over = |(number, step): (&u64, &NewStep)| {
             let changed =

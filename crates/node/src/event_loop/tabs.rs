@@ -221,7 +221,8 @@ impl Tabs {
             // The job's sample may draw a new result before it is believed.
             carry_out(ctx, *number, dispatch, (&self.reporter, &self.roster));
             let Some(state) = ctx.jobs.numbered(*number) else { continue };
-            let (threads, id) = (state.member.own_threads(), state.location.job);
+            let threads = state.member.own_threads();
+            let id = state.location.job;
             let situation = Situation {
                 now: Instant::now(),
                 threads,
@@ -256,12 +257,14 @@ impl Tabs {
                 continue;
             }
             self.chosen.insert(*number, None);
-            let (name, number) = (Prepared::name_of(&state.manifest), *number);
+            let name = Prepared::name_of(&state.manifest);
+            let number = *number;
             if let Some(recent) = self.recent.clone().filter(|recent| recent.name == name) {
                 known.push((number, recent));
                 continue;
             }
-            let (manifest, program) = (Arc::clone(&state.manifest), candidate.program.clone());
+            let manifest = Arc::clone(&state.manifest);
+            let program = candidate.program.clone();
             let events = self.events.clone();
             tokio::task::spawn_blocking(move || {
                 // The node may have ended.
@@ -304,7 +307,8 @@ impl Tabs {
     fn obstacle_of_tab(&self, number: u32) -> Option<Diagnostic> {
         let (_, dispatch) = self.chosen.get(&number)?.as_ref()?;
         dispatch.parts.iter().find_map(|(tab, part)| {
-            let (obstacle, tab) = (part.obstacle.as_ref()?, self.roster.tabs.get(tab)?.report());
+            let obstacle = part.obstacle.as_ref()?;
+            let tab = self.roster.tabs.get(tab)?.report();
             let hint = "a newer browser, or a device with more memory, may be able to";
             Some(Diagnostic::new(format!("{} cannot run it: {obstacle}", tab.label()), hint))
         })
@@ -346,7 +350,9 @@ fn carry_out(
     (reporter, roster): (&Arc<Reporter>, &Roster),
 ) {
     let Some(job) = ctx.jobs.by_number(number) else { return };
-    let (mut chunks, mut fetched, mut accepted) = (Vec::new(), Vec::new(), Vec::new());
+    let mut chunks = Vec::new();
+    let mut fetched = Vec::new();
+    let mut accepted = Vec::new();
     for action in dispatch.actions.drain(..) {
         match action {
             Action::Run(chunk) => chunks.push(chunk),

@@ -81,8 +81,9 @@ impl Drop for Output {
 
 impl Visit {
     pub(super) fn new(ctx: &Context, gate: NodeId, author: AuthorId, payers: Payers) -> Visit {
-        let (number, net, (replies, mut queue)) =
-            (rand::random(), ctx.node.net.clone(), mpsc::channel(2 * JOBS * WINDOW));
+        let number = rand::random();
+        let net = ctx.node.net.clone();
+        let (replies, mut queue) = mpsc::channel(2 * JOBS * WINDOW);
         ctx.tasks.spawn_event(async move {
             while let Some((reply, output)) = queue.recv().await.filter(|_| !queue.is_closed()) {
                 for message in
@@ -93,13 +94,13 @@ impl Visit {
             }
             None
         });
-        let (jobs, now) = (BTreeMap::new(), Instant::now());
+        let now = Instant::now();
         Visit {
             number,
             gate,
             author,
             payers,
-            jobs,
+            jobs: BTreeMap::new(),
             arriving: None,
             replies,
             heard: now,
@@ -189,8 +190,9 @@ impl Visit {
         let (_holders, holders) =
             watch::channel(Holders { author: Some(self.gate), others, is_patient: false });
         let source = Source::shared(&ctx.node.blobs, &ctx.node.net, holders, Some(self.author));
-        let (number, program, described) =
-            (ctx.jobs.take_number(), program_of(&manifest, None), Arc::clone(&manifest));
+        let number = ctx.jobs.take_number();
+        let program = program_of(&manifest, None);
+        let described = Arc::clone(&manifest);
         ctx.tasks.spawn_event(async move {
             tokio::select! {
                 assets = Assets::fetch(&source, &described, None, None) => Some(TaskEvent::Offered { number, assets }),

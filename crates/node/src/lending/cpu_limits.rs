@@ -40,7 +40,8 @@ impl CpuLimits {
     pub(super) fn below(root: impl AsRef<Path>) -> CpuLimits {
         let root = root.as_ref();
         let own = |file| read(&root.join("proc/self"), file);
-        let (groups, mounts) = (own("cgroup"), own("mountinfo"));
+        let groups = own("cgroup");
+        let mounts = own("mountinfo");
         let folders = |controller| folders(root, &groups, &mounts, controller).unwrap_or_default();
         let accounts = folders("cpuacct");
         let first = folders("cpu").into_iter().map(|(name, limit)| {
@@ -136,7 +137,8 @@ fn folders(
     let (_, own) = groups.find(|(controllers, _)| is_in(controllers))?;
     mounts.lines().find_map(|line| {
         let (mount, system) = line.split_once(" - ")?;
-        let (kind, options) = (system.split(' ').next()?, system.split(' ').nth(2)?);
+        let kind = system.split(' ').next()?;
+        let options = system.split(' ').nth(2)?;
         let is_right = if controller.is_empty() {
             kind == "cgroup2"
         } else {
@@ -145,7 +147,8 @@ fn folders(
         let unescaped = |path: &str| path.replace("\\040", " ").replace("\\134", "\\");
         let mut paths = mount.split(' ').skip(3).map(unescaped).filter(|_| is_right);
         // In a container, the mount shows only the container's own group and its children.
-        let (top, place) = (PathBuf::from(paths.next()?), paths.next()?);
+        let top = PathBuf::from(paths.next()?);
+        let place = paths.next()?;
         let place = root.join(place.trim_start_matches('/'));
         let inner = Path::new(own).strip_prefix(&top).ok()?;
         Some(inner.ancestors().map(|inner| (top.join(inner), place.join(inner))).collect())

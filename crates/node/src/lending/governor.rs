@@ -84,9 +84,17 @@ impl Terms {
     /// Creates terms for lending cores to the whole swarm at all times, with the lowest priority.
     #[must_use]
     pub fn always(cpus: u16, memory_bytes: u64) -> Terms {
-        let (whose, when, hours) = (Whose::Anyones, When::Always, Hours::default());
         let admission = Admission::default();
-        Terms { whose, cpus, memory_bytes, when, hours, on_battery: true, nice: 19, admission }
+        Terms {
+            whose: Whose::Anyones,
+            cpus,
+            memory_bytes,
+            when: When::Always,
+            hours: Hours::default(),
+            on_battery: true,
+            nice: 19,
+            admission,
+        }
     }
 }
 
@@ -237,7 +245,8 @@ pub fn watch_machine(
     let (sender, lent) = watch::channel(first);
     let watching = move || {
         let _guard = guard;
-        let (mut crowd, mut others) = (Crowd::default(), 0.0);
+        let mut crowd = Crowd::default();
+        let mut others = 0.0;
         let pause = pause.max(MINIMUM_CPU_UPDATE_INTERVAL);
         let mut due = Instant::now() + pause;
         while !sender.is_closed() {
@@ -251,7 +260,8 @@ pub fn watch_machine(
                 due = Instant::now() + pause;
                 if let Some(meter) = &mut meter {
                     others = meter.used_by_others();
-                    let (seconds, lent) = (pause.as_secs_f32(), sender.borrow().cores);
+                    let seconds = pause.as_secs_f32();
+                    let lent = sender.borrow().cores;
                     is_crowded.store(crowd.update(others, seconds, cores, lent), Ordering::Relaxed);
                 }
             }

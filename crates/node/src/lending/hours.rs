@@ -71,7 +71,8 @@ impl fmt::Display for HourRange {
             let days = NAMES.iter().zip(self.days).filter(|(_, is_on)| *is_on);
             write!(f, "{} ", days.map(|(name, _)| &name[..3]).collect::<Vec<_>>().join(","))?;
         }
-        let (from, to) = (self.from, self.to);
+        let from = self.from;
+        let to = self.to;
         write!(f, "{:02}:{:02}-{:02}:{:02}", from / 60, from % 60, to / 60, to % 60)
     }
 }
@@ -125,7 +126,8 @@ impl FromStr for HourRange {
         };
         let (from, to) =
             times.split_once('-').filter(|(from, _)| from.contains(':')).ok_or_else(no_range)?;
-        let (begin, end) = (minute(from)?, minute(to)?);
+        let begin = minute(from)?;
+        let end = minute(to)?;
         if begin == DAY {
             return Err(HoursError::NotATime(from.to_owned()));
         }
@@ -161,7 +163,8 @@ fn days(text: &str) -> Result<[bool; 7], HoursError> {
     let mut days = [false; 7];
     for part in text.split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last) = (day(first)?, day(last)?);
+        let first = day(first)?;
+        let last = day(last)?;
         // A range of days may pass the end of the week, as Friday to Monday.
         let count = (last + 7 - first) % 7;
         (first..=first + count).for_each(|day| days[day % 7] = true);

@@ -32,10 +32,18 @@ pub(super) struct LoadMeter {
 impl LoadMeter {
     /// Creates a meter for a node that may use `cores` cores.
     pub(super) fn new(workers: Arc<Workers>, cores: u16) -> io::Result<LoadMeter> {
-        let (system, limits) = (System::new().map_err(io::Error::other)?, CpuLimits::below("/"));
-        let (measured, used) = (Instant::now(), HashMap::new());
-        let mut meter =
-            LoadMeter { system, limits, workers, cores, measured, times: <_>::default(), used };
+        let system = System::new().map_err(io::Error::other)?;
+        let limits = CpuLimits::below("/");
+        let measured = Instant::now();
+        let mut meter = LoadMeter {
+            system,
+            limits,
+            workers,
+            cores,
+            measured,
+            times: <_>::default(),
+            used: HashMap::new(),
+        };
         // The first measurement covers an unknown time, and is discarded.
         meter.used_by_others();
         Ok(meter)

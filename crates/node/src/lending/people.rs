@@ -181,8 +181,9 @@ mod tests {
     #[test]
     fn neither_a_name_nor_a_similar_key_passes_for_another_person() {
         let home = tempfile::tempdir().unwrap();
-        let (ada, mut twin, mut people) =
-            (AuthorId([0xab; 32]), AuthorId([0xab; 32]), People::read(home.path()));
+        let ada = AuthorId([0xab; 32]);
+        let mut twin = AuthorId([0xab; 32]);
+        let mut people = People::read(home.path());
         twin.0[5] = 0;
         people.meet(ada, Some("Ada".into()));
         assert_eq!(people.label(ada), "abababab@Ada");

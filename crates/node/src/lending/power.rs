@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn the_supply_is_read_again_after_two_seconds() {
-        let (mut power, start) = (Power::new(|| true), Instant::now());
+        let mut power = Power::new(|| true);
+        let start = Instant::now();
         assert!(power.on_battery(start));
         power.ask = || false;
         assert!(power.on_battery(start + TUNING.ask_power_every / 2));

@@ -206,7 +206,8 @@ impl Save {
         }
         let sealed = ledger.sealed();
         keeping.forget(sealed);
-        let (mut header, mut results) = (None, Vec::new());
+        let mut header = None;
+        let mut results = Vec::new();
         if is_absent || has_promises {
             let fellows = ledger.records().keys().filter(|node| **node != state.location.node);
             for node in fellows {
@@ -214,7 +215,8 @@ impl Save {
                     keeping.fellows.insert(*node);
                 }
             }
-            let (bans, fellows) = (ledger.bans().len() as u64, keeping.fellows.len() as u64);
+            let bans = ledger.bans().len() as u64;
+            let fellows = keeping.fellows.len() as u64;
             let version = [state.location.term, state.location.seq, sealed.len(), bans, fellows];
             if keeping.saved != Some(version) {
                 let heard = since_1970().saturating_sub(state.author_heard.elapsed());
@@ -260,7 +262,8 @@ impl Save {
             header.as_ref().map_or(Ok(()), |(_, header)| files.put_header(&encode(header)))
         };
         let described: io::Result<()> = describe();
-        let (mut written, mut error) = (Vec::new(), None);
+        let mut written = Vec::new();
+        let mut error = None;
         for result in results.into_iter().filter(|_| described.is_ok()) {
             let output = match &result.leaf {
                 Leaf::Blob(name) => blobs.find(&name.id),

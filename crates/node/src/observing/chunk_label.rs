@@ -70,8 +70,7 @@ impl ChunkLabels {
     /// Creates the labels for the chunks of one job.
     #[must_use]
     pub fn new(segment: Segment) -> ChunkLabels {
-        let (names, pages, lines) = (None, VecDeque::new(), LineCounter::default());
-        ChunkLabels { segment, names, pages, lines }
+        ChunkLabels { segment, names: None, pages: VecDeque::new(), lines: LineCounter::default() }
     }
 
     /// True if these chunk labels belong to the given job.
@@ -148,7 +147,8 @@ impl ChunkLabels {
     /// # Errors
     /// Returns an error if the path does not fit the chunk, or if the chunk table cannot be read.
     pub fn replace_in_path(&mut self, chunk: u32, path: &str) -> Result<String, PlaceholderError> {
-        let (values, number) = (self.segment.manifest.values, self.number(chunk));
+        let values = self.segment.manifest.values;
+        let number = self.number(chunk);
         match (values > 0).then(|| self.values(chunk)).flatten() {
             Some(input) => replace_in_path(path, values, &input, number),
             // Many paths need only the number of the chunk.

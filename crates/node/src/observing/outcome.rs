@@ -56,9 +56,11 @@ impl JobOutcome {
     /// Creates the outcome of a job that ends now. Reads the disk.
     fn now(segment: Segment, end: LocalEnd) -> JobOutcome {
         let LocalEnd { reason, evidence, is_handed_over, me, names } = end;
-        let (manifest, command) = (Arc::clone(&segment.manifest), segment.inputs.command());
+        let manifest = Arc::clone(&segment.manifest);
+        let command = segment.inputs.command();
         segment.outputs.look_for_parts();
-        let (sealed, failed) = (segment.outputs.sealed(), segment.outputs.failed());
+        let sealed = segment.outputs.sealed();
+        let failed = segment.outputs.failed();
         let unfinished = IntervalSet::from(0..manifest.chunks).difference(&sealed);
         let mut findings = evidence.of_end(reason, &failed, me, Instant::now());
         let divided = segment.outputs.divided();
@@ -106,7 +108,8 @@ impl JobOutcome {
 
     /// Returns the outcome after some chunks were completed in parts; `None` if it stays the same.
     fn after_parts(mut self, outputs: &Outputs) -> Option<JobOutcome> {
-        let (failed, divided) = (outputs.failed(), outputs.divided());
+        let failed = outputs.failed();
+        let divided = outputs.divided();
         let count = Some(failed.len()).filter(|count| *count != u64::from(self.failed))?;
         let is_divided = |chunk: u32| divided.contains(chunk.wrapping_sub(self.first_chunk));
         self.findings.retain(|found| !(found.given_up && found.chunk.is_some_and(is_divided)));

@@ -97,7 +97,8 @@ impl Chronicle {
         runs: impl Iterator<Item = (&'a StepRun, u16)>,
         delay: Delay,
     ) {
-        let (mut computing, mut moving) = (0, 0);
+        let mut computing = 0;
+        let mut moving = 0;
         for (run, cores) in runs {
             let is_moving = if run.ran.is_some() {
                 run.bytes_out > 0

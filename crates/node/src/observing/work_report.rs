@@ -70,7 +70,8 @@ impl WorkReport {
         me: Option<AuthorId>,
         processes: &[u32],
     ) -> WorkReport {
-        let (mut authors, mut programs) = (BTreeMap::new(), BTreeMap::new());
+        let mut authors = BTreeMap::new();
+        let mut programs = BTreeMap::new();
         for (author, program, amount) in history.days.iter().flat_map(|day| &day.entries) {
             let author = if Some(*author) == me { "you".to_owned() } else { author.to_string() };
             *authors.entry(author).or_default() += *amount;
@@ -108,7 +109,8 @@ async fn measure(processes: &[u32]) -> Vec<WorkerUse> {
     if processes.is_empty() {
         return Vec::new();
     }
-    let (began, before) = (Instant::now(), processes.iter().map(|id| (*id, cpu_time(*id))));
+    let began = Instant::now();
+    let before = processes.iter().map(|id| (*id, cpu_time(*id)));
     let before: BTreeMap<u32, Duration> = before.collect();
     tokio::time::sleep(SAMPLE).await;
     let Ok(mut system) = System::new() else { return Vec::new() };

@@ -44,7 +44,8 @@ impl Assets {
         host: Option<Arc<Host>>,
     ) -> Result<Assets, Lack> {
         let missing = |text: String| Lack::Missing(text);
-        let (cache, mut held) = (source.blobs.cache(), Vec::new());
+        let cache = source.blobs.cache();
+        let mut held = Vec::new();
         let mut spared = BTreeSet::new();
         if has_software(manifest) {
             let manifest = manifest.clone();

@@ -131,11 +131,9 @@ mod tests {
     #[test]
     fn a_request_beyond_the_budget_is_the_only_one_of_its_author() {
         let budget = Arc::new(Budget::new(100));
-        let (mut small, mut huge, mut next) = (
-            pin!(budget.take(ONE, 1)),
-            pin!(budget.take(ONE, u64::MAX)),
-            pin!(budget.take(ONE, 0)),
-        );
+        let mut small = pin!(budget.take(ONE, 1));
+        let mut huge = pin!(budget.take(ONE, u64::MAX));
+        let mut next = pin!(budget.take(ONE, 0));
         let first = poll_once(&mut small);
         assert!(first.is_some() && poll_once(&mut huge).is_none());
         drop(first);

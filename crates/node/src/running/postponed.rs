@@ -90,7 +90,8 @@ mod tests {
     #[test]
     fn a_chunk_runs_again_once_its_output_fits_and_fails_if_that_takes_too_long() {
         let [one, two, three, four] = [1, 2, 3, 4].map(ChunkIndex);
-        let (mut postponed, began) = (Postponed::default(), Instant::now());
+        let mut postponed = Postponed::default();
+        let began = Instant::now();
         for chunk in [one, two, three, four] {
             postponed.add(chunk, NoRoom { bytes: 100, left: 0 }, began);
         }

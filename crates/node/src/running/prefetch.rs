@@ -108,7 +108,9 @@ impl Prefetch {
     #[must_use]
     pub fn start(config: PrefetchConfig, guard: Watch) -> Prefetch {
         let (batches, incoming) = mpsc::channel(config.window);
-        let (wanted, sizes, detour) = (Wanted::default(), Sizes::default(), Detour::default());
+        let wanted = Wanted::default();
+        let sizes = Sizes::default();
+        let detour = Detour::default();
         let entries = Entries::default();
         let prefetching =
             run(config, incoming, wanted.clone(), (sizes.clone(), entries.clone()), detour.clone())
@@ -178,7 +180,8 @@ async fn run(
     (sizes, entries): (Sizes, Entries),
     detour: Detour,
 ) {
-    let (manifest, source) = (Arc::clone(&config.manifest), config.source.clone());
+    let manifest = Arc::clone(&config.manifest);
+    let source = config.source.clone();
     let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
     let is_open = config.manifest.needs().contains(&ability::STEPS);
     if config.manifest.pages.len() == 1 && !is_open {
@@ -193,7 +196,8 @@ async fn run(
         // Budgets are taken one chunk after the other, in the order in which the pool gives them
         // back.
         .then(|(chunk, stopped)| {
-            let (table, step) = (Arc::clone(&table), entries.locked().remove(&chunk));
+            let table = Arc::clone(&table);
+            let step = entries.locked().remove(&chunk);
             async move {
                 let reserved = match is_open && step.is_none() {
                     true => Err(Lack::Missing("its step is not known".to_owned())),
@@ -218,8 +222,8 @@ async fn run(
         inputs.buffered(FETCHES).right_stream()
     };
     let inputs = inputs.ready_chunks(BATCH);
-    let (mut inputs, memory) =
-        (std::pin::pin!(inputs), Extras::of(&config.manifest).and_then(|it| it.memory));
+    let mut inputs = std::pin::pin!(inputs);
+    let memory = Extras::of(&config.manifest).and_then(|it| it.memory);
     while let Some(batch) = inputs.next().await {
         // With the place reserved, a chunk is either wanted or in the queue of the event loop.
         let place = OptionFuture::from(detour.get().map(mpsc::Sender::reserve)).await;
@@ -248,7 +252,8 @@ async fn run(
                 }
             }
         }
-        let (job, role) = (config.number, config.manifest.role);
+        let job = config.number;
+        let role = config.manifest.role;
         match place {
             Some(Ok(place)) => place.send(TabEvent::Fetched(job, chunks)),
             _ => config.pool.submit(Request::Run { job: job.into(), role, chunks }),

@@ -380,7 +380,8 @@ mod tests {
             lost_files: false,
             met_limit: false,
         };
-        let (ticket, len) = (ticket(1, ChunkIndex(1)), 2 << 20);
+        let ticket = ticket(1, ChunkIndex(1));
+        let len = 2 << 20;
         let part = Report::Part { ticket, at: 0, bytes: vec![1_u8; 1 << 20].into() };
         // Waiting for space would make the other author wait, too.
         reporter.take(vec![
@@ -389,7 +390,8 @@ mod tests {
             finished(1, 1, 1 << 20, 1 << 20),
             finished(2, 0, 0, 64 << 10),
         ]);
-        let (mut unstored, mut stored) = (Vec::new(), Vec::new());
+        let mut unstored = Vec::new();
+        let mut stored = Vec::new();
         for event in events.try_recv().unwrap() {
             match event {
                 PoolEvent::NoRoom { number, chunk, error } => {

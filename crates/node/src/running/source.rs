@@ -266,7 +266,8 @@ impl Source {
 
     /// Creates a temporary file for a blob of `len` bytes.
     async fn scratch(&self, len: u64) -> Result<Arc<File>, Lack> {
-        let (blobs, payer) = (Arc::clone(&self.blobs), self.payer);
+        let blobs = Arc::clone(&self.blobs);
+        let payer = self.payer;
         let file = tokio::task::spawn_blocking(move || blobs.scratch(payer, len)).await;
         file.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(Lack::Disk)
     }
@@ -289,7 +290,8 @@ impl Source {
     /// Returns an error if no piece arrives for 60 s and the source is not patient, or if the blob
     /// cannot be stored.
     pub async fn download(&self, name: BlobRef) -> Result<(Arc<CachedBlob>, Blob), Lack> {
-        let (cache, payer) = (Arc::clone(self.blobs.cache()), self.payer);
+        let cache = Arc::clone(self.blobs.cache());
+        let payer = self.payer;
         let partial = opened(move || cache.open(payer, name)).await?;
         if self.shared && name.len >= self.near_bytes && !partial.is_complete() {
             self.spare_author(&partial).await;
@@ -329,7 +331,9 @@ impl Source {
 
     /// Downloads the missing pieces of a blob.
     async fn complete(&self, partial: &Arc<PartialBlob>) -> Result<(), Lack> {
-        let (name, cache, payer) = (partial.name(), self.blobs.cache(), self.payer);
+        let name = partial.name();
+        let cache = self.blobs.cache();
+        let payer = self.payer;
         while !partial.is_complete() {
             match self.download_rest(partial).await {
                 Ok(()) if partial.is_complete() => break,
@@ -357,7 +361,8 @@ impl Source {
 
     /// Downloads from the nodes that the author knows to hold a blob, as long as they send pieces.
     async fn spare_author(&self, partial: &CachedBlob) {
-        let (name, author) = (partial.name(), self.holders.borrow().author);
+        let name = partial.name();
+        let author = self.holders.borrow().author;
         let Some(author) = author else { return };
         let (sender, sources) = mpsc::channel(SOURCES);
         let mut holders = self.net.holders(author, name.id, false).await;
@@ -378,12 +383,15 @@ impl Source {
     /// Downloads the missing pieces of a blob from all nodes that may have them. The error is `None` if
     /// none has arrived for too long.
     async fn download_rest(&self, partial: &Arc<PartialBlob>) -> Result<(), Option<FetchError>> {
-        let (name, (sender, sources)) = (partial.name(), mpsc::channel(SOURCES));
+        let name = partial.name();
+        let (sender, sources) = mpsc::channel(SOURCES);
         let mut download = pin!(self.net.download(name, Arc::clone(partial) as _, sources));
         let mut refresh = tokio::time::interval(TUNING.refresh_holders_every);
-        let (mut had, mut since) = (0, Instant::now());
+        let mut had = 0;
+        let mut since = Instant::now();
         let began = Instant::now();
-        let (mut named, mut seek) = (NamedHolders::default(), Seek::default());
+        let mut named = NamedHolders::default();
+        let mut seek = Seek::default();
         while !partial.is_complete() {
             tokio::select! {
                 done = &mut download => return Ok(done?),
@@ -501,7 +509,8 @@ impl Seek {
 /// Verifies a blob from this node's store, and copies it into memory first if it `loads`. Checks
 /// the hash, because the file of an input may have changed.
 async fn own(blobs: &Blobs, name: BlobRef, blob: Blob, loads: bool) -> Result<Blob, Lack> {
-    let (hashes, is_put) = (blobs.hashes(), blobs.has_put(&name.id) && blob.len() == name.len);
+    let hashes = blobs.hashes();
+    let is_put = blobs.has_put(&name.id) && blob.len() == name.len;
     let verify = move || {
         let blob = if loads { Blob::Memory(blob.read(0, name.len as usize)?) } else { blob };
         Ok((is_put || blob.len() == name.len && hashes.name(&blob)? == name).then_some(blob))
@@ -521,7 +530,8 @@ mod tests {
     /// Returns the times at which a simulated download queries the DHT, in seconds. For each
     /// second, `state` tells if a piece arrives, and if too few holders are known.
     fn queries(until: u64, state: impl Fn(u64) -> (bool, bool)) -> Vec<u64> {
-        let (mut seek, mut came) = (Seek::default(), 0);
+        let mut seek = Seek::default();
+        let mut came = 0;
         let second = Duration::from_secs;
         let due = |now: &u64| {
             let (comes, few) = state(*now);

@@ -111,9 +111,10 @@ impl Table {
             None => (self.page(chunk / bounds::PAGE_CHUNKS).await?, at, None),
         };
         let missing = || Lack::Missing(format!("the job's table has no input for chunk {chunk}"));
-        let (input, tree) = (page.inputs.get(at).ok_or_else(missing)?, page.trees.get(at));
-        let (mut memory, (mut files, mut disk)) =
-            (None, tree.map_or((0, 0), |tree| (tree.blobs.into(), tree.bytes)));
+        let input = page.inputs.get(at).ok_or_else(missing)?;
+        let tree = page.trees.get(at);
+        let mut memory = None;
+        let (mut files, mut disk) = tree.map_or((0, 0), |tree| (tree.blobs.into(), tree.bytes));
         for name in input.blob().into_iter().chain(tree.and_then(|it| it.tree.blob())) {
             if name.len <= LARGE_BYTES {
                 *memory.get_or_insert(0) += name.len;

@@ -35,7 +35,8 @@ impl Witness {
 
     /// True if the blob has its bytes. Reads them if the file has been written.
     fn is_intact(&self, blobs: &Blobs) -> bool {
-        let (mut verified, now) = (self.verified.locked(), stamp_of(&self.blob));
+        let mut verified = self.verified.locked();
+        let now = stamp_of(&self.blob);
         if *verified == now || blobs.hashes().name(&self.blob).is_ok_and(|it| it == self.name) {
             *verified = now;
         }

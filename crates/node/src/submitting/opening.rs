@@ -66,7 +66,8 @@ impl Node {
     ) -> Result<Option<SavedJob>, StoreError> {
         let limits = manifest.options.limits;
         let is_same = |saved: &SavedJob| {
-            let (row, other) = (saved.row(), &saved.row().manifest.body);
+            let row = saved.row();
+            let other = &saved.row().manifest.body;
             let same_work =
                 cache_key(other) == cache_key(manifest) && other.pages == manifest.pages;
             !row.remote
@@ -112,7 +113,8 @@ impl Node {
         let program = Arc::new(saved.program().map_err(StoreError::from)?);
         let program = Stretch::new(program, 0, saved.row().manifest.body.program.len, None);
         let (row, inputs, outputs) = saved.open()?;
-        let (inputs, outputs) = (Arc::new(inputs), Arc::new(outputs));
+        let inputs = Arc::new(inputs);
+        let outputs = Arc::new(outputs);
         let chunks = row.manifest.body.chunks;
         let (data, held) = if row.remote {
             let source = self.source().await;
@@ -123,14 +125,17 @@ impl Node {
             (mounted(&inputs, &row.manifest.body, again)?, Vec::new())
         };
         let (notices, notice_queue) = mpsc::channel(NOTICES);
-        let (sealed, given_up) = (outputs.sealed().len() as u32, outputs.given_up().len() as u32);
+        let sealed = outputs.sealed().len() as u32;
+        let given_up = outputs.given_up().len() as u32;
         let (progress, watching) =
             watch::channel(Progress { sealed, given_up, chunks, ..Progress::default() });
         let (ended, ending) = oneshot::channel();
         let manifest = Arc::new(row.manifest.body.clone());
         let kind = || EngineKind::new(manifest.options.strict, &essaim_worker::tag());
-        let (input_bytes, holdings) = (inputs.mean_bytes(), self.net.holdings().clone());
-        let (all, done) = (Arc::clone(&inputs), outputs.sealed());
+        let input_bytes = inputs.mean_bytes();
+        let holdings = self.net.holdings().clone();
+        let all = Arc::clone(&inputs);
+        let done = outputs.sealed();
         let holders = match input_bytes >= HEAVY_BYTES && !holdings.is_empty() {
             true => {
                 spawn_blocking(move || holders(&all, &holdings, &done)).await.unwrap_or_default()
@@ -226,7 +231,8 @@ impl Node {
             return Err(NO_NATIVE.into());
         }
         let author = self.home.keypair("author")?;
-        let (chunks, pages) = (draft.chunks() as u32, draft.pages().map_err(StoreError::from)?);
+        let chunks = draft.chunks() as u32;
+        let pages = draft.pages().map_err(StoreError::from)?;
         let has_values = description.values > 0 && description.purpose != Purpose::Combine;
         let long_values = (has_values && draft.has_blobs()).then_some(ability::LONG_VALUES);
         let is_large =

@@ -34,7 +34,8 @@ impl Node {
     ) -> Result<SavedJob, SubmitError> {
         let author = self.author(key)?;
         let announcement = self.find_job(prefix, &author, Search::Latest).await?;
-        let (manifest, location) = (announcement.manifest(), announcement.location());
+        let manifest = announcement.manifest();
+        let location = announcement.location();
         let source = self.source().await;
         let program = source.fetch_now(manifest.program).await.map_err(SubmitError::Unreachable)?;
         let manifest = manifest.as_signed().clone();
@@ -196,7 +197,8 @@ mod tests {
 
     #[tokio::test]
     async fn several_jobs_of_the_author_need_a_longer_prefix() {
-        let (key, mut another) = (Keypair::from_seed(&[1; 32]), by(1, 2));
+        let key = Keypair::from_seed(&[1; 32]);
+        let mut another = by(1, 2);
         another.manifest.body.nonce = 1;
         another.location.body.job = another.manifest.body.id();
         another.manifest = Signed::sign(another.manifest.body, &key);

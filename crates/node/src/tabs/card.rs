@@ -47,7 +47,8 @@ impl Card {
     /// Creates the empty card of a link whose gate has the secret key `seed`.
     #[must_use]
     pub fn new(seed: &[u8; 32]) -> Card {
-        let (gate, salt) = (NodeId(Keypair::from_seed(seed).public()), rand::random());
+        let gate = NodeId(Keypair::from_seed(seed).public());
+        let salt = rand::random();
         Card { gate, salt, edition: 0, name: String::new(), about: String::new(), until: 0 }
     }
 
@@ -114,11 +115,12 @@ mod tests {
 
     #[test]
     fn a_holder_of_a_link_can_forge_neither_its_author_nor_its_gate_nor_its_words() {
-        let (card, [author, holder]) =
-            (Card::new(&[1; 32]), [2, 3].map(|it| Keypair::from_seed(&[it; 32])));
-        let (secret, real) = (card.secret(&author.public()), Signed::sign(card.clone(), &author));
-        let (mut renamed, other_gate) =
-            (real.clone(), Card { gate: NodeId([4; 32]), ..card.clone() });
+        let card = Card::new(&[1; 32]);
+        let [author, holder] = [2, 3].map(|it| Keypair::from_seed(&[it; 32]));
+        let secret = card.secret(&author.public());
+        let real = Signed::sign(card.clone(), &author);
+        let mut renamed = real.clone();
+        let other_gate = Card { gate: NodeId([4; 32]), ..card.clone() };
         renamed.body.name.push('x');
         let cards = [real, renamed, Signed::sign(card, &holder), Signed::sign(other_gate, &author)];
         assert_eq!(cards.map(|card| is_genuine(&card, secret)), [true, false, false, false]);

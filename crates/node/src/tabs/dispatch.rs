@@ -197,7 +197,8 @@ impl Dispatch {
         };
         let open = self.open.get_mut(&index).filter(|open| open.tab == Some(tab));
         let Some(open) = open else { return false };
-        let (before, is_last) = (open.answer.take(), len.is_some());
+        let before = open.answer.take();
+        let is_last = len.is_some();
         open.failure = failure.map(|text| (tab, reason(text)));
         let is_whole = |answer: &Answer| len.is_none_or(|len| len == answer.output().len());
         let answer = roster.append(tab, before, payload).filter(is_whole);

@@ -41,7 +41,8 @@ impl Gate {
         (seed, listen): ([u8; 32], Vec<Multiaddr>),
         GateConfig { mdns, internet, upload }: GateConfig,
     ) -> Result<Gate, NetError> {
-        let (whole, pieces) = (reception.port.clone(), reception.port.clone());
+        let whole = reception.port.clone();
+        let pieces = reception.port.clone();
         let (net, events) = start(net::Config {
             seed,
             name: None,
@@ -87,7 +88,8 @@ async fn run(
     mut events: Events,
     mut closed: oneshot::Receiver<()>,
 ) {
-    let (mut addresses, mut tasks) = (HashMap::<NodeId, IpAddr>::new(), JoinSet::new());
+    let mut addresses = HashMap::<NodeId, IpAddr>::new();
+    let mut tasks = JoinSet::new();
     let mut visits = HashMap::<NodeId, (u64, mpsc::Sender<Bytes>)>::new();
     let mut cards = reception.card.subscribe();
     // A volunteer without an answer knocks again.
@@ -114,8 +116,15 @@ async fn run(
                     (Some(Word::Knock), _) => show(&from),
                     (Some(Word::Hello { visit, name, is_named, cores }), _) => {
                         let Some(address) = addresses.get(&from) else { continue };
-                        let (key, device) = (from.to_string(), Device::Computer);
-                        let hello = TabHello { key, name, device, cores, is_named, is_node: true };
+                        let key = from.to_string();
+                        let hello = TabHello {
+                            key,
+                            name,
+                            device: Device::Computer,
+                            cores,
+                            is_named,
+                            is_node: true,
+                        };
                         let (to, replies) = mpsc::channel(1);
                         // A flood of greetings waits for the visits that it has ended.
                         if visits.insert(from, (visit, to)).is_some()

@@ -69,9 +69,17 @@ impl Givers {
         self.all.get(&tab.to_string()).cloned().unwrap_or_else(|| {
             self.arrivals = self.arrivals.wrapping_add(1);
             let (name, is_named, cores, chunks, cpu_seconds) = Default::default();
-            let (number, device) = (self.arrivals, Device::Computer);
+            let number = self.arrivals;
             (
-                Giver { number, name, is_named, device, cores, chunks, cpu_seconds },
+                Giver {
+                    number,
+                    name,
+                    is_named,
+                    device: Device::Computer,
+                    cores,
+                    chunks,
+                    cpu_seconds,
+                },
                 Standing::default(),
             )
         })

@@ -201,10 +201,8 @@ mod tests {
 
     #[test]
     fn only_whole_messages_with_fitting_payloads_are_decoded() {
-        let (part, done) = (
-            r#"{"type":"part","job":1,"chunk":2}"#,
-            r#"{"type":"done","job":1,"chunk":2,"len":3}"#,
-        );
+        let part = r#"{"type":"part","job":1,"chunk":2}"#;
+        let done = r#"{"type":"done","job":1,"chunk":2,"len":3}"#;
         let whole = message(done, 3);
         assert!(matches!(Reply::decode(&whole), Some((Reply::Done { .. }, [7, 7, 7]))));
         assert!((0..whole.len() - 3).all(|len| Reply::decode(&whole[..len]).is_none()));

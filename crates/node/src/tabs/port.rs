@@ -70,8 +70,8 @@ pub struct TabPort {
 impl TabPort {
     /// Creates a handle, and the event loop's ends of its channels.
     pub(crate) fn new() -> (TabPort, mpsc::Receiver<TabEvent>, watch::Sender<TabStatus>) {
-        let ((events, queue), (publisher, status)) =
-            (mpsc::channel(EVENTS), watch::channel(TabStatus::default()));
+        let (events, queue) = mpsc::channel(EVENTS);
+        let (publisher, status) = watch::channel(TabStatus::default());
         (TabPort { events, status }, queue, publisher)
     }
 
@@ -117,9 +117,12 @@ impl TabPort {
         (to, from): (impl Sink<Bytes>, impl Stream<Item = Option<Bytes>>),
         on_admitted: impl FnOnce(&TabReport, bool),
     ) -> Farewell {
-        let ((orders, queue), (farewell, told)) = (mpsc::channel(ORDERS), oneshot::channel());
-        let (connection, (admitted, report)) = (rand::random(), oneshot::channel());
-        let (seat, is_node) = (Seat { connection, orders, farewell }, hello.is_node);
+        let (orders, queue) = mpsc::channel(ORDERS);
+        let (farewell, told) = oneshot::channel();
+        let connection = rand::random();
+        let (admitted, report) = oneshot::channel();
+        let seat = Seat { connection, orders, farewell };
+        let is_node = hello.is_node;
         // Without a node, the seat is dropped.
         let _ = self.events.send(TabEvent::Hello(link, hello, address, seat, admitted)).await;
         if let Ok((tab, is_new)) = report.await {
@@ -137,7 +140,9 @@ impl TabPort {
 
     /// Passes the messages of a tab to the event loop.
     async fn receive(&self, connection: u64, from: impl Stream<Item = Option<Bytes>>) -> Farewell {
-        let (mut from, began, mut signs) = (std::pin::pin!(from), Instant::now(), 0);
+        let mut from = std::pin::pin!(from);
+        let began = Instant::now();
+        let mut signs = 0;
         while let Ok(Some(message)) = timeout(SILENCE, from.next()).await {
             match message.as_deref().map(Reply::decode) {
                 Some(None) => return Farewell::Misbehaved,
@@ -183,7 +188,8 @@ impl TabPort {
 
 /// Sends the queued orders to a tab, until that fails. A queue without a sender just stays empty.
 async fn send_orders(mut queue: mpsc::Receiver<Order>, to: impl Sink<Bytes>, is_node: bool) {
-    let (mut to, mut alive) = (std::pin::pin!(to), tokio::time::interval(ALIVE_EVERY));
+    let mut to = std::pin::pin!(to);
+    let mut alive = tokio::time::interval(ALIVE_EVERY);
     loop {
         let order = tokio::select! {
             Some(order) = queue.recv() => order,

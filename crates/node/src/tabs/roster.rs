@@ -154,10 +154,10 @@ impl Tab {
 
     /// Returns the tab's entry in the record of its link.
     fn entry(&self) -> (Giver, Standing) {
-        let (TabHello { name, is_named, device, .. }, before) =
-            (self.hello.clone(), &self.before.0);
-        let (chunks, cpu_seconds) =
-            (before.chunks + self.accepted, before.cpu_seconds + self.cpu.as_secs_f64());
+        let TabHello { name, is_named, device, .. } = self.hello.clone();
+        let before = &self.before.0;
+        let chunks = before.chunks + self.accepted;
+        let cpu_seconds = before.cpu_seconds + self.cpu.as_secs_f64();
         (
             Giver {
                 number: before.number,
@@ -235,7 +235,8 @@ impl Roster {
         (hello.key, hello.cores) = (String::new(), hello.cores.clamp(1, CORES));
         let known = self.tabs.iter().find(|(_, tab)| (tab.id, tab.link) == (id, self.link));
         let before = known.map_or_else(|| self.givers.of(id), |(_, tab)| tab.entry());
-        let (known, is_banned) = (known.map(|(number, _)| *number), before.1.is_banned());
+        let known = known.map(|(number, _)| *number);
+        let is_banned = before.1.is_banned();
         if is_banned || !self.make_room(known, address) {
             let _ = seat.farewell.send(if is_banned { Farewell::Banned } else { Farewell::Full });
             return None;
@@ -350,7 +351,8 @@ mod tests {
             is_named: false,
             is_node: false,
         };
-        let ((orders, queue), (farewell, mut told)) = (mpsc::channel(8), oneshot::channel());
+        let (orders, queue) = mpsc::channel(8);
+        let (farewell, mut told) = oneshot::channel();
         let seat = Seat { connection: key as u64, orders, farewell };
         roster.admit(hello, [10, 0, 0, host].into(), seat);
         drop(queue);
@@ -378,10 +380,12 @@ mod tests {
 
     #[test]
     fn results_take_bounded_memory_per_tab_per_address_and_in_all() {
-        let (mut roster, part) = (Roster::default(), vec![0; PART_BYTES]);
+        let mut roster = Roster::default();
+        let part = vec![0; PART_BYTES];
         let mut kept = Vec::new();
         let mut fill = |key, host| {
-            let (tab, before) = (connect(&mut roster, key, host).unwrap(), kept.len());
+            let tab = connect(&mut roster, key, host).unwrap();
+            let before = kept.len();
             kept.extend(std::iter::from_fn(|| roster.append(tab, None, &part)));
             assert!(!roster.has_room(tab));
             ((kept.len() - before) * PART_BYTES).div_ceil(1 << 20)

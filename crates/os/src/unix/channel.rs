@@ -183,8 +183,8 @@ mod tests {
             file.write_all(text.as_bytes()).unwrap();
             file
         };
-        let (one, files) =
-            (ToChild(one, [].into()), [file("first"), file("second"), file("third")]);
+        let one = ToChild(one, [].into());
+        let files = [file("first"), file("second"), file("third")];
         one.send(b"alone", []).unwrap();
         one.send(b"two", &files[..2]).unwrap();
         one.send(b"one", &files[2..]).unwrap();

@@ -171,8 +171,11 @@ pub fn cpu_time(pid: u32) -> Duration {
 pub fn cpu_time(pid: u32) -> Duration {
     // The kernel counts in ticks of the processor. Under Rosetta, `mach_timebase_info` has others.
     static TICKS_PER_SECOND: std::sync::LazyLock<u64> = std::sync::LazyLock::new(|| {
-        let (name, mut rate, mut len) = (c"hw.tbfrequency", 1_000_000_000_u64, size_of::<u64>());
-        let (into, none) = ((&raw mut rate).cast(), std::ptr::null_mut());
+        let name = c"hw.tbfrequency";
+        let mut rate = 1_000_000_000_u64;
+        let mut len = size_of::<u64>();
+        let into = (&raw mut rate).cast();
+        let none = std::ptr::null_mut();
         // SAFETY: the call writes at most `len` bytes to `rate`.
         unsafe { libc::sysctlbyname(name.as_ptr(), into, &raw mut len, none, 0) };
         rate.max(1)

@@ -57,7 +57,8 @@ impl Pipe {
         millis: u32,
         start: impl FnOnce(HANDLE, *mut OVERLAPPED) -> i32,
     ) -> io::Result<usize> {
-        let (pipe, mut len) = (self.handle.as_raw_handle(), 0);
+        let pipe = self.handle.as_raw_handle();
+        let mut len = 0;
         // SAFETY: the function does not return while the system uses `state` or the caller's buffer.
         let ended = unsafe {
             let event = owned(CreateEventW(null(), 1, 0, null()))?;
@@ -130,7 +131,8 @@ impl ToChild {
 
     /// Creates a channel. Returns this end, and the standard input with which the child must start.
     pub fn new() -> io::Result<(ToChild, Stdio)> {
-        let (name, descriptor) = (unused_name(), Descriptor::of_pipe()?);
+        let name = unused_name();
+        let descriptor = Descriptor::of_pipe()?;
         let mode = PIPE_ACCESS_DUPLEX | FILE_FLAG_OVERLAPPED | FILE_FLAG_FIRST_PIPE_INSTANCE;
         // SAFETY: the name ends with a zero, and the call returns a new handle.
         let ours = unsafe {
@@ -179,10 +181,12 @@ impl ToChild {
 
     /// Gives the child a handle of a file, and returns its number there.
     fn copy(&self, file: &File) -> Option<u64> {
-        let (child, mut copy) = (self.child.as_ref()?.as_raw_handle(), null_mut());
+        let child = self.child.as_ref()?.as_raw_handle();
+        let mut copy = null_mut();
         // SAFETY: the handles are open, and the call writes only to `copy`.
         let is_copied = unsafe {
-            let (me, file) = (GetCurrentProcess(), file.as_raw_handle());
+            let me = GetCurrentProcess();
+            let file = file.as_raw_handle();
             DuplicateHandle(me, file, child, &raw mut copy, FILE_GENERIC_READ, 0, 0) != 0
         };
         is_copied.then_some(copy as u64)

@@ -70,7 +70,8 @@ impl Leash {
         // SAFETY: the call returns a new handle.
         let job = unsafe { owned(CreateJobObjectW(null(), null())) }?;
         let set = |limits: &JOBOBJECT_EXTENDED_LIMIT_INFORMATION| {
-            let (kind, len) = (JobObjectExtendedLimitInformation, size_of_val(limits) as u32);
+            let kind = JobObjectExtendedLimitInformation;
+            let len = size_of_val(limits) as u32;
             let limits = std::ptr::from_ref(limits).cast();
             // SAFETY: the call only reads the structure.
             check(unsafe { SetInformationJobObject(job.as_raw_handle(), kind, limits, len) })

@@ -74,7 +74,8 @@ pub fn read_within(
     into: &mut [u8],
     timeout: Option<Duration>,
 ) -> io::Result<usize> {
-    let (began, kind) = (Instant::now(), kind(file));
+    let began = Instant::now();
+    let kind = kind(file);
     if kind == FILE_TYPE_CHAR && file.is_terminal() {
         // The standard library converts the text to UTF-8, whatever the code page is.
         return io::stdin().read(into);
@@ -92,7 +93,8 @@ pub fn read_within(
 
 /// True if a pipe has no bytes, and has not ended.
 fn is_empty(pipe: &File) -> bool {
-    let (handle, mut bytes) = (pipe.as_raw_handle(), 0);
+    let handle = pipe.as_raw_handle();
+    let mut bytes = 0;
     // SAFETY: the call writes only to `bytes`.
     let is_open =
         unsafe { PeekNamedPipe(handle, null_mut(), 0, null_mut(), &raw mut bytes, null_mut()) };
@@ -138,8 +140,8 @@ pub fn remove_folder(path: &Path) -> io::Result<()> {
             if fs::remove_dir(path).is_ok() {
                 return Ok(());
             }
-            let (path, mut pauses) =
-                (path.to_owned(), (0..16).map(|it| Duration::from_millis(1 << it)));
+            let path = path.to_owned();
+            let mut pauses = (0..16).map(|it| Duration::from_millis(1 << it));
             let later = move || {
                 while let Some(pause) = pauses.next().filter(|_| fs::remove_dir(&path).is_err()) {
                     std::thread::sleep(pause);
@@ -159,7 +161,8 @@ pub fn successor(_path: &Path, folder: &Path, prefix: &str) -> io::Result<NamedT
 
 /// Lets the parts of a file that were never written occupy no space, if the disk can do so.
 pub fn allow_holes(file: &File) {
-    let (handle, mut len) = (file.as_raw_handle(), 0);
+    let handle = file.as_raw_handle();
+    let mut len = 0;
     // SAFETY: the call writes only to `len`.
     unsafe {
         DeviceIoControl(handle, SET_SPARSE, null(), 0, null_mut(), 0, &raw mut len, null_mut())
@@ -177,7 +180,8 @@ pub fn try_lock_shared(file: &File) -> Result<(), TryLockError> {
 }
 
 fn lock(file: &File, flags: u32) -> Result<(), TryLockError> {
-    let (mut place, flags) = (OVERLAPPED::default(), flags | LOCKFILE_FAIL_IMMEDIATELY);
+    let mut place = OVERLAPPED::default();
+    let flags = flags | LOCKFILE_FAIL_IMMEDIATELY;
     place.Anonymous.Anonymous.OffsetHigh = LOCKED;
     // SAFETY: the call does not wait, so it does not use `place` afterwards.
     match check(unsafe { LockFileEx(file.as_raw_handle(), flags, 0, 1, 0, &raw mut place) }) {
@@ -286,7 +290,8 @@ pub fn is_of_this_process(path: &Path) -> bool {
 /// Returns the length of a file in bytes, without the parts that were never written.
 pub fn bytes_on_disk(path: &Path, about: &Metadata) -> u64 {
     let mut sizes = FILE_STANDARD_INFO::default();
-    let (into, len) = ((&raw mut sizes).cast(), size_of::<FILE_STANDARD_INFO>() as u32);
+    let into = (&raw mut sizes).cast();
+    let len = size_of::<FILE_STANDARD_INFO>() as u32;
     // SAFETY: the call writes only to `sizes`.
     let is_told = open_for(path, FILE_READ_ATTRIBUTES).is_ok_and(|file| unsafe {
         GetFileInformationByHandleEx(file.as_raw_handle(), FileStandardInfo, into, len) != 0
@@ -351,7 +356,8 @@ pub fn stamp(about: &Metadata) -> Stamp {
 /// Returns the space that this user may still use on the disk of a file or folder, in bytes.
 pub fn free_bytes(dir: &Path) -> io::Result<u64> {
     let dir = dir.parent().filter(|_| dir.is_file()).unwrap_or(dir);
-    let (dir, mut free) = (wide(absolute(dir.join("."))?.join("")), 0);
+    let dir = wide(absolute(dir.join("."))?.join(""));
+    let mut free = 0;
     // SAFETY: the name ends with a zero, and the call writes only to `free`.
     check(unsafe { GetDiskFreeSpaceExW(dir.as_ptr(), &raw mut free, null_mut(), null_mut()) })?;
     Ok(free)

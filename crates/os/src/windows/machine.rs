@@ -83,7 +83,8 @@ fn judge(rules: &[String], program: &str) -> Barrier {
         let is_named = |network: &&str| rules.iter().filter(fits).any(|it| applies(it, network));
         ["domain", "private", "public"].into_iter().filter(is_named).collect::<Vec<_>>()
     };
-    let (mut allowed, blocked) = (networks("action=allow"), networks("action=block"));
+    let mut allowed = networks("action=allow");
+    let blocked = networks("action=block");
     allowed.retain(|network| !blocked.contains(network));
     Barrier::Firewall { allowed, blocked }
 }

@@ -38,7 +38,8 @@ pub fn new_folder(path: &Path) -> io::Result<()> {
     };
     new_folder(parent)?;
     // Only in this form can a path have more than 260 characters.
-    let (name, descriptor) = (wide(parent.canonicalize()?.join(name)), Descriptor::of_file(true)?);
+    let name = wide(parent.canonicalize()?.join(name));
+    let descriptor = Descriptor::of_file(true)?;
     // SAFETY: the name ends with a zero, and the descriptor outlives the call.
     match check(unsafe { CreateDirectoryW(name.as_ptr(), &descriptor.attributes()) }) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists && path.is_dir() => Ok(()),

@@ -65,11 +65,14 @@ unsafe fn text(account: PSID) -> io::Result<String> {
 
 /// Passes a fact about the account of this process to `read`.
 fn of_token<T>(fact: TOKEN_INFORMATION_CLASS, bytes: u32, read: fn(&[u64]) -> T) -> io::Result<T> {
-    let (mut token, mut words, mut len) = (null_mut(), vec![0_u64; bytes as usize], 0);
+    let mut token = null_mut();
+    let mut words = vec![0_u64; bytes as usize];
+    let mut len = 0;
     // SAFETY: the calls write only to the given variables, and at most `bytes` bytes to `words`.
     unsafe {
         check(OpenProcessToken(GetCurrentProcess(), TOKEN_QUERY, &raw mut token))?;
-        let (token, into) = (owned(token)?, words.as_mut_ptr().cast());
+        let token = owned(token)?;
+        let into = words.as_mut_ptr().cast();
         check(GetTokenInformation(token.as_raw_handle(), fact, into, bytes, &raw mut len))?;
     }
     Ok(read(&words))
@@ -115,7 +118,8 @@ impl Descriptor {
 
     /// Converts a text in the security descriptor definition language.
     fn parse(text: &str) -> io::Result<Descriptor> {
-        let (text, mut parsed) = (wide(text), null_mut());
+        let text = wide(text);
+        let mut parsed = null_mut();
         // SAFETY: the text ends with a zero, and the call writes only to `parsed`.
         check(unsafe {
             ConvertStringSecurityDescriptorToSecurityDescriptorW(
@@ -136,10 +140,12 @@ impl Descriptor {
 
     /// Replaces the access list of a file or folder that is open with the right to do so.
     pub(super) fn apply(&self, file: BorrowedHandle<'_>) -> io::Result<()> {
-        let (mut list, mut flags) = (null_mut(), [0; 2]);
+        let mut list = null_mut();
+        let mut flags = [0; 2];
         let [is_present, is_default] = &mut flags;
         let what = DACL_SECURITY_INFORMATION | PROTECTED_DACL_SECURITY_INFORMATION;
-        let (file, none) = (file.as_raw_handle(), null_mut());
+        let file = file.as_raw_handle();
+        let none = null_mut();
         // SAFETY: the list is a part of this descriptor.
         unsafe {
             check(GetSecurityDescriptorDacl(self.0.0, is_present, &raw mut list, is_default))?;
@@ -165,7 +171,9 @@ pub(super) struct Access {
 
 impl Access {
     pub(super) fn of(object: BorrowedHandle<'_>) -> io::Result<Access> {
-        let (mut owner, mut list, mut all) = (null_mut(), null_mut(), null_mut());
+        let mut owner = null_mut();
+        let mut list = null_mut();
+        let mut all = null_mut();
         let what = OWNER_SECURITY_INFORMATION | DACL_SECURITY_INFORMATION;
         // SAFETY: the owner and the list are parts of `all`, which lives to the end of the block.
         // Entries of the checked type have this structure.

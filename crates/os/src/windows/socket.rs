@@ -65,7 +65,8 @@ impl Listener {
 
 fn instance(name: &str, is_first: bool) -> io::Result<NamedPipeServer> {
     let descriptor = Descriptor::of_pipe()?;
-    let (mut options, mut attributes) = (ServerOptions::new(), descriptor.attributes());
+    let mut options = ServerOptions::new();
+    let mut attributes = descriptor.attributes();
     options.first_pipe_instance(is_first).reject_remote_clients(true);
     // Written bytes that do not fit into the pipe's buffer are lost if this process ends.
     options.out_buffer_size(1 << 20);
@@ -96,7 +97,8 @@ impl Connection {
     /// Connects to the [`Listener`] at `path`. Fails with [`ErrorKind::NotFound`] or
     /// [`ErrorKind::ConnectionRefused`] if there is none.
     pub async fn connect(path: &Path) -> io::Result<Connection> {
-        let (mut name, began) = (String::new(), Instant::now());
+        let mut name = String::new();
+        let began = Instant::now();
         let read = File::open(path)?.take(64).read_to_string(&mut name);
         let random = name.strip_prefix(PREFIX).filter(|_| read.is_ok());
         if !random.is_some_and(|random| random.bytes().all(|it| it.is_ascii_hexdigit())) {

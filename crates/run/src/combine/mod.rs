@@ -137,7 +137,8 @@ impl Combiner {
 /// Returns the number of rounds needed to combine a run's outputs. An unknown number of chunks
 /// counts as large.
 fn levels(chunks: Option<u32>) -> u8 {
-    let (mut levels, mut left) = (1, u64::from(chunks.unwrap_or(u32::MAX)).div_ceil(GROUP as u64));
+    let mut levels = 1;
+    let mut left = u64::from(chunks.unwrap_or(u32::MAX)).div_ceil(GROUP as u64);
     while left > FEW_OUTPUTS && levels < 2 {
         (levels, left) = (levels + 1, left.div_ceil(GROUP as u64));
     }

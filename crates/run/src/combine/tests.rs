@@ -58,7 +58,8 @@ fn job(home: &Home, mut draft: Draft, role: Role) -> (Arc<Manifest>, Arc<Inputs>
     let chunks = draft.chunks() as u32;
     let purpose = if role == Role::Combine { Purpose::Combine } else { Purpose::User };
     let job = Description { name: "test".into(), purpose, ..Description::default() };
-    let (pages, nonce) = (draft.pages().unwrap(), rand::random());
+    let pages = draft.pages().unwrap();
+    let nonce = rand::random();
     let manifest = job.manifest(BlobRef::of(b"program"), &[]).unwrap();
     let manifest = Manifest { chunks, pages, author: AuthorId(author.public()), nonce, ..manifest };
     let saved =
@@ -68,7 +69,8 @@ fn job(home: &Home, mut draft: Draft, role: Role) -> (Arc<Manifest>, Arc<Inputs>
 }
 
 fn give(outputs: &Outputs, chunk: u32, bytes: Vec<u8>, failed: bool) {
-    let (worker, bytes) = (NodeId([1; 32]), Blob::Memory(bytes.into()));
+    let worker = NodeId([1; 32]);
+    let bytes = Blob::Memory(bytes.into());
     let output =
         Output { chunk, worker, bytes, failed, cpu_micros: 0, cacheable: false, permit: None };
     outputs.take(&[output]).unwrap();

@@ -75,7 +75,8 @@ impl Exec {
     ) -> Result<Exec, Error> {
         let Choices { released: options, more } = &mut choices;
         let wrong = |message: &str, hint: &str| Err(Error::new(message, hint).wrong_use());
-        let (mut software, mut native) = (Software::default(), None);
+        let mut software = Software::default();
+        let mut native = None;
         options.env.extend(variables::of_shell(more, &reporter)?);
         if options.is_native {
             variables::resolve_relative_command(options, more);
@@ -134,7 +135,8 @@ impl Exec {
     /// Writes the files of the step to a draft in a home.
     fn job(&self, home: &Storage, stdin: &mut dyn Read) -> Result<(NewJob, bool), Error> {
         let not_stored = |error| not_stored(home.dir(), &error);
-        let (mut draft, mut data) = (home.draft().map_err(not_stored)?, Data::default());
+        let mut draft = home.draft().map_err(not_stored)?;
+        let mut data = Data::default();
         draft.hurry();
         let reporter = Reporter(Arc::new(OnlyNews(self.reporter.clone())));
         data.add_layers(self.software.pack(home.dir(), &reporter)?, &mut draft)?;
@@ -142,10 +144,10 @@ impl Exec {
         let has_read = push(stdin, &mut draft).map_err(|error| {
             Error::new(format!("cannot copy standard input: {error}"), "-n leaves it unread")
         })?;
-        let (more, is_checked) =
-            (&self.choices.more, self.description.options.are_results_checked());
-        let (is_unbounded, grows) =
-            (!more.limits_output && !is_checked, !more.limits_memory && !is_checked);
+        let more = &self.choices.more;
+        let is_checked = self.description.options.are_results_checked();
+        let is_unbounded = !more.limits_output && !is_checked;
+        let grows = !more.limits_memory && !is_checked;
         draft.set_demands(Demands {
             wrong_below: more.wrong_below,
             is_unbounded,
@@ -197,7 +199,8 @@ impl Exec {
             return if has_read { Err(gone()) } else { Ok(None) };
         };
         drop(reservation);
-        let (mut streams, mut waited) = (Streams::new(&self.reporter)?, 0);
+        let mut streams = Streams::new(&self.reporter)?;
+        let mut waited = 0;
         let end = loop {
             match running.next().await.ok_or_else(gone)? {
                 StepUpdate::News(StepNews::Printed(run, pieces)) => {
@@ -235,8 +238,8 @@ impl Exec {
                 Ok(Some(StepOutput { exec: self, status, output: Some((output, running)) }))
             }
             StepEnd::Failed(machine, note) => {
-                let (is_shown, error) =
-                    (streams.fail().map_err(plain)?, self.failure(machine, &note));
+                let is_shown = streams.fail().map_err(plain)?;
+                let error = self.failure(machine, &note);
                 let status = note
                     .exit_status()
                     .filter(|_| note.kind == FailureKind::Exit)
@@ -282,10 +285,12 @@ impl StepOutput<'_> {
         let newest = exec.listing.times().first().copied().unwrap_or(SystemTime::UNIX_EPOCH);
         let paths =
             written.files.iter().map(|(path, _)| path.as_str()).filter(|_| exec.returns_rest);
-        let (mut targets, folder) = (exec.targets.clone(), exec.listing.folder());
+        let mut targets = exec.targets.clone();
+        let folder = exec.listing.folder();
         for (inner, path) in outputs::rest(paths, &folder, &exec.targets) {
             if Path::new(path).symlink_metadata().is_ok() {
-                let (name, path) = (&exec.name, printable_line(path));
+                let name = &exec.name;
+                let path = printable_line(path);
                 let message =
                     format!("step {name} has written `{path}`, which is not replaced here");
                 exec.reporter

@@ -59,7 +59,8 @@ impl Target {
         let stage = fs::create_dir_all(folder)
             .and_then(|()| Builder::new().prefix(STAGE).tempdir_in(folder));
         let stage = stage.map_err(|error| refused(&self.path, &error))?;
-        let (writer, staged) = (ChunkFiles::default(), self.staged(&stage));
+        let writer = ChunkFiles::default();
+        let staged = self.staged(&stage);
         match files.iter().find(|(path, _)| *path == self.inner) {
             Some((_, file)) => {
                 writer.write(&staged, file).and_then(|()| writer.restore(&staged, entry, now))?;

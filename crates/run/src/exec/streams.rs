@@ -49,7 +49,8 @@ impl Write for Stream {
 
 impl Stream {
     fn new((to, is_terminal): (Writer, bool)) -> Stream {
-        let (filter, printed) = (is_terminal.then(TerminalFilter::default), blake3::Hasher::new());
+        let filter = is_terminal.then(TerminalFilter::default);
+        let printed = blake3::Hasher::new();
         Stream { to, filter, run: None, printed, has_gap: false }
     }
 

@@ -44,16 +44,17 @@ impl Course {
     /// Begins a run with its first job. `stream` is the unread rest of the input. The queue gives the
     /// jobs of the input to the reader of the outputs.
     pub fn new(jobs: Jobs, job: Opened, stream: Option<Stream>) -> (Course, SegmentQueue) {
-        let ((queue, segments), latest) = (queue::channel(Source::Input.room()), (job.id, 0));
-        let (is_streamed, bytes) = (stream.is_some(), stream.as_ref().map_or(0, |it| it.bytes));
-        let (trouble, remains) = (None, None);
+        let (queue, segments) = queue::channel(Source::Input.room());
+        let latest = (job.id, 0);
+        let is_streamed = stream.is_some();
+        let bytes = stream.as_ref().map_or(0, |it| it.bytes);
         let mut course = Course {
             jobs,
             stream,
             queue,
             latest,
-            trouble,
-            remains,
+            trouble: None,
+            remains: None,
             is_streamed,
             is_cut_short: false,
         };
@@ -105,7 +106,9 @@ impl Course {
             self.end_input(Error::new(message, "please report it"));
             return None;
         };
-        let (stream, chunks, bytes) = (self.stream.as_mut()?, draft.chunks(), draft.bytes());
+        let stream = self.stream.as_mut()?;
+        let chunks = draft.chunks();
+        let bytes = draft.bytes();
         let rule =
             if stream.template.options.resume { Continuing::Always } else { Continuing::Never };
         let work = (chunks > 0).then(|| stream.template.submission(draft, self.latest.1));
@@ -114,7 +117,8 @@ impl Course {
         trouble.into_iter().for_each(|trouble| self.end_input(trouble));
         self.order(&service.home());
         let job = service.open(work?, rule).await.map_err(|error| self.end_input(error)).ok()?;
-        let (id, name) = (job.id.to_string(), job.manifest.program_name());
+        let id = job.id.to_string();
+        let name = job.manifest.program_name();
         let fields = json!({ "job": id, "name": name, "chunks": chunks, "bytes": bytes });
         self.push(job, bytes);
         Some(fields)
@@ -221,8 +225,10 @@ impl Course {
         let ends = || self.steps().of(Source::Input).filter_map(|entry| entry.end.as_ref());
         let handed =
             ends().filter(|end| end.reason.is_none()).map(|end| end.handed).reduce(|one, two| {
-                let (one, two) = (one?, two?);
-                let (blobs, bytes) = (one.blobs + two.blobs, one.bytes + two.bytes);
+                let one = one?;
+                let two = two?;
+                let blobs = one.blobs + two.blobs;
+                let bytes = one.bytes + two.bytes;
                 Some(Handed { blobs, bytes, lonely: one.lonely + two.lonely, collected: None })
             });
         let mut total = sum(ends());
@@ -237,12 +243,13 @@ impl Course {
     /// Returns the progress of the run. `me` is this node.
     pub fn view(&self, me: NodeId) -> JobView {
         let steps = self.steps();
-        let (gone, combined) =
-            (&steps.gone(Source::Input).progress, &steps.gone(Source::Combine).progress);
+        let gone = &steps.gone(Source::Input).progress;
+        let combined = &steps.gone(Source::Combine).progress;
         let read = self.stream.as_ref().map(|stream| stream.source.bytes());
         let mut state = JobView { read, bound: steps.bound, ..JobView::default() };
         (state.sealed, state.failed, state.chunks) = (gone.sealed, gone.given_up, gone.chunks);
-        let (mut workers, mut combined) = (BTreeSet::new(), (combined.sealed, combined.chunks));
+        let mut workers = BTreeSet::new();
+        let mut combined = (combined.sealed, combined.chunks);
         for entry in steps.of(Source::Input).chain(steps.of(Source::Combine)) {
             let progress = entry.progress();
             let working = progress.live_peers(me).filter(|member| member.load.threads > 0);

@@ -155,13 +155,14 @@ pub struct Follower {
 impl Follower {
     /// Starts the task.
     pub fn spawn(followed: Followed, service: Service) -> Follower {
-        let (job, again) = (followed.job.id, followed.job.again);
+        let job = followed.job.id;
+        let again = followed.job.again;
         notices::report_distrusted(&followed.reporter, &followed.job);
         let kept =
             followed.keeps.then(|| (Segment::of(&followed.job), followed.job.progress.clone()));
         let (orders, mut ordered) = mpsc::channel(ORDERS);
-        let (chunks, sealed) =
-            (followed.job.manifest.chunks, followed.job.progress.borrow().sealed);
+        let chunks = followed.job.manifest.chunks;
+        let sealed = followed.job.progress.borrow().sealed;
         let view = watch::Sender::new(JobView { chunks, sealed, ..JobView::default() });
         let shown = view.clone();
         let follow = async move { follow(followed, service, &mut ordered, shown).await };
@@ -200,15 +201,19 @@ async fn follow(
     view: watch::Sender<JobView>,
 ) -> Ended {
     let Followed { job, reader, reporter, jobs, stream, divider, detaches, .. } = followed;
-    let (id, opened, me) = (job.id, Instant::now(), service.me());
+    let id = job.id;
+    let opened = Instant::now();
+    let me = service.me();
     let earlier = if job.again { view.borrow().sealed } else { 0 };
-    let (is_native, earlier_bound) = (job.manifest.is_native(), earlier_bound(&job.outputs));
+    let is_native = job.manifest.is_native();
+    let earlier_bound = earlier_bound(&job.outputs);
     let trusts_all = !job.manifest.options.are_results_checked();
     if let Some(node) = service.node().filter(|_| detaches) {
         node.will_detach(id).await;
     }
     let (course, queue) = Course::new(jobs, job, stream);
-    let (stop, (done, reading)) = (StopFlag::default(), oneshot::channel());
+    let stop = StopFlag::default();
+    let (done, reading) = oneshot::channel();
     let stopped = stop.clone();
     let thread = reader.map(|reader| {
         // The follower may have stopped.
@@ -241,9 +246,12 @@ async fn follow(
     }
     let result = state.run(orders, reading, &view).await;
     let State { course, divider, mut failures, notices, stop, is_out_of_time, .. } = state;
-    let (job_took, home) = (opened.elapsed(), service.home());
+    let job_took = opened.elapsed();
+    let home = service.home();
     stop.stop();
-    let (divided, mut end, (latest, _)) = (divider.take_divided(), course.total(), course.latest);
+    let divided = divider.take_divided();
+    let mut end = course.total();
+    let (latest, _) = course.latest;
     failures.extend(divided.failures);
     for worker in &divided.workers {
         end.progress.given_up = end.progress.given_up.saturating_sub(1);
@@ -256,9 +264,10 @@ async fn follow(
     let mut last = course.view(me);
     last.failed = last.failed.saturating_sub(divided.workers.len() as u32);
     view.send_replace(last.clone());
-    let (combined, bound) = (last.combined.unwrap_or_default().0, last.bound);
-    let (bottleneck, is_handed) =
-        (service.bottleneck(latest).await, detaches && course.has_ended());
+    let combined = last.combined.unwrap_or_default().0;
+    let bound = last.bound;
+    let bottleneck = service.bottleneck(latest).await;
+    let is_handed = detaches && course.has_ended();
     let is_left = followed.keeps || matches!(result, Err(Stop::Left(_) | Stop::Now(_)));
     let (kept, remains) = course.end(&home, is_left);
     let has_promised = is_out_of_time && followed.time_limit.is_some_and(|it| it.keeps_results);
@@ -464,7 +473,8 @@ impl State<'_> {
     }
 
     fn handle(&mut self, news: News) -> Result<(), Stop> {
-        let (me, has_ended) = (self.service.me(), self.course.has_ended());
+        let me = self.service.me();
+        let has_ended = self.course.has_ended();
         let failure = match news {
             News::NodeEnded => return Err(Stop::Left(outcome::node_ended(&self.course))),
             News::Notice(id, notice) => self.course.jobs.steps.entry(id).and_then(|entry| {

@@ -104,12 +104,15 @@ impl NoticeLog {
             }
             Notice::GivenUp { chunk, worker, note } => {
                 // The list at the end shows it to a person.
-                let (peer, message, hint) = (worker.to_string(), note.message, note.hint);
+                let peer = worker.to_string();
+                let message = note.message;
+                let hint = note.hint;
                 let fields = json!({ "peer": peer, "message": message, "hint": hint });
                 self.reporter.record("given-up", ChunkName::new(labels, chunk).add_to(fields));
             }
             Notice::Disagreement { chunk, workers } => {
-                let (all, chunk) = (self.names(&workers), ChunkName::new(labels, chunk).text());
+                let all = self.names(&workers);
+                let chunk = ChunkName::new(labels, chunk).text();
                 let message = format!("no two of {all} agree on the output of {chunk}");
                 let hint = "does the program depend on anything except its input? Otherwise run it \
                             again on other machines";

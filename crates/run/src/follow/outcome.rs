@@ -112,7 +112,8 @@ fn left(course: &Course, service: &Service) -> Error {
         let message = format!("stopped: {unread}");
         return Error::new(message, "what was read is done").of_kind(ErrorKind::Interrupted);
     };
-    let (sealed, chunks) = (total.progress.sealed, total.progress.chunks);
+    let sealed = total.progress.sealed;
+    let chunks = total.progress.chunks;
     let of = count(u64::from(chunks), "chunk");
     let attach = attach_commands(course);
     // Earlier jobs are deleted, so the output of `attach` neither replaces nor continues this one.

@@ -41,7 +41,8 @@ impl Stream {
     pub fn measure(&mut self, steps: &Steps<Job>) {
         let mut sample = Sample::default();
         for entry in steps.of(Source::Input) {
-            let (progress, bytes) = (entry.progress(), entry.job.bytes);
+            let progress = entry.progress();
+            let bytes = entry.job.bytes;
             sample.open +=
                 bytes - bytes * u64::from(progress.sealed) / u64::from(progress.chunks.max(1));
             sample.chunks += u64::from(progress.chunks - progress.sealed.min(progress.chunks));

@@ -72,7 +72,8 @@ impl Summary {
 
     /// Formats the summary of a run as a few lines of text. The failed chunks are listed elsewhere.
     pub fn text(&self, end: &End, me: NodeId, took: Duration) -> String {
-        let (chunks, failed) = (end.progress.chunks, end.progress.given_up);
+        let chunks = end.progress.chunks;
+        let failed = end.progress.given_up;
         let chunks = match count(chunks.into(), "chunk") {
             all if failed == 0 => all,
             all => format!("{} of {all} done", chunks.saturating_sub(failed)),

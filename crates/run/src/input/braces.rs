@@ -65,7 +65,8 @@ pub fn script(options: &RunOptions) -> Option<Script> {
         let is_shell = SHELLS.contains(&name.as_str());
         let other = || INTERPRETERS.iter().find(|(known, _)| known == name).map(|it| it.1);
         let letter = if is_shell { 'c' } else { other()? };
-        let (mut has_option, mut before) = (false, "");
+        let mut has_option = false;
+        let mut before = "";
         for (at, word) in options.args.iter().enumerate().skip(first) {
             match word.strip_prefix('-') {
                 Some(letters) => {
@@ -183,7 +184,8 @@ fn check_lone(
     reporter: &Reporter,
 ) -> Result<(), Error> {
     let Some(found) = LONE.captures(arg) else { return Ok(()) };
-    let (word, is_escaped) = (found.get(3).map(|word| word.as_str()), !found[2].is_empty());
+    let word = found.get(3).map(|word| word.as_str());
+    let is_escaped = !found[2].is_empty();
     let braces = word.or(found.get(4).map(|number| number.as_str())).unwrap_or_default();
     match word {
         Some(_) if is_escaped => *arg = arg.replacen('\\', "", 1),
@@ -218,8 +220,8 @@ mod tests {
 
     #[test]
     fn only_the_script_of_a_shell_is_protected() {
-        let (script, safe) =
-            ("${1}_${#} ${1%.} ${HOME} ${} {1}", r"$\{1}_$\{#} $\{1%.} ${HOME} ${} {1}");
+        let script = "${1}_${#} ${1%.} ${HOME} ${} {1}";
+        let safe = r"$\{1}_$\{#} $\{1%.} ${HOME} ${} {1}";
         for start in [
             &["sh", "-c"][..],
             &["/bin/bash", "-euo", "pipefail", "-c"],

@@ -142,7 +142,8 @@ impl Chunker {
         for end in ends {
             let upto = (end - self.begin) as usize;
             let offset = self.heading.len() as u64 + self.begin + taken as u64;
-            let (heading, records) = (&self.heading[..], &self.rest[taken..upto]);
+            let heading = &self.heading[..];
+            let records = &self.rest[taken..upto];
             let pushed = match heading {
                 [] => draft.push_text(records, self.file, offset),
                 _ => draft.push_headed(&[heading, records].concat(), self.file, offset),

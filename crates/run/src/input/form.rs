@@ -76,7 +76,8 @@ impl TextOptions {
     ) -> Result<Form, Error> {
         let start = if self.examines() { telling_start(text) } else { text.read(0, SAMPLE_BYTES) };
         let start = start.map_err(|error| unreadable(name, &error))?;
-        let (shown, mut doubts) = (shown(name), Vec::new());
+        let shown = shown(name);
+        let mut doubts = Vec::new();
         if self.records.is_none()
             && !matches!(self.format, Some(Format::Lines | Format::Raw))
             && let Some(form) = no_text(&shown, &start, is_whole.then_some(text.len()))?

@@ -152,7 +152,8 @@ pub fn file_names(
 ) -> Result<Vec<OsString>, Error> {
     let hint = "--files-from takes a file with one name per line, or `-` for standard input";
     let list = List::read(file, hint, options, reporter)?;
-    let (shown, mut names) = (&list.name, Vec::new());
+    let shown = &list.name;
+    let mut names = Vec::new();
     if options.null && list.entries().any(|(_, name)| name.len() > MAX_PATH_BYTES) {
         let message = format!("{shown} has a name of more than {MAX_PATH_BYTES} bytes");
         return Err(Error::new(message, "without --null, each line is a name").wrong_use());

@@ -120,9 +120,11 @@ impl Names {
     }
 
     fn replace(&self, text: &str, is_shell: bool, has_several_rows: bool) -> Result<String, Error> {
-        let (mut replaced, mut end) = (String::new(), 0);
+        let mut replaced = String::new();
+        let mut end = 0;
         for found in braces_in(text, is_shell) {
-            let (whole, braces) = (found.get_match(), &found[0][found[1].len()..]);
+            let whole = found.get_match();
+            let braces = &found[0][found[1].len()..];
             let is_number = found[3].parse().is_ok_and(|it: usize| it <= self.columns.len());
             let part = found.get(4).map_or("", |part| part.as_str());
             let meanings = [(&found[2], ""), (&found[3], part)];

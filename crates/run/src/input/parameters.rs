@@ -21,13 +21,15 @@ use crate::options::RunOptions;
 /// Returns an error if a list cannot be read, or if values do not fit the arguments.
 pub fn read(options: &mut RunOptions, reporter: &Reporter) -> Result<Parameters, Error> {
     let wrong = |error| split_failed(&error).wrong_use();
-    let (input, mut names) = (&options.input, Names::used_in(options));
+    let input = &options.input;
+    let mut names = Names::used_in(options);
     let per_chunk = input.values_per_chunk.map_or(1, NonZeroU64::get);
     let mut parameters = Parameters::new(per_chunk);
     let words = input.values.iter().flatten().map(|word| word.as_encoded_bytes());
     let lists = split::parameter_lists(words).map_err(wrong)?;
     // Number of rows in the list before, and the first line that it has left out.
-    let (mut before, mut skipped) = (0, None);
+    let mut before = 0;
+    let mut skipped = None;
     for (nth, split::List { source, is_linked }) in lists.iter().enumerate() {
         let list = match source {
             Source::Values(values) => List::typed(nth + 1, values, input, reporter),
@@ -43,7 +45,8 @@ pub fn read(options: &mut RunOptions, reporter: &Reporter) -> Result<Parameters,
                 return Err(Error::new(format!("{place} is empty"), hint).wrong_use());
             }
             if rows != before {
-                let (name, rows) = (&list.name, count(rows as u64, "value"));
+                let name = &list.name;
+                let rows = count(rows as u64, "value");
                 let message = format!("{name} has {rows}, and is linked to a list with {before}");
                 list.warn(message, "the rest of the longer list is left out");
             }
@@ -72,7 +75,8 @@ fn check(parameters: &Parameters, args: &[String]) -> Result<(), Error> {
     let inputs = parameters.inputs().map_err(|error| split_failed(&error).wrong_use())?;
     for (chunk, input) in (0..).zip(inputs) {
         if input.len() > bounds::VALUES_BYTES {
-            let (len, most) = (input.len(), bounds::VALUES_BYTES);
+            let len = input.len();
+            let most = bounds::VALUES_BYTES;
             let message =
                 format!("the values of a chunk have {len} bytes, and at most {most} are allowed");
             let hint = "put long values into files, and use --per-file";

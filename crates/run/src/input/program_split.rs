@@ -31,9 +31,12 @@ impl InputCutter<'_> {
         inputs: &[OsString],
         range: Option<Range<u64>>,
     ) -> Result<SizeChoice, Error> {
-        let (program, spec) = (self.trial.program.compiled_first()?, &self.trial.spec);
-        let (stop, read_error) = (StopFlag::default(), Arc::new(Mutex::new(None)));
-        let (stopping, noted) = (stop.clone(), Arc::clone(&read_error));
+        let program = self.trial.program.compiled_first()?;
+        let spec = &self.trial.spec;
+        let stop = StopFlag::default();
+        let read_error = Arc::new(Mutex::new(None));
+        let stopping = stop.clone();
+        let noted = Arc::clone(&read_error);
         let pieces = pieces(range, inputs).map_while(move |piece| {
             let fail = |error| {
                 *noted.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
@@ -76,7 +79,8 @@ impl InputCutter<'_> {
         let not_stored = |error| not_stored(self.home.dir(), &error);
         let (number, file) = self.draft.scratch().map_err(not_stored)?;
         let mut frames = FrameReader::new(MAX_CHUNK_BYTES);
-        let (mut short, mut end) = (Vec::new(), 0);
+        let mut short = Vec::new();
+        let mut end = 0;
         for piece in printed {
             let mut piece = &piece[..];
             while let Some(part) = frames.next(&mut piece).map_err(|e| split_failed(&e))? {
@@ -91,7 +95,8 @@ impl InputCutter<'_> {
                 file.write_all_at(bytes, end).map_err(not_stored)?;
                 end += bytes.len() as u64;
                 if is_last {
-                    let (file, offset) = (Arc::clone(&file), end - len);
+                    let file = Arc::clone(&file);
+                    let offset = end - len;
                     let name = Blob::File { file, offset, len }.name().map_err(not_stored)?;
                     self.draft.push_blob(name, number, offset).map_err(not_stored)?;
                 }
@@ -117,7 +122,8 @@ fn pieces(
         [] => vec![OsString::from("-")],
         names => names.to_vec(),
     };
-    let (mut following, mut current) = (names.into_iter(), None::<OpenInput>);
+    let mut following = names.into_iter();
+    let mut current = None::<OpenInput>;
     let mut read = move || {
         let mut piece = vec![0; PIECE_BYTES];
         loop {

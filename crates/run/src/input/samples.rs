@@ -25,7 +25,8 @@ pub fn sample(text: &Blob, layout: &Layout, at: u64, len: u64) -> io::Result<Opt
     let Some(heading) = heading.filter(|heading| at.max(*heading) < text.len()) else {
         return Ok(None);
     };
-    let (body, records) = (text.part(heading, u64::MAX), &layout.records);
+    let body = text.part(heading, u64::MAX);
+    let records = &layout.records;
     let at = at.saturating_sub(heading);
     let begin = match records {
         _ if at == 0 => Some(0),
@@ -37,7 +38,8 @@ pub fn sample(text: &Blob, layout: &Layout, at: u64, len: u64) -> io::Result<Opt
     // Behind the last record of a text there is none.
     let begin = begin.filter(|begin| *begin < body.len()).unwrap_or(0);
     let Some(end) = end(&body, records, begin, len)? else { return Ok(None) };
-    let (mut piece, total) = (Vec::new(), (heading + end - begin) as usize);
+    let mut piece = Vec::new();
+    let total = (heading + end - begin) as usize;
     reserve_transient(&mut piece, total);
     piece.resize(total, 0);
     let (first, rest) = piece.split_at_mut(heading as usize);

@@ -98,7 +98,8 @@ pub fn read_beginning(
     let (number, file) = draft.scratch().map_err(|error| not_stored(home, &error))?;
     let mut part = FirstPart { input, number, file, len: 0, began: None, trouble: None };
     let mut piece = vec![0; PIECE_BYTES];
-    let (mut patience, mut examined) = (FIRST_TIME, 0);
+    let mut patience = FIRST_TIME;
+    let mut examined = 0;
     while part.len < MAX_FIRST_BYTES {
         let timeout = part.began.map(|began| patience.saturating_sub(began.elapsed()));
         if timeout == Some(Duration::ZERO) {
@@ -155,14 +156,16 @@ impl FirstPart {
         let FirstPart { input, number, file, len, began, trouble } = self;
         let quotes = Quotes::new(layout, reporter);
         let mut chunker = Chunker::new(input.name(), number, layout, block, quotes);
-        let (mut piece, mut at) = (vec![0; PIECE_BYTES], 0);
+        let mut piece = vec![0; PIECE_BYTES];
+        let mut at = 0;
         while at < len {
             let n = file.read_at(&mut piece, at).map_err(|error| not_stored(home, &error))?;
             chunker.push(&piece[..n], home, draft)?;
             at += n as u64;
         }
         let shared = Arc::new(Shared { read: AtomicU64::new(len), ..Shared::default() });
-        let (layout, home) = (layout.clone(), home.to_owned());
+        let layout = layout.clone();
+        let home = home.to_owned();
         let mut reader = Reader {
             input,
             layout,

@@ -81,7 +81,8 @@ fn separator(list: &List<'_>) -> Result<u8, Error> {
     match table::separators(&list.text)[..] {
         [] => Ok(if list.format == Some(Format::Tsv) { b'\t' } else { b',' }),
         [one, other, ..] if one.separator != b'\t' => {
-            let (one, other) = (one.separator as char, other.separator as char);
+            let one = one.separator as char;
+            let other = other.separator as char;
             let message =
                 format!("{}: both `{one}` and `{other}` could separate the cells", list.name);
             let escape = if other == '|' { "\\" } else { "" };
@@ -138,7 +139,9 @@ impl Reader<'_> {
         self.warn_of_heading(body, heading);
         let width = self.width(body, heading)?;
         self.warn_of_separator(&first);
-        let (mut table, mut gap, mut last) = (Rows::default(), None, None);
+        let mut table = Rows::default();
+        let mut gap = None;
+        let mut last = None;
         let mut skipped = None;
         for row in rows(list, self.separator) {
             let mut row = row?;
@@ -155,7 +158,8 @@ impl Reader<'_> {
             table.push(&row.cells);
             last = Some(row);
             if table.count() as u64 > self.needs.max_rows {
-                let (name, most) = (&list.name, self.needs.max_rows);
+                let name = &list.name;
+                let most = self.needs.max_rows;
                 let message = format!(
                     "{name} has more than {most} values, but a job has at most {MAX_CHUNKS} chunks"
                 );
@@ -196,7 +200,8 @@ impl Reader<'_> {
     /// Finds the heading: the row with the names that the run uses, or else the first row that is
     /// no title. A row is left out only if the rows below it show that it is a title.
     fn find_heading<'a>(&mut self, first: &'a [Row]) -> Result<&'a Row, Error> {
-        let (list, used) = (self.list, &self.needs.names.used);
+        let list = self.list;
+        let used = &self.needs.names.used;
         let known =
             |at: &usize| first[*at].cells.iter().filter(|it| used.contains(&text(it))).count();
         let named =
@@ -204,7 +209,8 @@ impl Reader<'_> {
         let at = named.unwrap_or_else(|| table::title_rows(first));
         let found = &first[at];
         if at > 0 && named.is_none() && !begins_with_names(&first[at..]) {
-            let (title, line) = (first[0].line, found.line);
+            let title = first[0].line;
+            let line = found.line;
             let hint = format!(
                 "--header {title} takes it for the heading, and --header {line} line {line}; for a \
                  table of one column, add --colsep ';'"
@@ -290,7 +296,8 @@ impl Reader<'_> {
 
     /// Checks that a row has the width of the table, and removes empty cells beyond it.
     fn fit(&mut self, row: &mut Row, width: usize, has_heading: bool) -> Result<(), Error> {
-        let (is_strict, cells) = (has_heading || self.separator.is_some(), row.cells.len());
+        let is_strict = has_heading || self.separator.is_some();
+        let cells = row.cells.len();
         if cells == width || (is_strict && cells > width && row.filled() <= width) {
             row.cells.truncate(width);
             return Ok(());
@@ -321,7 +328,8 @@ impl Reader<'_> {
 
     /// Checks the cells of a row.
     fn check(&mut self, row: &Row, heading: Option<&Row>) -> Result<(), Error> {
-        let (list, line) = (self.list, row.line);
+        let list = self.list;
+        let line = row.line;
         self.check_encoding(row, self.needs.names.are_texts)?;
         if row.cells.len() > 1 && row.cells.iter().any(|cell| cell.contains(&b'\t')) {
             let hint = "TABs separate the values of a chunk: replace it by a space";
@@ -341,7 +349,8 @@ impl Reader<'_> {
 
     /// Warns of what a row that is not read as CSV keeps, perhaps against the user's intention.
     fn warn_of_plain(&mut self, row: &Row) {
-        let (list, line) = (self.list, row.line);
+        let list = self.list;
+        let line = row.line;
         let has = |test: fn(&[u8]) -> bool| row.cells.iter().any(|cell| test(cell));
         let is_csv_file = list.format == Some(Format::Csv);
         if (self.is_table || is_csv_file) && has(|cell| cell.starts_with(b"\"")) {

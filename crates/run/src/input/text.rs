@@ -136,7 +136,8 @@ impl InputCutter<'_> {
         block: Option<Block>,
     ) -> Result<Cut, Error> {
         let total = texts.iter().map(|text| text.len).sum();
-        let (trial, draft) = (self.trial, &mut *self.draft);
+        let trial = self.trial;
+        let draft = &mut *self.draft;
         let input = InputSize::text(total, trial.spec.limits.memory_bytes);
         // A pipe cannot be read again, and the lines of a compressed file are not in it.
         let is_plain = |text: &&Text<'_>| text.name != "-" && text.form.packing.is_none();
@@ -148,9 +149,11 @@ impl InputCutter<'_> {
             trial.size(query, input, |at, len| sample_of(texts, draft, at, len))
         })?;
         let mut piece = vec![0; PIECE_BYTES];
-        let (block, mut warned) = (size.block_or(block), BTreeSet::new());
+        let block = size.block_or(block);
+        let mut warned = BTreeSet::new();
         for text in texts {
-            let (layout, before) = (&text.form.layout, self.draft.chunks());
+            let layout = &text.form.layout;
+            let before = self.draft.chunks();
             let quotes = Quotes::new(layout, self.reporter);
             let chunker = Chunker::new(text.name, text.number, layout, block, quotes);
             self.cut_text(text, chunker, &mut piece)?;

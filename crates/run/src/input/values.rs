@@ -169,7 +169,8 @@ impl InputCutter<'_> {
             None => {
                 let total = range.end - range.start;
                 let key = String::from("range");
-                let (method, unit) = ("by range", "integers");
+                let method = "by range";
+                let unit = "integers";
                 let query = SizeQuery { method, key, unit, total, file: None };
                 self.trial.size(query, InputSize::range(total), |at, len| {
                     let piece = range.start + at..range.start + at + len;

@@ -165,7 +165,8 @@ impl Arrivals {
         if stderr.is_empty() {
             return;
         }
-        let (number, tag) = (labels.number(chunk), labels.tag(chunk));
+        let number = labels.number(chunk);
+        let tag = labels.tag(chunk);
         let tag = String::from_utf8_lossy(&tag);
         for line in stderr.lines() {
             let fields = json!({ "chunk": number, "input": tag, "line": line });

@@ -75,8 +75,8 @@ impl Copier {
         live: Option<&Mutex<Live>>,
     ) -> Result<(), OutputError> {
         for part in self.divider.outputs(segment, chunk, Some(sealed.clone())) {
-            let (part, mut live) =
-                (part.map_err(|Lost| OutputError::JobEnded)?, live.map(Locking::locked));
+            let part = part.map_err(|Lost| OutputError::JobEnded)?;
+            let mut live = live.map(Locking::locked);
             self.copy_part(segment, chunk, &part, live.as_deref_mut())?;
             // On a terminal, an incomplete line would hide the progress bar.
             if live.is_some() || !self.to.is_terminal() {

@@ -40,7 +40,8 @@ pub fn check_folder(folder: &Path) -> Result<(), Error> {
 /// # Errors
 /// Returns an error if something else has this path, or if a name in the path is too long.
 pub fn check_place(path: &Path) -> Result<(), Error> {
-    let (shown, most) = (path.display(), bounds::NAME_BYTES);
+    let shown = path.display();
+    let most = bounds::NAME_BYTES;
     if path.iter().any(|name| name.len() > most) {
         let message = format!("a name in {shown} has more than {most} bytes");
         return Err(Error::new(message, "{#} stands for the number of the chunk, which is short"));
@@ -90,7 +91,8 @@ impl ChunkFiles {
                 let replaced = labels.replace_in_path(chunk, path.as_str());
                 replaced.map_err(|error| OutputError::Failed(Error::new(&error, error.hint())))
             };
-            let (path, destination) = (replace(path)?, replace(destination)?);
+            let path = replace(path)?;
+            let destination = replace(destination)?;
             // A value can end with a slash, but the name of a file cannot.
             let destination: PathBuf = self.base.join(destination).components().collect();
             let inside = archive_path(&path);
@@ -357,7 +359,8 @@ fn has_content(path: &Path, bytes: &Blob) -> Result<bool, OutputError> {
     if !file.metadata().is_ok_and(|metadata| metadata.len() == bytes.len()) {
         return Ok(false);
     }
-    let (mut at, mut found) = (0, Vec::new());
+    let mut at = 0;
+    let mut found = Vec::new();
     while at < bytes.len() {
         let piece = bytes.read(at, PIECE).map_err(|e| unreadable(&e))?;
         found.resize(piece.len(), 0);

@@ -76,7 +76,8 @@ impl Folder {
         chunk: u32,
         sealed: &SealedOutput,
     ) -> Result<(), OutputError> {
-        let (label, files) = (self.labels.of(segment).short_name(chunk), &self.files);
+        let label = self.labels.of(segment).short_name(chunk);
+        let files = &self.files;
         let names = result_names(segment.number(chunk), label.as_deref());
         let paths = names.map(|name| self.dir.join(name));
         for path in &paths {
@@ -102,8 +103,8 @@ impl Folder {
             }
             return files.remove(output).and_then(|()| files.remove(&stderr));
         }
-        let (printed, written) =
-            (sealed.printed().map_err(|e| unreadable(&e))?, sealed.written_tree());
+        let printed = sealed.printed().map_err(|e| unreadable(&e))?;
+        let written = sealed.written_tree();
         if has_files {
             // An earlier job without output files may have left a file with the name of the folder.
             files.remove(&plain)?;

@@ -81,7 +81,9 @@ impl JobLog {
         continued: Option<u32>,
         reporter: &Reporter,
     ) -> io::Result<JobLog> {
-        let (mut known, mut kept, mut end) = (HashSet::new(), Vec::new(), 0);
+        let mut known = HashSet::new();
+        let mut kept = Vec::new();
+        let mut end = 0;
         let is_file = !is_dash(path) && path.is_file();
         if is_file && appends {
             end = read(path, |_, line| known.extend(continued.map(|_| identity(line))))?;
@@ -118,8 +120,8 @@ impl JobLog {
     ) -> Result<(), OutputError> {
         let parts =
             segment.outputs.standing_for(chunk, sealed.clone()).map_err(|it| unreadable(&it))?;
-        let (times, len) =
-            (segment.outputs.runs().times(chunk), parts.iter().map(|it| it.bytes.len()).sum());
+        let times = segment.outputs.runs().times(chunk);
+        let len = parts.iter().map(|it| it.bytes.len()).sum();
         let result = parts[0].failure().map_or(Ok(len), Err);
         self.write(segment, &Run { chunk, worker: sealed.worker, times, result }, labels)
     }
@@ -179,7 +181,8 @@ fn failed(error: io::Error) -> OutputError {
 
 /// True if the last line of a file has no end.
 fn ends_within_line(path: &Path) -> io::Result<bool> {
-    let (file, mut last) = (File::open(path)?, [b'\n']);
+    let file = File::open(path)?;
+    let mut last = [b'\n'];
     file.read_at(&mut last, file.metadata()?.len().saturating_sub(1))?;
     Ok(last != [b'\n'])
 }
@@ -190,7 +193,9 @@ fn ends_within_line(path: &Path) -> io::Result<bool> {
 /// # Errors
 /// Returns an error if the file is no log.
 fn read(path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::Result<u64> {
-    let (mut reader, mut line, mut end) = (BufReader::new(File::open(path)?), Vec::new(), 0);
+    let mut reader = BufReader::new(File::open(path)?);
+    let mut line = Vec::new();
+    let mut end = 0;
     let other = || io::Error::new(ErrorKind::InvalidData, "the file is no log of a job");
     while (&mut reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut line)? > 0
         && line.ends_with(b"\n")
@@ -251,14 +256,17 @@ fn line(segment: &Segment, run: &Run, label: &ChunkLabel) -> String {
     };
     let cpu = run.times.and_then(|times| times.cpu);
     let begun = run.times.map(|times| times.arrived.saturating_sub(cpu.unwrap_or_default()));
-    let (begun, took) = (seconds(begun, 3), seconds(cpu, 6));
+    let begun = seconds(begun, 3);
+    let took = seconds(cpu, 6);
     let sent = label.bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
     let (received, (exit, signal)) = match &run.result {
         Ok(bytes) => (*bytes, (0, 0)),
         Err(note) => (0, status(note)),
     };
-    let (seq, host) = (u64::from(segment.number(run.chunk)) + 1, peer_label(&run.worker));
-    let (name, input) = (printable_line(segment.manifest.name.as_str()), input_column(label));
+    let seq = u64::from(segment.number(run.chunk)) + 1;
+    let host = peer_label(&run.worker);
+    let name = printable_line(segment.manifest.name.as_str());
+    let input = input_column(label);
     format!(
         "{seq}\t{host}\t{begun}\t{took}\t{sent}\t{received}\t{exit}\t{signal}\t{name} {input}\n"
     )
@@ -278,7 +286,8 @@ mod tests {
     fn a_log_keeps_the_complete_lines_that_the_job_does_not_write_again() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
-        let (one, four) = (row(1), row(4));
+        let one = row(1);
+        let four = row(4);
         let opened = |before: &str, appends, continued| {
             fs::write(&path, before).unwrap();
             assert!(JobLog::open(&path, appends, continued, &Reporter::default()).is_ok());

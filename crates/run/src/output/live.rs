@@ -151,11 +151,9 @@ impl Live {
             .into_iter()
             .filter(|it| current.only.is_none_or(|me| it.run.worker == me))
         {
-            let (run, number, tag) = (
-                excerpt.run,
-                current.labels.number(excerpt.run.chunk),
-                current.labels.tag(excerpt.run.chunk),
-            );
+            let run = excerpt.run;
+            let number = current.labels.number(excerpt.run.chunk);
+            let tag = current.labels.tag(excerpt.run.chunk);
             let input = String::from_utf8_lossy(&tag);
             for (_, line) in
                 self.lines.add(&excerpt, false).into_iter().filter(|(stream, _)| *stream == STDERR)

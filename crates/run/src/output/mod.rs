@@ -117,15 +117,15 @@ impl Destination {
         if options.is_printed() {
             Sink::stdout(reporter)?;
         }
-        let (options, files) = (options.clone(), ChunkFiles::default());
-        let (reporter, divider) = (reporter.clone(), Divider::default());
+        let options = options.clone();
+        let reporter = reporter.clone();
         Ok(Destination {
             reporter,
             options,
             has_out_files: false,
-            files,
+            files: ChunkFiles::default(),
             continued: None,
-            divider,
+            divider: Divider::default(),
             logs: None,
             is_live: false,
         })
@@ -240,7 +240,8 @@ pub fn check_destination(options: &OutputOptions, continues_log: bool) -> Result
         return Err(Error::new("the log and the output would both be printed", hint).wrong_use());
     }
     // The folder of the results is created before the log.
-    let (full, results) = (full_path(log), options.folder.as_deref().map(full_path));
+    let full = full_path(log);
+    let results = options.folder.as_deref().map(full_path);
     let is_new = |dir: &Path| !dir.exists() && results.is_some_and(|it| it.starts_with(dir));
     if is_dash(log) || full.parent().is_some_and(is_new) {
         return Ok(());
@@ -277,8 +278,9 @@ pub fn write_outputs(
     fold: Option<Folding>,
     stop: &StopFlag,
 ) -> Result<(), OutputError> {
-    let (options, reporter, divider) =
-        (to.options.clone(), to.reporter.clone(), to.divider.clone());
+    let options = to.options.clone();
+    let reporter = to.reporter.clone();
+    let divider = to.divider.clone();
     let remarks = to.files.remarks.clone();
     let logs = to.logs.clone().filter(|_| to.is_live);
     let (target, arrivals) = to.open()?;

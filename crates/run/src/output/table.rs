@@ -37,7 +37,8 @@ impl Table {
         heading: &[u8],
         output: &[u8],
     ) -> Result<(), OutputError> {
-        let (values, number) = (self.values(labels, chunk)?, labels.number(chunk));
+        let values = self.values(labels, chunk)?;
+        let number = labels.number(chunk);
         let wrong = |reason: String| {
             let hint = "with --out-csv, the program prints rows with the same number of cells, \
                         separated by commas or TABs; --tag marks lines of any text with the values";
@@ -64,7 +65,8 @@ impl Table {
                 None => self.begin(&mut to, separator, numbered("result", cells))?,
             };
             if cells != width {
-                let (line, cells) = (row.line, count(cells as u64, "cell"));
+                let line = row.line;
+                let cells = count(cells as u64, "cell");
                 return Err(wrong(format!("line {line}: it has {cells}, and not {width}")));
             }
             write(&mut to, &values, &row.cells)?;

@@ -97,7 +97,8 @@ impl Item {
 pub fn places(content: &[u8], prefixes: &[String]) -> Vec<u32> {
     let is_in_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-+".contains(byte);
     let begins = |at: usize, len: usize| {
-        let (before, after) = (&content[at.saturating_sub(16)..at], content.get(at + len));
+        let before = &content[at.saturating_sub(16)..at];
+        let after = content.get(at + len);
         let word = before
             .rsplit(|byte| !is_in_name(byte) && !b"/})".contains(byte))
             .next()

@@ -294,14 +294,15 @@ fn walk(
     let entries = fs::read_dir(folder).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let entries = entries.map_err(|error| unreadable(folder.as_os_str(), &error))?;
     let of_entry = |entry: &fs::DirEntry| {
-        let (file, is_folder) = (entry.path(), entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        let file = entry.path();
+        let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
         if is_left_out(&file) {
             return Ok(Vec::new());
         } else if is_folder {
             return walk(&file, sent, is_left_out);
         }
-        let (path, is_link) =
-            (inside(&file)?, entry.file_type().is_ok_and(|kind| kind.is_symlink()));
+        let path = inside(&file)?;
+        let is_link = entry.file_type().is_ok_and(|kind| kind.is_symlink());
         let Some(target) = is_link.then(|| fs::read_link(&file).ok()).flatten() else {
             return Ok(Vec::from_iter(Item::file(path, &file)));
         };

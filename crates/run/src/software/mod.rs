@@ -72,7 +72,8 @@ impl Software {
             options.program = options.program.file_name().unwrap_or_default().into();
         }
         for word in &more.with {
-            let (path, is_name) = (Path::new(word), !word.contains('/'));
+            let path = Path::new(word);
+            let is_name = !word.contains('/');
             let command = if is_name {
                 in_path_of(&options.env, word).or_else(|| in_path(word))
             } else {
@@ -243,8 +244,8 @@ impl Software {
             let new = record.lacking(&mut items)?;
             let [bytes, new_bytes] =
                 [items.iter().map(|it| it.len).sum(), new.iter().map(|it| it.len).sum::<u64>()];
-            let (path, files) =
-                (source.path().display().to_string(), count(items.len() as u64, "file"));
+            let path = source.path().display().to_string();
+            let files = count(items.len() as u64, "file");
             let changed = if new.is_empty() || new.len() >= items.len() {
                 String::new()
             } else {

@@ -218,7 +218,8 @@ impl Record {
         if !new.is_empty() {
             let most =
                 LAYER_BYTES.max(new.iter().map(|item| item.len).sum::<u64>() / LAYERS as u64);
-            let (mut files, mut bytes) = (0, 0);
+            let mut files = 0;
+            let mut bytes = 0;
             let groups = new.chunk_by(|item, _| {
                 (files, bytes) = if files + 1 < LAYER_FILES && bytes + item.len < most {
                     (files + 1, bytes + item.len)
@@ -279,8 +280,9 @@ impl Record {
             .map_err(|path| bad_name(&path))?;
         let draft = NamedTempFile::with_prefix_in("layer-", folder).map_err(not_written)?;
         let _held = SoftwareCache::hold(draft.path()).map_err(not_written)?;
-        let (mut to, mut index, mut all) =
-            (BufWriter::with_capacity(1 << 20, draft.as_file()), Vec::new(), Vec::new());
+        let mut to = BufWriter::with_capacity(1 << 20, draft.as_file());
+        let mut index = Vec::new();
+        let mut all = Vec::new();
         let mut add = |path: &str, len| {
             path.to_owned()
                 .try_into()

@@ -88,15 +88,25 @@ impl Jobs {
     pub fn new(service: &Service, reporter: Reporter) -> (Jobs, Step) {
         let (requests, mut requested) = mpsc::channel(REQUESTS);
         let events = stream::poll_fn(move |it| requested.poll_recv(it)).map(Event::Request);
-        let (service, events) = (service.clone(), stream::select_all([events.boxed()]));
+        let service = service.clone();
+        let events = stream::select_all([events.boxed()]);
         let step = Step {
             service: service.clone(),
             source: Source::Pushed,
             requests,
             runtime: Handle::current(),
         };
-        let (steps, asking) = (Steps::default(), Vec::new());
-        (Jobs { steps, service, reporter, events, asking, reported_unchecked: false }, step)
+        (
+            Jobs {
+                steps: Steps::default(),
+                service,
+                reporter,
+                events,
+                asking: Vec::new(),
+                reported_unchecked: false,
+            },
+            step,
+        )
     }
 
     /// Starts a run that consists of pushed jobs alone. Its task ends when the entrance is dropped, and
@@ -121,11 +131,13 @@ impl Jobs {
         mut opened: Opened,
         is_transient: bool,
     ) -> Option<&mut Job> {
-        let (id, span) = (opened.id, debug_span!("step", ?source, job = %opened.id.short()));
+        let id = opened.id;
+        let span = debug_span!("step", ?source, job = %opened.id.short());
         debug!(parent: &span, "job added");
         let mut notices = std::mem::replace(&mut opened.notices, mpsc::channel(1).1);
         let mut ended = Some(std::mem::replace(&mut opened.ended, oneshot::channel().1));
-        let (mut end, mut progress) = (None, opened.progress.clone());
+        let mut end = None;
+        let mut progress = opened.progress.clone();
         let unchecked = async move { progress.wait_for(has_unchecked).await.is_ok() };
         let mut unchecked = unchecked.boxed().fuse();
         let events = stream::poll_fn(move |context| {
@@ -206,7 +218,8 @@ impl Jobs {
                 if has_unchecked(&end.progress) {
                     self.report_unchecked();
                 }
-                let (bounds, job) = ((own, self.steps.bound), &mut self.steps.entry(id)?.job);
+                let bounds = (own, self.steps.bound);
+                let job = &mut self.steps.entry(id)?.job;
                 let end = JobEnd { end: *end, fatal: job.fatal.take(), bounds };
                 // The holder may have gone.
                 job.ended.take().map(|to| to.send(end).ok());

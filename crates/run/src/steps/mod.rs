@@ -151,8 +151,17 @@ impl<J> Steps<J> {
         // The outputs of a deleted job can still be read.
         let is_held = matches!(source, Source::Input | Source::Pushed);
         let hold = if is_held { Hold::Held } else { Hold::Released };
-        let (end, order, caught, doubted) = (None, Order::Run, Vec::new(), Vec::new());
-        self.jobs.push(Entry { id, source, is_transient, end, job, hold, order, caught, doubted });
+        self.jobs.push(Entry {
+            id,
+            source,
+            is_transient,
+            end: None,
+            job,
+            hold,
+            order: Order::Run,
+            caught: Vec::new(),
+            doubted: Vec::new(),
+        });
     }
 
     /// Notes that the reader of a job needs it no longer.
@@ -290,7 +299,8 @@ impl<J> Steps<J> {
 
 /// Adds up the chunk counts and the network traffic of ended jobs.
 pub fn sum<'a>(ends: impl IntoIterator<Item = &'a End>) -> End {
-    let (mut all, mut traffic) = (Progress::default(), Traffic::default());
+    let mut all = Progress::default();
+    let mut traffic = Traffic::default();
     for End { progress: one, traffic: more, .. } in ends {
         all.sealed = all.sealed.saturating_add(one.sealed);
         all.chunks = all.chunks.saturating_add(one.chunks);

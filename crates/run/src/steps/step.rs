@@ -73,8 +73,9 @@ impl Step {
         // A run that has ended drops the request.
         let _ = self.requests.send(Request::Ask(self.source, to)).await;
         let Ok(place) = answer.await else { return Ok(None) };
-        let (job, (ended, end), (release, released)) =
-            (open.await?, oneshot::channel(), oneshot::channel());
+        let job = open.await?;
+        let (ended, end) = oneshot::channel();
+        let (release, released) = oneshot::channel();
         let held = Held {
             id: job.id,
             segment: Segment::of(&job),

@@ -136,7 +136,8 @@ pub async fn exchange<T: DeserializeOwned>(
     home: &Path,
     request: &impl Serialize,
 ) -> io::Result<(T, Connection)> {
-    let (mut node, mut line) = (connect(home, request).await?, String::new());
+    let mut node = connect(home, request).await?;
+    let mut line = String::new();
     if (&mut node).take(RESPONSE_BYTES).read_line(&mut line).await? == 0 {
         return Err(io::Error::new(ErrorKind::UnexpectedEof, "the node is leaving"));
     }

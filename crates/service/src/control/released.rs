@@ -78,7 +78,8 @@ impl Requests {
 pub fn listen(home: &Path) -> io::Result<Requests> {
     let (sender, calls) = mpsc::channel(WAITING_REQUESTS);
     let server = Server::start(home, move |line, mut connection| {
-        let (sender, (reply, response)) = (sender.clone(), oneshot::channel());
+        let sender = sender.clone();
+        let (reply, response) = oneshot::channel();
         async move {
             let response = match Line::parse(&line) {
                 Line::Request(request) => {

@@ -37,7 +37,8 @@ impl Server {
         home: &Path,
         answer: impl Fn(String, Connection) -> F + Clone + Send + 'static,
     ) -> io::Result<Server> {
-        let (path, (open, mut closing)) = (home.join(SOCKET), watch::channel(()));
+        let path = home.join(SOCKET);
+        let (open, mut closing) = watch::channel(());
         let mut listener = Listener::bind(&path)?;
         let serve = async move {
             let mut connections = JoinSet::new();
@@ -52,12 +53,14 @@ impl Server {
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
                 };
-                let (answer, mut closing) = (answer.clone(), closing.clone());
+                let answer = answer.clone();
+                let mut closing = closing.clone();
                 let request = async move {
                     if stream.user()? == User::Other {
                         return Ok(());
                     }
-                    let (mut connection, mut line) = (BufReader::new(stream), String::new());
+                    let mut connection = BufReader::new(stream);
+                    let mut line = String::new();
                     let mut first = (&mut connection).take(REQUEST_BYTES);
                     tokio::select! {
                         _ = closing.changed() => return Ok(()),

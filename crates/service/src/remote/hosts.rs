@@ -67,9 +67,12 @@ impl Hosts {
         }
         let sessions = Arc::new(Sessions::new(net.clone(), ssh, reporter.clone()));
         let states = watch::Sender::new(vec![State::Starting(None); logins.len()]);
-        let (mut tasks, pause) = (JoinSet::new(), first_pause(logins.len()));
+        let mut tasks = JoinSet::new();
+        let pause = first_pause(logins.len());
         for (at, login) in logins.iter().cloned().enumerate() {
-            let (sessions, states, reporter) = (sessions.clone(), states.clone(), reporter.clone());
+            let sessions = sessions.clone();
+            let states = states.clone();
+            let reporter = reporter.clone();
             tasks.spawn(async move {
                 let set = |state| states.send_modify(|all| all[at] = state);
                 keep(&sessions, &login, pause, &reporter, set).await;

@@ -306,7 +306,8 @@ impl Streams {
     async fn wait_for(&mut self, wanted: &str) -> io::Result<Option<String>> {
         let search = async {
             loop {
-                let (mut line, mut from) = (Vec::new(), (&mut self.from).take(TEXT_BYTES as u64));
+                let mut line = Vec::new();
+                let mut from = (&mut self.from).take(TEXT_BYTES as u64);
                 if from.read_until(b'\n', &mut line).await? == 0 {
                     return Err(io::Error::other(ENDED));
                 }
@@ -333,7 +334,8 @@ fn copy_name(command: Option<&Path>) -> String {
 
 /// Reads the messages of ssh and of the host, and returns the last ones as one line.
 async fn last_words(mut messages: ChildStderr) -> String {
-    let (mut last, mut bytes) = (Vec::new(), [0; TEXT_BYTES]);
+    let mut last = Vec::new();
+    let mut bytes = [0; TEXT_BYTES];
     while let Ok(len @ 1..) = messages.read(&mut bytes).await {
         last.extend_from_slice(&bytes[..len]);
         last.drain(..last.len().saturating_sub(TEXT_BYTES));

@@ -48,7 +48,8 @@ impl NewBlob {
     /// Appends bytes. After an error, the same ones may be appended again. Those of this node's user
     /// have no limit.
     pub fn add(&mut self, bytes: &Blob) -> io::Result<()> {
-        let (mut file, Space { cache, payer }) = (self.file.as_file(), &*self.space);
+        let mut file = self.file.as_file();
+        let Space { cache, payer } = &*self.space;
         let len = self.len + bytes.len();
         match payer {
             Some(_) => cache.reserve(*payer, len.saturating_sub(self.reserved), &self.space)?,
@@ -73,7 +74,8 @@ impl NewBlob {
 
     /// Puts an output into the cache. Also returns the names of the files in it that have at least `least` bytes.
     pub fn adopt_output(self, least: u64) -> io::Result<(Arc<CachedBlob>, Vec<BlobRef>)> {
-        let (blob, cache) = (self.blob()?, Arc::clone(&self.space.cache));
+        let blob = self.blob()?;
+        let cache = Arc::clone(&self.space.cache);
         let files = Written::of(&blob).unwrap_or_default().files.into_iter().map(|(_, file)| file);
         let printed = sealed_output::printed(&blob).ok().filter(|it| it.len() < blob.len());
         let cached = self.adopt()?;
@@ -93,7 +95,8 @@ impl NewBlob {
 
     /// Puts the blob into the cache.
     fn adopt(self) -> io::Result<Arc<CachedBlob>> {
-        let (blob, Space { cache, payer }) = (self.blob()?, &*self.space);
+        let blob = self.blob()?;
+        let Space { cache, payer } = &*self.space;
         let tree = NamedTempFile::with_prefix_in(UNFINISHED, &cache.dir)?;
         let name = PartialBlob::write_tree(&blob, tree.reopen()?)?;
         let mut state = cache.state.locked();

@@ -27,7 +27,9 @@ fn stored(outputs: &Outputs) -> Vec<BlobRef> {
 fn an_output_goes_on_arriving_after_a_restart_and_is_stored_where_it_is() {
     let dir = tempfile::tempdir().unwrap();
     let home = Home::open(&dir.path().join("home")).unwrap();
-    let (job, one, other) = (saved(&home, dir.path()).0, heavy(1), heavy(2));
+    let job = saved(&home, dir.path()).0;
+    let one = heavy(1);
+    let other = heavy(2);
     let outputs = job.outputs().unwrap();
     arrive(&outputs, &one, &[0, 3]);
     outputs.take(&[output(0, 1, b"between")]).unwrap();
@@ -88,7 +90,8 @@ fn outputs_that_never_arrive_cannot_push_others_beyond_the_largest_file() {
 fn pieces_never_overwrite_a_stored_output_and_giving_up_never_harms_one() {
     let dir = tempfile::tempdir().unwrap();
     let home = Home::open(&dir.path().join("home")).unwrap();
-    let (job, one) = (saved(&home, dir.path()).0, heavy(1));
+    let job = saved(&home, dir.path()).0;
+    let one = heavy(1);
     // A release knows no places, and appends its output where one has begun to arrive.
     let release = job.outputs().unwrap();
     arrive(&job.outputs().unwrap(), &one, &[1]);

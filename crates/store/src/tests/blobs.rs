@@ -72,7 +72,8 @@ fn an_abandoned_blob_takes_no_disk_space() {
         Blob::File { file, offset, .. } => (file, offset),
         Blob::Memory(_) => panic!("the blob is in memory"),
     };
-    let (first, second) = (Bytes::from(vec![1; 10_000]), Bytes::from(vec![2; 10_000]));
+    let first = Bytes::from(vec![1; 10_000]);
+    let second = Bytes::from(vec![2; 10_000]);
     let before = blobs.put(&first).unwrap();
     for _ in 0..3 {
         let mut writer = blobs.begin_write(None, 40 << 20).unwrap();
@@ -80,7 +81,8 @@ fn an_abandoned_blob_takes_no_disk_space() {
         blobs.abandon(&writer);
     }
     let after = blobs.put(&second).unwrap();
-    let ((_, at), (segment, next)) = (file(&before), file(&after));
+    let (_, at) = file(&before);
+    let (segment, next) = file(&after);
     assert_eq!(next, at + 10_000);
     assert!(segment.metadata().unwrap().blocks() * 512 < 1 << 20);
     assert_eq!(blobs.find(&before.id).unwrap().read(0, 10_000).unwrap(), first);
@@ -260,7 +262,8 @@ fn blobs_that_arrive_at_the_same_time_keep_to_their_authors_shares() {
 #[test]
 fn a_blob_is_whole_if_an_equal_one_is_forgotten_while_it_is_stored() {
     let dir = tempfile::tempdir().unwrap();
-    let (blobs, bytes) = (limited(dir.path(), 1 << 30), [7; 4_096]);
+    let blobs = limited(dir.path(), 1 << 30);
+    let bytes = [7; 4_096];
     let store_and_forget = || {
         for _ in 0..5_000 {
             let mut writer = blobs.begin_write(None, bytes.len() as u64).unwrap();

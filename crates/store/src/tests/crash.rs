@@ -210,7 +210,8 @@ fn collect(outputs: &Arc<Outputs>) -> Vec<u32> {
 /// returns the number of writes without a loss of power.
 fn run(writes: Option<u32>, seed: u64) -> u32 {
     let power = Arc::new(Mutex::new(Power { left: writes, used: 0 }));
-    let (db, outputs) = (Image::new(&power, Vec::new()), Image::new(&power, Vec::new()));
+    let db = Image::new(&power, Vec::new());
+    let outputs = Image::new(&power, Vec::new());
     let mut safe = Vec::new();
     let begun =
         Database::builder().create_with_backend(db.clone()).map_err(Into::into).and_then(Store::of);
@@ -226,8 +227,8 @@ fn run(writes: Option<u32>, seed: u64) -> u32 {
 
     let mut rng = SmallRng::seed_from_u64(seed);
     let power = Arc::new(Mutex::new(Power { left: None, used: 0 }));
-    let (db, outputs) =
-        (Image::new(&power, left(&db, &mut rng)), Image::new(&power, left(&outputs, &mut rng)));
+    let db = Image::new(&power, left(&db, &mut rng));
+    let outputs = Image::new(&power, left(&outputs, &mut rng));
     let (opened, file) = open(&db, &outputs);
     let opened = Arc::new(
         opened.unwrap_or_else(|error| panic!("after {writes:?} writes, seed {seed}: {error}")),
@@ -274,11 +275,9 @@ fn power_may_be_lost_at_any_write() {
 /// number of writes without a loss of power.
 fn take(writes: Option<u32>, seed: u64) -> u32 {
     let power = Arc::new(Mutex::new(Power { left: None, used: 0 }));
-    let (db, outputs, ours) = (
-        Image::new(&power, Vec::new()),
-        Image::new(&power, Vec::new()),
-        Image::new(&power, Vec::new()),
-    );
+    let db = Image::new(&power, Vec::new());
+    let outputs = Image::new(&power, Vec::new());
+    let ours = Image::new(&power, Vec::new());
     let store = Database::builder()
         .create_with_backend(db.clone())
         .map_err(Into::into)
@@ -307,8 +306,8 @@ fn take(writes: Option<u32>, seed: u64) -> u32 {
 
     let mut rng = SmallRng::seed_from_u64(seed);
     let power = Arc::new(Mutex::new(Power { left: None, used: 0 }));
-    let (db, ours) =
-        (Image::new(&power, db.crashed(&mut rng)), Image::new(&power, ours.crashed(&mut rng)));
+    let db = Image::new(&power, db.crashed(&mut rng));
+    let ours = Image::new(&power, ours.crashed(&mut rng));
     let file = Arc::new(tempfile::tempfile().unwrap());
     file.write_all_at(&ours.0.lock().unwrap().now, 0).unwrap();
     let store = Database::builder()
@@ -348,7 +347,8 @@ fn power_may_be_lost_while_the_database_is_migrated() {
         (db, keys)
     };
     let (db, keys): (_, Result<Vec<_>, _>) = migrate(old.clone(), None);
-    let (keys, writes) = (keys.unwrap(), db.1.lock().unwrap().used);
+    let keys = keys.unwrap();
+    let writes = db.1.lock().unwrap().used;
     assert!(keys.len() == 2 && keys.iter().all(Option::is_some) && writes > 10, "{writes} writes");
     for at in 0..=writes {
         let (db, _) = migrate(old.clone(), Some(at));

@@ -96,7 +96,8 @@ fn chunk_sizes_are_remembered_per_work_and_the_oldest_are_removed_first() {
 #[test]
 fn the_numbers_of_messages_increase_with_each_start_of_a_node() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, backup) = (dir.path().join("store.redb"), dir.path().join("backup"));
+    let path = dir.path().join("store.redb");
+    let backup = dir.path().join("backup");
     let start = |day: u64| {
         let now = Duration::from_secs(day * 24 * 3_600);
         Store::open(&path).unwrap().next_incarnation(now).unwrap()

@@ -73,7 +73,8 @@ fn results_count_as_runs_only_for_the_engine_that_made_them() {
 fn a_log_that_is_cut_or_changed_anywhere_gives_only_intact_results() {
     let home = tempfile::tempdir().unwrap();
     let (results, dir) = keep_results(&home);
-    let (path, mut counts) = (dir.join("0.log"), Vec::new());
+    let path = dir.join("0.log");
+    let mut counts = Vec::new();
     let log = fs::read(&path).unwrap();
     for at in 0..log.len() {
         fs::write(&path, &log[..at]).unwrap();
@@ -95,8 +96,10 @@ fn a_log_that_is_cut_or_changed_anywhere_gives_only_intact_results() {
 fn a_damaged_job_is_deleted_and_one_of_another_version_is_left_alone() {
     let home = tempfile::tempdir().unwrap();
     let (_, dir) = keep_results(&home);
-    let (cache, header) = (cache(&home, DISK_BYTES), dir.join("job"));
-    let (mut bytes, foreign) = (fs::read(&header).unwrap(), home.path().join("kept/my-notes"));
+    let cache = cache(&home, DISK_BYTES);
+    let header = dir.join("job");
+    let mut bytes = fs::read(&header).unwrap();
+    let foreign = home.path().join("kept/my-notes");
     fs::create_dir(&foreign).unwrap();
     fs::write(&header, checked_file::frame(2, b"of the future")).unwrap();
     assert!(KeptJob::all(home.path(), &cache).is_empty() && dir.join("0.log").exists());

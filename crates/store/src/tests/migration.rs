@@ -30,7 +30,8 @@ fn outputs(dir: &Path) -> BTreeMap<JobId, Vec<Vec<u8>>> {
     let outcomes = home.store().outcomes().unwrap();
     let ended = outcomes.iter().filter_map(|outcome| SavedJob::ended(&home, outcome.job));
     let of_job = |job: SavedJob| {
-        let (id, (_, _, outputs)) = (job.id(), job.read().unwrap());
+        let id = job.id();
+        let (_, _, outputs) = job.read().unwrap();
         let read = |chunk| outputs.get(chunk).unwrap().bytes.read(0, 1 << 20).unwrap().to_vec();
         (id, outputs.sealed().iter().map(read).collect())
     };

@@ -185,7 +185,8 @@ fn a_job_of_another_version_is_kept_for_that_version() {
     let path = dir.path().join("home");
     let home = Home::open(&path).unwrap();
     let (job, _) = saved(&home, dir.path());
-    let (folder, mut row) = (home.job_dir(job.id()), job.row().clone());
+    let folder = home.job_dir(job.id());
+    let mut row = job.row().clone();
     row.manifest.body.version -= 1;
     home.store().put_job(job.id(), &row, None).unwrap();
     drop((job, home));

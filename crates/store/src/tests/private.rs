@@ -19,7 +19,8 @@ fn mode(path: &Path) -> u32 {
 /// files and folders.
 #[track_caller]
 fn assert_private(folder: &Path) -> usize {
-    let (mut left, mut count) = (vec![folder.to_owned()], 0);
+    let mut left = vec![folder.to_owned()];
+    let mut count = 0;
     while let Some(path) = left.pop() {
         assert_eq!(mode(&path) & 0o077, 0, "{} has mode {:o}", path.display(), mode(&path));
         if path.is_dir() {

@@ -242,7 +242,8 @@ fn a_job_that_differs_visibly_to_its_chunks_reuses_nothing() {
     let kept_at = |place| Manifest { out_files: file("/a", place), ..plain.clone() };
     assert_eq!(key(&kept_at(None), ENGINE), key(&kept_at(Some("b")), ENGINE));
     // Values of different fields give different keys.
-    let (mut one, mut two) = (plain.clone(), plain.clone());
+    let mut one = plain.clone();
+    let mut two = plain.clone();
     (one.argv, two.argv) = (vec![text("ab")], vec![text("a"), text("b")]);
     assert_ne!(key(&one, ENGINE), key(&two, ENGINE));
     (one.data, two.data) = (data("a", b"x"), data("b", b"x"));
@@ -297,7 +298,8 @@ fn outputs_with_more_votes_serve_a_job_that_needs_fewer() {
 fn outputs_of_a_banned_worker_are_not_reused_until_it_is_forgiven() {
     let setup = Setup::new();
     setup.run(setup.plain(), 0..CHUNKS);
-    let (liar, banned_ms) = (NodeId([3; 32]), Some(1));
+    let liar = NodeId([3; 32]);
+    let banned_ms = Some(1);
     let repute = Reputation { banned_ms, ..Reputation::default() };
     setup.home.store().record_peers(&[(liar, repute)]).unwrap();
     let job = setup.plain();
@@ -345,7 +347,8 @@ fn corrupt_and_missing_outputs_are_not_reused() {
     for spoil in 0..4 {
         let setup = Setup::new();
         setup.run(setup.plain(), 0..CHUNKS);
-        let (outputs, pages) = (setup.files("outputs").remove(0), setup.files("pages").remove(0));
+        let outputs = setup.files("outputs").remove(0);
+        let pages = setup.files("pages").remove(0);
         let mut bytes = std::fs::read(&outputs).unwrap();
         match spoil {
             0 => {
@@ -450,7 +453,8 @@ fn outputs_of_a_job_whose_data_changed_meanwhile_are_not_kept() {
         let key = CacheKey::of(&manifest, ENGINE);
         let row = JobRow::new(Signed::sign(manifest, &author));
         let job = draft.save(&setup.home, row, "program", Some(key)).unwrap();
-        let (id, before) = (job.id(), setup.files("outputs").len());
+        let id = job.id();
+        let before = setup.files("outputs").len();
         keep_all(&Arc::new(job.outputs().unwrap()), 0..1, |_| true);
         match written {
             "before" => {}

@@ -41,7 +41,8 @@ fn split(part: &str, prefix: &str, ranges: usize) -> Done {
 fn merge(range: &str, pieces: &[String]) -> Done {
     let open = |piece| File::open(piece).map(|file| BufReader::new(file).lines());
     let mut pieces: Vec<_> = pieces.iter().map(open).collect::<Result<_, _>>()?;
-    let (mut to, mut heads) = (BufWriter::new(File::create(range)?), BinaryHeap::new());
+    let mut to = BufWriter::new(File::create(range)?);
+    let mut heads = BinaryHeap::new();
     for (at, piece) in pieces.iter_mut().enumerate() {
         heads.extend(piece.next().transpose()?.map(|row| Reverse((row, at))));
     }
@@ -54,11 +55,13 @@ fn merge(range: &str, pieces: &[String]) -> Done {
 
 /// Writes the number and the sum of the rows of each key in a sorted range.
 fn group(range: &str, groups: &str) -> Done {
-    let (mut to, mut open) = (BufWriter::new(File::create(groups)?), None::<(String, u64, u64)>);
+    let mut to = BufWriter::new(File::create(groups)?);
+    let mut open = None::<(String, u64, u64)>;
     for row in BufReader::new(File::open(range)?).lines() {
         let row = row?;
         let mut cells = row.split('\t');
-        let (key, number) = (cells.next().unwrap_or_default(), cells.next().unwrap_or_default());
+        let key = cells.next().unwrap_or_default();
+        let number = cells.next().unwrap_or_default();
         if let Some((key, rows, sum)) = open.take_if(|(other, ..)| other != key) {
             writeln!(to, "{key}\t{rows}\t{sum}")?;
         }

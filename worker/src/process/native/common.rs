@@ -46,7 +46,8 @@ impl CommonCopy {
     /// Copies the data files of a job into the folder for native programs.
     pub(super) fn new(scratch: &Path, data: &[DataFile]) -> io::Result<(CommonCopy, Common)> {
         let outer = temporary_folder(scratch, PROCESS_FOLDER)?;
-        let (lock, folder) = (File::open(outer.path())?, outer.path().join("data"));
+        let lock = File::open(outer.path())?;
+        let folder = outer.path().join("data");
         try_lock(&lock)?;
         fs::create_dir(&folder)?;
         let mut copy = Scratch::new(folder.clone(), None)?;

@@ -43,10 +43,8 @@ fn listed(root: &Path) -> Vec<Gpu> {
     let amd = |folder: PathBuf| {
         let read = |name| fs::read_to_string(folder.join("device").join(name)).ok();
         let name = folder.file_name()?.to_str().filter(|name| name.starts_with("renderD"))?;
-        let (id, files) = (
-            read("unique_id").map(|id| format!("GPU-{}", id.trim())),
-            vec![device("dri").join(name), device("kfd")],
-        );
+        let id = read("unique_id").map(|id| format!("GPU-{}", id.trim()));
+        let files = vec![device("dri").join(name), device("kfd")];
         (read("vendor")?.trim() == AMD).then_some(Gpu { id, is_nvidia: false, files })
     };
     let found: Vec<_> =

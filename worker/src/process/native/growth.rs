@@ -21,7 +21,8 @@ impl Folders {
     /// Returns the folders, unless the program ends with each chunk.
     pub(super) fn of(commands: &Commands) -> io::Result<Option<Folders>> {
         let (FileId { disk, number }, _) = identify(&commands.tree)?;
-        let (tree, temporary) = (commands.tree.clone().into(), commands.temporary.clone().into());
+        let tree = commands.tree.clone().into();
+        let temporary = commands.temporary.clone().into();
         let serves = commands.native.origin == Origin::Environment;
         Ok(serves.then_some(Folders { tree, identity: (disk, number), temporary }))
     }
@@ -37,15 +38,17 @@ pub(in crate::process) struct Environment {
 impl Environment {
     /// Opens the environment of a process that was started with the file `order`.
     pub(in crate::process) fn open(folders: &Folders, order: &File) -> Option<Environment> {
-        let (tree, order) = (File::open(&folders.tree).ok()?, Order::read(order).ok()?);
-        let ((id, _), lacking) =
-            (identify_open(&tree).ok()?, Path::new(&folders.temporary).join(LACKING));
+        let tree = File::open(&folders.tree).ok()?;
+        let order = Order::read(order).ok()?;
+        let (id, _) = identify_open(&tree).ok()?;
+        let lacking = Path::new(&folders.temporary).join(LACKING);
         ((id.disk, id.number) == folders.identity).then_some(Environment { order, tree, lacking })
     }
 
     /// Adds the layers of another order. Returns `None` if that needs a new process.
     pub(in crate::process) fn grown(self, order: &File) -> Option<Environment> {
-        let (old, order) = (&self.order, Order::read(order).ok()?);
+        let old = &self.order;
+        let order = Order::read(order).ok()?;
         let is_alike = (&old.native, &old.software, &old.host)
             == (&order.native, &order.software, &order.host);
         let more = order

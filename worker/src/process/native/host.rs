@@ -79,7 +79,8 @@ impl Allowance {
             };
             paths.iter().map(real).collect::<Result<Vec<_>, _>>()
         };
-        let (read, write) = (real("allow-read", &self.read)?, real("allow-write", &self.write)?);
+        let read = real("allow-read", &self.read)?;
+        let write = real("allow-write", &self.write)?;
         Ok(Allowance { read, write, ..self.clone() })
     }
 
@@ -230,7 +231,8 @@ impl Host {
                 true => Support::NONE,
                 false => Support { landlock: protection.landlock.min(landlock), ..protection },
             };
-            let (disk_bytes, kept) = (terms.disk_bytes, terms.kept.clone());
+            let disk_bytes = terms.disk_bytes;
+            let kept = terms.kept.clone();
             let gpus = allowance.gpus.as_deref().map(gpus::find).unwrap_or_default();
             Ok(Place {
                 scratch,

@@ -47,7 +47,8 @@ fn unpack_one(layer: &Layer, layers: &Path, folder: &Path) -> io::Result<()> {
     { names }
         .try_for_each(|name| check_names([name].into_iter()).map(drop))
         .map_err(|_| malformed())?;
-    let (draft, mut at) = (temporary_folder(layers, "draft")?, 0);
+    let draft = temporary_folder(layers, "draft")?;
+    let mut at = 0;
     for (number, entry) in index.0.iter().enumerate() {
         write_file(&draft.path().join(number.to_string()), &pieces(layer, at, entry.len), true, 0)?;
         at += entry.len;
@@ -94,7 +95,8 @@ pub(super) fn unpack(
     most: u64,
     is_own: bool,
 ) -> io::Result<Vec<PathBuf>> {
-    let (layers, bytes) = (scratch.join(LAYERS), wanted.iter().map(len_of).sum::<u64>());
+    let layers = scratch.join(LAYERS);
+    let bytes = wanted.iter().map(len_of).sum::<u64>();
     if bytes > most && !is_own {
         return Err(io::Error::other(format!("it has {bytes} bytes, and --disk allows {most}")));
     }
@@ -201,8 +203,8 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         let first = layer(&[("bin/tool", "a long first file"), ("empty/", ""), ("top", "one")]);
         let layers = [first, layer(&[("top", "two"), ("bin/other", "")])];
-        let (folders, tree) =
-            (unpack(scratch.path(), &layers, 999, false).unwrap(), scratch.path().join("tree"));
+        let folders = unpack(scratch.path(), &layers, 999, false).unwrap();
+        let tree = scratch.path().join("tree");
         link(&folders, &tree).unwrap();
         let read = |name| fs::read_to_string(tree.join(name)).unwrap();
         assert_eq!(["bin/tool", "top", "bin/other"].map(read), ["a long first file", "one", ""]);

@@ -106,7 +106,8 @@ fn removed(scratch: &Scratch, folder: &str) -> Option<String> {
 
 /// Returns the links and the empty folders that the program has made.
 fn links_and_empty_folders(scratch: &Scratch) -> Vec<PathBuf> {
-    let (mut found, mut left) = (Vec::new(), vec![PathBuf::new()]);
+    let mut found = Vec::new();
+    let mut left = vec![PathBuf::new()];
     while let Some(folder) = left.pop() {
         let mut entries =
             fs::read_dir(scratch.folder.join(&folder)).into_iter().flatten().flatten().peekable();

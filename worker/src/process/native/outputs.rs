@@ -30,7 +30,8 @@ type Others = BTreeMap<String, Kind<()>>;
 /// Also returns their tree, if the job has one. Returns a message for people if a file is missing or
 /// cannot be kept.
 pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Option<Tree>), String> {
-    let (mut files, mut others) = (Files::new(), Others::new());
+    let mut files = Files::new();
+    let mut others = Others::new();
     for path in &job.out_files {
         let plain = archive_path(path);
         if path.ends_with('/') || job.has_trees && scratch.folder.join(&plain).is_dir() {
@@ -142,7 +143,8 @@ fn add_written(
 ) -> Result<(), String> {
     let is_collected = root.ends_with('/');
     let root = &archive_path(root);
-    let (mut left, mut seen) = (vec![PathBuf::from(root)], 0);
+    let mut left = vec![PathBuf::from(root)];
+    let mut seen = 0;
     let name = |path: &Path| {
         path.to_str().map(str::to_owned).ok_or_else(|| bad_name(&path.to_string_lossy()))
     };
@@ -168,7 +170,8 @@ fn add_written(
             }
             let whole = scratch.folder.join(&path);
             let inner = || {
-                let (inside, target) = (path.strip_prefix(root).ok()?, fs::read_link(&whole).ok()?);
+                let inside = path.strip_prefix(root).ok()?;
+                let target = fs::read_link(&whole).ok()?;
                 let is_kept =
                     |it: &&str| inside.to_str().is_some_and(|inside| is_inner(inside, it));
                 // Behind a link that was followed, the steps up would lead elsewhere.

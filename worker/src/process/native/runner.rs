@@ -79,7 +79,8 @@ pub(in crate::process) fn run(nice: u8, memory_bytes: u64) -> Result<(), Broken>
     frame::write(&*runner.node, &folders.map_or(Message::Ready, Message::Serving))
         .map_err(words)?;
     // The job's number and description, and the number of the job whose data files are there.
-    let (mut jobs, mut filled) = (std::collections::HashMap::new(), None);
+    let mut jobs = std::collections::HashMap::new();
+    let mut filled = None;
     while let Some(request) = next_request(&mut requests)? {
         match request {
             Request::Job { job, spec, .. } => {
@@ -142,8 +143,9 @@ impl Runner {
         };
         system::keep(&rules.folder, support)?;
         let confined = Confined::new(&rules, support).map_err(io::Error::other)?;
-        let (scratch, temporary, node) =
-            (Scratch::new(rules.work, found)?, rules.temporary, Arc::new(to_parent()?));
+        let scratch = Scratch::new(rules.work, found)?;
+        let temporary = rules.temporary;
+        let node = Arc::new(to_parent()?);
         Ok(Runner {
             commands: Commands { user: user_name(&host), native, host, tree, software, temporary },
             confined,
@@ -169,8 +171,8 @@ impl Runner {
         if result.is_err() {
             system::end_descendants();
         }
-        let ((mut pieces, is_first), files) =
-            (self.logs.0.finish(result.is_ok()), std::mem::take(&mut self.logs.1));
+        let (mut pieces, is_first) = self.logs.0.finish(result.is_ok());
+        let files = std::mem::take(&mut self.logs.1);
         let files = (FIRST_FILE..).zip(files).filter(|_| result.is_err());
         pieces.0.extend(
             files.filter_map(|(stream, path)| outputs::end_of(&self.scratch, &path, stream)),
@@ -200,7 +202,9 @@ impl Runner {
 
     /// Runs a chunk, and reports its result.
     fn answer(&mut self, job: &ProgramSpec, chunk: &Chunk) -> io::Result<()> {
-        let (ticket, at, began) = (chunk.ticket, Instant::now(), watch::cpu());
+        let ticket = chunk.ticket;
+        let at = Instant::now();
+        let began = watch::cpu();
         let result = match self.attempt(job, chunk)? {
             Some(result) => result,
             None => {
@@ -236,7 +240,8 @@ impl Runner {
         // The same file in the tree has its attributes.
         let file = file.filter(|file| given.iter().all(|other| other.path != *file));
         given.extend(file.map(|file| Given::file(file, chunk.input.clone())));
-        let (node, ticket) = (Arc::clone(&self.node), chunk.ticket);
+        let node = Arc::clone(&self.node);
+        let ticket = chunk.ticket;
         // The chunk's last report meets the same error.
         let say = move |report| drop(frame::write(&*node, &Message::Reports(vec![report])));
         let files = job.data.files().iter().map(|data| data.len);
@@ -285,15 +290,17 @@ impl Runner {
         let pass = say.clone();
         let drain = Box::new(move |at, bytes| pass(Report::Part { ticket, at, bytes }));
         let own = self.commands.temporary.parent().unwrap_or(&self.commands.temporary);
-        let (limits, memory_bytes, disk) =
-            (job.limits, self.memory_bytes, (own, self.commands.host.disk_bytes));
+        let limits = job.limits;
+        let memory_bytes = self.memory_bytes;
+        let disk = (own, self.commands.host.disk_bytes);
         let stdout = Collector::new(limits.output_bytes, Some(drain));
         let mut streams = Streams {
             stdout,
             stderr: Tail::default(),
             errors: chunk.step.as_ref().map(|_| Vec::new()),
         };
-        let (asked, logs) = (job.first_memory, &mut self.logs.0);
+        let asked = job.first_memory;
+        let logs = &mut self.logs.0;
         let mut watch =
             Watch { limits, memory_bytes, disk, serves, asked, ticket, say: &say, logs };
         let Some(status) = watch.follow(&mut program, input, began, &mut streams)? else {
@@ -310,7 +317,8 @@ impl Runner {
         }
         let code = shell_status(status).filter(|code| !BY_THE_SYSTEM.contains(code));
         if let Some((step, code)) = chunk.step.as_ref().zip(code).filter(|_| !serves) {
-            let (errors, host) = (streams.stderr.text(), &self.commands.host);
+            let errors = streams.stderr.text();
+            let host = &self.commands.host;
             let hint = match code {
                 0 => advice::of_refusal(&errors, &host.allowance),
                 _ => advice::of_failure(&errors, &host.allowance, host.support),
@@ -377,16 +385,16 @@ impl Runner {
 
     /// Returns the failure of a program that has ended with a status that is no success.
     fn failure(&self, status: ExitStatus, stderr: String) -> Failure {
-        let (code, hint) = (
-            status.code(),
-            advice::of_failure(&stderr, &self.commands.host.allowance, self.commands.host.support),
-        );
+        let code = status.code();
+        let hint =
+            advice::of_failure(&stderr, &self.commands.host.allowance, self.commands.host.support);
         let message = match (code, &hint) {
             (Some(code), None) => return Failure::Exit { code, unread: false, stderr },
             (Some(code), Some(_)) => format!("the program ended with exit status {code}"),
             (None, _) => format!("the program {}", describe_end(status)),
         };
-        let (hint, code) = (bounded(hint.unwrap_or_default()), shell_status(status));
+        let hint = bounded(hint.unwrap_or_default());
+        let code = shell_status(status);
         Failure::Native { message, hint, code, stderr }
     }
 
@@ -414,7 +422,8 @@ impl Runner {
                 stderr: streams.stderr.text(),
             });
         }
-        let (scratch, is_empty) = (&self.scratch, streams.stdout.is_empty() && files.is_empty());
+        let scratch = &self.scratch;
+        let is_empty = streams.stdout.is_empty() && files.is_empty();
         let lost = outputs::unsaved(scratch, &files);
         let lost_files = is_empty && lost.is_some();
         let losses = match (status, &attributes) {

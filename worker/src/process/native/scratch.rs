@@ -48,8 +48,8 @@ pub(super) struct Scratch {
 
 impl Scratch {
     pub(super) fn new(folder: PathBuf, found: Option<BlobId>) -> io::Result<Scratch> {
-        let (permissions, (data, folders, written, inputs)) =
-            (fs::metadata(&folder)?.permissions(), Default::default());
+        let permissions = fs::metadata(&folder)?.permissions();
+        let (data, folders, written, inputs) = Default::default();
         Ok(Scratch { folder, permissions, data, folders, written, inputs, found })
     }
 
@@ -70,7 +70,8 @@ impl Scratch {
         let before = std::mem::take(&mut self.data);
         self.folders.clear();
         for given in all {
-            let (path, is_folder) = (PathBuf::from(&given.path), given.kind == Kind::Folder);
+            let path = PathBuf::from(&given.path);
+            let is_folder = given.kind == Kind::Folder;
             self.folders.extend(path.ancestors().skip((!is_folder).into()).map(Path::to_owned));
             let source = (
                 given.age,
@@ -170,7 +171,8 @@ impl Scratch {
     }
 
     fn clean(&mut self) -> io::Result<()> {
-        let (mut kept, mut left) = (BTreeMap::new(), vec![PathBuf::new()]);
+        let mut kept = BTreeMap::new();
+        let mut left = vec![PathBuf::new()];
         while let Some(folder) = left.pop() {
             if fs::metadata(self.folder.join(&folder))?.permissions() != self.permissions {
                 return Err(io::ErrorKind::PermissionDenied.into());
@@ -227,8 +229,8 @@ pub(super) fn is_old(folder: &Path) -> bool {
 pub(super) fn sweep(scratch: &Path) {
     for entry in fs::read_dir(scratch).into_iter().flatten().flatten() {
         let is_free = |folder: &Path| File::open(folder).is_ok_and(|it| try_lock(&it).is_ok());
-        let (is_ours, folder) =
-            (entry.file_name().to_string_lossy().starts_with(PROCESS_FOLDER), entry.path());
+        let is_ours = entry.file_name().to_string_lossy().starts_with(PROCESS_FOLDER);
+        let folder = entry.path();
         if is_ours && is_old(&folder) && is_free(&folder) {
             // The next program tries again.
             let _ = remove_all(&folder);
@@ -262,7 +264,8 @@ pub(super) fn empty(folder: &Path) -> io::Result<()> {
 
 /// Returns the disk space of the files in a folder, in bytes.
 pub(super) fn size(folder: &Path) -> u64 {
-    let (mut bytes, mut left) = (0, vec![folder.to_owned()]);
+    let mut bytes = 0;
+    let mut left = vec![folder.to_owned()];
     while let Some(folder) = left.pop() {
         for path in list_unnoticed(&folder) {
             let Ok(about) = fs::symlink_metadata(&path) else { continue };

@@ -23,8 +23,8 @@ const KEPT: usize = 3;
 
 /// Returns the path of the tree of some unpacked layers, and the lock that keeps it there.
 pub(super) fn tree(scratch: &Path, layers: &[PathBuf]) -> io::Result<(PathBuf, File)> {
-    let (trees, name) =
-        (scratch.join(TREES), BlobId::of(format!("{layers:?}").as_bytes()).to_string());
+    let trees = scratch.join(TREES);
+    let name = BlobId::of(format!("{layers:?}").as_bytes()).to_string();
     // A binary file has room for a short path only.
     let root = trees.join(&name[..16]);
     create_folder(&trees, true)?;
@@ -59,7 +59,8 @@ pub(super) fn with_interpreter(program: Bytes, root: &Path, folders: &[String]) 
 
 /// Makes a tree in the new folder `tree`, which is going to have the path `root`.
 fn fill(tree: &Path, layers: &[PathBuf], root: &[u8]) -> io::Result<()> {
-    let (mut seen, mut links) = (HashSet::new(), Vec::new());
+    let mut seen = HashSet::new();
+    let mut links = Vec::new();
     let mut folders = HashSet::from([tree.to_owned()]);
     create_folder(tree, false)?;
     for layer in layers {
@@ -75,8 +76,8 @@ fn fill(tree: &Path, layers: &[PathBuf], root: &[u8]) -> io::Result<()> {
             if !seen.insert(entry.path.clone()) || about.kind == Kind::Gone {
                 continue;
             }
-            let (path, is_folder) =
-                (tree.join(entry.path.as_str()), entry.path.as_str().ends_with('/'));
+            let path = tree.join(entry.path.as_str());
+            let is_folder = entry.path.as_str().ends_with('/');
             create_folders(path.parent().filter(|_| !is_folder).unwrap_or(&path), &mut folders)?;
             let content = || {
                 adapted(&numbered(number), entry.len, &about, root)

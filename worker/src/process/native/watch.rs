@@ -72,8 +72,8 @@ impl Streams {
 
     /// Returns the [ending](essaim_jobs::step::ENDING) of a step, and leaves standard error empty.
     pub(super) fn ending(&mut self, status: u8) -> Vec<u8> {
-        let (errors, tail) =
-            (self.errors.take().unwrap_or_default(), std::mem::take(&mut self.stderr));
+        let errors = self.errors.take().unwrap_or_default();
+        let tail = std::mem::take(&mut self.stderr);
         let rest = match errors.len() > ERRORS_BYTES {
             true => {
                 &[b"\nessaim: standard error is too long, and only its end follows\n", tail.bytes()]
@@ -112,9 +112,15 @@ impl Watch<'_> {
         let mut unsent = input.len().to_le_bytes()[..frame].to_vec();
         // Bytes of the length that a program announces if it serves.
         let mut head = Vec::new();
-        let (mut piece, mut read, mut slept) = (vec![0; PIECE], 0, Duration::ZERO);
-        let (mut looked, mut pause, mut has_looked) = (Instant::now(), LOOK, false);
-        let (mut files_due, mut logged, mut leaving) = (looked + LOOK_AT_FILES, looked, None);
+        let mut piece = vec![0; PIECE];
+        let mut read = 0;
+        let mut slept = Duration::ZERO;
+        let mut looked = Instant::now();
+        let mut pause = LOOK;
+        let mut has_looked = false;
+        let mut files_due = looked + LOOK_AT_FILES;
+        let mut logged = looked;
+        let mut leaving = None;
         loop {
             if unsent.is_empty() && program.stdin.is_some() {
                 let len = input.read_at(&mut piece, read).map_err(|error| Failure::Internal {
@@ -138,7 +144,8 @@ impl Watch<'_> {
             self.logs.write(STDERR, &piece[..complained]);
             let announced = head.first_chunk().copied().map(u64::from_le_bytes);
             if !fits || announced > Some(self.limits.output_bytes) {
-                let (bytes, stderr) = (self.limits.output_bytes, streams.stderr.text());
+                let bytes = self.limits.output_bytes;
+                let stderr = streams.stderr.text();
                 return Err(Failure::OutputTooLarge { bytes, stderr });
             } else if announced == Some(streams.stdout.len()) {
                 return Ok(None);

@@ -57,8 +57,13 @@ impl Queue {
         let next = self.uncompiled.remove(next);
         next.cancel.reset();
         next.cancel.suspend(false);
-        let (cancel, charged) = (next.cancel.clone(), Duration::ZERO);
-        self.compiling.push(Compiling { program: next.program, author, cancel, charged });
+        let cancel = next.cancel.clone();
+        self.compiling.push(Compiling {
+            program: next.program,
+            author,
+            cancel,
+            charged: Duration::ZERO,
+        });
         Some((next, Terms { threads, memory_bytes, author }))
     }
 

@@ -24,7 +24,8 @@ impl Queue {
         };
         let state = &mut self.workers[worker];
         state.bytes = state.bytes.max(needed.min(bytes));
-        let (core, author) = (state.core, state.author());
+        let core = state.core;
+        let author = state.author();
         let counts = |other: &WorkerState| {
             !other.evicted && core.is_none_or(|core| core.serves(other.author()))
         };
@@ -56,7 +57,8 @@ impl Queue {
     /// Changes the guess for the chunks of a job, also for those that wait.
     fn set_learned(&mut self, job: u64, bytes: u64) {
         let Some((program, spec)) = self.jobs.get(&job) else { return };
-        let (program, is_more) = (*program, spec.first_memory.is_some_and(|first| bytes > first));
+        let program = *program;
+        let is_more = spec.first_memory.is_some_and(|first| bytes > first);
         let before =
             if is_more { self.learned.insert(job, bytes) } else { self.learned.remove(&job) };
         if before != Some(bytes) {

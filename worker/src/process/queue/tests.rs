@@ -84,8 +84,8 @@ impl Machine {
             ..Queue::default()
         };
         queue.assign_cores();
-        let (start, now) = (Instant::now(), Duration::ZERO);
-        Machine { queue, start, now, chunks: Vec::new(), used: HashMap::new() }
+        let start = Instant::now();
+        Machine { queue, start, now: Duration::ZERO, chunks: Vec::new(), used: HashMap::new() }
     }
 
     /// Submits chunks that need the given CPU time and memory. All authors use the same program.
@@ -102,8 +102,16 @@ impl Machine {
         for _ in 0..count {
             let ticket = self.chunks.len() as u64;
             let chunk = Chunk::new(ticket, 0, String::new());
-            let (spec, role) = (Arc::clone(&spec), Role::Map);
-            let item = Item { job: 0, spec, role, chunk, alone: false, evictions: 0, needed: 0 };
+            let spec = Arc::clone(&spec);
+            let item = Item {
+                job: 0,
+                spec,
+                role: Role::Map,
+                chunk,
+                alone: false,
+                evictions: 0,
+                needed: 0,
+            };
             self.queue.push(program(), [item]);
             self.chunks.push(Submitted { author, needs, ran: Duration::ZERO, ended: None });
         }
@@ -166,7 +174,9 @@ impl Machine {
         let used =
             |machine: &Machine, author| machine.used.get(author).copied().unwrap_or_default();
         let before: Vec<Duration> = honest.iter().map(|(author, _)| used(self, author)).collect();
-        let (mut tickets, mut gap, mut longest) = (Vec::new(), 0, 0);
+        let mut tickets = Vec::new();
+        let mut gap = 0;
+        let mut longest = 0;
         for _ in 0..seconds {
             tickets.retain(|ticket: &usize| self.chunks[*ticket].ended.is_none());
             while tickets.len() < crowd.keys {
@@ -448,7 +458,8 @@ fn load(queue: &mut Queue, number: u8, author: Author) -> Cancel {
     let program = ProgramId::plain([number; 32]);
     let spec = Arc::new(ProgramSpec { author, ..ProgramSpec::default() });
     queue.jobs.insert(number.into(), (program, spec));
-    let (bytes, cancel) = (String::new().into(), Cancel::default());
+    let bytes = String::new().into();
+    let cancel = Cancel::default();
     queue.uncompiled.push(Uncompiled { program, bytes, cancel: cancel.clone(), native: None });
     cancel
 }

@@ -135,9 +135,11 @@ impl World {
         let mut random = ChaCha12Rng::seed_from_u64(seed);
         // A rename waits for a disk, but not for memory.
         let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-        let (mut archive, mut entries) = (tempfile::tempfile().unwrap(), Vec::new());
+        let mut archive = tempfile::tempfile().unwrap();
+        let mut entries = Vec::new();
         for (path, len) in [("a/a", 10_000), ("a/b/c", 4_096), ("c", 1)] {
-            let (bytes, real) = (content(&mut random, len), dir.path().join(path));
+            let bytes = content(&mut random, len);
+            let real = dir.path().join(path);
             fs::create_dir_all(real.parent().unwrap()).unwrap();
             fs::write(real, &bytes).unwrap();
             archive.write_all(&bytes).unwrap();
@@ -181,7 +183,8 @@ impl World {
     /// Returns the descriptor of a folder, and a path that begins there and does not leave it.
     fn place(&mut self) -> (u32, String) {
         let from = self.pick(true);
-        let (mut path, mut depth) = (String::new(), 0);
+        let mut path = String::new();
+        let mut depth = 0;
         for _ in 0..=self.below(3) {
             match self.below(20) {
                 0 => path += "./",
@@ -292,21 +295,26 @@ impl World {
     fn symbolic_link(&mut self) {
         // Each target is below the link's folder, so that no path leaves the folder of the test.
         let targets = ["a", "b", "c", "a/", "./b", "a/b", "b/c", "c/a/.", "a/../c"];
-        let ((fd, path), target) = (self.place(), targets[self.below(targets.len())]);
+        let (fd, path) = self.place();
+        let target = targets[self.below(targets.len())];
         self.note(format!("symbolic link {fd} {path} to {target}"));
         let real = rustix::fs::symlinkat(target, &self.open[&fd], &path);
-        let (len, target_len) = (self.put(PATH, &path), self.put(NEW_PATH, target));
+        let len = self.put(PATH, &path);
+        let target_len = self.put(NEW_PATH, target);
         let ours = self
             .call(|memory, guest| path_symlink(memory, guest, NEW_PATH, target_len, fd, PATH, len));
         self.same(ours, real);
     }
 
     fn hard_link(&mut self) {
-        let ((fd, path), (to, new_path), follow) = (self.place(), self.place(), self.once_in(2));
+        let (fd, path) = self.place();
+        let (to, new_path) = self.place();
+        let follow = self.once_in(2);
         self.note(format!("hard link {to} {new_path} to {fd} {path}, follow: {follow}"));
         let flags = if follow { AtFlags::SYMLINK_FOLLOW } else { AtFlags::empty() };
         let real = rustix::fs::linkat(&self.open[&fd], &path, &self.open[&to], &new_path, flags);
-        let (len, new_len) = (self.put(PATH, &path), self.put(NEW_PATH, &new_path));
+        let len = self.put(PATH, &path);
+        let new_len = self.put(NEW_PATH, &new_path);
         let ours = self.call(|memory, guest| {
             path_link(memory, guest, fd, follow.into(), PATH, len, to, NEW_PATH, new_len)
         });
@@ -342,10 +350,12 @@ impl World {
     }
 
     fn rename(&mut self) {
-        let ((fd, path), (to, new_path)) = (self.place(), self.place());
+        let (fd, path) = self.place();
+        let (to, new_path) = self.place();
         self.note(format!("rename {fd} {path} to {to} {new_path}"));
         let real = rustix::fs::renameat(&self.open[&fd], &path, &self.open[&to], &new_path);
-        let (len, new_len) = (self.put(PATH, &path), self.put(NEW_PATH, &new_path));
+        let len = self.put(PATH, &path);
+        let new_len = self.put(NEW_PATH, &new_path);
         let ours = self
             .call(|memory, guest| path_rename(memory, guest, fd, PATH, len, to, NEW_PATH, new_len));
         // A file cannot replace a folder that contains it, nor have a name that ends with a slash.
@@ -379,7 +389,8 @@ impl World {
         // The flags of WASI in their order.
         let how = [create, folder, exclusive, truncate].into_iter().rev();
         let how = how.fold(0_u32, |how, flag| how << 1 | u32::from(flag));
-        let (len, append) = (self.put(PATH, &path), u32::from(append));
+        let len = self.put(PATH, &path);
+        let append = u32::from(append);
         let ours = self.call(|memory, guest| {
             path_open(
                 memory,
@@ -409,7 +420,8 @@ impl World {
         if all.is_empty() {
             return;
         }
-        let (fd, to) = (all[self.below(all.len())], all[self.below(all.len())]);
+        let fd = all[self.below(all.len())];
+        let to = all[self.below(all.len())];
         let closed = self.open.remove(&fd).unwrap();
         let ours = if self.once_in(3) {
             self.note(format!("renumber {fd} to {to}"));
@@ -438,14 +450,16 @@ impl World {
             entries.sort_unstable();
             entries
         });
-        let (mut entries, mut cookie) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut cookie = 0;
         let ours = loop {
             let listed = self
                 .call(|memory, guest| fd_readdir(memory, guest, fd, BUFFER, len, cookie, RESULT));
             if let Err(error) = listed {
                 break Err(error);
             }
-            let (mut at, end) = (BUFFER, BUFFER + self.number() as u32);
+            let mut at = BUFFER;
+            let end = BUFFER + self.number() as u32;
             while at + 24 <= end {
                 let name = at + 24;
                 let next = name + u32::from_le_bytes(self.bytes(at + 16));
@@ -468,7 +482,8 @@ impl World {
 
     fn describe(&mut self) {
         let (fd, path) = self.place();
-        let (len, is_open) = (self.put(PATH, &path), self.once_in(2));
+        let len = self.put(PATH, &path);
+        let is_open = self.once_in(2);
         let follow = self.once_in(2);
         self.note(format!("describe {fd} {path}, open: {is_open}, follow: {follow}"));
         let (ours, real) = if is_open {
@@ -489,7 +504,8 @@ impl World {
     }
 
     fn resize(&mut self) {
-        let (is_folder, len) = (self.once_in(20), self.offset());
+        let is_folder = self.once_in(20);
+        let len = self.offset();
         let fd = self.pick(is_folder);
         self.note(format!("resize {fd} to {len}"));
         let real = rustix::fs::ftruncate(&self.open[&fd], len);
@@ -499,7 +515,8 @@ impl World {
 
     /// Makes the writes to an open file begin at its end, or no longer.
     fn append(&mut self) {
-        let (fd, append) = (self.pick(false), self.once_in(2));
+        let fd = self.pick(false);
+        let append = self.once_in(2);
         if fd == ROOT_DESCRIPTOR {
             return;
         }
@@ -511,7 +528,9 @@ impl World {
     }
 
     fn seek(&mut self) {
-        let (fd, far, near) = (self.pick(false), self.offset(), self.below(20_000) as i64 - 10_000);
+        let fd = self.pick(false);
+        let far = self.offset();
+        let near = self.below(20_000) as i64 - 10_000;
         if fd == ROOT_DESCRIPTOR {
             return;
         }
@@ -529,10 +548,12 @@ impl World {
     /// Reads from an open file or folder, at its position or elsewhere.
     fn read(&mut self) {
         let is_folder = self.once_in(20);
-        let (fd, len) = (self.pick(is_folder), 1 + self.below(9_000));
+        let fd = self.pick(is_folder);
+        let len = 1 + self.below(9_000);
         let at = if self.once_in(2) { Some(self.offset()) } else { None };
         self.note(format!("read {fd} at {at:?} by {len}"));
-        let (file, mut bytes) = (&self.open[&fd], vec![0_u8; len]);
+        let file = &self.open[&fd];
+        let mut bytes = vec![0_u8; len];
         let real = match at {
             Some(at) => rustix::io::pread(file, &mut bytes, at),
             None => rustix::io::read(file, &mut bytes),
@@ -551,10 +572,12 @@ impl World {
     /// Writes to an open file or folder, at its position or elsewhere.
     fn write(&mut self) {
         let is_folder = self.once_in(20);
-        let (fd, len) = (self.pick(is_folder), 1 + self.below(9_000));
+        let fd = self.pick(is_folder);
+        let len = 1 + self.below(9_000);
         let at = if self.once_in(2) { Some(self.offset()) } else { None };
         self.note(format!("write {fd} at {at:?} by {len}"));
-        let (file, bytes) = (&self.open[&fd], content(&mut self.random, len));
+        let file = &self.open[&fd];
+        let bytes = content(&mut self.random, len);
         let real = match at {
             Some(at) => {
                 // Linux would append even here, against POSIX.

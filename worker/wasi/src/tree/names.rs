@@ -150,7 +150,8 @@ impl Tree {
         (from, path): (Inode, &str),
         (to, new_path): (Inode, &str),
     ) -> Result<Option<Inode>, i32> {
-        let (old, new) = (self.place(from, path)?, self.place(to, new_path)?);
+        let old = self.place(from, path)?;
+        let new = self.place(to, new_path)?;
         if old.is_dots() || new.is_dots() {
             return Err(errno::BUSY);
         }

@@ -157,7 +157,8 @@ fn a_list_continues_after_entries_that_were_removed() {
     for name in ["c", "a", "d", "b"] {
         tree.create_folder(ROOT, name).unwrap();
     }
-    let (mut names, mut last) = (Vec::new(), 0);
+    let mut names = Vec::new();
+    let mut last = 0;
     loop {
         let next =
             tree.list(ROOT, last).unwrap().next().map(|(inode, name)| (inode, name.to_owned()));

@@ -96,7 +96,8 @@ impl Walk<'_> {
         let NodeData::Link(target) = &tree.node(tree.named(entry))?.data else { return Ok(None) };
         self.links = self.links.checked_sub(1).ok_or(errno::LOOP)?;
         let Place { folder, name, entry, is_slashed } = self.place(place.folder, target)?;
-        let (name, is_slashed) = (name.into_owned().into(), is_slashed || place.is_slashed);
+        let name = name.into_owned().into();
+        let is_slashed = is_slashed || place.is_slashed;
         Ok(Some(Place { folder, name, entry, is_slashed }))
     }
 

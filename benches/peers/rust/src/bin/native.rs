@@ -39,8 +39,11 @@ mod native {
 
     fn map(args: &[String]) {
         let number = |at: usize| args[at].parse::<u64>().expect("a number");
-        let (threads, cores, unit, slice, steps) =
-            (number(0), number(1), number(2), number(3), number(4));
+        let threads = number(0);
+        let cores = number(1);
+        let unit = number(2);
+        let slice = number(3);
+        let steps = number(4);
         let slow = args[5].clone();
         ThreadPoolBuilder::new()
             .num_threads(threads as usize)
@@ -95,7 +98,8 @@ mod native {
         let file = File::open(path).expect("the text");
         let size = file.metadata().expect("the text").len();
         let parts = (0..size.div_ceil(PART)).into_par_iter().map(|part| {
-            let (from, to) = (part * PART, ((part + 1) * PART).min(size));
+            let from = part * PART;
+            let to = ((part + 1) * PART).min(size);
             let begin = from.saturating_sub(1);
             let mut text = vec![0; ((to + MARGIN).min(size) - begin) as usize];
             file.read_exact_at(&mut text, begin).expect("the text");

@@ -56,8 +56,8 @@ impl Account {
             runs.sort_by_key(|(_, run)| run.began);
             let mut first = true;
             for (number, run) in runs {
-                let (began, ended) =
-                    (run.began.as_secs_f64().min(until), run.ended.as_secs_f64().min(until));
+                let began = run.began.as_secs_f64().min(until);
+                let ended = run.ended.as_secs_f64().min(until);
                 account.idle(first, (at, began), (begun, through), machine.slowness);
                 let seconds = (ended - began) / machine.slowness;
                 match run.end {

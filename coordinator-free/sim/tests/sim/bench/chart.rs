@@ -45,7 +45,8 @@ const GAP: f64 = 76.0;
 
 /// Draws panels of curves side by side.
 pub fn lines(file: &str, title: &str, axis: &Axis, panels: &[Panel]) -> Result<(), String> {
-    let (left, top) = (64.0, 56.0);
+    let left = 64.0;
+    let top = 56.0;
     let all = panels.iter().flat_map(|panel| &panel.lines).flat_map(|line| &line.points);
     let mut places: Vec<f64> = all.map(|(place, _)| *place).collect();
     places.sort_by(f64::total_cmp);
@@ -131,7 +132,10 @@ pub fn lines(file: &str, title: &str, axis: &Axis, panels: &[Panel]) -> Result<(
 
 /// Draws horizontal bars that consist of parts.
 pub fn bars(file: &str, title: &str, parts: &[&str], bars: &[Bar]) -> Result<(), String> {
-    let (left, top, width, high) = (170.0, 40.0, 620.0, 24.0);
+    let left = 170.0;
+    let top = 40.0;
+    let width = 620.0;
+    let high = 24.0;
     let most = bars.iter().map(|bar| bar.parts.iter().sum::<f64>()).fold(1.0, f64::max).ceil();
     let bottom = top + high * bars.len() as f64;
     let mut svg = open((left + width + 40.0, bottom + 76.0), title);

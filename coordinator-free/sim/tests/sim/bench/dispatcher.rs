@@ -108,7 +108,8 @@ pub fn run(setting: &Setting, knowledge: Knowledge) -> Result {
             state.events.push(Event { at: life.until, machine, what: What::Dies });
         }
     }
-    let (mut done, mut wasted) = (0, 0.0);
+    let mut done = 0;
+    let mut wasted = 0.0;
     while let Some(Event { at, machine, what }) = state.events.pop() {
         let slowness = setting.machines[machine].slowness;
         match what {
@@ -187,7 +188,8 @@ impl State<'_> {
     /// Returns the earliest possible end of the job. All machines share the remaining work, but the
     /// job does not end before the longest chunk can end.
     fn end(&self, now: f64, longest: f64) -> f64 {
-        let (mut running, mut first) = (0.0, f64::INFINITY);
+        let mut running = 0.0;
+        let mut first = f64::INFINITY;
         for machine in &self.alive {
             let slowness = self.setting.machines[*machine].slowness;
             let busy = self.running[*machine].map_or(0.0, |(chunk, since)| {

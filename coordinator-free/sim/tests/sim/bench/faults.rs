@@ -43,7 +43,8 @@ struct Sample {
 
 pub fn run(asked: &Asked) -> Result<(), String> {
     let peers = asked.peers.as_ref().and_then(|list| list.first().copied());
-    let (peers, seeds) = (peers.unwrap_or(PEERS), asked.seeds.unwrap_or(5));
+    let peers = peers.unwrap_or(PEERS);
+    let seeds = asked.seeds.unwrap_or(5);
     println!();
     println!(
         "{peers} peers without churn except as stated, exponential costs, otherwise as above; medians of {seeds} seeds"
@@ -83,7 +84,8 @@ fn sample(seed: u64, peers: usize, fault: Fault) -> Result<Sample, String> {
     let some = (peers * 3).div_ceil(10);
     let whole = setting.ideal(1);
     let mut cut = None;
-    let (mut copies, mut liars) = (1, 0);
+    let mut copies = 1;
+    let mut liars = 0;
     match fault {
         Fault::Nothing => {}
         Fault::Crash => {

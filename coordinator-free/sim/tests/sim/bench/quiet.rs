@@ -20,7 +20,10 @@ pub fn run() -> Result<(), String> {
         [(false, 240, 0.25), (true, 240, 0.25), (false, 50, 0.002), (false, 2_000, 2e-5)]
     {
         for workers in [2, 8, 32] {
-            let (mut ratio, mut seconds, mut waste, mut bytes) = (0.0, 0.0, 0.0, 0.0);
+            let mut ratio = 0.0;
+            let mut seconds = 0.0;
+            let mut waste = 0.0;
+            let mut bytes = 0.0;
             for seed in 0..3 {
                 let scenario = scenario(seed, workers, wan, chunks, mean);
                 match World::new(seed, scenario, false).run() {

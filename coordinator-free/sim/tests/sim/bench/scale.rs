@@ -95,7 +95,9 @@ pub fn run(asked: &Asked) -> Result<(), String> {
 }
 
 fn measure(peers: usize, costs: Costs, lifetime: f64, seeds: u64) -> Result<Row, String> {
-    let (mut floors, mut rivals, mut trials) = (Vec::new(), Vec::new(), Vec::new());
+    let mut floors = Vec::new();
+    let mut rivals = Vec::new();
+    let mut trials = Vec::new();
     for seed in 0..seeds {
         let setting = Setting::draw(seed, peers, costs, lifetime);
         let ideal = setting.ideal(1);

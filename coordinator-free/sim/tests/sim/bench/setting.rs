@@ -38,7 +38,8 @@ impl Costs {
             Costs::Exponential => rng.exponential().clamp(0.01, LONGEST),
             Costs::Pareto => {
                 // The largest cost is 29.5 times the smallest, and 12 times the mean.
-                let (alpha, most) = (1.5_f64, 29.5_f64);
+                let alpha = 1.5_f64;
+                let most = 29.5_f64;
                 let low = 1.0 / (3.0 * (1.0 - most.powf(1.0 - alpha)) / (1.0 - most.powf(-alpha)));
                 low * (1.0 - rng.unit() * (1.0 - most.powf(-alpha))).powf(-1.0 / alpha)
             }
@@ -122,7 +123,8 @@ impl Setting {
     /// latency.
     pub fn ideal(&self, copies: u8) -> f64 {
         let work = self.work() * f64::from(copies);
-        let (mut low, mut high) = (0.0, 100.0 * JOB_SECONDS);
+        let mut low = 0.0;
+        let mut high = 100.0 * JOB_SECONDS;
         for _ in 0..80 {
             let middle = f64::midpoint(low, high);
             if self.power_until(middle) < work { low = middle } else { high = middle }

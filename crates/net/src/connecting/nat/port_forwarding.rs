@@ -32,7 +32,8 @@ pub async fn keep_forwarded(
             // A command that soon ends needs no forwarded port.
             sleep(NAT.forward_after).await;
             let is_private = |own: &IpAddr| matches!(own, IpAddr::V4(own) if own.is_private());
-            let (ip, mut own) = (own_address::outgoing_ip(), listening.borrow_and_update().clone());
+            let ip = own_address::outgoing_ip();
+            let mut own = listening.borrow_and_update().clone();
             own.retain(|at| addr::ip(at).is_some_and(|at| Some(at) == ip && is_private(&at)));
             let forwarded = mappings.renew(&own, ROUTERS.into()).await.unwrap_or_default();
             tracing::debug!(?forwarded, "asked the router to forward ports");
@@ -81,7 +82,8 @@ impl Port {
 impl Mapping {
     /// Has the router create or renew the mapping.
     async fn add(&self) -> Result<(), Refusal> {
-        let (router, Port { protocol, address }) = (&self.router, self.inner);
+        let router = &self.router;
+        let Port { protocol, address } = self.inner;
         let add = async || {
             let seconds = NAT.forwarded_for.as_secs();
             match router.forward(protocol, self.outer, address, seconds).await {
@@ -183,7 +185,8 @@ mod tests {
     #[tokio::test]
     async fn every_kind_of_router_forwards_renews_and_closes_the_ports() {
         join_all(Quirk::ALL.map(async |quirk| {
-            let (router, mut mappings) = (MockRouter::on_loopback(quirk), Mappings::default());
+            let router = MockRouter::on_loopback(quirk);
+            let mut mappings = Mappings::default();
             let forwarded = mappings.renew(&own(), router.searches()).await;
             let forwarded = forwarded.unwrap_or_else(|| panic!("{quirk:?}: not found"));
             assert_eq!((forwarded.len(), &forwarded), (2, &forwarded_by(&router)), "{quirk:?}");
@@ -198,7 +201,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_on_which_the_node_has_stopped_listening_is_closed() {
-        let (router, mut mappings) = (MockRouter::on_loopback(Quirk::None), Mappings::default());
+        let router = MockRouter::on_loopback(Quirk::None);
+        let mut mappings = Mappings::default();
         let both = mappings.renew(&own(), router.searches()).await.unwrap();
         mappings.renew(&own()[1..], router.searches()).await.unwrap();
         assert_eq!(forwarded_by(&router), both[1..]);
@@ -206,7 +210,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_ports_of_other_programs_stay_open() {
-        let (router, mut mappings) = (MockRouter::on_loopback(Quirk::None), Mappings::default());
+        let router = MockRouter::on_loopback(Quirk::None);
+        let mut mappings = Mappings::default();
         let other = |protocol: &str, outer| Mapped {
             protocol: protocol.to_owned(),
             outer,

@@ -144,7 +144,8 @@ pub mod tests {
 
     #[test]
     fn a_node_keeps_places_at_the_nearest_relays() {
-        let (mut places, now) = (Places::default(), Instant::now());
+        let mut places = Places::default();
+        let now = Instant::now();
         let [far, near, middle] = [9, 1, 5].map(relay);
         let all = || vec![far.clone(), near.clone(), middle.clone()];
         assert_eq!(places.choose(now, all(), 2), [near.clone(), middle.clone()]);
@@ -174,7 +175,8 @@ pub mod tests {
 
     #[test]
     fn neither_silent_relays_nor_those_of_one_attacker_cut_a_node_off() {
-        let (mut places, now) = (Places::default(), Instant::now());
+        let mut places = Places::default();
+        let now = Instant::now();
         let [near, far, further] = [1, 9, 20].map(relay);
         let twin = Relay { peer: peer(2), ..near.clone() };
         let all = || vec![near.clone(), twin.clone(), far.clone()];

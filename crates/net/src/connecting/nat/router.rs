@@ -48,9 +48,11 @@ impl Router {
     /// and returns both. `routers` is the address at which routers receive searches.
     pub(super) async fn find(own: IpAddr, routers: SocketAddr) -> Option<(Router, IpAddr)> {
         let socket = UdpSocket::bind((own, 0)).await.ok()?;
-        let (mut again, mut searches) = (interval(NAT.router_search_again), 0);
+        let mut again = interval(NAT.router_search_again);
+        let mut searches = 0;
         // A machine that answers slowly does not hide the router.
-        let (mut named, mut asked) = (Vec::new(), FuturesUnordered::new());
+        let mut named = Vec::new();
+        let mut asked = FuturesUnordered::new();
         let mut answer = [0; 1_500];
         let search = async {
             loop {

@@ -33,7 +33,8 @@ async fn nodes_meet_through_a_relay_and_then_connect_directly() {
     let listen: [Multiaddr; 2] = listen.map(|address| address.parse().unwrap());
     for swarm in [public.clone(), public.with_new_key()] {
         let config = |peers| {
-            let (listen, swarm) = (listen.to_vec(), swarm.clone());
+            let listen = listen.to_vec();
+            let swarm = swarm.clone();
             Config { peers, listen, swarm, ..config() }
         };
         let (relay, mut hidden, through) = relayed(config).await;
@@ -105,7 +106,8 @@ async fn a_peer_is_found_although_another_node_has_its_private_address() {
     // The relay answers there, long before the connection through it is ready.
     let (wrong, _) = addr::split_peer(relay.multiaddr());
     let through = hidden.net.contact_addresses().into_iter().find(is_relayed).unwrap();
-    let (other, peer) = (Node::new(config()).await, addr::peer_id(hidden.id()));
+    let other = Node::new(config()).await;
+    let peer = addr::peer_id(hidden.id());
     let dial = |reply| Command::Dial(Some(peer), vec![wrong, through], reply);
     assert_eq!(other.net.client.ask(dial).await, Some(Dialled::Connected(peer)));
 }

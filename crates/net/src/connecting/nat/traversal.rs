@@ -359,7 +359,8 @@ mod tests {
 
     #[test]
     fn a_node_with_a_public_address_needs_no_relay_until_a_check_fails() {
-        let (now, relay) = (Instant::now(), relay(1));
+        let now = Instant::now();
+        let relay = relay(1);
         let mut node = listening(&["/ip4/203.0.113.9/tcp/1"]);
         assert_eq!(node.choose_relays(now, vec![relay.clone()]), []);
         close(&mut node, now);
@@ -370,7 +371,8 @@ mod tests {
     #[test]
     fn a_peer_that_has_dialled_a_node_proves_that_others_can() {
         let own = ["/ip4/203.0.113.9/tcp/1", "/ip4/203.0.113.9/udp/1/quic-v1"];
-        let (mut node, [tcp, quic]) = (listening(&own), own.map(address));
+        let mut node = listening(&own);
+        let [tcp, quic] = own.map(address);
         node.on_dialled(&peer(1), &address("/ip4/203.0.113.1/tcp/1"), true);
         assert_eq!(node.reachability(), Reachability::Unknown, "the address is invented");
         node.on_dialled(&peer(1), &tcp, false);
@@ -424,7 +426,8 @@ mod tests {
 
     #[test]
     fn liars_cannot_close_a_node_for_ever() {
-        let (mut node, mut now) = (listening(&["/ip4/203.0.113.9/tcp/1"]), Instant::now());
+        let mut node = listening(&["/ip4/203.0.113.9/tcp/1"]);
+        let mut now = Instant::now();
         let mut asks = |helpers: &[(PeerId, IpAddr)], after| {
             now += after;
             node.next_checks(now, helpers).len()
@@ -498,7 +501,8 @@ mod tests {
         node.on_closed(&ConnectionId::new_unchecked(1));
         assert_eq!(node.addresses(), addrs(&own));
 
-        let (now, relays) = (Instant::now(), [1, 2].map(relay));
+        let now = Instant::now();
+        let relays = [1, 2].map(relay);
         let many: Vec<String> = (2..20).map(|n| format!("/ip4/10.9.0.{n}/tcp/1")).collect();
         let many: Vec<&str> = many.iter().map(String::as_str).collect();
         let mut node = listening(&many);
@@ -514,7 +518,9 @@ mod tests {
 
     #[test]
     fn a_router_that_uses_a_port_for_each_peer_cannot_be_passed() {
-        let (mut node, relay, now) = (at_home(), relay(1), Instant::now());
+        let mut node = at_home();
+        let relay = relay(1);
+        let now = Instant::now();
         let at = |port: u16| format!("/ip4/203.0.113.9/udp/{port}/quic-v1");
         assert_eq!(node.reachability(), Reachability::Unknown);
         see(&mut node, 1, &at(7));

@@ -129,7 +129,8 @@ mod tests {
 
     #[test]
     fn a_peer_is_dialled_by_its_identity_once_it_is_known() {
-        let (mut candidates, named) = (Candidates::default(), named(1, 1));
+        let mut candidates = Candidates::default();
+        let named = named(1, 1);
         let (address, _) = candidates.choose(&named)[0];
         let peer = PeerId::random();
         candidates.on_dialled(address, &Dialled::Connected(peer));

@@ -109,7 +109,8 @@ impl Search {
     async fn run(mut self, searchable: watch::Sender<bool>) {
         self.remembered.dial(&self.client).await;
         let mut schedule = Schedule::new(Instant::now());
-        let (mut named, mut next_dials) = (Named::new(), Instant::now());
+        let mut named = Named::new();
+        let mut next_dials = Instant::now();
         loop {
             let now = Instant::now();
             // An attacker with a single IP address cannot end the search.

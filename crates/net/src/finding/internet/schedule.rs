@@ -71,7 +71,8 @@ mod tests {
 
     /// Makes the lookups of the next `minutes`, and returns the pause after each, in seconds.
     fn pauses(schedule: &mut Schedule, minutes: u64) -> Vec<u64> {
-        let (end, mut pauses) = (schedule.next() + Duration::from_mins(minutes), Vec::new());
+        let end = schedule.next() + Duration::from_mins(minutes);
+        let mut pauses = Vec::new();
         while schedule.next() < end {
             schedule.on_lookup(schedule.next());
             pauses.push(schedule.pause().as_secs());

@@ -296,7 +296,8 @@ impl Task {
             if self.sessions.contains_key(&peer) || !self.dialling.insert(peer) {
                 continue;
             }
-            let (client, name) = (self.parts.uplink.client.clone(), self.parts.name);
+            let client = self.parts.uplink.client.clone();
+            let name = self.parts.name;
             self.background.spawn(async move {
                 let proposed = async {
                     let mut stream = client.open(addr::peer_id(peer), Kind::Pieces).await.ok()?;
@@ -383,8 +384,10 @@ impl Task {
                 }
                 Output::SendPiece { to, piece } => {
                     let Some(session) = self.sessions.get(&to) else { continue };
-                    let (number, pieces) = (session.number, Arc::clone(&self.parts.pieces));
-                    let (spare, serve) = (Arc::clone(&self.spare), self.parts.serve.clone());
+                    let number = session.number;
+                    let pieces = Arc::clone(&self.parts.pieces);
+                    let spare = Arc::clone(&self.spare);
+                    let serve = self.parts.serve.clone();
                     self.background.spawn(async move {
                         let blob = pieces.name().id;
                         let encoded = spawn_blocking(move || pieces.encode(piece).or_else(|error| spare.get_or_init(|| serve(pieces.name())).as_ref().ok_or(error)?.encode(piece))).await;

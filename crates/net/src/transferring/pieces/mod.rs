@@ -144,7 +144,8 @@ impl Exchanges {
             return Err(FetchError::Busy);
         }
         let (inputs, queue) = mpsc::channel(limits::EXCHANGE_INPUTS);
-        let (uplink, serve) = (self.0.uplink.clone(), self.0.serve.clone());
+        let uplink = self.0.uplink.clone();
+        let serve = self.0.serve.clone();
         let task =
             Task::new(Parts { uplink, name, layout, pieces, serve, inputs: inputs.clone(), queue });
         let shared = Arc::clone(&self.0);
@@ -156,7 +157,8 @@ impl Exchanges {
                 running.remove(&name);
             }
         });
-        let (task, downloads) = (running_task.abort_handle(), Arc::new(()));
+        let task = running_task.abort_handle();
+        let downloads = Arc::new(());
         let result = (inputs.clone(), Arc::clone(&downloads));
         running.insert(name, RunningExchange { inputs, task, downloads });
         Ok(Some(result))

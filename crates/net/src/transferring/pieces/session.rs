@@ -139,7 +139,8 @@ impl Session {
         let (reading, writing) = stream.split();
         let (messages, message_queue) = mpsc::channel(limits::SESSION_MESSAGES);
         let (pieces_out, piece_queue) = mpsc::channel(limits::SESSION_PIECES);
-        let (reader, writer) = (context.clone(), context.clone());
+        let reader = context.clone();
+        let writer = context.clone();
         let tasks = [
             tokio::spawn(async move { reader.end(reader.read(reading).await).await }),
             tokio::spawn(async move {
@@ -175,7 +176,8 @@ impl SessionContext {
     async fn read(&self, stream: impl AsyncRead + Unpin) -> io::Result<()> {
         // Parts pass the buffer by.
         let mut stream = BufReader::with_capacity(512, stream);
-        let (mut next, mut spare) = (self.read_piece(&mut stream, Vec::new()).await?, Vec::new());
+        let mut next = self.read_piece(&mut stream, Vec::new()).await?;
+        let mut spare = Vec::new();
         // All pieces use two buffers: one is stored while the next arrives.
         while let Some(piece) = next {
             let (stored, read) =
@@ -216,10 +218,12 @@ impl SessionContext {
                         reported = (0, Instant::now());
                     }
                     // The first part tells the peer's latency.
-                    let (part, is_told) = (at..at + len, at == 0 || kind != PART);
+                    let part = at..at + len;
+                    let is_told = at == 0 || kind != PART;
                     self.read_part(&mut stream, &mut bytes, (part, is_told), &mut reported).await?;
                     if kind != PART {
-                        let (len, is_packed) = (at + len, kind == LAST_PACKED);
+                        let len = at + len;
+                        let is_packed = kind == LAST_PACKED;
                         return Ok(Some(Received { piece, bytes, len, is_packed }));
                     }
                     arriving = Some((piece, at + len));
@@ -269,7 +273,8 @@ impl SessionContext {
         &self,
         Received { piece, bytes, len, is_packed }: Received,
     ) -> io::Result<Vec<u8>> {
-        let (pieces, most) = (Arc::clone(&self.pieces), encoded_most(&self.layout));
+        let pieces = Arc::clone(&self.pieces);
+        let most = encoded_most(&self.layout);
         let store = move |bytes: &[u8]| {
             if !is_packed {
                 return pieces.write(piece, bytes);
@@ -314,7 +319,8 @@ impl SessionContext {
         if accept {
             send(&mut stream, &[1]).await?;
         }
-        let (mut untried, mut sent_at) = (0, VecDeque::<Instant>::new());
+        let mut untried = 0;
+        let mut sent_at = VecDeque::<Instant>::new();
         loop {
             tokio::select! {
                 biased;
@@ -343,7 +349,8 @@ impl SessionContext {
         (piece, bytes, last): (u32, &[u8], u8),
         is_fast: bool,
     ) -> io::Result<()> {
-        let (piece, count) = (piece.to_be_bytes(), bytes.len().div_ceil(SENT_PART));
+        let piece = piece.to_be_bytes();
+        let count = bytes.len().div_ceil(SENT_PART);
         if is_fast {
             self.upload.acquire(bytes.len()).await;
             write_at_once(stream, &[&head(last, piece.len() + bytes.len())[..], &piece].concat())
@@ -372,9 +379,16 @@ impl SessionContext {
 pub async fn decode_session(stream: &[u8], pieces: Arc<dyn Pieces>) -> usize {
     let Some(layout) = Layout::of(pieces.name().len) else { return 0 };
     let (inputs, mut received) = mpsc::channel(limits::EXCHANGE_INPUTS);
-    let (upload, packer) = (UploadLimit::new(None), Packer::default());
-    let context =
-        SessionContext { peer: NodeId([0; 32]), number: 0, layout, pieces, upload, packer, inputs };
+    let upload = UploadLimit::new(None);
+    let context = SessionContext {
+        peer: NodeId([0; 32]),
+        number: 0,
+        layout,
+        pieces,
+        upload,
+        packer: Packer::default(),
+        inputs,
+    };
     let reader = async move {
         let _ = context.read(stream).await;
     };

@@ -89,7 +89,8 @@ mod tests {
     impl Jobs {
         /// Adds a job of a present author.
         fn add(&mut self, job: u8, author: u8, place: Place) -> &mut Open {
-            let (job, heard) = (JobId([job; 32]), Instant::now());
+            let job = JobId([job; 32]);
+            let heard = Instant::now();
             let open = Open { job, load: 0, is_author_absent: false, has_results: false, heard };
             self.0.push((author, place, open));
             &mut self.0.last_mut().unwrap().2
@@ -203,7 +204,8 @@ mod tests {
 
     #[test]
     fn announcements_without_files_leave_room_to_every_other() {
-        let (nowhere, honest) = (Place::NOWHERE, place(1, 1));
+        let nowhere = Place::NOWHERE;
+        let honest = place(1, 1);
         let mut jobs: Joining = (1..=JOBS).map(|job| (job, nowhere, 1)).collect();
         assert_eq!(give_up_for(&mut jobs, 100, nowhere), None, "each announcement has some time");
         assert!(give_up_for(&mut jobs, 101, honest).is_some());

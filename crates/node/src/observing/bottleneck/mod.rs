@@ -146,7 +146,8 @@ impl Usage {
         self.uploaded += uploaded - sent;
         // The first member is this node.
         for member in members.iter().skip(1).filter(|it| it.alive && it.load.threads > 0) {
-            let (threads, open) = (member.load.threads, member.held.saturating_sub(member.done));
+            let threads = member.load.threads;
+            let open = member.held.saturating_sub(member.done);
             self.lent += step.as_secs_f64() * f64::from(threads);
             self.supplied += step.as_secs_f64() * open.min(threads.into()) as f64;
             // A report of a short chunk may be out of date.
@@ -170,7 +171,8 @@ impl Usage {
         if self.elapsed < MEASURABLE || self.lent == 0.0 && !is_withheld {
             return None;
         }
-        let (seconds, sealed) = (self.elapsed.as_secs_f64(), f64::from(work.chunks()));
+        let seconds = self.elapsed.as_secs_f64();
+        let sealed = f64::from(work.chunks());
         let is_congested = 2 * self.congested > self.elapsed;
         let running = |(node, peer): (&NodeId, &Lender)| {
             // Outputs that never arrive are no help.

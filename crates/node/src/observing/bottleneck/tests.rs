@@ -38,7 +38,8 @@ const JOB: Job = Job {
 
 impl Job {
     fn line(&self, seconds: u32) -> Option<String> {
-        let (mut usage, mut work) = (Usage::default(), WorkDone::default());
+        let mut usage = Usage::default();
+        let mut work = WorkDone::default();
         usage.uninvited = if self.is_withheld { 8 } else { 0 };
         let bytes = |second| (f64::from(second) * self.megabytes_per_second * 1e6) as u64;
         for second in 0..=seconds {

@@ -183,7 +183,8 @@ impl Diagnosis<'_> {
     fn failures(&self, fate: Fate) -> Vec<Finding> {
         let mut failed = self.evidence.latest_failures();
         failed.retain(|failed| self.fate(failed.chunk) == fate);
-        let (passed, given_up) = (fate == Fate::Passed, fate == Fate::GivenUp);
+        let passed = fate == Fate::Passed;
+        let given_up = fate == Fate::GivenUp;
         let of_failed = |failed| self.evidence.of_failed(failed, self.me, self.now);
         failed.into_iter().map(|failed| Finding { passed, given_up, ..of_failed(failed) }).collect()
     }

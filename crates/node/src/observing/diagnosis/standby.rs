@@ -186,8 +186,10 @@ mod tests {
 
     #[test]
     fn the_same_notice_is_sent_once_and_again_after_30_seconds() {
-        let (mut sent, now) = (SentNotices::default(), Instant::now());
-        let (author, job) = (NodeId([1; 32]), Some(JobId([2; 32])));
+        let mut sent = SentNotices::default();
+        let now = Instant::now();
+        let author = NodeId([1; 32]);
+        let job = Some(JobId([2; 32]));
         let paused = StandbyNotice::new(Cause::Paused, Diagnostic::new("paused", ""));
         let full = StandbyNotice::new(Cause::DiskFull, Diagnostic::new("full", ""));
         let mut is_sent = |notice: Option<&StandbyNotice>, seconds| {
@@ -225,7 +227,8 @@ mod tests {
 
     #[test]
     fn the_oldest_notice_is_forgotten_first() {
-        let (mut sent, now) = (SentNotices::default(), Instant::now());
+        let mut sent = SentNotices::default();
+        let now = Instant::now();
         let busy = StandbyNotice::new(Cause::Busy, Diagnostic::new("busy", ""));
         for n in 0..1_000_u32 {
             let mut author = NodeId([0; 32]);

@@ -51,8 +51,14 @@ struct Job {
 impl Job {
     fn new(members: Vec<MemberView>) -> Job {
         let members = std::iter::once(member(ME, 0, 0)).chain(members).collect();
-        let (half_heard, connected, evidence) = (Vec::new(), Vec::new(), Evidence::default());
-        Job { members, half_heard, connected, evidence, lends: false, copies: 1 }
+        Job {
+            members,
+            half_heard: Vec::new(),
+            connected: Vec::new(),
+            evidence: Evidence::default(),
+            lends: false,
+            copies: 1,
+        }
     }
 
     fn diagnose<T>(&self, ask: impl FnOnce(&Diagnosis<'_>) -> T) -> T {

@@ -13,7 +13,8 @@ fn shares(chunks: u32) -> (usize, Vec<usize>) {
         pages: Vec::new(),
         ..Description::default().manifest(BlobRef::of(b"program"), &[]).unwrap()
     });
-    let (mut dispatch, mut roster) = (Dispatch::new(0, manifest, [0; 32]), Roster::default());
+    let mut dispatch = Dispatch::new(0, manifest, [0; 32]);
+    let mut roster = Roster::default();
     let (orders, _queue) = mpsc::channel(100);
     for connection in 0..4_u64 {
         let key = connection.to_string();

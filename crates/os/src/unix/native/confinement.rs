@@ -180,7 +180,8 @@ impl Rights {
             paths.iter().for_each(|path| without(path, &rules.hidden, &mut whole, &mut listed));
             whole
         };
-        let (mut read, allowed) = (visible(&rules.read), visible(&rules.write));
+        let mut read = visible(&rules.read);
+        let allowed = visible(&rules.write);
         read.extend(rules.software.iter().chain([&rules.folder]).cloned());
         let version = if support.landlock < 2 { ABI::V1 } else { NEWEST_LANDLOCK };
         Rights {
@@ -224,9 +225,10 @@ impl Rights {
         let has_memory = mounted.iter().chain(&self.allowed).any(|it| memory.starts_with(it));
         let memory =
             (!has_memory).then(|| fs::File::open(&rules.temporary)).transpose()?.map(Into::into);
-        let (own, allowed) =
-            (self.own.iter().cloned().chain(mounted).collect(), self.allowed.clone());
-        let (moves, names_threads) = (self.version == ABI::V1, rules.has_gpu);
+        let own = self.own.iter().cloned().chain(mounted).collect();
+        let allowed = self.allowed.clone();
+        let moves = self.version == ABI::V1;
+        let names_threads = rules.has_gpu;
         Ok(Deputy {
             own,
             allowed,

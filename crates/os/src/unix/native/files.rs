@@ -120,8 +120,8 @@ pub fn is_private(about: &Metadata) -> bool {
 /// Returns numbers that change whenever a file is replaced or changed.
 pub fn stamp(about: &Metadata) -> [i128; 5] {
     let time = |seconds: i64, nanos: i64| i128::from(seconds) * 1_000_000_000 + i128::from(nanos);
-    let (written, changed) =
-        (time(about.mtime(), about.mtime_nsec()), time(about.ctime(), about.ctime_nsec()));
+    let written = time(about.mtime(), about.mtime_nsec());
+    let changed = time(about.ctime(), about.ctime_nsec());
     [about.ino().into(), about.len().into(), about.mode().into(), written, changed]
 }
 

@@ -119,8 +119,8 @@ pub(super) fn listen(calls: Calls) -> Result<OwnedFd, Box<dyn Error>> {
     filter.iter_mut().filter(is_marked).for_each(|it| it.k = libc::SECCOMP_RET_USER_NOTIF);
     let filter = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_mut_ptr().cast() };
     let apply = |more: libc::c_ulong| {
-        let (mode, flags) =
-            (libc::SECCOMP_SET_MODE_FILTER, libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | more);
+        let mode = libc::SECCOMP_SET_MODE_FILTER;
+        let flags = libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | more;
         // SAFETY: the call only reads the filter, and returns a new file.
         unsafe {
             let listener = libc::syscall(libc::SYS_seccomp, mode, flags, &raw const filter);

@@ -25,7 +25,8 @@ pub(super) fn unshare(flags: UnshareFlags) -> io::Result<()> {
 
 /// Makes the next child of this process the first process of a namespace, with the right to mount.
 pub(super) fn enter() -> io::Result<()> {
-    let (user, group) = (geteuid(), getegid().as_raw());
+    let user = geteuid();
+    let group = getegid().as_raw();
     if !user.is_root() {
         unshare(UnshareFlags::NEWUSER)?;
         fs::write("/proc/self/setgroups", "deny")?;

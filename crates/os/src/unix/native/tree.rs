@@ -107,7 +107,8 @@ pub fn reaped_cpu() -> Duration {
 /// Measures the descendants of a process. Above `memory_bytes`, pages that several of them share
 /// count only once, which takes longer to find out.
 pub fn usage(root: u32, memory_bytes: u64) -> Usage {
-    let (mut usage, mut sizes) = (Usage::default(), Vec::new());
+    let mut usage = Usage::default();
+    let mut sizes = Vec::new();
     let read = |path: String| fs::read_to_string(path).unwrap_or_default();
     let number = |text: &str, at| -> u64 {
         text.split_ascii_whitespace().nth(at).and_then(|it| it.parse().ok()).unwrap_or(0)
@@ -117,7 +118,8 @@ pub fn usage(root: u32, memory_bytes: u64) -> Usage {
         // The fields of proc_pid_stat(5), from the state on. The name before them can be any text.
         let fields = |status: &str| status.rsplit(") ").next().unwrap_or_default().to_owned();
         let status = fields(&status);
-        let (reaped, count) = (number(&status, 13) + number(&status, 14), number(&status, 17));
+        let reaped = number(&status, 13) + number(&status, 14);
+        let count = number(&status, 17);
         usage.cpu +=
             cpu_time(pid) + Duration::from_millis(reaped * 1_000 / clock_ticks_per_second());
         usage.threads += count;

@@ -20,7 +20,8 @@ impl World {
             assert_eq!(names, names_in(&real), "with {}", self.story());
             for (entry, name) in entries {
                 let inode = tree.named(entry);
-                let (path, status) = (real.join(name), tree.status(inode).unwrap());
+                let path = real.join(name);
+                let status = tree.status(inode).unwrap();
                 let about = fs::symlink_metadata(&path).unwrap();
                 assert_eq!(about.is_dir(), status.kind == Kind::Folder);
                 if about.is_dir() {
@@ -34,7 +35,8 @@ impl World {
                 }
                 let file = File::open(&path).unwrap();
                 for at in [0, status.len.saturating_sub(40_000)] {
-                    let (mut one, mut other) = (vec![0; 40_000], vec![0; 40_000]);
+                    let mut one = vec![0; 40_000];
+                    let mut other = vec![0; 40_000];
                     let read = file.read_at(&mut one, at).unwrap();
                     assert_eq!(tree.read(inode, &mut other, at), Ok(read));
                     assert!(one == other, "other content of {path:?} with {}", self.story());

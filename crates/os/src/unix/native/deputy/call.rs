@@ -58,7 +58,8 @@ impl Call {
                     if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Interrupted) => {}
                 received => {
                     let libc::seccomp_notif { id, pid: thread, data, .. } = notice;
-                    let (listener, number) = (Arc::clone(listener), data.nr.into());
+                    let listener = Arc::clone(listener);
+                    let number = data.nr.into();
                     return received.map(|_| Call {
                         listener,
                         id,
@@ -90,7 +91,8 @@ impl Call {
 
     /// Gives the program an open file, and returns its number there.
     pub(super) fn give(&self, file: &OwnedFd, closes_at_exec: bool) -> io::Result<i64> {
-        let (id, srcfd) = (self.id, file.as_raw_fd() as u32);
+        let id = self.id;
+        let srcfd = file.as_raw_fd() as u32;
         let newfd_flags = if closes_at_exec { libc::O_CLOEXEC as u32 } else { 0 };
         let mut gift = libc::seccomp_notif_addfd { id, flags: 0, srcfd, newfd: 0, newfd_flags };
         request(&self.listener, libc::SECCOMP_IOCTL_NOTIF_ADDFD, &mut gift)
@@ -98,7 +100,8 @@ impl Call {
 
     /// Copies `len` bytes to which the argument with the index `at` points, or fewer if the memory ends.
     fn read(&self, at: usize, len: usize) -> io::Result<Vec<u8>> {
-        let (memory, mut bytes) = (File::open(format!("/proc/{}/mem", self.thread))?, vec![0; len]);
+        let memory = File::open(format!("/proc/{}/mem", self.thread))?;
+        let mut bytes = vec![0; len];
         let read = memory.read_at(&mut bytes, self.args[at]).map_err(|_| Errno::FAULT)?;
         bytes.truncate(read);
         self.still(bytes)

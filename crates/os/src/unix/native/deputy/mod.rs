@@ -101,7 +101,8 @@ impl Deputy {
     fn serve(self: &Arc<Deputy>, call: Call) {
         if sockets::CALLS.contains(&call.number) {
             // A connection can take minutes.
-            let (deputy, copy) = (Arc::clone(self), call.clone());
+            let deputy = Arc::clone(self);
+            let copy = call.clone();
             let serve = move || copy.answer(Answer::Done(sockets::make(&deputy, &copy)));
             return thread::Builder::new()
                 .spawn(serve)

@@ -42,7 +42,8 @@ const FORMS: &[(i64, Action, bool)] = &[
 
 /// Returns the calls that a deputy has to see.
 pub(super) fn calls(deputy: &Deputy) -> Result<Calls, seccompiler::Error> {
-    let (mut calls, has_memory) = (Calls::new(), deputy.memory.is_some());
+    let mut calls = Calls::new();
+    let has_memory = deputy.memory.is_some();
     for &(number, action, has_folders) in FORMS {
         let rule = |condition| SeccompRule::new(vec![condition]);
         let flag = |flag: i32| rule(is(1 + u8::from(has_folders), MaskedEq(flag as u64), flag)?);

@@ -77,7 +77,8 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> io::Result<i64> {
     if len > size_of::<libc::sockaddr_storage>() {
         return Err(Errno::INVAL.into());
     }
-    let (socket, mut address) = (call.file()?, call.bytes(1, len)?);
+    let socket = call.file()?;
+    let mut address = call.bytes(1, len)?;
     let local = (libc::AF_UNIX as libc::sa_family_t).to_ne_bytes();
     let mut _target = None;
     let mut new_name = None;
