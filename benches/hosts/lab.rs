@@ -180,7 +180,9 @@ impl Lab {
             if done >= work {
                 break;
             }
-            (work, speed, at) = (work - done, speed + change, *time);
+            work = work - done;
+            speed = speed + change;
+            at = *time;
         }
         (at - start).as_secs_f64() + work / speed
     }

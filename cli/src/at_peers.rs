@@ -112,8 +112,10 @@ pub async fn kept_results(
          that is not found"
     };
     let names = |peers: &[NodeId]| peers.iter().map(ToString::to_string).collect::<Vec<_>>();
-    (fields["forgetful"], fields["silent"]) = (names(&forgetful).into(), names(&silent).into());
-    (fields["message"], fields["hint"]) = (message.as_str().into(), hint.into());
+    fields["forgetful"] = names(&forgetful).into();
+    fields["silent"] = names(&silent).into();
+    fields["message"] = message.as_str().into();
+    fields["hint"] = hint.into();
     let message = Diagnostic::new(message, hint).to_string();
     Some(KeptResults { job: id, results, message, event: "results-lost", fields })
 }

@@ -409,7 +409,9 @@ pub async fn add_hosts(
     } else {
         options
     };
-    (ssh.logins, ssh.options, ssh.command) = (logins, options, this_executable().ok());
+    ssh.logins = logins;
+    ssh.options = options;
+    ssh.command = this_executable().ok();
     service.add_hosts(ssh, console.reporter()).await
 }
 

@@ -77,7 +77,8 @@ impl Running {
         let mut node = Running { home: home.into(), ..Running::default() };
         let ask = async {
             if let Some(status) = control::lending(home, LendingRequest::Status).await? {
-                (node.swarm, node.can_finish) = (Some(status.swarm), true);
+                node.swarm = Some(status.swarm);
+                node.can_finish = true;
                 return Ok(Some((status.peer, status.name)));
             }
             control::snapshot(home).await.map(|answer| answer.map(|it| (it.peer, it.name)))
@@ -90,7 +91,8 @@ impl Running {
             None => started.home == home,
         };
         if let Some(started) = started.iter().find(is_it) {
-            (node.swarm, node.swarm_id) = (Some(started.swarm.clone()), Some(started.swarm_id));
+            node.swarm = Some(started.swarm.clone());
+            node.swarm_id = Some(started.swarm_id);
         }
         Some(node)
     }

@@ -43,7 +43,8 @@ impl Contacts {
     /// Updates the estimated time until a member of another group runs out of work.
     pub(crate) fn note_left(&mut self, now: Duration, node: NodeId, left_ms: u32) {
         if let Some((contact, at)) = self.known.get_mut(&node) {
-            (contact.left_ms, *at) = (left_ms, now);
+            contact.left_ms = left_ms;
+            *at = now;
         }
     }
 

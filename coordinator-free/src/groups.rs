@@ -79,7 +79,8 @@ impl Groups {
     /// looks: what is uneven then can be evened out no later.
     pub(crate) fn begin_look(&mut self, now: Duration, hungry: bool, own_time: Duration) -> bool {
         let early = hungry && self.look_at < self.looked + LOOK.1;
-        (self.looked, self.look_at) = (now, now + (own_time / 8).clamp(LOOK.0, LOOK.1));
+        self.looked = now;
+        self.look_at = now + (own_time / 8).clamp(LOOK.0, LOOK.1);
         early
     }
 
@@ -90,7 +91,8 @@ impl Groups {
         let gap = ctx.config.tuning.tell_gap.min(REPORT_GAP_LEAST.max(own_time / 2));
         let due = self.report_by.is_some_and(|by| ctx.now >= by.min(self.reported + gap));
         if due {
-            (self.reported, self.report_by) = (ctx.now, Some(ctx.now + gap));
+            self.reported = ctx.now;
+            self.report_by = Some(ctx.now + gap);
         }
         due
     }

@@ -191,7 +191,8 @@ impl Invitations {
 
     /// Records that the author is about to leave the job to its members.
     pub(crate) fn on_leaving(&mut self, now: Duration) {
-        (self.is_leaving, self.look_at) = (true, now);
+        self.is_leaving = true;
+        self.look_at = now;
     }
 
     pub(crate) fn is_leaving(&self) -> bool {
@@ -244,7 +245,8 @@ impl Invitations {
             let Invitation { waiting, budget_ms, left_ms, open_ms, .. } = &mut self.latest;
             if *waiting == 0 {
                 // By the age of a long job, the whole line would come at once.
-                (*waiting, *open_ms) = (1, millis(lacking));
+                *waiting = 1;
+                *open_ms = millis(lacking);
             }
             *budget_ms = millis(FOR_JOINING * lacking).max(*budget_ms);
             *left_ms = u32::MAX;

@@ -63,7 +63,8 @@ impl About {
             adapted.extend_from_slice(part);
             if let Some(to) = to {
                 adapted.extend_from_slice(root);
-                (from, owed) = (to, owed + if self.is_padded { root.len() } else { 0 });
+                from = to;
+                owed = owed + if self.is_padded { root.len() } else { 0 };
             }
         }
         (owed == 0).then_some(adapted)

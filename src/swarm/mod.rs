@@ -194,7 +194,8 @@ impl Swarm {
         }
         let swarm = Swarm::join(config).await?;
         let mut ssh = Ssh::default();
-        (ssh.logins, ssh.command) = (logins, command);
+        ssh.logins = logins;
+        ssh.command = command;
         swarm.shared.step.service.add_hosts(ssh, Reporter(Arc::new(Log))).await?;
         Ok(swarm)
     }

@@ -92,7 +92,8 @@ fn a_process_with_the_data_files_of_an_ended_job_ends() {
 #[test]
 fn jobs_with_data_files_that_follow_one_another_share_a_process() {
     let mut node = Node::with(|config| {
-        (config.cpus, config.linger) = (1, Duration::from_secs(3_600));
+        config.cpus = 1;
+        config.linger = Duration::from_secs(3_600);
     });
     let mut job = node.load_with(NOTHING, limits(|_| {}), folders(10, 0)).unwrap();
     assert!(node.run(job, "").unwrap().is_empty());
@@ -108,7 +109,8 @@ fn jobs_with_data_files_that_follow_one_another_share_a_process() {
 #[test]
 fn chunks_of_a_job_without_data_do_not_keep_the_data_files_of_an_ended_job_open() {
     let mut node = Node::with(|config| {
-        (config.cpus, config.linger) = (1, Duration::from_secs(3_600));
+        config.cpus = 1;
+        config.linger = Duration::from_secs(3_600);
     });
     // The lock lasts as long as any process has this file open.
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -161,7 +161,8 @@ fn a_worker_does_not_search_for_the_files_of_a_job_that_has_ended() {
     let mut announced = crowd.opens_a_job(&key);
     let job = announced.location.body.job;
     // While an author is absent, members search for its files until somebody has them.
-    (announced.location.body.left, announced.location.body.seq) = (true, 2);
+    announced.location.body.left = true;
+    announced.location.body.seq = 2;
     announced.location = Signed::sign(announced.location.body, &key);
     crowd.tells(Direct::Announce(Box::new(announced)));
     let home = crowd.world.dir.path().join("worker");

@@ -75,7 +75,8 @@ fn read(file: &DataFile, mut into: &mut [u8], mut at: u64) -> io::Result<()> {
         if len == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        (into, at) = (&mut into[len..], at + len as u64);
+        into = &mut into[len..];
+        at = at + len as u64;
     }
     Ok(())
 }

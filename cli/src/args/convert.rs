@@ -167,11 +167,17 @@ impl Run {
         };
         let spec = JobSpec::new(self.program).args(self.args);
         let mut run = Settings::read()?.choose_for(input, spec, given, swarm)?;
-        (run.python, run.simd, run.data) = (setup.python, !setup.no_simd, setup.data);
+        run.python = setup.python;
+        run.simd = !setup.no_simd;
+        run.data = setup.data;
         run.no_reduce &= self.reduce.is_none();
-        (run.reduce, run.output) = (self.reduce.map(Into::into), self.out.options());
-        (run.resume, run.detach, run.dry_run) = (job.resume, job.detach, job.dry_run);
-        (run.command, run.more.is_of_command) = (command_line(), true);
+        run.reduce = self.reduce.map(Into::into);
+        run.output = self.out.options();
+        run.resume = job.resume;
+        run.detach = job.detach;
+        run.dry_run = job.dry_run;
+        run.command = command_line();
+        run.more.is_of_command = true;
         Ok(run)
     }
 

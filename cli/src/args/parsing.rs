@@ -166,7 +166,8 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
             None
         }
         Command::Exec(exec) => {
-            (exec.command, exec.typed) = (texts(arguments.take(), &mut command)?, words.clone());
+            exec.command = texts(arguments.take(), &mut command)?;
+            exec.typed = words.clone();
             None
         }
         Command::Config { text } => {

@@ -32,7 +32,8 @@ pub async fn observe(
     let began = Instant::now();
     let mut options = options.clone();
     // An input that arrives while the job runs could not be measured again.
-    (options.detach, options.output.is_kept) = (false, true);
+    options.detach = false;
+    options.output.is_kept = true;
     let plan = block_in_place(|| {
         // Messages about each round would disturb the progress bar.
         let invocation = Invocation::new(options, Reporter::default())?;

@@ -49,7 +49,9 @@ impl LocalSwarm {
         options.swarm =
             swarm.parse().map_err(|error| Fail::new(error, "please report the error"))?;
         options.listen = parse_listen("127.0.0.1:0").map_err(with_hint)?;
-        (options.peers, options.mdns, options.upload) = (Vec::new(), false, None);
+        options.peers = Vec::new();
+        options.mdns = false;
+        options.upload = None;
         options.shared_files = None;
         options.internet = None;
         let author = options.start_idle(home).await?;

@@ -168,7 +168,8 @@ impl State {
             self.version
         };
         if node != self.node {
-            (self.node, self.node_version) = (node, next());
+            self.node = node;
+            self.node_version = next();
         }
         let old = self.jobs.iter().zip(&self.job_versions);
         let mut old: std::collections::HashMap<_, _> =
@@ -181,7 +182,8 @@ impl State {
         if !old.is_empty() {
             self.oldest = next();
         }
-        (self.jobs, self.job_versions) = (jobs, versions);
+        self.jobs = jobs;
+        self.job_versions = versions;
         self.version > before
     }
 

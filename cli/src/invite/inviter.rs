@@ -206,7 +206,8 @@ impl Inviter {
             self.port.trust().await;
         }
         let Record { at, proxy: url, is_local, .. } = open.record.clone();
-        (self.open, self.place) = (Some(open), Terms { at, url, is_local, ..Terms::default() });
+        self.open = Some(open);
+        self.place = Terms { at, url, is_local, ..Terms::default() };
         self.publish()
     }
 
@@ -311,7 +312,8 @@ impl Inviter {
             match TcpListener::bind(wanted).await {
                 Ok(socket) => break socket,
                 Err(_) if left > 0 => {
-                    (wanted, left) = ((wanted.ip(), rand::random_range(PORTS)).into(), left - 1);
+                    wanted = (wanted.ip(), rand::random_range(PORTS)).into();
+                    left = left - 1;
                 }
                 Err(error) => {
                     let hint =

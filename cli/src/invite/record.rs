@@ -91,7 +91,8 @@ impl Record {
     }
 
     pub fn end(&mut self) {
-        (self.card.until, self.card.edition) = (0, self.card.edition + 1);
+        self.card.until = 0;
+        self.card.edition = self.card.edition + 1;
     }
 
     /// Returns the number by which nodes know the link.
@@ -128,7 +129,8 @@ impl Record {
         terms.about.iter().for_each(|about| card.about.clone_from(about));
         card.edition += u32::from(*card != before.card);
         if terms.at.is_some() {
-            (self.at, self.proxy) = (terms.at, terms.url.clone());
+            self.at = terms.at;
+            self.proxy = terms.url.clone();
         }
         self.is_local |= terms.is_local;
         (self.at, &self.proxy, self.is_local) != (before.at, &before.proxy, before.is_local)

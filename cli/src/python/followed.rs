@@ -97,7 +97,8 @@ pub fn send_output(
     let mut printed = output.printed().map_err(unread)?;
     // If the disk is full, there may be enough memory.
     if let Some(file) = (printed.len() >= LONG_BYTES).then(|| save(&printed)).flatten() {
-        (fields["file"], printed) = (json!(file.to_string_lossy()), printed.part(0, 0));
+        fields["file"] = json!(file.to_string_lossy());
+        printed = printed.part(0, 0);
     }
     Ok(client.send(
         "output",

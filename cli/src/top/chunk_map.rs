@@ -121,7 +121,8 @@ fn merge(cells: &[CellSnapshot]) -> CellSnapshot {
         merged.held += cell.held;
         let waiting = cell.running + cell.held;
         if cell.holder.is_some() && waiting > most {
-            (most, merged.holder) = (waiting, cell.holder);
+            most = waiting;
+            merged.holder = cell.holder;
         }
     }
     merged

@@ -128,7 +128,8 @@ impl History {
         for (job, me) in fresh {
             let members = jobs.get_mut(&job).into_iter().flat_map(|job| &mut job.members);
             for member in members.filter(|member| member.peer == me.peer) {
-                (member.cores, member.running) = (me.cores, me.running);
+                member.cores = me.cores;
+                member.running = me.running;
                 member.delay.clone_from(&me.delay);
             }
         }

@@ -86,7 +86,9 @@ impl World {
 
     fn heal(&mut self) {
         let weather = &mut self.links.weather;
-        (weather.loss, weather.duplication, weather.tail) = (0.0, 0.0, 0.0);
+        weather.loss = 0.0;
+        weather.duplication = 0.0;
+        weather.tail = 0.0;
         let cuts: Vec<usize> = self.links.cuts.keys().copied().collect();
         cuts.into_iter().for_each(|number| self.mend(number));
         if self.scenario.rest > Duration::ZERO {
@@ -220,7 +222,8 @@ impl World {
         let member = node.member.insert(Member::new(config, node.clock.local(self.now)));
         member.set_input_bytes(self.transfers.as_ref().map_or(0, |it| it.lines.input as u64));
         hints.into_iter().for_each(|(holder, chunks)| member.add_holder(holder, chunks));
-        (node.ended, node.leaving) = (None, false);
+        node.ended = None;
+        node.leaving = false;
         self.checks.begins(number);
         self.taking_part += 1;
         for other in self.connected(number) {
@@ -292,7 +295,8 @@ impl World {
         }
         let node = &mut self.nodes[number];
         self.taking_part -= usize::from(node.member.is_some() && node.ended.is_none());
-        (node.member, node.wake) = (None, None);
+        node.member = None;
+        node.wake = None;
         node.waiting.clear();
         if !node.disk {
             node.kept.clear();

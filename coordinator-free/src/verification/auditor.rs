@@ -228,8 +228,12 @@ impl<W: Copy + Ord> Auditor<W> {
     /// its undecided and further results are checked, until it has passed enough checks again.
     pub fn distrust(&mut self, stranger: W, standing: Standing) {
         let it = self.strangers.entry(stranger).or_default();
-        (it.standing, it.cut, it.sampled) = (standing, it.serial, None);
-        (it.closed, it.earned, it.waiting) = (None, 0, None);
+        it.standing = standing;
+        it.cut = it.serial;
+        it.sampled = None;
+        it.closed = None;
+        it.earned = 0;
+        it.waiting = None;
         it.unsettled.clear();
         it.passes.values_mut().for_each(|covers| *covers = 0);
         for serial in it.unchecked(0, it.serial) {
@@ -331,7 +335,8 @@ impl<W: Copy + Ord> Auditor<W> {
         }
         let Some(it) = self.strangers.get_mut(&stranger) else { return };
         if it.checking.iter().all(|(serial, _)| *serial > last) {
-            (it.closed, it.earned) = (None, it.earned.max(last));
+            it.closed = None;
+            it.earned = it.earned.max(last);
         }
     }
 

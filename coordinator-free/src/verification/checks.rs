@@ -433,7 +433,8 @@ impl Verification {
             if let Some(ballot) = self.ballots.get_mut(&chunk).filter(|_| ctx.now >= since + ALONE)
             {
                 // Members that did not answer may do so now.
-                (ballot.asked, ballot.overdue) = (0, 0);
+                ballot.asked = 0;
+                ballot.overdue = 0;
                 self.alone.insert(chunk, ctx.now);
             }
             self.check(ctx, chunk);

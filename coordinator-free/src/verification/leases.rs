@@ -182,13 +182,15 @@ impl Verification {
         let answered = leased + member.checking.intersection(chunks).len();
         // Repetitions are no sign that it works.
         if answered > 0 {
-            (member.is_silent, member.lapses) = (false, 0);
+            member.is_silent = false;
+            member.lapses = 0;
             member.pace.add(now, answered, member.awaited(), threads);
         }
         member.leased = member.leased.difference(chunks);
         // Repetitions are no progress.
         if leased > 0 {
-            (member.answered_at, member.progress) = (now, now);
+            member.answered_at = now;
+            member.progress = now;
             // The member may have requested more chunks than it was given: the request is answered
             // now.
             self.grown.insert(node);

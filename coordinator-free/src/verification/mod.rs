@@ -361,7 +361,8 @@ impl Verification {
         if let Some(member) = self.members.get_mut(&worker) {
             // Late answers count, too.
             member.answered_at = ctx.now;
-            (member.is_silent, member.lapses) = (false, 0);
+            member.is_silent = false;
+            member.lapses = 0;
         }
         self.checks.checked += u64::from(!is_first && (is_check || is_author));
         self.checks.held += u64::from(is_news);

@@ -330,7 +330,8 @@ impl Sample {
 
     /// Voids all tickets. New ones are given as late as possible, because more rounds may fail.
     fn end_round(&mut self) {
-        (self.round, self.is_void) = (self.round + 1, true);
+        self.round = self.round + 1;
+        self.is_void = true;
         self.tickets.values_mut().for_each(|ticket| *ticket = None);
         self.late = self.tickets.keys().copied().collect();
         (self.undrawn, self.queue, self.drawn) = Default::default();

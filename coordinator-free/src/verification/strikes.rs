@@ -24,7 +24,9 @@ impl Verification {
         }
         standing.count(false);
         member.faults += u32::from(is_fault);
-        (member.credit, member.is_sampled, member.is_banned) = (0, false, standing.is_banned());
+        member.credit = 0;
+        member.is_sampled = false;
+        member.is_banned = standing.is_banned();
         let is_accused = Standing { wrong: member.faults, ..standing }.is_banned();
         let confirmed = std::mem::take(&mut member.confirmed);
         self.checks.wrong_peers += u64::from(is_fault && member.faults == 1);
@@ -96,7 +98,8 @@ impl Verification {
             return;
         };
         ballot.votes.retain(|vote| vote.worker != node);
-        (ballot.is_disputed, ballot.is_passed) = (false, false);
+        ballot.is_disputed = false;
+        ballot.is_passed = false;
         let was_owner = ballot.owner.take_if(|owner| *owner == node).is_some();
         let next = ballot.votes.first().map(|vote| (vote.worker, vote.is_own_run));
         match was_owner {

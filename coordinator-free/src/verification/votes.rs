@@ -35,7 +35,8 @@ impl Verification {
         self.member(worker);
         let Some(ballot) = self.ballots.get_mut(&chunk) else { return };
         let Some(digest) = ballot.vote_of(&worker).map(|vote| vote.digest) else { return };
-        (ballot.owner, ballot.is_passed) = (Some(worker), false);
+        ballot.owner = Some(worker);
+        ballot.is_passed = false;
         if self.auditor.standing(&worker).is_proven() {
             self.proven.insert(worker);
         }

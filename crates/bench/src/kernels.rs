@@ -199,8 +199,14 @@ fn sha256(bytes: &[u8]) -> [u8; 32] {
                 .wrapping_add(w[i]);
             let s = a.rotate_right(2) ^ a.rotate_right(13) ^ a.rotate_right(22);
             let two = s.wrapping_add((a & b) ^ (a & c) ^ (b & c));
-            (h, g, f, e, d, c, b, a) =
-                (g, f, e, d.wrapping_add(one), c, b, a, one.wrapping_add(two));
+            h = g;
+            g = f;
+            f = e;
+            e = d.wrapping_add(one);
+            d = c;
+            c = b;
+            b = a;
+            a = one.wrapping_add(two);
         }
         for (word, new) in hash.iter_mut().zip([a, b, c, d, e, f, g, h]) {
             *word = word.wrapping_add(new);

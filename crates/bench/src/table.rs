@@ -114,7 +114,8 @@ mod tests {
         let mut report = sample::report(2);
         report.scale = 0.1;
         let run = &mut report.workloads[4].runs[1];
-        (run.speedup, run.efficiency) = (f64::NAN, f64::NAN);
+        run.speedup = f64::NAN;
+        run.efficiency = f64::NAN;
         let table = table(&report);
         let page = page(&report);
         let speedup = factor(report.workloads[5].runs[1].speedup);

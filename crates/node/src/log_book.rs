@@ -210,7 +210,8 @@ impl LogBook {
             if !pieces.is_empty() || known != state {
                 excerpts.push(Excerpt { run: *run, state: *state, pieces: Pieces(pieces) });
             }
-            (*known, *ends) = (*state, logs.each_ref().map(Log::end));
+            *known = *state;
+            *ends = logs.each_ref().map(Log::end);
             if most == 0 {
                 break;
             }

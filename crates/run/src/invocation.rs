@@ -149,8 +149,10 @@ impl Invocation {
         let Choices { released: mut options, mut more } = choices;
         let began = Instant::now();
         if more.repeated.is_some() {
-            (options.cache, options.detach, options.retries, more.is_live) =
-                (false, false, 0, true);
+            options.cache = false;
+            options.detach = false;
+            options.retries = 0;
+            more.is_live = true;
             (options.halt, options.native.tags) = Default::default();
         }
         let has_slot = extras::hide_slots(&mut options)?;

@@ -19,7 +19,9 @@ const FIRST_LINE: u64 = 256;
 
 /// Makes the program of a run a native one. Its results are not checked.
 pub(super) fn set_defaults(run: &mut RunOptions) {
-    (run.is_native, run.trust, run.limits.millis) = (true, Trust::Own, MILLIS);
+    run.is_native = true;
+    run.trust = Trust::Own;
+    run.limits.millis = MILLIS;
 }
 
 /// Checks that the options of a run fit the kind of its program.

@@ -170,7 +170,8 @@ impl Settings {
         {
             values::range(&word).map_err(Error::wrong_use)?;
             if !Path::new(&word).exists() {
-                (*files, *range) = (vec![word.into()], None);
+                *files = vec![word.into()];
+                *range = None;
             }
         }
         Ok(run)
@@ -203,7 +204,8 @@ impl Settings {
         run.python = variable("ESSAIM_PYTHON").or_else(python).map(Into::into);
         let named = |(name, file)| DataOption { name: Some(name), file };
         run.data = data.into_iter().map(named).collect();
-        (run.output.file, run.output.folder) = (out, results);
+        run.output.file = out;
+        run.output.folder = results;
         Ok(run)
     }
 }

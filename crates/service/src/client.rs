@@ -78,7 +78,9 @@ pub async fn open(home: &Path, opening: Opening, cores: u16) -> Result<Opened, E
         data,
         (notices, progress, ended),
     );
-    (job.distrusted, job.again, job.reused) = (distrusted, again, reused);
+    job.distrusted = distrusted;
+    job.again = again;
+    job.reused = reused;
     Ok(Opened { job, cancelled, release: Some(release), is_released: false, _cores: None })
 }
 

@@ -253,7 +253,9 @@ impl Host {
         let parked = lock(&self.jobs).get_mut(&id).and_then(|held| held.parked.take());
         drop(parked.map(|parked| parked.send(to)));
         if let Ok(mut opened) = taken.await {
-            (opened.job.again, opened.job.reused, opened._cores) = (true, 0, claim);
+            opened.job.again = true;
+            opened.job.reused = 0;
+            opened._cores = claim;
             return Ok(opened);
         }
         let cancelled = self.reserve(id)?;

@@ -192,7 +192,8 @@ impl<'a> CacheLookup<'a> {
             self.batch.outputs.push((good.chunk, good.len, worker));
             self.missing[good.chunk as usize] = false;
         }
-        (self.hasher, self.end) = (ours, end);
+        self.hasher = ours;
+        self.end = end;
         if self.batch.outputs.len() >= STEP.0 || self.end - self.batch.offset >= STEP.1 {
             self.list()?;
         }

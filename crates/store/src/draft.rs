@@ -480,7 +480,9 @@ impl Draft {
         let position = positions.len() / count;
         *positions = positions[chunk * position..][..position].to_vec();
         *names = names.split_inclusive(|byte| *byte == 0).nth(chunk).unwrap_or_default().to_vec();
-        (*page_refs, *chunks, *bytes) = (Vec::new(), 0, 0);
+        *page_refs = Vec::new();
+        *chunks = 0;
+        *bytes = 0;
         self.page.trees.extend(trees.into_iter().nth(at));
         self.add(inputs[at].clone())
     }

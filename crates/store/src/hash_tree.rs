@@ -130,7 +130,8 @@ pub(super) fn encode(
             }
             BaoChunk::Leaf { size, .. } => {
                 encoded.copy_within(next..next + size, len);
-                (next, len) = (next + size, len + size);
+                next = next + size;
+                len = len + size;
             }
         }
     }

@@ -241,7 +241,8 @@ impl ChunkSizer {
     pub fn measured_start(&mut self, nanos: u64) {
         let is_much = !self.is_expensive && nanos >= LONG_NANOS.max(self.one_item_nanos() / 4);
         if nanos >= BUDGET_NANOS || is_much {
-            (self.is_over, self.is_expensive) = (false, false);
+            self.is_over = false;
+            self.is_expensive = false;
             self.slow = Some(SlowStart::new(nanos));
         }
     }

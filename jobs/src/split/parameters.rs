@@ -65,7 +65,8 @@ pub fn parameter_lists<V: AsRef<[u8]>>(
             if !has_some {
                 return Err(SplitError::EmptyList { list: lists.len() + 1 });
             }
-            (separator, has_some) = (next, false);
+            separator = next;
+            has_some = false;
             continue;
         }
         let Separator { is_for_files, is_linked } = separator;

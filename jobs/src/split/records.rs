@@ -175,7 +175,10 @@ impl TableSearch {
             let offset = base + found as u64;
             at = found + 1;
             match (piece[found], self.is_quoted) {
-                (b'"', true) => (self.is_quoted, self.opening) = (false, offset + 1),
+                (b'"', true) => {
+                    self.is_quoted = false;
+                    self.opening = offset + 1;
+                }
                 (b'"', false) => {
                     let before = last_mark(&piece[..found]).unwrap_or(last);
                     self.is_quoted = is_between_cells(before) || offset == self.opening;

@@ -146,7 +146,9 @@ impl TextSplitter {
         let whole = match &mut self.ends {
             ItemEnds::Delimited { search, at, items } => {
                 // Text that is shorter than a block may not have been searched yet.
-                (*search, *at, *items) = (search.restarted(), self.end, 0);
+                *search = search.restarted();
+                *at = self.end;
+                *items = 0;
                 let mut searched = 0;
                 while let Some(found) = search.next(&open[searched..]) {
                     searched += found;

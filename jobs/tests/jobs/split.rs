@@ -73,7 +73,8 @@ fn slow_cuts(items: &Items, size: Block, text: &[u8]) -> Vec<u64> {
         };
         if is_full {
             cuts.push(at);
-            (len, count) = (0, 0);
+            len = 0;
+            count = 0;
         }
     }
     if len > 0 {

@@ -254,7 +254,8 @@ fn large_bodies_pass_in_little_memory() {
         [(); 2].map(|()| server.call("GET", &format!("{job}/output"), b""));
     let mut received = 0;
     while let len @ 1.. = output.piece().unwrap().len() {
-        (received, most) = (received + len, most.max(resident()));
+        received = received + len;
+        most = most.max(resident());
     }
     assert_eq!(received, 256 * MIB);
     assert!(most < before + 64 * MIB, "{} MiB, and {} MiB before", most / MIB, before / MIB);

@@ -206,7 +206,8 @@ fn run(
     let started = child.clock().read();
     {
         let mut state = cancel.state();
-        (state.started, state.needed) = (started, needed);
+        state.started = started;
+        state.needed = needed;
         if state.cancelled {
             child.kill();
         }

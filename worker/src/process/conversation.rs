@@ -108,7 +108,8 @@ impl Process {
             && is_related
             && let Some(grown) = self.environment.take().and_then(|it| it.grown(&batch.compiled))
         {
-            (self.service, self.environment) = (batch.service, Some(grown));
+            self.service = batch.service;
+            self.environment = Some(grown);
         }
         self.service == batch.service
     }
@@ -149,7 +150,8 @@ fn send_with<'a>(
     let mut files = &files[..];
     while files.len() > FILES {
         to.send(&bytes[..1], files[..FILES].iter().copied())?;
-        (bytes, files) = (&bytes[1..], &files[FILES..]);
+        bytes = &bytes[1..];
+        files = &files[FILES..];
     }
     to.send(bytes, files.iter().copied())
 }
@@ -239,7 +241,8 @@ pub(super) fn sort(
         _ => {
             let Some(item) = state.window.remove(at) else { return Ok(()) };
             if state.started == Some(ticket) {
-                (state.started, process.started) = (None, None);
+                state.started = None;
+                process.started = None;
             }
             sorted.ended.extend(item.spec.first_memory.map(|_| (item.job, item.needed)));
             let recalled = state.recalled.remove(&ticket);

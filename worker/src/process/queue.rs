@@ -247,7 +247,9 @@ impl WorkerState {
 
     /// Records a new sandbox process. The end of the previous one must not affect it.
     pub(super) fn attach(&mut self, child: Handle) {
-        (self.started, self.killed, self.evicted) = (None, None, false);
+        self.started = None;
+        self.killed = None;
+        self.evicted = false;
         self.child = Some(child);
         if !self.may_run() {
             self.set_core(self.core);
@@ -566,7 +568,8 @@ impl Queue {
         let chunks = taken.iter().map(|item| item.chunk.clone()).collect();
         let state = &mut self.workers[worker];
         state.bytes = state.taken().max(memory);
-        (state.service, state.since) = (Some(service), Some(now));
+        state.service = Some(service);
+        state.since = Some(now);
         state.window.extend(taken);
         Some(Batch { service, compiled, job, spec, role, chunks })
     }

@@ -177,7 +177,8 @@ fn begin_batch(
 /// Receives the reports of a sandbox process until the process has no unfinished chunk left.
 fn receive(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> io::Result<()> {
     let mut look = LOOK;
-    (process.used.at, process.used.heard) = (Instant::now(), None);
+    process.used.at = Instant::now();
+    process.used.heard = None;
     loop {
         process.node.get_ref().set_read_timeout(look.max(SHORTEST))?;
         match process.node.next::<Message>() {
@@ -277,7 +278,8 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
     let state = &mut queue.workers[worker];
     let Some(first) = state.window.front().map(|item| item.chunk.ticket) else { return LOOK };
     if cpu > process.used.cpu || !state.may_run() {
-        (process.used.cpu, process.used.at) = (cpu, Instant::now());
+        process.used.cpu = cpu;
+        process.used.at = Instant::now();
     }
     let heard = *process.used.heard.get_or_insert(cpu);
     let stuck = process.used.at.elapsed() >= STUCK;

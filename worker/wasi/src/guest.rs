@@ -113,7 +113,8 @@ impl Guest {
         change: impl FnOnce(&mut Files) -> Result<T, i32>,
     ) -> Result<Result<T, i32>, Breach> {
         let tree = self.files.tree();
-        (tree.now, tree.max_bytes) = (self.clock.wall(), self.memory.left_for_files());
+        tree.now = self.clock.wall();
+        tree.max_bytes = self.memory.left_for_files();
         let result = change(&mut self.files);
         let refused = matches!(result, Err(errno::NOSPC)) || self.files.tree().has_cut_write;
         self.count_files(refused)?;

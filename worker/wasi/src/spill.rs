@@ -131,7 +131,10 @@ impl Extent {
         while !into.is_empty() {
             match file.read_at(into, offset + at) {
                 Ok(0) => return spill.state().note(Err(io::ErrorKind::UnexpectedEof.into())),
-                Ok(read) => (into, at) = (&mut into[read..], at + read as u64),
+                Ok(read) => {
+                    into = &mut into[read..];
+                    at = at + read as u64;
+                }
                 Err(error) => return spill.state().note(Err(error)),
             }
         }

@@ -123,7 +123,8 @@ async fn submit(
             )
             .wrong_use());
         }
-        (options.output.is_kept, options.command) = (true, "POST /api/v1/jobs".to_owned());
+        options.output.is_kept = true;
+        options.command = "POST /api/v1/jobs".to_owned();
         let invocation = block_in_place(|| Invocation::of(options, reporter))?;
         Plan::on(service, invocation).await
     };
@@ -175,7 +176,8 @@ fn spec(api: &Api, job: NewJob, names: &mut Names) -> Result<(JobSpec, Given), P
         return Err(Problem::invalid("the job has no input, or several kinds of input", hint));
     }
     let mut spec = JobSpec::new(program).args(job.args);
-    (spec.options, spec.values) = (job.settings, job.values);
+    spec.options = job.settings;
+    spec.values = job.values;
     for File { name, hash } in &job.data {
         spec.data.push((name.clone(), names.add(name, hash)?));
     }

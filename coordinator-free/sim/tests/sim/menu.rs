@@ -364,7 +364,8 @@ fn attack(world: &mut Scenario, rng: &mut Rng) -> bool {
     }
     if world.copies > 1 {
         // Two keys of one attacker are enough then, and everybody is told so.
-        (world.copies, world.trust) = (1, Trust::Quorum);
+        world.copies = 1;
+        world.trust = Trust::Quorum;
     }
     let plot = Plot {
         lies: [1.0, 0.1, 0.03][rng.below(3) as usize],

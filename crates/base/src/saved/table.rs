@@ -105,7 +105,8 @@ impl<'a> Rows<'a> {
         let mut row = Row { line: self.line, cells: Vec::new() };
         self.skip_spaces();
         if let [] | [b'\n', ..] = self.rest {
-            (self.rest, self.line) = (self.rest.get(1..).unwrap_or_default(), self.line + 1);
+            self.rest = self.rest.get(1..).unwrap_or_default();
+            self.line = self.line + 1;
             return Ok(row);
         }
         while row.cells.len() < MAX_CELLS {

@@ -311,7 +311,8 @@ mod tests {
     fn the_page_has_the_figures() {
         let mut report = sample::report(2);
         for run in report.workloads.iter_mut().flat_map(|workload| &mut workload.runs) {
-            (run.speedup, run.efficiency) = (1.942, 0.917);
+            run.speedup = 1.942;
+            run.efficiency = 0.917;
         }
         let page = page(&report);
         for part in [

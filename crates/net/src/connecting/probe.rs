@@ -34,7 +34,8 @@ impl Probe {
         let before = self.stepped.replace(now);
         if before.is_some_and(|before| now >= before + CONNECTIONS.probe) {
             // This node has stood still itself, and has perhaps not read the answer yet.
-            (self.asked, self.answer) = (None, None);
+            self.asked = None;
+            self.answer = None;
         }
         let Some(answer) = &mut self.answer else {
             let is_due = self.asked.is_none_or(|at| is_used && now >= at + CONNECTIONS.probe);

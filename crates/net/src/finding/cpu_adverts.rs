@@ -115,7 +115,8 @@ pub async fn find(
         connected.into_iter().map(|peer| (peer.node, peer)).collect();
     for found in &mut found {
         if let Some(peer) = connected.remove(&found.node) {
-            (found.addresses, found.is_relayed) = (peer.addresses, peer.is_relayed);
+            found.addresses = peer.addresses;
+            found.is_relayed = peer.is_relayed;
         }
     }
     found.sort_by_key(|found| found.rtt);

@@ -103,7 +103,8 @@ impl Neighbours {
         let is_new = now < self.started + DISCOVERY.mdns_seek;
         let is_wanted = is_alone || now < self.needed_until;
         if !is_wanted || is_new || discovery.iter().all(Option::is_none) {
-            (self.questions, self.dials_left) = (None, 0);
+            self.questions = None;
+            self.dials_left = 0;
             return None;
         }
         let known = discovery.into_iter().flatten().flat_map(|found| found.discovered_nodes());
@@ -114,7 +115,8 @@ impl Neighbours {
         let questions = self.questions.get_or_insert_with(Questions::new);
         questions.ask(now, &networks, pause(known.len()));
         (now >= self.next_dials).then(|| {
-            (self.next_dials, self.dials_left) = (now + DISCOVERY.mdns_seek, limits::MDNS_DIALS);
+            self.next_dials = now + DISCOVERY.mdns_seek;
+            self.dials_left = limits::MDNS_DIALS;
             known
         })
     }

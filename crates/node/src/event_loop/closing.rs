@@ -170,7 +170,8 @@ impl EventLoop {
         let Some(state) = self.ctx.jobs.get_mut(&job) else { return };
         let Some((segment, author)) = state.segment().zip(state.author.as_mut()) else { return };
         let (answer, answers) = mpsc::channel(ANSWERS);
-        (author.handing, author.grace) = (Some(answer), grace);
+        author.handing = Some(answer);
+        author.grace = grace;
         let blobs = Arc::clone(&self.ctx.node.blobs);
         let net = self.ctx.node.net.clone();
         let handover = Handover { job, segment, blobs, net, peers, answers };

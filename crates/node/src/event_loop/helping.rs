@@ -173,8 +173,9 @@ impl Helping {
         } else if self.state == PleaState::Searching {
             self.state = PleaState::Connected;
         }
-        (self.card, self.has_met, self.is_answered) =
-            (Some(card), self.has_met || is_gate, is_gate);
+        self.card = Some(card);
+        self.has_met = self.has_met || is_gate;
+        self.is_answered = is_gate;
     }
 }
 

@@ -280,7 +280,9 @@ fn new_member(
     }
     if manifest.needs().contains(&ability::STEPS) {
         // Whoever has started a step waits for it.
-        (tuning.is_open, tuning.duplicators, tuning.flush) = (true, 0, Duration::ZERO);
+        tuning.is_open = true;
+        tuning.duplicators = 0;
+        tuning.flush = Duration::ZERO;
     }
     let own_copies = Resume { results: copies, ..Resume::default() };
     let config = MemberConfig {

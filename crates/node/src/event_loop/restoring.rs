@@ -80,7 +80,8 @@ impl Dormant {
         state.has_run = !self.results.is_empty();
         state.custody = self.files.custody().into_iter().collect();
         if let Some(keeping) = &mut state.safekeeping {
-            (keeping.is_restored, keeping.fellows) = (is_absent, self.header.fellows.clone());
+            keeping.is_restored = is_absent;
+            keeping.fellows = self.header.fellows.clone();
         }
         self.replay(&mut state.member, now);
         state.member.handle(now, Input::Author(if is_absent { me } else { state.location.node }));

@@ -70,8 +70,8 @@ impl EventLoop {
         let sealed = cells.iter().map(|cell| cell.sealed).sum();
         if state.is_open() {
             // Nobody knows how many steps will come.
-            (chunks, cells) =
-                (sealed + members.iter().map(|member| member.held as u32).sum::<u32>(), Vec::new());
+            chunks = sealed + members.iter().map(|member| member.held as u32).sum::<u32>();
+            cells = Vec::new();
         }
         JobSnapshot {
             job: state.manifest.id().to_string(),

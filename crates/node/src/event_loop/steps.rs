@@ -105,7 +105,9 @@ impl Steps {
         if job.runs + job.steps >= RUNS / 2 {
             return;
         }
-        (job.steps, job.used, self.is_changed) = (job.steps + 1, now, true);
+        job.steps = job.steps + 1;
+        job.used = now;
+        self.is_changed = true;
         let mut held = BTreeMap::new();
         for blob in step.inputs.1.iter().filter(|blob| blob.len >= NEAR_BYTES) {
             for node in ctx.node.net.holdings().of(&blob.id) {
@@ -204,7 +206,8 @@ impl Steps {
         let Some(run) = self.runs.get_mut(&id).filter(|run| run.worker == from) else { return };
         if run.shown.started.is_none() && run.shown.ran.is_none() {
             run.take_turn(ctx);
-            (run.shown.started, self.is_changed) = (Some(ctx.node.now().as_secs_f64()), true);
+            run.shown.started = Some(ctx.node.now().as_secs_f64());
+            self.is_changed = true;
             self.placer.on_start(run.step, from);
         }
         if let Some(step) = self.steps.get(&run.step).filter(|_| !pieces.0.is_empty()) {
@@ -221,7 +224,8 @@ impl Steps {
         };
         let Some(step) = self.steps.get(&run.step) else { return };
         run.take_turn(ctx);
-        (run.shown.ran, self.is_changed) = (Some(ctx.node.now().as_secs_f64()), true);
+        run.shown.ran = Some(ctx.node.now().as_secs_f64());
+        self.is_changed = true;
         let most = ctx.jobs.get(&id.0).map_or(0, |state| state.spec.limits.output_bytes);
         self.placer.on_result(run.step, worker);
         if worker == ctx.node.me {

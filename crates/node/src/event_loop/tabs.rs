@@ -124,8 +124,9 @@ impl Tabs {
         match event {
             TabEvent::Link(link, done) => {
                 self.roster.tabs.values_mut().for_each(|tab| tab.dismiss(Farewell::Ended));
-                (self.link, self.recent, self.roster.is_trusted) =
-                    (link.as_ref().map(|it| it.0), None, false);
+                self.link = link.as_ref().map(|it| it.0);
+                self.recent = None;
+                self.roster.is_trusted = false;
                 if let Some((link, givers)) = link {
                     self.roster.begin(link, givers);
                 }

@@ -29,7 +29,8 @@ impl Power {
     /// Returns true if this machine runs on battery. The answer is at most 2 s old.
     pub fn on_battery(&mut self, now: Instant) -> bool {
         if self.asked.is_none_or(|at| at + TUNING.ask_power_every <= now) {
-            (self.asked, self.on_battery) = (Some(now), (self.ask)());
+            self.asked = Some(now);
+            self.on_battery = (self.ask)();
         }
         self.on_battery
     }

@@ -115,7 +115,8 @@ impl JobOutcome {
         self.findings.retain(|found| !(found.given_up && found.chunk.is_some_and(is_divided)));
         let end = self.findings.first_mut().filter(|it| it.cause == Cause::SomeFailed);
         end.into_iter().for_each(|end| *end = Finding::of_success(count));
-        (self.failed, self.failed_chunks) = (count as u32, Some(failed).filter(is_short));
+        self.failed = count as u32;
+        self.failed_chunks = Some(failed).filter(is_short);
         Some(self)
     }
 

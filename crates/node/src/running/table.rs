@@ -119,7 +119,8 @@ impl Table {
             if name.len <= LARGE_BYTES {
                 *memory.get_or_insert(0) += name.len;
             } else {
-                (files, disk) = (files + 1, disk.saturating_add(name.len));
+                files = files + 1;
+                disk = disk.saturating_add(name.len);
             }
         }
         // The files of this node's user are read in place, and not copied to the cache.

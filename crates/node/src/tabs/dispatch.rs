@@ -187,7 +187,8 @@ impl Dispatch {
         let (index, len, failure) = match reply {
             Reply::Ready { .. } => return !std::mem::replace(&mut part.has_answered, true),
             Reply::Unfit { reason: text, .. } if !part.has_answered => {
-                (part.has_answered, part.obstacle) = (true, Some(reason(text)));
+                part.has_answered = true;
+                part.obstacle = Some(reason(text));
                 return true;
             }
             Reply::Unfit { .. } | Reply::Alive => return false,
@@ -353,10 +354,13 @@ impl Dispatch {
         for (_, part) in ended {
             for (index, _) in std::mem::take(&mut part.queue) {
                 let Some(open) = self.open.get_mut(&index) else { continue };
-                (open.tab, open.answer) = (None, None);
+                open.tab = None;
+                open.answer = None;
                 self.waiting.extend((!open.is_here).then_some(index));
             }
-            (part.connection, part.has_answered, part.obstacle) = (None, false, None);
+            part.connection = None;
+            part.has_answered = false;
+            part.obstacle = None;
         }
         let forgotten = self.parts.extract_if(.., |tab, _| !roster.tabs.contains_key(tab));
         forgotten.for_each(|(tab, _)| self.auditor.remove(tab));
@@ -503,7 +507,8 @@ impl Dispatch {
     fn run_here(&mut self, index: ChunkIndex) {
         let open = self.open.get_mut(&index).filter(|open| !open.is_here);
         if let Some(Open { chunk: Some(chunk), is_here, .. }) = open {
-            (*is_here, self.here) = (true, self.here + 1);
+            *is_here = true;
+            self.here = self.here + 1;
             self.actions.push(Action::Run(Chunk::clone(chunk)));
         }
     }

@@ -232,7 +232,8 @@ impl Roster {
         let name = printable_line(bounds::cut(hello.name, NAME_BYTES).trim());
         hello.name =
             if name.is_empty() { "volunteer".into() } else { bounds::cut(name, NAME_BYTES) };
-        (hello.key, hello.cores) = (String::new(), hello.cores.clamp(1, CORES));
+        hello.key = String::new();
+        hello.cores = hello.cores.clamp(1, CORES);
         let known = self.tabs.iter().find(|(_, tab)| (tab.id, tab.link) == (id, self.link));
         let before = known.map_or_else(|| self.givers.of(id), |(_, tab)| tab.entry());
         let known = known.map(|(number, _)| *number);
@@ -256,7 +257,10 @@ impl Roster {
             bytes: Arc::default(),
         });
         tab.dismiss(Farewell::Replaced);
-        (tab.hello, tab.address, tab.seat, tab.late_messages) = (hello, address, Some(seat), 0);
+        tab.hello = hello;
+        tab.address = address;
+        tab.seat = Some(seat);
+        tab.late_messages = 0;
         tab.accept(0);
         Some((tab.report(), known.is_none()))
     }
@@ -284,7 +288,8 @@ impl Roster {
     /// Forgets all tabs that are gone, and continues the record of a link.
     pub fn begin(&mut self, link: u64, givers: Givers) {
         self.tabs.retain(|_, tab| !tab.is_over());
-        (self.link, self.givers) = (link, givers);
+        self.link = link;
+        self.givers = givers;
     }
 
     /// Returns the record of the latest link.

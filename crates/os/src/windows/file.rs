@@ -45,7 +45,10 @@ impl AtOffset for File {
         while !into.is_empty() {
             match self.seek_read(into, at)? {
                 0 => return Err(ErrorKind::UnexpectedEof.into()),
-                len => (into, at) = (&mut into[len..], at + len as u64),
+                len => {
+                    into = &mut into[len..];
+                    at = at + len as u64;
+                }
             }
         }
         Ok(())
@@ -55,7 +58,10 @@ impl AtOffset for File {
         while !bytes.is_empty() {
             match self.seek_write(bytes, at)? {
                 0 => return Err(ErrorKind::WriteZero.into()),
-                len => (bytes, at) = (&bytes[len..], at + len as u64),
+                len => {
+                    bytes = &bytes[len..];
+                    at = at + len as u64;
+                }
             }
         }
         Ok(())

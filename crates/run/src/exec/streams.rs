@@ -94,7 +94,8 @@ impl Streams {
                 self.out.add(run, piece)?;
             } else if piece.stream == STDERR {
                 if self.errors.run.is_some_and(|earlier| earlier < run) {
-                    (self.errors.run, self.errors.has_gap) = (None, false);
+                    self.errors.run = None;
+                    self.errors.has_gap = false;
                     self.errors.printed.reset();
                 }
                 self.errors.add(run, piece)?;

@@ -247,7 +247,9 @@ impl Course {
         let combined = &steps.gone(Source::Combine).progress;
         let read = self.stream.as_ref().map(|stream| stream.source.bytes());
         let mut state = JobView { read, bound: steps.bound, ..JobView::default() };
-        (state.sealed, state.failed, state.chunks) = (gone.sealed, gone.given_up, gone.chunks);
+        state.sealed = gone.sealed;
+        state.failed = gone.given_up;
+        state.chunks = gone.chunks;
         let mut workers = BTreeSet::new();
         let mut combined = (combined.sealed, combined.chunks);
         for entry in steps.of(Source::Input).chain(steps.of(Source::Combine)) {

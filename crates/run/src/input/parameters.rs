@@ -51,7 +51,8 @@ pub fn read(options: &mut RunOptions, reporter: &Reporter) -> Result<Parameters,
                 list.warn(message, "the rest of the longer list is left out");
             }
         }
-        (before, skipped) = (if *is_linked { before.min(rows) } else { rows }, table.skipped);
+        before = if *is_linked { before.min(rows) } else { rows };
+        skipped = table.skipped;
         names.add(table.names, table.rows.columns());
         parameters.add_rows(table.rows, *is_linked).map_err(wrong)?;
     }

@@ -109,7 +109,8 @@ pub fn read_beginning(
             {
                 break;
             }
-            (patience, examined) = (patience + FIRST_TIME, part.len);
+            patience = patience + FIRST_TIME;
+            examined = part.len;
             continue;
         }
         match part.input.read_within(&mut piece, timeout) {

@@ -100,7 +100,8 @@ impl Copier {
                 self.complaints.add(segment, chunk, split_remarks(&sealed.stderr()).0);
             }
         } else if !printed.is_empty() || !segment.manifest.out_files.is_empty() {
-            (self.has_text, self.complaint) = (true, None);
+            self.has_text = true;
+            self.complaint = None;
         } else if !self.has_text && self.complaint.is_none() {
             let stderr = sealed.stderr();
             self.complaint = (!stderr.is_empty()).then(|| (segment.number(chunk), stderr));

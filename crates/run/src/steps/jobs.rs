@@ -142,7 +142,8 @@ impl Jobs {
         let mut unchecked = unchecked.boxed().fuse();
         let events = stream::poll_fn(move |context| {
             if let Some(Poll::Ready(last)) = ended.as_mut().map(|it| Pin::new(it).poll(context)) {
-                (ended, end) = (None, Some(Event::Ended(id, last.ok().map(Box::new))));
+                ended = None;
+                end = Some(Event::Ended(id, last.ok().map(Box::new)));
                 notices.close();
             }
             if unchecked.poll_unpin(context) == Poll::Ready(true) {

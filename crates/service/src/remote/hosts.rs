@@ -175,7 +175,8 @@ async fn keep(
                 let error = Error::new(error.parts().0, "essaim logs in there again by itself");
                 report(reporter, login, &error, "host-lost");
                 set(State::Lost);
-                (has_worked, wait) = (true, AGAIN.0);
+                has_worked = true;
+                wait = AGAIN.0;
             }
             _ if has_worked => {}
             End::Unreached(error) if tried < TRIES => set(State::Starting(Some(error))),

@@ -246,7 +246,8 @@ fn a_job_that_differs_visibly_to_its_chunks_reuses_nothing() {
     let mut two = plain.clone();
     (one.argv, two.argv) = (vec![text("ab")], vec![text("a"), text("b")]);
     assert_ne!(key(&one, ENGINE), key(&two, ENGINE));
-    (one.data, two.data) = (data("a", b"x"), data("b", b"x"));
+    one.data = data("a", b"x");
+    two.data = data("b", b"x");
     assert_ne!(
         key(&Manifest { argv: Vec::new(), ..one }, ENGINE),
         key(&Manifest { argv: Vec::new(), ..two }, ENGINE)

@@ -172,7 +172,8 @@ impl Watch<'_> {
                 // The chunk may have been suspended in between.
                 let passed = (now - looked).min(2 * pause);
                 self.look(began, &mut slept, passed, streams)?;
-                (looked, pause) = (Instant::now(), (now.elapsed() * REST).clamp(LOOK, GRACE));
+                looked = Instant::now();
+                pause = (now.elapsed() * REST).clamp(LOOK, GRACE);
                 if looked >= files_due {
                     self.look_at_files(streams)?;
                     files_due = Instant::now() + LOOK_AT_FILES.max(looked.elapsed() * REST);

@@ -143,7 +143,8 @@ impl Machine {
 
     /// Changes the numbers of lent and of claimed cores.
     fn set_cores(&mut self, lent: usize, claimed: usize) {
-        (self.queue.lent, self.queue.claimed) = (lent, claimed);
+        self.queue.lent = lent;
+        self.queue.claimed = claimed;
         assert_eq!(self.queue.assign_cores(), 0);
         self.check_cores();
     }

@@ -71,7 +71,8 @@ impl Account {
                     }
                     End::Finished | End::Stopped => account.entries[4] += seconds,
                 }
-                (at, first) = (ended, false);
+                at = ended;
+                first = false;
             }
             account.idle(first, (at, until), (begun, through), machine.slowness);
         }

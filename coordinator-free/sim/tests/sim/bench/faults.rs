@@ -101,7 +101,10 @@ fn sample(seed: u64, peers: usize, fault: Fault) -> Result<Sample, String> {
         Fault::Away => {
             cut = Some(Parting { from: whole / 4.0, to: whole * 0.75, side: [0].into() });
         }
-        Fault::Liars => (copies, liars) = (2, peers.div_ceil(10)),
+        Fault::Liars => {
+            copies = 2;
+            liars = peers.div_ceil(10);
+        }
     }
     let ideal = setting.ideal(copies);
     let trial = trial::run(&setting, (copies, liars), cut.as_ref())

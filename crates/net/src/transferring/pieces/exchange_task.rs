@@ -235,7 +235,8 @@ impl Task {
             self.sessions.clear();
             self.parts.pieces = pieces;
             self.exchange = exchange(&self.parts);
-            (self.start, self.check_times) = (Instant::now(), CheckTimes::default());
+            self.start = Instant::now();
+            self.check_times = CheckTimes::default();
             self.taking = true;
         }
         self.waiting.push(Waiting { number, done, seeking: true });
@@ -350,7 +351,8 @@ impl Task {
         if stands {
             return;
         }
-        (self.number, self.spare) = (self.number + 1, Arc::default());
+        self.number = self.number + 1;
+        self.spare = Arc::default();
         let context = SessionContext {
             peer,
             number: self.number,

@@ -175,7 +175,8 @@ mod tests {
         assert_eq!(dropped, [7, 4, 5, 1, 8, 6]);
         assert_eq!(jobs.0.len(), 2, "authors who are here keep a job");
         let kept = jobs.add(9, 6, place(6, 6));
-        (kept.is_author_absent, kept.has_results) = (true, true);
+        kept.is_author_absent = true;
+        kept.has_results = true;
         assert_eq!(jobs.drop_for(9, newcomer), None, "the author will want the results");
     }
 
