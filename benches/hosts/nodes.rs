@@ -83,7 +83,9 @@ impl<'a> Nodes<'a> {
         let mut node = host.command(essaim());
         node.args([verb, "--name", &host.name, "--swarm"]).arg(&self.name);
         node.args(["--cpus", if host.share > 0.0 { "1" } else { "0" }]);
-        if let Some(first) = self.lab.workers().first().filter(|_| !self.lab.net.delay.is_zero()) {
+        if let Some(first) = self.lab.workers().first()
+            && !self.lab.net.delay.is_zero()
+        {
             let option = if host.name == first.name { "--listen" } else { "--peer" };
             node.args(["--no-mdns", option, &format!("{}:{PORT}", first.address)]);
         }

@@ -91,7 +91,9 @@ pub async fn send(
             json!({ "home": home.to_string_lossy(), "work": work }),
         )?;
     }
-    if let Some(link) = link.filter(|_| !(console.is_json() && is_lending)) {
+    if let Some(link) = link
+        && !(console.is_json() && is_lending)
+    {
         let left = invite::time_left(link.seconds_left);
         let short = link.short_url.iter().map(|it| format!("\n  short: {it}"));
         let text = format!(

@@ -224,7 +224,9 @@ pub fn locate(console: Console, options: &NodeOptions, program: PathBuf) -> Resu
                 essaim_embedded::EXAMPLES.iter().filter_map(|(name, _)| name.parse().ok());
             let names =
                 programs.and_then(|it| it.names().ok()).into_iter().flatten().chain(built_in);
-            if let Some(other) = similar(names, word).filter(|_| about.is_err()) {
+            if let Some(other) = similar(names, word)
+                && about.is_err()
+            {
                 return Err(Fail::new(format!("there is no program {word}"), suggestion(&other)));
             }
         }

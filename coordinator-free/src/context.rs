@@ -120,7 +120,9 @@ impl Context {
         if is_own && self.own.len() < ROSTER {
             self.own.insert(peer);
         }
-        if let Some(place) = place.filter(|_| self.places.len() < ROSTER) {
+        if let Some(place) = place
+            && self.places.len() < ROSTER
+        {
             self.places.insert(peer, place);
         }
     }

@@ -155,7 +155,9 @@ impl FailureDetector {
         let open = old.held.difference(&old.done);
         let idle = open.difference(ctx.ledger.sealed()).is_empty();
         let now = ctx.now;
-        if let Some(peer) = ctx.peers.get_mut(&owner).filter(|_| ran || idle) {
+        if let Some(peer) = ctx.peers.get_mut(&owner)
+            && (ran || idle)
+        {
             peer.liveness.expect_progress(now);
             peer.liveness.set_stalled(false);
             peer.inherited.clear();

@@ -54,7 +54,9 @@ impl About {
         let mut owed = 0;
         for to in self.places.iter().map(|at| Some(*at as usize)).chain([None]) {
             let mut part = content.get(from..to.unwrap_or(content.len()))?;
-            if let Some(end) = memchr::memchr(0, part).filter(|_| owed > 0) {
+            if let Some(end) = memchr::memchr(0, part)
+                && owed > 0
+            {
                 // One zero byte still ends the text.
                 part.get(end..=end + owed).filter(|spare| spare.iter().all(|byte| *byte == 0))?;
                 adapted.extend_from_slice(&part[..end]);

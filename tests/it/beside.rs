@@ -25,7 +25,9 @@ fn runs_start_and_end_while_other_commands_read_their_home() {
     thread::scope(|scope| {
         let runs = scope.spawn(|| ["1", "2", "3", "4", "5"].map(|it| ended_job(&world, &[it])));
         let mut verbs = ["jobs", "results", "explain", "jobs", "clean"].iter().cycle();
-        while let Some(&verb) = verbs.next().filter(|_| !runs.is_finished()) {
+        while let Some(&verb) = verbs.next()
+            && !runs.is_finished()
+        {
             let mut command = world.author(verb);
             command.args((verb == "results").then_some(&first));
             command.args((verb == "clean").then_some("--dry-run"));

@@ -120,8 +120,8 @@ fn wait(
         else {
             panic!("not all nodes have logged {words:?}: {logged:?}; the last lines: {last:#?}");
         };
-        if let Some(place) =
-            peers.iter().position(|expected| *expected == peer).filter(|_| line.contains(words))
+        if let Some(place) = peers.iter().position(|expected| *expected == peer)
+            && line.contains(words)
         {
             logged[place].get_or_insert(at);
         }

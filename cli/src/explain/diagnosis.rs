@@ -98,7 +98,9 @@ pub fn sentence(found: &Finding) -> String {
         }
         Cause::NotFinished => format!("{chunk} was not finished when the job ended"),
     };
-    if let Some(speed) = found.words.as_ref().filter(|_| found.is_of_speed()) {
+    if let Some(speed) = found.words.as_ref()
+        && found.is_of_speed()
+    {
         text += &format!("; {speed}");
     }
     if found.passed {

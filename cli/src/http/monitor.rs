@@ -87,7 +87,9 @@ impl Record {
             .filter(|_| self.tally.given_up > 0)
             .for_each(|it| it.outputs.look_for_parts());
         let is_new = self.tally.sealed == self.manifest.chunks && self.bound.results() == 0;
-        if let Some(segment) = self.segment.as_ref().filter(|_| is_new) {
+        if let Some(segment) = self.segment.as_ref()
+            && is_new
+        {
             self.bound = own_bound(&segment.outputs);
         }
         self.tally.observe(self.used, snapshot.as_ref());

@@ -170,7 +170,9 @@ pub fn command_line(
 ) -> Result<(Vec<String>, Variables), Fail> {
     let mut typed = join.typed.clone();
     for (name, value) in &mut typed.0 {
-        if let Some(path) = value.as_mut().filter(|_| PATHS.contains(&name.as_str())) {
+        if let Some(path) = value.as_mut()
+            && PATHS.contains(&name.as_str())
+        {
             *path = text(path)?.into();
         }
     }

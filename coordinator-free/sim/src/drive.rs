@@ -371,7 +371,9 @@ impl World {
         }
         let cut = self.links.blocked(from, to);
         let arrivals = self.links.send(&mut self.rng, self.now, (from, to), message, bytes.len());
-        if let Some(cut) = cut.filter(|_| !arrivals.is_empty()) {
+        if let Some(cut) = cut
+            && !arrivals.is_empty()
+        {
             self.checks.fail(format!(
                 "a message from node {from} to node {to} passed through the {cut} between them"
             ));

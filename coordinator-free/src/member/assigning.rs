@@ -210,7 +210,9 @@ impl Member {
 
     /// Runs the chunks that the author has assigned to this member.
     pub(super) fn on_assign(&mut self, from: NodeId, ask: u64, chunks: &ChunkSet) {
-        if let Some(peer) = self.ctx.peers.get_mut(&from).filter(|_| ask > 0) {
+        if let Some(peer) = self.ctx.peers.get_mut(&from)
+            && ask > 0
+        {
             peer.requests.take(ask);
             // The author has chunks again: the next request need not wait.
             peer.requests.allow();

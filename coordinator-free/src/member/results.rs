@@ -310,7 +310,9 @@ impl Member {
     fn remind(&mut self, worker: NodeId, chunks: &ChunkSet) {
         let known = chunks.intersection(self.ctx.ledger.sealed());
         let fellow = self.ctx.is_fellow(&worker);
-        if let Some(author) = self.author.as_mut().filter(|_| !fellow) {
+        if let Some(author) = self.author.as_mut()
+            && !fellow
+        {
             author.seals.owe(worker, &known);
         }
     }

@@ -47,7 +47,10 @@ impl Member {
         let gives = !self.ctx.config.tuning.is_open && !self.chunks.is_leaving();
         let welcome = peer.holds() && load.threads > 0 && gives;
         let has_room = self.upload_room() > 0;
-        if let Some(author) = self.author.as_mut().filter(|_| welcome && !has_room) {
+        if let Some(author) = self.author.as_mut()
+            && welcome
+            && !has_room
+        {
             author.upload.probe(&mut self.ctx, from);
         }
         let given = welcome
@@ -99,7 +102,9 @@ impl Member {
             self.ctx.stop(stop);
             chunks = tail;
         }
-        if let Some(peer) = self.ctx.peers.get_mut(&to).filter(|_| !chunks.is_empty()) {
+        if let Some(peer) = self.ctx.peers.get_mut(&to)
+            && !chunks.is_empty()
+        {
             peer.requests.granted += chunks.len();
             self.reserve(to, ask, chunks.clone());
             self.ctx.send(to, Message::Grant { ask, chunks });
@@ -201,7 +206,9 @@ impl Member {
     }
 
     pub(super) fn on_taken(&mut self, from: NodeId, ask: u64) {
-        if let Some(author) = self.author.as_mut().filter(|_| ask == 0) {
+        if let Some(author) = self.author.as_mut()
+            && ask == 0
+        {
             author.upload.on_taken(self.ctx.now, from);
         }
         if self.chunks.grants().get(&from).is_some_and(|grant| grant.ask == ask) {

@@ -307,7 +307,9 @@ impl Verification {
         if is_everywhere && !ballot.refuted_by.contains(&node) {
             ballot.refuted_by.push(node);
         }
-        if let Some(member) = self.members.get_mut(&node).filter(|_| ballot.given.contains(&node)) {
+        if let Some(member) = self.members.get_mut(&node)
+            && ballot.given.contains(&node)
+        {
             member.retried += u64::from(is_retry);
             member.leased.discard(chunk);
             member.failed.add(chunk);
@@ -419,7 +421,9 @@ impl Verification {
                 continue;
             }
             let may_accept = is_alone && is_due && !self.is_copies();
-            if let Some(digest) = first.filter(|_| may_accept) {
+            if let Some(digest) = first
+                && may_accept
+            {
                 self.alone.remove(&chunk);
                 if is_tie {
                     self.steps.push_back(Step::Disagree(chunk, self.voters(chunk)));
@@ -430,7 +434,8 @@ impl Verification {
                 self.believe(ctx, chunk, digest);
                 continue;
             }
-            if let Some(ballot) = self.ballots.get_mut(&chunk).filter(|_| ctx.now >= since + ALONE)
+            if let Some(ballot) = self.ballots.get_mut(&chunk)
+                && ctx.now >= since + ALONE
             {
                 // Members that did not answer may do so now.
                 ballot.asked = 0;

@@ -342,7 +342,9 @@ impl Verification {
         }
         let Some(ballot) = self.ballots.get_mut(&chunk) else { return };
         let is_first = ballot.votes.is_empty();
-        if let Some(member) = self.members.get_mut(&worker).filter(|_| is_check) {
+        if let Some(member) = self.members.get_mut(&worker)
+            && is_check
+        {
             member.checking.discard(chunk);
         }
         let is_on_its_way = ballot.decided == Some(digest) && matches!(leaf, Leaf::Blob(_));

@@ -111,7 +111,9 @@ impl Swarm {
     }
 
     fn give(&mut self, to: NodeId, input: Input) {
-        if let Some(member) = self.members.get_mut(&to).filter(|_| !self.ended.contains_key(&to)) {
+        if let Some(member) = self.members.get_mut(&to)
+            && !self.ended.contains_key(&to)
+        {
             member.handle(self.now, input);
             self.carry_out(to);
         }

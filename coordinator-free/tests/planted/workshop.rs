@@ -65,7 +65,9 @@ impl Workshop {
             let path = entry?.path();
             let is_test = path.extension().is_some_and(|end| end == "rs")
                 || (path.join("main.rs").exists() && !path.ends_with("planted"));
-            if let Some(name) = path.file_stem().filter(|_| is_test) {
+            if let Some(name) = path.file_stem()
+                && is_test
+            {
                 names.push(name.to_string_lossy().into_owned());
             }
         }

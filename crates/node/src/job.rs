@@ -317,7 +317,9 @@ impl AuthorSide {
         let mut by = BTreeMap::<NodeId, Vec<u32>>::new();
         self.outputs.for_each_after(0, |SealedChunk { chunk, worker, failed, .. }| {
             let is_stranger = |node: &&NodeId| if **node == me { is_helped } else { is_checked };
-            if let Some(worker) = worker.filter(is_stranger).filter(|_| !failed) {
+            if let Some(worker) = worker.filter(is_stranger)
+                && !failed
+            {
                 by.entry(*worker).or_default().push(chunk);
             }
         });
@@ -331,7 +333,9 @@ impl AuthorSide {
         let mut by = self.by.clone();
         let me = &mut view.members[0];
         let by_tabs = self.outputs.runs().by_tabs();
-        if let Some(own) = by.get_mut(&me.node).filter(|_| by_tabs > 0) {
+        if let Some(own) = by.get_mut(&me.node)
+            && by_tabs > 0
+        {
             let count = by_tabs.min(*own);
             *own -= count;
             by.insert(BROWSERS, count);

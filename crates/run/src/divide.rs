@@ -77,7 +77,9 @@ impl Divider {
             return vec![Err(Lost)];
         };
         let mut result = Ok(());
-        if let Some(shared) = self.0.as_deref().filter(|_| is_failed) {
+        if let Some(shared) = self.0.as_deref()
+            && is_failed
+        {
             let mut is_whole = true;
             if let Some(output) = outputs.pop_if(|it| it.failed) {
                 let labels = ChunkLabels::new(segment.clone());

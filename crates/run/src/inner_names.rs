@@ -58,14 +58,18 @@ pub fn check(run: &RunOptions, files: &[OsString], reporter: &Reporter) -> Resul
     let is_shortened = |file: &&OsString| {
         Path::new(&name_for_program(file)) != Path::new(&*file.to_string_lossy())
     };
-    if let Some(file) = files.iter().find(is_shortened).filter(|_| destinations.any(is_beside)) {
+    if let Some(file) = files.iter().find(is_shortened)
+        && destinations.any(is_beside)
+    {
         let message = format!("the output files for {} would not lie beside it", shown(file));
         return wrong(message, "give its path without `..`, or name a folder, as in out/{/}");
     }
     let is_other =
         |file: &&OsString| is_shortened(file) || run.is_native && Path::new(file).has_root();
     let has_folder = |arg: &String| ["{}", "{.}", "{//}", "{1}"].iter().any(|it| arg.contains(it));
-    if let Some(file) = files.iter().find(is_other).filter(|_| run.args.iter().any(has_folder)) {
+    if let Some(file) = files.iter().find(is_other)
+        && run.args.iter().any(has_folder)
+    {
         let message =
             format!("the program gets {} as {}, inside its own folder", shown(file), inner(file));
         let hint =

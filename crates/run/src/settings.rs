@@ -139,7 +139,9 @@ impl Settings {
                 continue;
             };
             set.0.insert(row.name, parse_value(row, value, path)?);
-            if let Some(other) = rival(row, &set).filter(|_| set.is_on(row.name)) {
+            if let Some(other) = rival(row, &set)
+                && set.is_on(row.name)
+            {
                 let path = path.unwrap_or(Path::new("")).display();
                 let message = format!("{path} sets both {} and {}", other.name, row.name);
                 return Err(

@@ -56,7 +56,10 @@ impl Attaching {
         let output = notes.output(given.clone());
         let to = destination(&reporter, job, &output, notes.base(), key)?;
         let place = output.folder.as_ref().or(output.file.as_ref());
-        if let Some(place) = place.filter(|_| given.folder.is_none() && given.file.is_none()) {
+        if let Some(place) = place
+            && given.folder.is_none()
+            && given.file.is_none()
+        {
             let message = format!(
                 "essaim: the output goes to {}, which the job remembers; `-o -` prints it",
                 place.display()

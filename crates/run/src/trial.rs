@@ -294,7 +294,10 @@ impl Trial<'_> {
         let trouble = failure.map(|failure| printable_line(&first_line(&failure)));
         let origin = if is_measured || total == 1 { Origin::Measured } else { Origin::Estimated };
         let size = StoredChunkSize { block: block.get(), nanos };
-        if let Some(home) = self.home.filter(|_| self.remembers && origin == Origin::Measured) {
+        if let Some(home) = self.home
+            && self.remembers
+            && origin == Origin::Measured
+        {
             home.put_chunk_size(key, size)?;
         }
         let block = Some(block);

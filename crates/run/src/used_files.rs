@@ -68,7 +68,9 @@ impl UsedFiles {
         let mut folders = HashSet::new();
         // A job with more data files is refused in any case.
         let most = self.existing.len() + bounds::DATA_FILES;
-        while let Some(path) = left.pop().filter(|_| self.existing.len() <= most) {
+        while let Some(path) = left.pop()
+            && self.existing.len() <= most
+        {
             match identify(&path) {
                 Ok((id, about)) if about.is_dir() && folders.insert(id) => {
                     left.extend(

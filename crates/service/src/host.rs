@@ -302,7 +302,9 @@ impl Host {
     /// can do so as soon as this function returns. A transient job is cancelled instead.
     pub fn park(&self, mut opened: Opened, is_transient: bool) -> impl Future<Output = ()> {
         let (parked, taker) = oneshot::channel();
-        if let Some(held) = lock(&self.jobs).get_mut(&opened.id).filter(|_| !is_transient) {
+        if let Some(held) = lock(&self.jobs).get_mut(&opened.id)
+            && !is_transient
+        {
             held.parked = Some(parked);
         }
         async move {

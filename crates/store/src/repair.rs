@@ -88,12 +88,16 @@ pub(super) fn set_aside_if_damaged(home: &Path) -> Result<Option<PathBuf>, Store
 
 /// Moves a file or folder to the folder `lost` of a home, under an unused name.
 fn set_aside(home: &Path, path: &Path) -> io::Result<()> {
-    if let Some(name) = path.file_name().filter(|_| path.exists()) {
+    if let Some(name) = path.file_name()
+        && path.exists()
+    {
         let lost = home.join(LOST);
         private_files::folder(&lost)?;
         let mut to = lost.join(name);
         let mut numbers = 2..;
-        while let Some(number) = numbers.next().filter(|_| to.exists()) {
+        while let Some(number) = numbers.next()
+            && to.exists()
+        {
             to = lost.join(format!("{}.{number}", name.display()));
         }
         fs::rename(path, to)?;

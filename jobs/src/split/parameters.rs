@@ -209,7 +209,9 @@ impl Parameters {
     /// Returns [`SplitError::TabInValue`] (only with several values per chunk), or
     /// [`SplitError::TooManyChunks`].
     pub fn inputs(&self) -> Result<impl ExactSizeIterator<Item = Vec<u8>>, SplitError> {
-        if let Some(list) = self.list_with_tab.filter(|_| self.values_per_chunk() > 1) {
+        if let Some(list) = self.list_with_tab
+            && self.values_per_chunk() > 1
+        {
             return Err(SplitError::TabInValue { list });
         }
         let all = self.combinations();

@@ -393,7 +393,9 @@ fn refuse(shared: &Shared, worker: usize, why: &str) {
 /// time is charged to its author. Otherwise, chunks would cost nothing if they are stopped early.
 fn end_process(shared: &Shared, worker: usize, process: Option<&Process>) -> Option<ExitStatus> {
     // A wall clock goes on while a process has no chunks.
-    if let Some(process) = process.filter(|_| has_cpu_time()) {
+    if let Some(process) = process
+        && has_cpu_time()
+    {
         let rest = process.clock.read().saturating_sub(process.charged);
         shared.queue().charge_chunk(worker, process.service.author, rest);
     }

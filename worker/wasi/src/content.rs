@@ -121,7 +121,9 @@ impl Content {
     fn write_part(&mut self, bytes: &[u8], at: u64, room: Room<'_>) -> Result<usize, i32> {
         let number = at / EXTENT_BYTES;
         let start = at % EXTENT_BYTES;
-        if let Some(disk) = room.disk.filter(|_| !self.extents.contains_key(&number)) {
+        if let Some(disk) = room.disk
+            && !self.extents.contains_key(&number)
+        {
             (room.bytes >= EXTENT_MEMORY).then_some(()).ok_or(errno::NOSPC)?;
             let first = number * EXTENT_BYTES;
             let mut content = vec![0; self.len.saturating_sub(first).min(EXTENT_BYTES) as usize];

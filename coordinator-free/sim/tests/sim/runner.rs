@@ -120,7 +120,9 @@ impl Totals {
         }
         *chunks += outcome.chunks;
         *wrong += outcome.wrong;
-        if let Some(share) = outcome.bound.share().filter(|_| outcome.bound.results() > 0) {
+        if let Some(share) = outcome.bound.share()
+            && outcome.bound.results() > 0
+        {
             let bound = (share * outcome.bound.results() as f64).max(1.0);
             self.bounds.0 += 1;
             self.bounds.1 += u64::from(outcome.wrong as f64 >= bound);

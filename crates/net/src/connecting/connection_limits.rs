@@ -102,7 +102,9 @@ impl Behaviour {
             return Err(Denial::Connections);
         }
         let is_short = self.established.len() >= limits::CONNECTIONS / 2;
-        if let Some(network) = network.filter(|_| is_short) {
+        if let Some(network) = network
+            && is_short
+        {
             let networks = self.established.values().map(|(_, end)| reach::public_network(end));
             if networks.filter(|other| *other == Some(network)).count()
                 >= limits::INBOUND_PER_ADDRESS

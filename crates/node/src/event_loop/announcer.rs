@@ -85,7 +85,9 @@ impl Announcer {
         };
         let waiting = || ctx.jobs.states().filter(waits).map(|state| state.location.job);
         let next = waiting().find(|job| Some(*job) > self.offered).or_else(|| waiting().next());
-        if let Some(job) = next.filter(|_| !members.is_empty()) {
+        if let Some(job) = next
+            && !members.is_empty()
+        {
             self.offered = next;
             self.announce_directly(ctx, &members.iter().copied().collect(), job);
         }

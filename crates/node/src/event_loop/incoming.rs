@@ -147,7 +147,9 @@ impl EventLoop {
 
     fn on_message(&mut self, job: JobId, from: NodeId, message: Message, bytes: usize) {
         let statement = self.ends.close_statement(&job);
-        if let Some(statement) = statement.filter(|_| !matches!(message, Message::Close(_))) {
+        if let Some(statement) = statement
+            && !matches!(message, Message::Close(_))
+        {
             // The sender does not know yet that the job has ended.
             return self.ctx.send(job, from, Message::Close(statement));
         }
@@ -190,7 +192,8 @@ impl EventLoop {
                 let cpu_micros = finished.cpu_micros;
                 self.tabs.on_finished(&mut self.ctx, number, results, cpu_micros);
                 self.status.on_finished(results);
-                if let Some(state) = self.ctx.jobs.numbered(number).filter(|_| self.ctx.node.lends)
+                if let Some(state) = self.ctx.jobs.numbered(number)
+                    && self.ctx.node.lends
                 {
                     self.work.add(&state.manifest, results.len(), cpu_micros);
                 }

@@ -103,7 +103,8 @@ impl EventLoop {
         // The programs and data get their space first, as they did when the jobs were joined.
         for (dormant, assets) in self.dormant.read(&self.ctx, &self.ends).await {
             if let Some(announcement) = self.dormant.admit(dormant).await
-                && let Some(assets) = assets.filter(|_| !self.ctx.jobs.is_full())
+                && let Some(assets) = assets
+                && !self.ctx.jobs.is_full()
             {
                 self.open_announced(announcement, assets).await;
             }
@@ -231,7 +232,9 @@ impl EventLoop {
             self.ctx.input(job, self.ctx.peers.origin(peer));
             self.ctx.input(job, Input::Up(peer));
         }
-        if let Some(notice) = refusal.filter(|_| self.ctx.node.cpus > 0) {
+        if let Some(notice) = refusal
+            && self.ctx.node.cpus > 0
+        {
             self.refuse(job, &notice);
         }
     }

@@ -264,7 +264,9 @@ pub(super) fn on_finished(ctx: &mut Context, number: u32, finished: Finished) {
         author.work.measure(results.len() as u32, Duration::from_micros(cpu_micros));
     }
     let is_first = !std::mem::replace(&mut state.has_run, true);
-    if let Some(author) = state.author_node.filter(|_| is_first) {
+    if let Some(author) = state.author_node
+        && is_first
+    {
         accounts::introduce(ctx, author);
     }
     ctx.input(job, Input::Finished { results, cpu_micros, wall_micros });

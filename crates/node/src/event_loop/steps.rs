@@ -210,7 +210,9 @@ impl Steps {
             self.is_changed = true;
             self.placer.on_start(run.step, from);
         }
-        if let Some(step) = self.steps.get(&run.step).filter(|_| !pieces.0.is_empty()) {
+        if let Some(step) = self.steps.get(&run.step)
+            && !pieces.0.is_empty()
+        {
             let _ = step.news.try_send(StepNews::Printed(id.1.0, pieces));
         }
     }
@@ -325,7 +327,9 @@ impl Steps {
             return;
         };
         self.settle(ctx, id, true);
-        if let Some(step) = self.steps.get(&number).filter(|_| goes_on) {
+        if let Some(step) = self.steps.get(&number)
+            && goes_on
+        {
             let _ = step.news.try_send(StepNews::Again(note.diagnostic()));
         } else {
             self.end(ctx, number, Some(StepEnd::Failed(Some(machine), note)));
@@ -413,8 +417,8 @@ impl Steps {
                 ctx.input(*id, Input::Cancel);
             } else if seats.get(id).is_some_and(|members| !members.is_empty()) {
                 job.seated = now;
-            } else if let Some(state) =
-                ctx.jobs.get(id).filter(|_| now >= job.told.max(job.seated) + REPEAT)
+            } else if let Some(state) = ctx.jobs.get(id)
+                && now >= job.told.max(job.seated) + REPEAT
             {
                 job.told = now;
                 let notices =

@@ -85,7 +85,9 @@ impl Visit {
         let net = ctx.node.net.clone();
         let (replies, mut queue) = mpsc::channel(2 * JOBS * WINDOW);
         ctx.tasks.spawn_event(async move {
-            while let Some((reply, output)) = queue.recv().await.filter(|_| !queue.is_closed()) {
+            while let Some((reply, output)) = queue.recv().await
+                && !queue.is_closed()
+            {
                 for message in
                     tokio::task::spawn_blocking(move || messages(&reply, output)).await.ok()?
                 {

@@ -324,7 +324,9 @@ impl Source {
     /// Tells the job's author that this node holds a blob, if that is worth remembering.
     async fn announce(self, name: BlobRef) {
         let author = self.holders.borrow().author;
-        if let Some(author) = author.filter(|_| name.len >= self.near_bytes) {
+        if let Some(author) = author
+            && name.len >= self.near_bytes
+        {
             self.net.holders(author, name.id, true).await;
         }
     }

@@ -235,7 +235,8 @@ impl Dispatch {
     ) -> Option<u32> {
         let open = self.take(index, roster)?;
         self.chunk_time = Some(self.chunk_time.map_or(cpu, |mean| (mean * 7 + cpu) / 8));
-        if let Some((tab, reason)) = open.failure.filter(|_| !matches!(leaf, Leaf::Failed(_)))
+        if let Some((tab, reason)) = open.failure
+            && !matches!(leaf, Leaf::Failed(_))
             && let Some(part) = self.parts.get_mut(&tab)
         {
             part.failures += 1;

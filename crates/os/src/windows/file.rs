@@ -87,7 +87,10 @@ pub fn read_within(
         return io::stdin().read(into);
     }
     // A pipe that another program has made has no event to wait for.
-    while let Some(timeout) = timeout.filter(|_| kind == FILE_TYPE_PIPE && is_empty(file)) {
+    while let Some(timeout) = timeout
+        && kind == FILE_TYPE_PIPE
+        && is_empty(file)
+    {
         match began.elapsed() {
             waited if waited >= timeout => return Err(ErrorKind::WouldBlock.into()),
             waited if waited < Duration::from_millis(1) => std::thread::yield_now(),
@@ -149,7 +152,9 @@ pub fn remove_folder(path: &Path) -> io::Result<()> {
             let path = path.to_owned();
             let mut pauses = (0..16).map(|it| Duration::from_millis(1 << it));
             let later = move || {
-                while let Some(pause) = pauses.next().filter(|_| fs::remove_dir(&path).is_err()) {
+                while let Some(pause) = pauses.next()
+                    && fs::remove_dir(&path).is_err()
+                {
                     std::thread::sleep(pause);
                 }
             };

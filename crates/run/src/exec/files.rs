@@ -45,7 +45,9 @@ impl ExecFiles {
             if Path::new(typed).is_dir() {
                 // `cp -r a b` does something else if the folder `b` exists.
                 listing.add_folder(&inner);
-            } else if let Some((folder, _)) = inner.rsplit_once('/').filter(|_| !is_native) {
+            } else if let Some((folder, _)) = inner.rsplit_once('/')
+                && !is_native
+            {
                 // A native program gets such folders from its worker.
                 listing.add_folder(folder);
             }

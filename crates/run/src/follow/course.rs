@@ -154,7 +154,9 @@ impl Course {
 
     fn release_written(&mut self) {
         // A single job is kept: a fold has read all outputs before it prints anything.
-        while let Some(job) = self.queue.next_written().filter(|_| self.is_streamed) {
+        while let Some(job) = self.queue.next_written()
+            && self.is_streamed
+        {
             self.jobs.steps.on_let_go(job, Hold::Released);
         }
     }

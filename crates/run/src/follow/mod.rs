@@ -208,7 +208,9 @@ async fn follow(
     let is_native = job.manifest.is_native();
     let earlier_bound = earlier_bound(&job.outputs);
     let trusts_all = !job.manifest.options.are_results_checked();
-    if let Some(node) = service.node().filter(|_| detaches) {
+    if let Some(node) = service.node()
+        && detaches
+    {
         node.will_detach(id).await;
     }
     let (course, queue) = Course::new(jobs, job, stream);
@@ -509,7 +511,9 @@ impl State<'_> {
             News::Nothing => None,
         };
         // A run that has stopped has another reason.
-        if let Some(error) = failure.filter(|_| !self.course.steps().is_stopped()) {
+        if let Some(error) = failure
+            && !self.course.steps().is_stopped()
+        {
             self.has_combining_failed |= self.notices.failure.is_none();
             self.notices.failure.get_or_insert(error);
             self.course.jobs.steps.cancel();

@@ -97,7 +97,9 @@ impl<'a> List<'a> {
             return Err(Error::new(message, "give it as INPUT, which essaim splits into chunks"));
         }
         let start = &saved[..saved.len().min(format::SAMPLE_BYTES)];
-        if let Some(what) = format::binary(start).filter(|_| !options.null) {
+        if let Some(what) = format::binary(start)
+            && !options.null
+        {
             let hint = "save it as CSV, or as text with one entry per line";
             return Err(Error::new(format!("{name} is {what}, and no list"), hint).wrong_use());
         }

@@ -239,7 +239,10 @@ impl Reader<'_> {
         let cells =
             body.iter().take(5).flat_map(|row| row.cells.iter().map(|it| (row.line, text(it))));
         let mut named = cells.filter(|(_, cell)| self.needs.names.used.contains(cell));
-        if let Some((line, name)) = named.next().filter(|_| heading.is_none() && !list.is_typed) {
+        if let Some((line, name)) = named.next()
+            && heading.is_none()
+            && !list.is_typed
+        {
             let reason = format!("`{{{name}}}` stays as it is, and this line is run as values");
             self.warn(line, &reason, "--header : takes it for the names of the columns");
         } else if heading.is_some()

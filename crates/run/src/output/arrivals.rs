@@ -152,7 +152,9 @@ impl Arrivals {
         if self.reporter.0.wants().stderr {
             self.show(labels, chunk, &sealed.stderr());
         }
-        if let Some(to) = self.out_files.as_ref().filter(|_| !sealed.failed) {
+        if let Some(to) = self.out_files.as_ref()
+            && !sealed.failed
+        {
             let (written, tree) = sealed.written_tree().map_err(|e| unreadable(&e))?;
             to.write_out_files(segment, labels, chunk, (&written.files, &tree))?;
         }

@@ -87,7 +87,9 @@ impl JobLog {
         let is_file = !is_dash(path) && path.is_file();
         if is_file && appends {
             end = read(path, |_, line| known.extend(continued.map(|_| identity(line))))?;
-        } else if let Some(before @ 1..) = continued.filter(|_| is_file) {
+        } else if let Some(before @ 1..) = continued
+            && is_file
+        {
             read(path, |seq, line| kept.extend(line.iter().filter(|_| seq <= before.into())))?;
         }
         let mut file: Box<dyn Write + Send> = if is_dash(path) {

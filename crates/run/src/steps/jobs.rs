@@ -245,7 +245,9 @@ impl Jobs {
             match action {
                 Action::Answer(source, is_permitted) => {
                     let answer = self.asking.extract_if(.., |(of, _)| *of == source).next();
-                    if let Some((_, answer)) = answer.filter(|_| is_permitted) {
+                    if let Some((_, answer)) = answer
+                        && is_permitted
+                    {
                         let (place, added) = oneshot::channel();
                         // A source that has gone drops the place.
                         let _ = answer.send(place);

@@ -316,7 +316,9 @@ impl Runner {
             return Err(watch::no_room(disk.1, streams.stderr.text()));
         }
         let code = shell_status(status).filter(|code| !BY_THE_SYSTEM.contains(code));
-        if let Some((step, code)) = chunk.step.as_ref().zip(code).filter(|_| !serves) {
+        if let Some((step, code)) = chunk.step.as_ref().zip(code)
+            && !serves
+        {
             let errors = streams.stderr.text();
             let host = &self.commands.host;
             let hint = match code {
@@ -443,7 +445,9 @@ impl Runner {
         let ending = status.map(|status| streams.ending(status));
         let Streams { stdout, stderr, .. } = streams;
         let add = |output: &mut Collector, path: &str, len| {
-            if let Some(ending) = ending.as_ref().filter(|_| path == ENDING) {
+            if let Some(ending) = ending.as_ref()
+                && path == ENDING
+            {
                 return output.copy(len, |into, at| {
                     into.copy_from_slice(&ending[at as usize..][..into.len()]);
                     Ok(())

@@ -238,7 +238,9 @@ impl JobTable {
         if let Some(joining) = self.joining.get_mut(job) {
             joining.node = node.or(joining.node);
         }
-        if let Some(state) = self.open.get_mut(job).filter(|_| place != Place::NOWHERE) {
+        if let Some(state) = self.open.get_mut(job)
+            && place != Place::NOWHERE
+        {
             state.place = place;
         }
     }

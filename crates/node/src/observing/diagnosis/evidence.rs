@@ -64,7 +64,9 @@ impl Evidence {
         let since = before.map_or(now, |(_, since)| *since);
         self.standby.insert(peer, (notice, since));
         let first = self.standby.iter().min_by_key(|(_, (_, at))| *at).map(|(peer, _)| *peer);
-        if let Some(first) = first.filter(|_| self.standby.len() > PEERS) {
+        if let Some(first) = first
+            && self.standby.len() > PEERS
+        {
             self.standby.remove(&first);
         }
     }

@@ -35,7 +35,9 @@ fn folder_of_slurm_job() -> Option<PathBuf> {
 /// run as another user.
 pub fn open_scratch(folder: &Path) -> io::Result<()> {
     let is_closed = |it: &&Path| fs::metadata(it).is_ok_and(|about| about.mode() & 0o001 == 0);
-    if let Some(closed) = folder.ancestors().skip(1).find(is_closed).filter(|_| is_root()) {
+    if let Some(closed) = folder.ancestors().skip(1).find(is_closed)
+        && is_root()
+    {
         return Err(io::Error::other(format!(
             "the user `nobody` cannot enter {}",
             closed.display()
