@@ -64,11 +64,11 @@ fn write_table(path: &Path, bytes: u64) {
     while written < bytes {
         let x = random.unit();
         let y = random.unit();
-        let gap = if number % 10 == 0 { '\n' } else { ' ' };
+        let gap = if number.is_multiple_of(10) { '\n' } else { ' ' };
         let row = format!("{number},\"Lyon,{gap}France\",{x:.6},{y:.6},a note without quotes\n");
         file.write_all(row.as_bytes()).unwrap();
-        written = written + row.len() as u64;
-        number = number + 1;
+        written += row.len() as u64;
+        number += 1;
     }
     file.into_inner().unwrap().sync_all().unwrap();
 }

@@ -180,8 +180,8 @@ impl Lab {
             if done >= work {
                 break;
             }
-            work = work - done;
-            speed = speed + change;
+            work -= done;
+            speed += change;
             at = *time;
         }
         (at - start).as_secs_f64() + work / speed

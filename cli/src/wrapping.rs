@@ -48,8 +48,8 @@ fn words(line: &str) -> impl Iterator<Item = &str> {
     let mut at = 0;
     let mut is_code = false;
     line.split(move |letter: char| {
-        at = at + letter.len_utf8();
-        is_code = is_code ^ (letter == '`');
+        at += letter.len_utf8();
+        is_code ^= letter == '`';
         letter == ' ' && !is_code && at <= command
     })
 }

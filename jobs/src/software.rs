@@ -66,7 +66,7 @@ impl About {
             if let Some(to) = to {
                 adapted.extend_from_slice(root);
                 from = to;
-                owed = owed + if self.is_padded { root.len() } else { 0 };
+                owed += if self.is_padded { root.len() } else { 0 };
             }
         }
         (owed == 0).then_some(adapted)

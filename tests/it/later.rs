@@ -282,7 +282,7 @@ fn a_job_whose_data_file_was_deleted_can_be_cancelled() {
 #[test]
 fn a_job_can_be_attached_on_another_machine_with_the_authors_key() {
     let begun = Begun::new("elsewhere");
-    let mut others = vec![begun.another_worker(), begun.another_worker()];
+    let mut others = [begun.another_worker(), begun.another_worker()];
     let mut doomed = begun.another_worker();
     let (mut author, job) = begun.submit();
     assert!(process::signal(author.child.id(), "INT"));

@@ -41,7 +41,7 @@ fn large_inputs_and_outputs_are_not_held_in_memory() {
     loop {
         // Read while the author still prints, as an ended process has no peak.
         author = author.max(peak_mib(child.id()).unwrap_or(0));
-        let begins = read % FILE_BYTES == 0;
+        let begins = read.is_multiple_of(FILE_BYTES);
         let most = piece.len().min((FILE_BYTES - read % FILE_BYTES) as usize);
         let n = stdout.read(&mut piece[..most]).unwrap();
         if n == 0 {

@@ -60,7 +60,7 @@ fn screen(bytes: &[u8]) -> Vec<String> {
             char => {
                 // A full line is continued below it as soon as another character arrives.
                 if column == COLUMNS {
-                    row = row + 1;
+                    row += 1;
                     column = 0;
                 }
                 cells.insert((row, column), char);

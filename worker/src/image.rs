@@ -76,7 +76,7 @@ fn read(file: &DataFile, mut into: &mut [u8], mut at: u64) -> io::Result<()> {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         into = &mut into[len..];
-        at = at + len as u64;
+        at += len as u64;
     }
     Ok(())
 }

@@ -255,8 +255,8 @@ fn work_of(observation: &Observation) -> BTreeMap<NodeId, (u32, Duration)> {
     let mut work = BTreeMap::<_, (u32, Duration)>::new();
     for arrival in &observation.arrivals {
         let (chunks, cpu) = work.entry(arrival.worker).or_default();
-        *chunks = *chunks + 1;
-        *cpu = *cpu + arrival.cpu;
+        *chunks += 1;
+        *cpu += arrival.cpu;
     }
     work
 }

@@ -137,8 +137,8 @@ impl Tally {
         let mut machines = 0;
         let mut cores = 0;
         for member in snapshot.into_iter().flat_map(working) {
-            machines = machines + 1;
-            cores = cores + u32::from(member.cores);
+            machines += 1;
+            cores += u32::from(member.cores);
             NodeId::parse(&member.peer).map(|node| self.index(&node));
         }
         self.seconds = seconds;

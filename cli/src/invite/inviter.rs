@@ -313,7 +313,7 @@ impl Inviter {
                 Ok(socket) => break socket,
                 Err(_) if left > 0 => {
                     wanted = (wanted.ip(), rand::random_range(PORTS)).into();
-                    left = left - 1;
+                    left -= 1;
                 }
                 Err(error) => {
                     let hint =

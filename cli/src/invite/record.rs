@@ -92,7 +92,7 @@ impl Record {
 
     pub fn end(&mut self) {
         self.card.until = 0;
-        self.card.edition = self.card.edition + 1;
+        self.card.edition += 1;
     }
 
     /// Returns the number by which nodes know the link.

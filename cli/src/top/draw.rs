@@ -72,8 +72,8 @@ pub fn draw(frame: &mut Frame<'_>, view: &View) {
             let wanted = (peer_width(job) + COUNTS).saturating_sub(peers.width);
             let taken = wanted.min(rates.width.saturating_sub(LEAST_PLOT));
             peers.width += taken;
-            rates.x = rates.x + taken;
-            rates.width = rates.width - taken;
+            rates.x += taken;
+            rates.width -= taken;
             draw_peers(frame, peers, &view.model, job);
             draw_rates(frame, rates, job);
         }

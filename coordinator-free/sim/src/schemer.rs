@@ -138,7 +138,7 @@ pub(crate) fn hear(world: &mut World, node: usize, scheme: Scheme, message: Mess
                     continue;
                 }
                 let (keys, requests, last) = world.schemers.checkers.entry(chunk).or_default();
-                *requests = *requests + 1;
+                *requests += 1;
                 *last = now;
                 if keys.insert(node) && scheme != Scheme::Outvote {
                     world.schemers.key(node).queue.push_front(Task { chunk, is_check: true });

@@ -330,7 +330,7 @@ impl Sample {
 
     /// Voids all tickets. New ones are given as late as possible, because more rounds may fail.
     fn end_round(&mut self) {
-        self.round = self.round + 1;
+        self.round += 1;
         self.is_void = true;
         self.tickets.values_mut().for_each(|ticket| *ticket = None);
         self.late = self.tickets.keys().copied().collect();

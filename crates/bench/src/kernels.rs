@@ -95,9 +95,7 @@ fn mandelbrot(row: u64, out: &mut Vec<u8>) {
     let b = (row % WIDTH) as f64 / WIDTH as f64 * 2.5 - 1.25;
     for column in 0..WIDTH {
         let a = column as f64 / WIDTH as f64 * 3.0 - 2.2;
-        let mut x = 0.0;
-        let mut y = 0.0;
-        let mut steps = 0;
+        let (mut x, mut y, mut steps) = (0.0, 0.0, 0);
         while x * x + y * y <= 4.0 && steps < LIMIT {
             (x, y) = (x * x - y * y + a, 2.0 * x * y + b);
             steps += 1;
@@ -128,8 +126,7 @@ fn nbody(seed: u64) -> f64 {
                 let distance: [f64; 3] = std::array::from_fn(|k| bodies[i].0[k] - bodies[j].0[k]);
                 let square = distance.iter().map(|d| d * d).sum::<f64>() + 0.01;
                 let pull = DT / (square * square.sqrt());
-                let one = bodies[i].2;
-                let other = bodies[j].2;
+                let (one, other) = (bodies[i].2, bodies[j].2);
                 for (k, distance) in distance.into_iter().enumerate() {
                     bodies[i].1[k] -= distance * other * pull;
                     bodies[j].1[k] += distance * one * pull;
@@ -183,8 +180,7 @@ fn sha256(bytes: &[u8]) -> [u8; 32] {
             *word = bytes.iter().fold(0, |word, byte| word << 8 | u32::from(*byte));
         }
         for i in 16..64 {
-            let a = w[i - 15];
-            let b = w[i - 2];
+            let (a, b) = (w[i - 15], w[i - 2]);
             let a = a.rotate_right(7) ^ a.rotate_right(18) ^ (a >> 3);
             let b = b.rotate_right(17) ^ b.rotate_right(19) ^ (b >> 10);
             w[i] = w[i - 16].wrapping_add(a).wrapping_add(w[i - 7]).wrapping_add(b);
@@ -199,14 +195,8 @@ fn sha256(bytes: &[u8]) -> [u8; 32] {
                 .wrapping_add(w[i]);
             let s = a.rotate_right(2) ^ a.rotate_right(13) ^ a.rotate_right(22);
             let two = s.wrapping_add((a & b) ^ (a & c) ^ (b & c));
-            h = g;
-            g = f;
-            f = e;
-            e = d.wrapping_add(one);
-            d = c;
-            c = b;
-            b = a;
-            a = one.wrapping_add(two);
+            (h, g, f, e, d, c, b, a) =
+                (g, f, e, d.wrapping_add(one), c, b, a, one.wrapping_add(two));
         }
         for (word, new) in hash.iter_mut().zip([a, b, c, d, e, f, g, h]) {
             *word = word.wrapping_add(new);
@@ -281,8 +271,7 @@ mod tests {
         assert_eq!(printed("noop", "254..258\n"), [254, 255, 0, 1]);
         assert_eq!(printed("primes", "0..100"), b"25\n");
         // The middle row crosses the set, and the top row misses it.
-        let top = printed("mandelbrot", "0..1");
-        let middle = printed("mandelbrot", "512..513");
+        let (top, middle) = (printed("mandelbrot", "0..1"), printed("mandelbrot", "512..513"));
         assert!(
             top.iter().all(|steps| *steps > 0)
                 && middle.iter().filter(|steps| **steps == 0).count() > 400

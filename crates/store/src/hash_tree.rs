@@ -130,8 +130,8 @@ pub(super) fn encode(
             }
             BaoChunk::Leaf { size, .. } => {
                 encoded.copy_within(next..next + size, len);
-                next = next + size;
-                len = len + size;
+                next += size;
+                len += size;
             }
         }
     }

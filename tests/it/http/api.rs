@@ -254,7 +254,7 @@ fn large_bodies_pass_in_little_memory() {
         [(); 2].map(|()| server.call("GET", &format!("{job}/output"), b""));
     let mut received = 0;
     while let len @ 1.. = output.piece().unwrap().len() {
-        received = received + len;
+        received += len;
         most = most.max(resident());
     }
     assert_eq!(received, 256 * MIB);

@@ -133,7 +133,7 @@ impl Extent {
                 Ok(0) => return spill.state().note(Err(io::ErrorKind::UnexpectedEof.into())),
                 Ok(read) => {
                     into = &mut into[read..];
-                    at = at + read as u64;
+                    at += read as u64;
                 }
                 Err(error) => return spill.state().note(Err(error)),
             }

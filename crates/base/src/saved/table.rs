@@ -106,7 +106,7 @@ impl<'a> Rows<'a> {
         self.skip_spaces();
         if let [] | [b'\n', ..] = self.rest {
             self.rest = self.rest.get(1..).unwrap_or_default();
-            self.line = self.line + 1;
+            self.line += 1;
             return Ok(row);
         }
         while row.cells.len() < MAX_CELLS {

@@ -121,8 +121,8 @@ pub fn with_line_feeds(mut text: Vec<u8>) -> Vec<u8> {
         }
         let len = memchr::memchr2(b'\n', b'\r', &text[from..end]).unwrap_or(end - from);
         text.copy_within(from..from + len, to);
-        from = from + len;
-        to = to + len;
+        from += len;
+        to += len;
         if from < end {
             from += match text[from..end] {
                 [b'\r', b'\r', b'\n', ..] => 3,

@@ -105,7 +105,7 @@ impl Steps {
         if job.runs + job.steps >= RUNS / 2 {
             return;
         }
-        job.steps = job.steps + 1;
+        job.steps += 1;
         job.used = now;
         self.is_changed = true;
         let mut held = BTreeMap::new();

@@ -119,7 +119,7 @@ impl Table {
             if name.len <= LARGE_BYTES {
                 *memory.get_or_insert(0) += name.len;
             } else {
-                files = files + 1;
+                files += 1;
                 disk = disk.saturating_add(name.len);
             }
         }

@@ -509,7 +509,7 @@ impl Dispatch {
         let open = self.open.get_mut(&index).filter(|open| !open.is_here);
         if let Some(Open { chunk: Some(chunk), is_here, .. }) = open {
             *is_here = true;
-            self.here = self.here + 1;
+            self.here += 1;
             self.actions.push(Action::Run(Chunk::clone(chunk)));
         }
     }

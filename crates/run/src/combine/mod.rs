@@ -140,7 +140,7 @@ fn levels(chunks: Option<u32>) -> u8 {
     let mut levels = 1;
     let mut left = u64::from(chunks.unwrap_or(u32::MAX)).div_ceil(GROUP as u64);
     while left > FEW_OUTPUTS && levels < 2 {
-        levels = levels + 1;
+        levels += 1;
         left = left.div_ceil(GROUP as u64);
     }
     levels

@@ -109,7 +109,7 @@ pub fn read_beginning(
             {
                 break;
             }
-            patience = patience + FIRST_TIME;
+            patience += FIRST_TIME;
             examined = part.len;
             continue;
         }

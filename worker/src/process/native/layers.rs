@@ -27,7 +27,7 @@ fn pieces(layer: &Layer, mut at: u64, mut len: u64) -> Vec<Input> {
     let piece = |part: &DataFile| {
         let piece = Input::File(Stretch::of(part.file.clone(), part.len)).part(at, len);
         at = at.saturating_sub(part.len);
-        len = len - piece.len();
+        len -= piece.len();
         piece
     };
     layer.parts.iter().map(piece).filter(|piece| !piece.is_empty()).collect()

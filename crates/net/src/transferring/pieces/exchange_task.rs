@@ -351,7 +351,7 @@ impl Task {
         if stands {
             return;
         }
-        self.number = self.number + 1;
+        self.number += 1;
         self.spare = Arc::default();
         let context = SessionContext {
             peer,
