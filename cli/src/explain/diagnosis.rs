@@ -214,7 +214,7 @@ fn limit(found: &Finding) -> String {
     let number = found.number.unwrap_or(0);
     match found.limit.as_deref() {
         Some("time") => {
-            format!("{} of CPU time", format::exact_duration(Duration::from_millis(number)))
+            format!("{} (--timeout)", format::exact_duration(Duration::from_millis(number)))
         }
         Some("fuel") => format!("{number} instructions (--fuel)"),
         Some("output") => format!("{} of output", size(number)),

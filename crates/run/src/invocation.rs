@@ -184,7 +184,8 @@ impl Invocation {
             software: software.folders(),
             ..extras::of(&mut options, &more, &method, &files)?
         };
-        let chunk_env = variables::take_of_chunks(&mut options, has_slot, &method, &files)?;
+        let chunk_env =
+            variables::take_of_chunks(&mut options, has_slot, &method, &files, &reporter)?;
         options.env.extend(of_shell);
         software.add_variables(&mut options.env, &reporter);
         if method.values_for(&options.args, &options.out_files) > 0

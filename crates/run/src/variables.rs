@@ -107,6 +107,7 @@ pub fn take_of_chunks(
     has_slot: bool,
     method: &Method,
     files: &[OsString],
+    reporter: &Reporter,
 ) -> Result<Vec<(String, String)>, Error> {
     let mut of_chunks = Vec::new();
     for (name, value) in std::mem::take(&mut options.env) {
@@ -119,6 +120,14 @@ pub fn take_of_chunks(
             continue;
         }
         let text = plain_text(&value, method).map_err(|error| error.in_context(&option))?;
+        // With quotation marks, it is rather JSON.
+        if !method.has_values() && text.replace("\\{}", "").contains("{}") && !text.contains('"') {
+            let message =
+                format!("{option}: `{{}}` stays as it is, because the input has no values");
+            let hint =
+                "for one run per value, write `::: 1 2 3` or `:::: FILE` instead of the input";
+            reporter.warn(&Diagnostic::new(message, hint), "placeholder");
+        }
         if needs_slot {
             of_chunks.push((name, text));
         } else {

@@ -459,6 +459,12 @@ impl Draft {
         Ok(())
     }
 
+    /// Notes that an input of `len` bytes is also in the tree of its chunk, so that [`Draft::bytes`] has it once.
+    #[doc(hidden)]
+    pub fn count_once(&mut self, len: u64) {
+        self.contents.bytes -= len;
+    }
+
     /// Removes all chunks but one. Fails with [`io::ErrorKind::NotFound`] if there is no such chunk.
     #[doc(hidden)]
     pub fn keep_only(&mut self, chunk: usize) -> io::Result<()> {

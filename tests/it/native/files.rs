@@ -165,3 +165,15 @@ fn absolute_paths_in_too_many_folders_name_that_limit() {
     }
     fails(&run(with_script(&mut command, "true", &["x"]), b""), &["at most 256 folders"]);
 }
+
+#[test]
+fn an_input_beside_data_counts_once() {
+    let world = private();
+    world.file("input", noise(1 << 20));
+    world.file("data", "x");
+    let mut command = world.alone("run");
+    command.args("--native --dry-run --data data --per-file cat input -- {}".split(' '));
+    let ran = run(command.current_dir(world.dir.path()), b"").well();
+    let said = String::from_utf8_lossy(&ran.stdout) + ran.stderr.as_str();
+    assert!(said.contains("1.0 MiB") && !said.contains("2.0 MiB"), "{said}");
+}

@@ -74,6 +74,7 @@ fn a_valid_line_that_was_meant_otherwise_keeps_its_meaning_and_gets_the_other_li
         ("wc -- -l", "names", "2\n", "wc -l a.txt; wc -l b*"),
         ("cat", "names", "a.txt\nb c.txt\n", "cat *.txt"),
         ("cat :::: -", "names", "a.txtb c.txt", "cat *.txt"),
+        ("--transfer cat ::: a.txt", "numbers", "a.txt", "cat a.txt"),
         ("echo", "numbers", "\n", "cat"),
         ("echo ::: A B", "numbers", "\n\n", "echo A; echo B"),
         ("sh -- -c 'echo $1' ::: A", "numbers", "\n", "echo A"),
@@ -254,4 +255,14 @@ fn the_verbs_that_are_offered_for_a_job_take_it() {
         let output = text(run(world.author(offered).arg(&job), b""));
         assert_eq!(output == format!("{verb}\n"), offered == "attach", "{verb}: {output}");
     }
+}
+
+#[test]
+fn the_hints_send_the_files_that_values_are_part_of() {
+    follow("RUN --native 'cat {}.txt | wc -l' ::: a", "wc -l <a.txt", "numbers");
+    let world = private();
+    let with =
+        |option| typed(&world, &format!("RUN --native {option} cat -- {{2}} ::: x ::: numbers"));
+    fails(&with("").0, &["add --in {2},"]);
+    assert_eq!(text(with("--in {2}").0), "1\n2\n");
 }

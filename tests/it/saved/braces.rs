@@ -35,7 +35,9 @@ fn the_words_that_all_chunks_share_have_no_placeholders() {
         }
     }
     assert!(person.prints(r"--env A=\{} @environment ::: 1").contains("A={}\0"));
-    assert!(person.prints("--env A={} @environment 0..1").contains("A={}\0"));
+    assert!(
+        person.is_warned("--env A={} @environment 0..1", &["stays as it is"]).contains("A={}\0")
+    );
 }
 
 #[test]

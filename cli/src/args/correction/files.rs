@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use essaim_jobs::split::{Source, parameter_lists};
+use essaim_jobs::split::{List, Source, parameter_lists};
 use essaim_os::file::name_of_bytes;
 
 use super::{Sorted, Stdin, is_command};
@@ -98,6 +98,19 @@ pub fn options(
     for (number, list) in (1..).zip(&lists) {
         if form.has_files(&list.source, stdin) {
             values.push(if lists.len() == 1 { "{}".to_owned() } else { format!("{{{number}}}") });
+        }
+    }
+    // Such as `reads/{}.fq`. The file behind `>` is an output.
+    if let [List { source: Source::Values(all), .. }] = &lists[..] {
+        let names_files = |word: &str| {
+            let filled = |value| word.replace("{}", &String::from_utf8_lossy(value));
+            all.iter().skip(form.heading).all(|value| Path::new(&filled(value)).is_file())
+        };
+        for [before, word] in words.array_windows() {
+            let is_output = before.ends_with('>') || *before == "-o";
+            if *word != "{}" && word.contains("{}") && !is_output && names_files(word) {
+                values.push((*word).to_owned());
+            }
         }
     }
     let mut added = Vec::new();

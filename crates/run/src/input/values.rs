@@ -33,7 +33,7 @@ impl InputCutter<'_> {
     /// Creates one chunk for each combination of values, or for several if `-N` requests it.
     pub(super) fn values(&mut self, parameters: &Parameters) -> Result<SizeChoice, Error> {
         for (chunk, input) in parameters.inputs().map_err(|e| split_failed(&e))?.enumerate() {
-            if chunk == 0 && self.own_files.paths.is_empty() {
+            if chunk == 0 {
                 self.report_file(&input);
             }
             self.own_files.add(None, self.draft, self.home.dir(), self.reporter)?;
@@ -72,13 +72,19 @@ impl InputCutter<'_> {
             let hint = "add `-- {}`, and --transfer if the values name files";
             let are_files = values.all(|value| Path::new(&value).exists());
             return self.warn_of_stdin(Diagnostic::new(message, hint), are_files);
-        } else if spec.values == 0 || !spec.data.files().is_empty() {
+        } else if spec.values == 0
+            || !spec.data.files().is_empty()
+            || !self.own_files.paths.is_empty()
+        {
             return;
         }
-        if let Some(file) = values.find(|value| Path::new(value).is_file()) {
+        if let Some((column, file)) =
+            (1..).zip(values).find(|(_, value)| Path::new(value).is_file())
+        {
+            let column = if spec.values > 1 { format!("{column}") } else { String::new() };
             let message = format!(
                 "essaim: {} is a file, and the program gets only its name; to send the file, too, \
-                 add --in {{}}, or name files with --per-file instead of the list",
+                 add --in {{{column}}}, or name files with --per-file instead of the list",
                 shown(&file)
             );
             self.reporter.report(message, "name-only", json!({ "file": shown(&file) }));
@@ -138,6 +144,9 @@ impl InputCutter<'_> {
                 None => self.draft.push_blob(blob, number, 0),
             };
             added.map_err(|error| not_stored(self.home.dir(), &error))?;
+            if self.own_files.has_input && input.is_some() {
+                self.draft.count_once(len);
+            }
         }
         Ok(SizeChoice::determined("one per file"))
     }

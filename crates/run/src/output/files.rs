@@ -285,8 +285,7 @@ fn check_new(folder: &Path, (files, tree): (&[(String, Blob)], &Tree)) -> Result
         }
         let message =
             format!("`--return .` replaces no file, and {} has another content", path.display());
-        let hint =
-            "remove it, or name it with --return; if several chunks write it, add --results DIR";
+        let hint = "--results DIR saves the files of each chunk apart; an earlier output is replaced if --return names it";
         Err(OutputError::Refused(Error::new(message, hint)))
     };
     for (name, content) in files {

@@ -20,7 +20,7 @@ pub(super) fn of_failure(stderr: &str, allowance: &Allowance, support: Support) 
     let has = |text: &str| stderr.to_lowercase().contains(text);
     of_refusal(stderr, allowance).or_else(|| {
         let missing =
-            "a chunk has only the files of --in (and of --per-file and --data of `run`), in its working folder";
+            "a chunk has only the files of --in (and of --per-file and --data of `run`), in its working folder; --data DIR/FILE is there as FILE";
         let forbidden = match support.has_deputy {
             true => {
                 "chunks cannot use the sockets of other programs, and some other calls \
