@@ -209,7 +209,7 @@ def check(essaim, *parts):
                 released = [fact for record in records for fact in record.read_text().splitlines()]
                 library.compile_uses(released)
                 broken += check_additions(library.additions(released))
-    sys.exit("the surface has changed; see docs/compatibility.md" if broken else 0)
+    sys.exit("the surface has changed; see docs/internals/formats.md" if broken else 0)
 
 
 def record(release, essaim, checkout, *parts):

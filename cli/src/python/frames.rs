@@ -2,7 +2,7 @@
 //!
 //! A frame is the length of a JSON object in four bytes (little-endian), the object, and the bytes
 //! that the object announces. The client numbers its requests, and each event carries the number
-//! (`tag`) of the request that caused it. docs/python.md lists the events.
+//! (`tag`) of the request that caused it. docs/internals/python-package.md lists the events.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::PathBuf;
