@@ -101,7 +101,7 @@ pub async fn call_roll(client: &Client, me: NodeId, membership: &Membership) -> 
         let connected = client.ask(Command::Peers).await.unwrap_or_default();
         let all = connected.iter().map(|peer| peer.node).chain(named.drain(..));
         let new: Vec<NodeId> =
-            all.filter(|it| asked.len() < MEMBERS && asked.insert(*it)).collect();
+            all.filter(|node| asked.len() < MEMBERS && asked.insert(*node)).collect();
         let call = |node| async move { (node, ask::<Present>(client, node, &Request::Roll).await) };
         let mut answers = futures::stream::iter(new).map(call).buffer_unordered(AT_ONCE);
         while let Some((node, answer)) = answers.next().await {
@@ -111,9 +111,11 @@ pub async fn call_roll(client: &Client, me: NodeId, membership: &Membership) -> 
                 continue;
             };
             machines.entry(mark).or_default().nodes.push((node, name.parse().ok()));
-            for Neighbour(peer, addresses) in peers.into_iter().filter(|it| !asked.contains(&it.0))
+            for Neighbour(peer, addresses) in
+                peers.into_iter().filter(|neighbour| !asked.contains(&neighbour.0))
             {
-                let addresses = addresses.into_iter().filter_map(|it| it.try_into().ok()).collect();
+                let addresses =
+                    addresses.into_iter().filter_map(|bytes| bytes.try_into().ok()).collect();
                 let [witness, id] = [node, peer].map(peer_id);
                 client.tell(Command::Hint { witness, peer: id, addresses }).await;
                 named.push(peer);

@@ -185,7 +185,10 @@ impl Node {
                 listen: config.listen.clone(),
                 peers: config.peers.clone(),
                 mdns: config.mdns,
-                internet: config.internet.clone().map(|it| Internet { peers_dir, ..it }),
+                internet: config
+                    .internet
+                    .clone()
+                    .map(|internet| Internet { peers_dir, ..internet }),
                 local_dir: config.local_dir.clone().filter(|_| config.mdns),
                 shared_files,
                 serve: Arc::new(move |id| served.find(&id)),

@@ -116,7 +116,7 @@ impl LogBook {
     /// Returns the runs that have not ended, of one chunk or of all.
     pub fn running(&self, job: JobId, chunk: Option<u32>) -> Vec<ChunkRun> {
         let running =
-            self.runs.range(keys(job, chunk)).filter(|(_, it)| it.state == RunState::Running);
+            self.runs.range(keys(job, chunk)).filter(|(_, entry)| entry.state == RunState::Running);
         running.map(|((_, run), _)| *run).collect()
     }
 
@@ -155,7 +155,7 @@ impl LogBook {
             && let Some((key, bytes)) = self.done.pop_front()
         {
             self.done_bytes -= bytes;
-            if self.runs.get(&key).is_some_and(|it| it.state == RunState::Done) {
+            if self.runs.get(&key).is_some_and(|entry| entry.state == RunState::Done) {
                 self.remove(key);
             }
         }
@@ -168,7 +168,8 @@ impl LogBook {
             .into_iter()
             .for_each(|key| self.remove(key));
         while self.bytes > MOST.0 || self.runs.len() > MOST.1 {
-            let largest = || self.runs.iter().max_by_key(|(_, it)| it.bytes()).map(|(key, _)| *key);
+            let largest =
+                || self.runs.iter().max_by_key(|(_, entry)| entry.bytes()).map(|(key, _)| *key);
             let Some(key) = self.failed.front().copied().or_else(largest) else { break };
             self.failed.pop_front();
             self.remove(key);

@@ -56,8 +56,8 @@ impl TryFrom<Submission> for NewJob {
             Role::Combine => Purpose::Combine,
             _ => return Err(ManifestError::OutOfBounds("role").into()),
         };
-        let parse = |(_, it): (_, String)| {
-            Native::parse(&it).ok_or(ManifestError::OutOfBounds("native program"))
+        let parse = |(_, text): (_, String)| {
+            Native::parse(&text).ok_or(ManifestError::OutOfBounds("native program"))
         };
         let native =
             env.extract_if(.., |(name, _)| name == VARIABLE).next().map(parse).transpose()?;

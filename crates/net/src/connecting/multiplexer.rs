@@ -41,7 +41,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Multiplexer<C> {
 
     /// Moves the bytes of all streams, until the peer opens one.
     fn drive(&mut self, cx: &mut Context<'_>) -> Poll<Result<Stream, ConnectionError>> {
-        self.connection.poll_next_inbound(cx).map(|it| it.unwrap_or(Err(ConnectionError::Closed)))
+        self.connection
+            .poll_next_inbound(cx)
+            .map(|inbound| inbound.unwrap_or(Err(ConnectionError::Closed)))
     }
 }
 

@@ -124,7 +124,10 @@ impl<C: AsyncRead + AsyncWrite + Send + Unpin + 'static> OutboundConnectionUpgra
 fn with_noise<C: 'static>(
     handshake: impl Future<Output = Result<(PeerId, noise::Output<C>), noise::Error>> + Send + 'static,
 ) -> Handshake<C> {
-    handshake.map_ok(|(peer, it)| (peer, Either::Right(it))).map_err(io::Error::other).boxed()
+    handshake
+        .map_ok(|(peer, stream)| (peer, Either::Right(stream)))
+        .map_err(io::Error::other)
+        .boxed()
 }
 
 fn buffered<C: AsyncRead + AsyncWrite + Unpin>(

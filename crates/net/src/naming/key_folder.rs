@@ -32,7 +32,7 @@ impl KeyFolder {
     #[must_use]
     pub fn latest(&self, swarm: &SwarmName) -> SwarmName {
         let saved = self.paths(swarm, "swarm").filter_map(|path| SwarmName::read(&path).ok());
-        let later = saved.filter(|it| it.id() == swarm.id() && it.removals() > swarm.removals());
+        let later = saved.filter(|key| key.id() == swarm.id() && key.removals() > swarm.removals());
         later.max_by_key(SwarmName::removals).unwrap_or_else(|| swarm.clone())
     }
 
@@ -49,7 +49,7 @@ impl KeyFolder {
     pub fn is_outdated(&self, swarm: &SwarmName) -> bool {
         let mut missed = self
             .paths(swarm, "missed")
-            .filter_map(|it| Edition::from_bytes(&whole::read(it, SHORT_BYTES).ok()?));
+            .filter_map(|path| Edition::from_bytes(&whole::read(path, SHORT_BYTES).ok()?));
         missed.any(|edition| self.latest(swarm).is_replaced_by(edition))
     }
 

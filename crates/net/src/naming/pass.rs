@@ -44,7 +44,8 @@ impl Edition {
     /// True if the holder of the public key `manager` has signed this edition for the swarm `swarm`.
     pub fn is_signed(&self, swarm: [u8; 32], manager: &[u8; 32]) -> bool {
         let signed = encode(&(Removals(swarm, self.number), manager, self.signature));
-        decode::<Signed<Removals>>(&signed, signed.len()).is_ok_and(|it| it.verify().is_ok())
+        decode::<Signed<Removals>>(&signed, signed.len())
+            .is_ok_and(|removals| removals.verify().is_ok())
     }
 
     pub fn to_bytes(self) -> Vec<u8> {

@@ -249,7 +249,7 @@ pub fn in_subnets(claimed: &[Multiaddr], own: &[Multiaddr]) -> Vec<Multiaddr> {
         subnet(addr).filter(|_| Reach::of(addr) == Reach::Network && !is_relayed(addr))
     };
     let is_near = |addr: &&Multiaddr| {
-        private(addr).is_some_and(|it| own.iter().any(|own| private(own) == Some(it)))
+        private(addr).is_some_and(|subnet| own.iter().any(|own| private(own) == Some(subnet)))
     };
     claimed.iter().filter(is_near).cloned().collect()
 }

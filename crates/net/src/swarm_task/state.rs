@@ -288,7 +288,7 @@ impl SwarmTask {
             Command::LocateMember(peer, reply) => self.locate_member(peer, reply),
             Command::KeepOnly(staying) => {
                 let connected = self.parts.swarm.connected_peers().copied();
-                for peer in connected.filter(|it| !staying.contains(it)).collect::<Vec<_>>() {
+                for peer in connected.filter(|peer| !staying.contains(peer)).collect::<Vec<_>>() {
                     let _ = self.parts.swarm.disconnect_peer_id(peer);
                 }
             }

@@ -184,7 +184,7 @@ impl SwarmTask {
             let _ = self.parts.swarm.disconnect_peer_id(id);
             return;
         };
-        for connection in peer.connections.keys().filter(|it| Some(**it) != peer.tunnel) {
+        for connection in peer.connections.keys().filter(|id| Some(**id) != peer.tunnel) {
             self.parts.swarm.close_connection(*connection);
         }
     }
@@ -193,7 +193,8 @@ impl SwarmTask {
     /// such connection, `reply` is dropped.
     pub fn tether(&mut self, end: &Multiaddr, reply: oneshot::Sender<Result<Stream, OpenError>>) {
         let found = self.peers.iter_mut().find_map(|(id, peer)| {
-            let (tunnel, _) = peer.connections.iter().find(|(_, it)| it.address == *end)?;
+            let (tunnel, _) =
+                peer.connections.iter().find(|(_, connection)| connection.address == *end)?;
             peer.tunnel = Some(*tunnel);
             Some((*id, *tunnel))
         });

@@ -76,7 +76,8 @@ impl Packer {
         };
         // Most large files are compressed already. A sample shows that at little cost.
         let sample = piece.get(piece.len() / 2..).and_then(|half| half.get(..SAMPLE));
-        let packed = sample.is_none_or(|it| shortened(it).is_some()).then(|| shortened(piece));
+        let packed =
+            sample.is_none_or(|sample| shortened(sample).is_some()).then(|| shortened(piece));
         let used_until = &mut self.0.locked().used_until;
         *used_until = (*used_until).max(Some(began)).map(|at| at + began.elapsed() * PART);
         packed.flatten().map(Bytes::from)

@@ -72,7 +72,7 @@ impl<L: Iterator<Item = Segment>> Iterator for Ordered<L> {
 
     fn next(&mut self) -> Option<Result<Blob, Lost>> {
         loop {
-            if let Some(sealed) = self.parts.find(|it| !it.failed) {
+            if let Some(sealed) = self.parts.find(|part| !part.failed) {
                 return Some(sealed.printed().map_err(|_| Lost));
             }
             let Some((segment, chunk)) =

@@ -111,8 +111,9 @@ impl Handover {
         let Segment { manifest, inputs, outputs } = self.segment.clone();
         // Chunks that were given up are left out, so that an author without its disk tries them
         // again. So are those whose outputs fit into no bundle.
-        let fits =
-            |chunk: &u32| outputs.get(*chunk).is_some_and(|it| it.bytes.len() <= OUTPUT_BYTES);
+        let fits = |chunk: &u32| {
+            outputs.get(*chunk).is_some_and(|output| output.bytes.len() <= OUTPUT_BYTES)
+        };
         let sealed = outputs.sealed().difference(&outputs.given_up()).iter().filter(fits).collect();
         let store = Arc::clone(&self.blobs);
         let listed = tokio::task::spawn_blocking(move || {

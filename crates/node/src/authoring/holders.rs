@@ -22,7 +22,7 @@ pub fn holders(
                 holdings
                     .of(&blob.id)
                     .into_iter()
-                    .for_each(|it| *held.entry(it).or_default() += blob.len);
+                    .for_each(|holder| *held.entry(holder).or_default() += blob.len);
             }
             let all: u64 = blobs.iter().map(|blob| blob.len).sum();
             for (node, _) in held.into_iter().filter(|(_, bytes)| *bytes > all / 2) {

@@ -67,10 +67,12 @@ impl StepNews {
     /// Returns a message with a line for each of the reasons why a step is waiting.
     #[must_use]
     pub fn with_reasons(message: &str, reasons: &[(String, StandbyNotice)]) -> Diagnostic {
-        let lines =
-            reasons.iter().map(|(machine, it)| format!("\n  {machine}: {}", it.text.message));
-        let hint =
-            reasons.first().map_or("`essaim peers` lists who is there", |(_, it)| &it.text.hint);
+        let lines = reasons
+            .iter()
+            .map(|(machine, notice)| format!("\n  {machine}: {}", notice.text.message));
+        let hint = reasons
+            .first()
+            .map_or("`essaim peers` lists who is there", |(_, notice)| &notice.text.hint);
         Diagnostic::new(format!("{message}{}", lines.collect::<String>()), hint)
     }
 }

@@ -58,7 +58,7 @@ impl EventLoop {
         self.steps.on_close(
             &mut self.ctx,
             job,
-            state.author.as_ref().and_then(|it| it.trouble.as_deref()),
+            state.author.as_ref().and_then(|author| author.trouble.as_deref()),
         );
         self.ctx.node.witnesses.end_job(state.number);
         self.programs.release(&self.ctx, &state);

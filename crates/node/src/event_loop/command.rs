@@ -122,8 +122,8 @@ impl EventLoop {
             Command::Block(person, is_blocked, reply) => {
                 self.ctx.node.admission.block(person, is_blocked);
                 if is_blocked {
-                    let jobs = self.ctx.jobs.states().filter(|it| it.payer() == Some(person));
-                    let jobs: Vec<_> = jobs.map(|it| it.location.job).collect();
+                    let jobs = self.ctx.jobs.states().filter(|state| state.payer() == Some(person));
+                    let jobs: Vec<_> = jobs.map(|state| state.location.job).collect();
                     self.ends.on_block(person, &jobs);
                     jobs.into_iter().for_each(|job| self.ctx.input(job, Input::Leave));
                 } else {

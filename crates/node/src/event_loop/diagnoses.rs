@@ -38,7 +38,11 @@ impl Diagnoses {
     pub(super) fn bottleneck(&self, ctx: &Context, cores: u16, job: JobId) -> Option<Bottleneck> {
         match ctx.jobs.get(&job) {
             Some(state) => state.author.as_ref()?.bottleneck(&state.member, cores),
-            None => self.bottlenecks.iter().rfind(|(ended, _)| *ended == job).map(|(_, it)| *it),
+            None => self
+                .bottlenecks
+                .iter()
+                .rfind(|(ended, _)| *ended == job)
+                .map(|(_, bottleneck)| *bottleneck),
         }
     }
 
@@ -54,8 +58,9 @@ impl Diagnoses {
         connected: &[PeerInfo],
     ) -> Option<(Vec<Finding>, Segment)> {
         // The run of a job that has ended waits for its later steps.
-        let serves =
-            |state: &&JobState| state.author.as_ref().is_some_and(|it| it.serves == Some(job));
+        let serves = |state: &&JobState| {
+            state.author.as_ref().is_some_and(|author| author.serves == Some(job))
+        };
         let later = || ctx.jobs.states().find(serves).filter(|_| chunk.is_none());
         let state = ctx.jobs.get(&job).or_else(later)?;
         let author = state.author.as_ref()?;

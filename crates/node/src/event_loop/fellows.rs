@@ -48,7 +48,9 @@ pub(super) async fn on_fellows(ctx: &Context, from: NodeId, job: JobId, fellows:
 pub(super) async fn remember_helpers(ctx: &Context, author: &AuthorSide) {
     let has_run = |peer: &PeerInfo| author.by.contains_key(&peer.node);
     let mut peers = ctx.node.net.peers().await;
-    peers.retain(|it| !it.is_relayed && (has_run(it) || author.acquainted.contains(&it.node)));
+    peers.retain(|peer| {
+        !peer.is_relayed && (has_run(peer) || author.acquainted.contains(&peer.node))
+    });
     peers.sort_by_key(|peer| !has_run(peer));
     let addresses = peers.iter().filter_map(|peer| Some(peer.addresses.first()?.to_vec()));
     let addresses: Vec<Vec<u8>> = addresses.take(REMEMBERED).collect();

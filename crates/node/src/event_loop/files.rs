@@ -77,7 +77,9 @@ pub(super) fn on_facts(
     defaults: (bool, bool),
     input_bytes: u64,
 ) {
-    let Some(state) = ctx.jobs.get(&job).filter(|it| it.author_node == Some(from)) else { return };
+    let Some(state) = ctx.jobs.get(&job).filter(|state| state.author_node == Some(from)) else {
+        return;
+    };
     let mut spec = state.spec.clone();
     widen(ctx, &mut spec, defaults);
     let Some(state) = ctx.jobs.get_mut(&job) else { return };
@@ -93,7 +95,9 @@ pub(super) fn on_facts(
 
 /// Tells the author of the job with the number `number` that this node's cache has gained blobs.
 pub(super) fn on_gained(ctx: &mut Context, number: u32, blobs: Vec<BlobRef>) {
-    let Some(author) = ctx.jobs.numbered_mut(number).and_then(|it| it.author_node) else { return };
+    let Some(author) = ctx.jobs.numbered_mut(number).and_then(|state| state.author_node) else {
+        return;
+    };
     let net = ctx.node.net.clone();
     ctx.tasks.spawn(async move {
         let announce = async |name: BlobRef| drop(net.holders(author, name.id, true).await);

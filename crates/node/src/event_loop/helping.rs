@@ -72,7 +72,7 @@ impl Helping {
             return;
         } else if is_searching
             && self.has_met
-            && self.card.as_ref().is_some_and(|it| it.body.left().is_zero())
+            && self.card.as_ref().is_some_and(|card| card.body.left().is_zero())
         {
             self.state = PleaState::Ended;
         } else if is_searching {
@@ -126,7 +126,7 @@ impl Helping {
         let is_gate = Some(from) == self.gate();
         match (Word::read(message), self.visit.as_mut().filter(|_| is_gate)) {
             (Some(Word::Knock), _) => {
-                self.card.iter().for_each(|it| say(ctx, from, Word::Card(it.clone().into())));
+                self.card.iter().for_each(|card| say(ctx, from, Word::Card(card.clone().into())));
             }
             (Some(Word::Card(card)), _) if is_genuine(&card, self.terms.secret) => {
                 self.on_card(ctx, (programs, work), from, *card);

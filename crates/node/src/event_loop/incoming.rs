@@ -255,7 +255,7 @@ impl EventLoop {
 
     /// Handles an event of the worker pool at a node that has joined by a link.
     fn on_pool_event_of_visit(&mut self, event: PoolEvent) {
-        let visit = self.helping.as_mut().and_then(|it| it.visit.as_mut());
+        let visit = self.helping.as_mut().and_then(|helping| helping.visit.as_mut());
         let PoolEvent::Finished { number, finished } = event else {
             return visit.into_iter().for_each(|visit| visit.on_pool_event(&event));
         };
@@ -354,7 +354,9 @@ impl EventLoop {
                 self.steps.on_output(&mut self.ctx, (job, chunk), saved);
             }
             TaskEvent::Offered { number, assets } => {
-                if let Some(visit) = self.helping.as_mut().and_then(|it| it.visit.as_mut()) {
+                if let Some(visit) =
+                    self.helping.as_mut().and_then(|helping| helping.visit.as_mut())
+                {
                     visit.on_assets(&self.ctx, &mut self.programs, number, assets);
                 }
             }

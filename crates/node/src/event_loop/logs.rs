@@ -85,7 +85,11 @@ impl Logs {
                 if has_failed && *sent < FAILED_RUNS {
                     *sent += 1;
                     let all = self.book.read(&mut LogReader::new(job, Some(chunk)), usize::MAX);
-                    send(ctx, state, all.into_iter().filter(|it| it.run == run).collect());
+                    send(
+                        ctx,
+                        state,
+                        all.into_iter().filter(|excerpt| excerpt.run == run).collect(),
+                    );
                 }
             }
         }
@@ -96,7 +100,9 @@ impl Logs {
     pub(super) fn send_watched(&mut self, ctx: &Context) {
         let now = Instant::now();
         self.watched.retain(|_, watched| watched.until > now);
-        for (job, watched) in self.watched.iter_mut().filter(|(_, it)| it.paused_until <= now) {
+        for (job, watched) in
+            self.watched.iter_mut().filter(|(_, watched)| watched.paused_until <= now)
+        {
             let Some(state) = ctx.jobs.get(job) else { continue };
             let bytes = send(ctx, state, self.book.read(&mut watched.reader, RATE));
             // A short burst is free.
@@ -128,8 +134,9 @@ impl Logs {
     ) {
         let Some(state) = ctx.jobs.get(&job).filter(|state| state.author.is_some()) else { return };
         if state.member.view().members.iter().any(|member| member.node == from) {
-            let is_possible =
-                |it: &&Excerpt| it.run.worker == from && it.run.chunk < state.manifest.chunks;
+            let is_possible = |excerpt: &&Excerpt| {
+                excerpt.run.worker == from && excerpt.run.chunk < state.manifest.chunks
+            };
             excerpts.iter().filter(is_possible).for_each(|excerpt| self.book.add(job, excerpt));
         }
     }
@@ -142,8 +149,11 @@ impl Logs {
             self.asked.retain(|_, (since, _)| since.elapsed() < ASK_AGAIN);
             let (_, asked) =
                 self.asked.entry(job).or_insert_with(|| (Instant::now(), BTreeSet::new()));
-            for member in
-                ctx.peers.connected_members(state).into_iter().filter(|it| asked.insert(*it))
+            for member in ctx
+                .peers
+                .connected_members(state)
+                .into_iter()
+                .filter(|member| asked.insert(*member))
             {
                 ctx.node.post_bytes(member, Added::Watch { job }.encode());
             }
@@ -183,7 +193,8 @@ impl Logs {
 
 /// Sends excerpts to the author's node of a job, unless that is this one. Returns the number of their bytes.
 fn send(ctx: &Context, state: &JobState, excerpts: Vec<Excerpt>) -> usize {
-    let Some(author) = state.author_node.filter(|it| *it != ctx.node.me && !excerpts.is_empty())
+    let Some(author) =
+        state.author_node.filter(|author| *author != ctx.node.me && !excerpts.is_empty())
     else {
         return 0;
     };

@@ -365,18 +365,22 @@ impl EventLoop {
 
     /// Returns the jobs that this node has from the gate of a link, as [`visit::Visit::jobs`] does.
     fn visited(&self) -> impl Iterator<Item = (&Manifest, u32, usize)> {
-        self.helping.iter().flat_map(|it| &it.visit).flat_map(|visit| visit.jobs())
+        self.helping.iter().flat_map(|helping| &helping.visit).flat_map(|visit| visit.jobs())
     }
 
     /// Publishes for whom this node works.
     fn publish_engagement(&self) {
         let mut now = Engagement {
-            plea: self.helping.as_ref().map(|it| it.plea(&self.ctx, &self.work)),
+            plea: self.helping.as_ref().map(|helping| helping.plea(&self.ctx, &self.work)),
             ..Engagement::default()
         };
-        let others =
-            self.ctx.jobs.states().filter(|it| it.author.is_none()).map(|it| &*it.manifest);
-        for job in others.chain(self.visited().map(|it| it.0)) {
+        let others = self
+            .ctx
+            .jobs
+            .states()
+            .filter(|state| state.author.is_none())
+            .map(|state| &*state.manifest);
+        for job in others.chain(self.visited().map(|(manifest, ..)| manifest)) {
             now.jobs
                 .entry(self.work.people.label(job.author))
                 .or_default()
@@ -451,7 +455,7 @@ impl EventLoop {
     async fn stop(mut self) {
         self.helping
             .iter_mut()
-            .for_each(|it| it.leave(&self.ctx, &mut self.programs, Default::default()));
+            .for_each(|helping| helping.leave(&self.ctx, &mut self.programs, Default::default()));
         self.tabs.publish(&mut self.ctx);
         for job in self.ctx.jobs.ids() {
             if let Some(mut state) = self.ctx.jobs.remove(&job) {

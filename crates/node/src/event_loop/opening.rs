@@ -152,7 +152,7 @@ impl EventLoop {
         let mut spec = spec_of(&manifest, description.clone(), assets.data);
         if let Some(author) = &author {
             spec.author = Author::Own;
-            let data = manifest.data.iter().filter(|it| layer_of(it.name.as_str()).is_none());
+            let data = manifest.data.iter().filter(|file| layer_of(file.name.as_str()).is_none());
             let witness = |Mount { blob, .. }: &Mount| {
                 Some(Witness::unverified(*blob, author.inputs.find(&blob.id)?))
             };
@@ -162,7 +162,7 @@ impl EventLoop {
         files::widen(
             &self.ctx,
             &mut wide,
-            author.as_ref().map(|it| it.defaults).unwrap_or_default(),
+            author.as_ref().map(|author| author.defaults).unwrap_or_default(),
         );
         let keep = self.ctx.node.admission.keep(&manifest.options);
         let node = dormant.as_ref().map_or(location.node, Dormant::stand_in);

@@ -83,8 +83,8 @@ impl Programs {
     pub(super) fn release(&mut self, ctx: &Context, state: &JobState) {
         let Description { native, extras, .. } = &state.description;
         // An idle process would keep the memory of a GPU that is booked for another.
-        let serves =
-            native.as_ref().is_some_and(|it| it.origin == Origin::Environment) && extras.gpus == 0;
+        let serves = native.as_ref().is_some_and(|native| native.origin == Origin::Environment)
+            && extras.gpus == 0;
         if self.loaded.remove(&state.number) && serves {
             self.warm.insert(state.program, (state.location.node, Instant::now()));
         }

@@ -61,7 +61,8 @@ impl EventLoop {
         let mut tabs = self.tabs.members(state.number);
         let more = (view.members.len() + tabs.len()).saturating_sub(max_members);
         view.members.truncate(max_members);
-        let mut members: Vec<_> = view.members.iter().map(|it| self.of_member(state, it)).collect();
+        let mut members: Vec<_> =
+            view.members.iter().map(|member| self.of_member(state, member)).collect();
         tabs.iter().for_each(|tab| without(&mut members[0], tab));
         tabs.sort_by_key(|tab| !tab.alive);
         members.extend(tabs.into_iter().take(max_members - members.len()));

@@ -24,7 +24,7 @@ pub(super) fn forgotten(ctx: &Context) -> Vec<JobId> {
         Some((
             state.location.job,
             author,
-            state.member.view().members.iter().find(|it| it.node == author)?.silent,
+            state.member.view().members.iter().find(|member| member.node == author)?.silent,
         ))
     };
     let all: Vec<_> = ctx.jobs.states().filter_map(silence).collect();
@@ -43,8 +43,10 @@ pub(super) fn on_order(
     (job, chunk): (JobId, ChunkIndex),
     entry: Entry,
 ) {
-    if let Some(state) =
-        ctx.jobs.get(&job).filter(|it| it.author_node == Some(from) && it.member.takes_step(chunk))
+    if let Some(state) = ctx
+        .jobs
+        .get(&job)
+        .filter(|state| state.author_node == Some(from) && state.member.takes_step(chunk))
     {
         state.prefetch.add_step(chunk, entry);
         ctx.input(job, Input::Step(chunk));

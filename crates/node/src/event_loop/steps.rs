@@ -267,9 +267,9 @@ impl Steps {
         let now = ctx.node.now();
         let is_new = self.jobs.get(&id.0).is_some_and(|job| now < job.opened + ANSWERED);
         let is_joining = |peer: &NodeId| {
-            let notice = ctx.jobs.author(&id.0).and_then(|it| it.evidence.notice_of(peer));
+            let notice = ctx.jobs.author(&id.0).and_then(|author| author.evidence.notice_of(peer));
             let is_seated = seats.get(&id.0).is_some_and(|members| members.contains_key(peer));
-            !is_seated && notice.map_or(is_new, |it| it.cause == Cause::Preparing)
+            !is_seated && notice.map_or(is_new, |notice| notice.cause == Cause::Preparing)
         };
         let waits = now < at + Tuning::default().lone_failure
             && self.placer.lacks_member(step, worker, &note, &seats)
@@ -390,12 +390,11 @@ impl Steps {
         let seats = self.seats(ctx);
         let passed = now - std::mem::replace(&mut self.tended, now);
         let is_over = |(number, step): (&u64, &NewStep)| {
-            let changed =
-                step.inputs.0.changed_file().map(|(_, it)| {
-                    FailureNote::new(FailureKind::InputMissing, it, witnesses::HINT)
-                });
+            let changed = step.inputs.0.changed_file().map(|(_, message)| {
+                FailureNote::new(FailureKind::InputMissing, message, witnesses::HINT)
+            });
             (step.end.is_closed() || changed.is_some())
-                .then(|| (*number, changed.map(|it| StepEnd::Failed(None, it))))
+                .then(|| (*number, changed.map(|note| StepEnd::Failed(None, note))))
         };
         let over: Vec<_> = self.steps.iter().filter_map(is_over).collect();
         over.into_iter().for_each(|(number, end)| self.end(ctx, number, end));
@@ -426,7 +425,7 @@ impl Steps {
                 let is_refused = is_refused(ctx, state, &notices, now - job.seated);
                 let reasons: Vec<_> = notices
                     .into_iter()
-                    .map(|(node, it)| (ctx.node.net.names().label(&node), it))
+                    .map(|(node, notice)| (ctx.node.net.names().label(&node), notice))
                     .collect();
                 for (at, step) in self.steps.values().filter(|step| step.job == *id).enumerate() {
                     let _ = step.news.try_send(StepNews::Waiting {
@@ -446,7 +445,10 @@ impl Steps {
     /// Notes how the cores were used for a time.
     fn sample(&mut self, ctx: &Context, seats: &Seats, time: Duration) {
         let cores = |job| {
-            ctx.jobs.get(job).and_then(|it| it.description.native.as_ref()).map_or(1, |it| it.cores)
+            ctx.jobs
+                .get(job)
+                .and_then(|state| state.description.native.as_ref())
+                .map_or(1, |native| native.cores)
         };
         let mut machines = BTreeMap::<NodeId, u32>::new();
         for (job, (node, threads)) in
@@ -489,15 +491,15 @@ fn is_refused(
     notices: &BTreeMap<NodeId, StandbyNotice>,
     waited: Duration,
 ) -> bool {
-    let refuses = |it: &StandbyNotice| {
-        matches!(it.cause, Cause::Refuses | Cause::ProgramRefused | Cause::OtherVersion)
+    let refuses = |notice: &StandbyNotice| {
+        matches!(notice.cause, Cause::Refuses | Cause::ProgramRefused | Cause::OtherVersion)
     };
     let members = state
         .member
         .view()
         .members
         .into_iter()
-        .filter(|it| it.alive && (it.node != ctx.node.me || ctx.node.cpus > 0));
+        .filter(|member| member.alive && (member.node != ctx.node.me || ctx.node.cpus > 0));
     let peers = ctx.peers.connected().iter().copied().filter(|_| waited < ANSWERED);
     let mut expected = members.map(|member| member.node).chain(peers);
     !notices.is_empty()

@@ -124,7 +124,7 @@ impl Tabs {
         match event {
             TabEvent::Link(link, done) => {
                 self.roster.tabs.values_mut().for_each(|tab| tab.dismiss(Farewell::Ended));
-                self.link = link.as_ref().map(|it| it.0);
+                self.link = link.as_ref().map(|link| link.0);
                 self.recent = None;
                 self.roster.is_trusted = false;
                 if let Some((link, givers)) = link {
@@ -134,7 +134,7 @@ impl Tabs {
                 let _ = done.send(());
             }
             TabEvent::Hello(link, hello, address, seat, admitted) if self.link == Some(link) => {
-                let _ = self.roster.admit(hello, address, seat).map(|it| admitted.send(it));
+                let _ = self.roster.admit(hello, address, seat).map(|tab| admitted.send(tab));
             }
             TabEvent::Hello(..) => {}
             TabEvent::Trust => self.roster.is_trusted = true,
@@ -142,7 +142,7 @@ impl Tabs {
             TabEvent::Store(blob, to) => {
                 let jobs = self.chosen.keys().filter_map(|number| ctx.jobs.numbered(*number));
                 let mut files = jobs.flat_map(|job| {
-                    job.manifest.data.iter().map(|it| it.blob).chain([job.manifest.program])
+                    job.manifest.data.iter().map(|file| file.blob).chain([job.manifest.program])
                 });
                 if self.link.is_some() && files.any(|file| file.id == blob) {
                     let _ = to.send(Arc::clone(&ctx.node.blobs));
@@ -273,7 +273,9 @@ impl Tabs {
                     .blocking_send(TabEvent::Prepared(number, Prepared::new(&manifest, &program)));
             });
         }
-        known.into_iter().for_each(|(number, it)| self.on_prepared(ctx, number, Ok(it)));
+        known
+            .into_iter()
+            .for_each(|(number, prepared)| self.on_prepared(ctx, number, Ok(prepared)));
     }
 
     /// Publishes the state of the tabs, and tells the user's jobs why tabs do not run them.
@@ -282,7 +284,8 @@ impl Tabs {
         if !is_invited && self.roster.tabs.is_empty() && !self.status.borrow().is_invited {
             return;
         }
-        let is_deserted = ctx.node.cpus == 0 && self.roster.tabs.values().all(|it| it.cores() == 0);
+        let is_deserted =
+            ctx.node.cpus == 0 && self.roster.tabs.values().all(|tab| tab.cores() == 0);
         let hint = "open the link in a browser and press Start, or run `essaim join LINK`; `essaim invite` shows it again";
         let deserted = is_deserted.then(|| Diagnostic::new("none lends cores at the moment", hint));
         let mut jobs = Vec::new();

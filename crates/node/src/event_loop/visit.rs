@@ -155,7 +155,9 @@ impl Visit {
             Order::Run { job, chunk, head, .. } => {
                 let input = self.joined((job, chunk), payload);
                 if !self.is_leaving
-                    && input.and_then(|it| self.run(ctx, (job, chunk), head, it.into())).is_none()
+                    && input
+                        .and_then(|input| self.run(ctx, (job, chunk), head, input.into()))
+                        .is_none()
                 {
                     self.reply(Reply::Failed {
                         job,
@@ -175,20 +177,22 @@ impl Visit {
     /// Decodes the manifest of a job, unless this node refuses it.
     fn admit(&self, ctx: &Context, manifest: &[u8]) -> Result<Manifest, String> {
         let manifest: Manifest =
-            decode(manifest, bounds::MANIFEST_BYTES).map_err(|it| it.to_string())?;
-        manifest.check().map_err(|it| it.to_string())?;
+            decode(manifest, bounds::MANIFEST_BYTES).map_err(|error| error.to_string())?;
+        manifest.check().map_err(|error| error.to_string())?;
         if manifest.author != self.author || self.jobs.len() >= JOBS {
             return Err(format!("it takes {JOBS} jobs, of the link's author alone"));
         }
         let refusal = lacking_ability(&manifest).or_else(|| {
             ctx.node.admission.refusal(&self.author, &manifest.options, self.jobs.len())
         });
-        let refusal = refusal.map(|it| it.text).or_else(|| obstacle(&Description::of(&manifest)));
-        refusal.map_or(Ok(manifest), |it| Err(it.message))
+        let refusal =
+            refusal.map(|notice| notice.text).or_else(|| obstacle(&Description::of(&manifest)));
+        refusal.map_or(Ok(manifest), |text| Err(text.message))
     }
 
     fn fetch(&mut self, ctx: &mut Context, job: u32, manifest: Arc<Manifest>) {
-        let others = ctx.peers.connected().iter().copied().filter(|it| *it != self.gate).collect();
+        let others =
+            ctx.peers.connected().iter().copied().filter(|peer| *peer != self.gate).collect();
         let (_holders, holders) =
             watch::channel(Holders { author: Some(self.gate), others, is_patient: false });
         let source = Source::shared(&ctx.node.blobs, &ctx.node.net, holders, Some(self.author));
@@ -253,7 +257,7 @@ impl Visit {
             .arriving
             .take()
             .filter(|(of, _)| *of == chunk)
-            .map_or(Some(Vec::new()), |(_, it)| it)?;
+            .map_or(Some(Vec::new()), |(_, bytes)| bytes)?;
         let used: usize =
             self.jobs.values().flat_map(|job| job.chunks.values()).map(|(_, len)| len).sum();
         input.extend_from_slice(part);
@@ -306,7 +310,7 @@ impl Visit {
             return;
         };
         let Some((chunk, _)) = state.chunks.remove(&index) else { return };
-        let reason = match output.as_ref().map(|it| &it.0) {
+        let reason = match output.as_ref().map(|output| &output.0) {
             Some(Leaf::Failed(note)) => bounds::cut(note.message.clone(), REASON_BYTES),
             _ => "their outputs are too long".to_owned(),
         };
@@ -329,8 +333,8 @@ fn messages(reply: &Reply, output: Option<Output>) -> Vec<Bytes> {
         Leaf::Inline(bytes) => Some(bytes.clone()),
         Leaf::Blob(name) => blobs
             .find(&name.id)
-            .filter(|it| it.len() <= OUTPUT_BYTES as u64)
-            .and_then(|it| it.read(0, OUTPUT_BYTES).ok()),
+            .filter(|blob| blob.len() <= OUTPUT_BYTES as u64)
+            .and_then(|blob| blob.read(0, OUTPUT_BYTES).ok()),
         Leaf::Failed(_) => None,
     };
     let (&Reply::Failed { job, chunk, .. }, Some(bytes)) = (reply, output.as_ref().and_then(read))

@@ -89,8 +89,8 @@ impl People {
     }
 
     fn trim(&mut self) {
-        let askers = self.known.iter().filter(|(_, it)| !it.stays);
-        let mut askers: Vec<_> = askers.map(|(person, it)| (it.hour, *person)).collect();
+        let askers = self.known.iter().filter(|(_, known)| !known.stays);
+        let mut askers: Vec<_> = askers.map(|(person, known)| (known.hour, *person)).collect();
         askers.sort_unstable();
         askers.iter().rev().skip(ASKERS).for_each(|(_, person)| _ = self.known.remove(person));
     }
@@ -120,8 +120,12 @@ impl People {
         };
         let neighbours = self.known.range(..person).next_back().into_iter().chain(next);
         let digits = neighbours.map(|(other, _)| shared(other) + 1).fold(DIGITS, usize::max);
-        let name = self.known.get(&person).filter(|it| !it.name.is_empty());
-        format!("{}{}", &key[..digits], name.map(|it| format!("@{}", it.name)).unwrap_or_default())
+        let name = self.known.get(&person).filter(|known| !known.name.is_empty());
+        format!(
+            "{}{}",
+            &key[..digits],
+            name.map(|known| format!("@{}", known.name)).unwrap_or_default()
+        )
     }
 
     /// Returns the person with a label or a whole key.
@@ -131,13 +135,13 @@ impl People {
     pub fn find(homes: &[People], label: &str) -> Result<AuthorId, Diagnostic> {
         let digits = label.split('@').next().unwrap_or_default().trim().to_ascii_lowercase();
         let all = || {
-            homes
-                .iter()
-                .flat_map(|home| home.known.iter().map(move |(person, it)| (home, *person, it)))
+            homes.iter().flat_map(|home| {
+                home.known.iter().map(move |(person, known)| (home, *person, known))
+            })
         };
         let mut keys = all()
-            .map(|it| it.1)
-            .filter(|it| digits.len() >= DIGITS && it.to_string().starts_with(&digits));
+            .map(|(_, key, _)| key)
+            .filter(|key| digits.len() >= DIGITS && key.to_string().starts_with(&digits));
         let me = homes.iter().find_map(|home| home.me).filter(|_| label == "you");
         let shown = "give a person with the digits, as `essaim status` shows, or the whole key that `essaim run -v` prints";
         match AuthorId::parse(&digits).or(me).or_else(|| keys.next()) {
@@ -147,7 +151,7 @@ impl People {
                 shown,
             )),
             None if let Some((home, person, _)) =
-                all().find(|(.., it)| it.name == label && !label.is_empty()) =>
+                all().find(|(.., known)| known.name == label && !label.is_empty()) =>
             {
                 let hint = format!("add the digits before it, as in '{}'", home.label(person));
                 Err(Diagnostic::new(format!("anybody can choose the name {label}"), hint))
@@ -165,10 +169,10 @@ impl People {
         let mut all: Vec<_> =
             self.known.iter().filter(|(person, _)| self.me != Some(**person)).collect();
         all.sort_by_key(|(_, known)| std::cmp::Reverse(known.hour));
-        let described = |(it, _): (&AuthorId, _)| Person {
-            key: it.to_string(),
-            label: self.label(*it),
-            is_blocked: !admission.serves(it),
+        let described = |(person, _): (&AuthorId, _)| Person {
+            key: person.to_string(),
+            label: self.label(*person),
+            is_blocked: !admission.serves(person),
         };
         all.into_iter().map(described).collect()
     }

@@ -64,7 +64,9 @@ impl JobOutcome {
         let unfinished = IntervalSet::from(0..manifest.chunks).difference(&sealed);
         let mut findings = evidence.of_end(reason, &failed, me, Instant::now());
         let divided = segment.outputs.divided();
-        findings.retain(|it| !it.passed || it.chunk.is_none_or(|it| !divided.contains(it)));
+        findings.retain(|finding| {
+            !finding.passed || finding.chunk.is_none_or(|chunk| !divided.contains(chunk))
+        });
         findings.splice(1..1, failed.iter().take(FINDINGS).map(Finding::of_given_up));
         findings.truncate(FINDINGS);
         ChunkLabels::new(segment).complete(&mut findings, me);
@@ -113,7 +115,7 @@ impl JobOutcome {
         let count = Some(failed.len()).filter(|count| *count != u64::from(self.failed))?;
         let is_divided = |chunk: u32| divided.contains(chunk.wrapping_sub(self.first_chunk));
         self.findings.retain(|found| !(found.given_up && found.chunk.is_some_and(is_divided)));
-        let end = self.findings.first_mut().filter(|it| it.cause == Cause::SomeFailed);
+        let end = self.findings.first_mut().filter(|finding| finding.cause == Cause::SomeFailed);
         end.into_iter().for_each(|end| *end = Finding::of_success(count));
         self.failed = count as u32;
         self.failed_chunks = Some(failed).filter(is_short);
@@ -200,7 +202,8 @@ pub fn record_fold(home: &Home, job: JobId, failure: Option<&FailureNote>) {
 /// Records in the outcome of an ended job which chunks were completed in parts after its end. An error
 /// is only logged. Blocks.
 pub fn record_parts(home: &Home, job: JobId) {
-    let saved = SavedJob::find(home, job).ok().flatten().filter(|it| !it.divided().is_empty());
+    let saved =
+        SavedJob::find(home, job).ok().flatten().filter(|saved| !saved.divided().is_empty());
     if let Some(Ok((_, _, outputs))) = saved.map(SavedJob::read) {
         amend(home, job, |outcome| outcome.after_parts(&outputs));
     }

@@ -56,10 +56,10 @@ impl Assets {
         let absent = manifest
             .data
             .iter()
-            .map(|it| it.blob)
-            .filter(|it| !spared.contains(it) && !cache.has_for(manifest.author, *it));
+            .map(|file| file.blob)
+            .filter(|blob| !spared.contains(blob) && !cache.has_for(manifest.author, *blob));
         let absent: BTreeSet<BlobRef> = absent.collect();
-        cache.check(source.payer, absent.iter().map(|it| it.len).sum()).map_err(Lack::Disk)?;
+        cache.check(source.payer, absent.iter().map(|blob| blob.len).sum()).map_err(Lack::Disk)?;
         let mut data = Vec::with_capacity(manifest.data.len());
         for mount in &manifest.data {
             if spared.contains(&mount.blob) && layer_of(mount.name.as_str()).is_some() {
@@ -109,8 +109,8 @@ pub fn program_of(manifest: &Manifest, description: Option<&Description>) -> Pro
         return ProgramId { hash: manifest.program.id.0, mode };
     };
     let (mut parts, data): (Vec<_>, Vec<_>) =
-        manifest.data.iter().partition(|it| layer_of(it.name.as_str()).is_some());
-    if has_common_data(native, data.iter().map(|it| it.blob.len).sum()) {
+        manifest.data.iter().partition(|file| layer_of(file.name.as_str()).is_some());
+    if has_common_data(native, data.iter().map(|file| file.blob.len).sum()) {
         parts.extend(data);
     }
     // No WebAssembly program can have this hash.

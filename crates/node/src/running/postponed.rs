@@ -36,7 +36,7 @@ impl Postponed {
 
     /// Returns the least space that a waiting chunk needs.
     pub fn shortage(&self) -> Option<NoRoom> {
-        self.waiting.values().map(|it| it.shortage).min_by_key(|it| it.bytes)
+        self.waiting.values().map(|waiting| waiting.shortage).min_by_key(|shortage| shortage.bytes)
     }
 
     /// Adds a chunk whose files have found no space. `shortage` counts its inputs, too.
@@ -58,11 +58,11 @@ impl Postponed {
     pub fn take_fitting(&mut self, left: &mut u64) -> Vec<ChunkIndex> {
         *left = left.saturating_sub(self.running.values().sum());
         let mut fitting = Vec::new();
-        self.waiting.retain(|chunk, it| match left.checked_sub(it.shortage.bytes) {
+        self.waiting.retain(|chunk, waiting| match left.checked_sub(waiting.shortage.bytes) {
             Some(rest) => {
                 *left = rest;
                 fitting.push(*chunk);
-                self.running.insert(*chunk, it.shortage.bytes);
+                self.running.insert(*chunk, waiting.shortage.bytes);
                 false
             }
             None => true,
@@ -72,7 +72,7 @@ impl Postponed {
 
     /// Removes the chunks that have waited too long, and returns their failures.
     pub fn take_overdue(&mut self, now: Instant) -> Vec<(ChunkIndex, Leaf)> {
-        let overdue = self.waiting.extract_if(.., |_, it| it.until <= now);
+        let overdue = self.waiting.extract_if(.., |_, waiting| waiting.until <= now);
         let failures = overdue.map(|(chunk, Waiting { shortage, .. })| {
             let message = format!("the worker cannot keep the chunk's input or output: {shortage}");
             (chunk, Leaf::Failed(FailureNote::new(FailureKind::DiskFull, message, HINT)))

@@ -208,10 +208,11 @@ async fn run(
         })
         .map(|(chunk, stopped, reserved)| {
             let table = Arc::clone(&table);
-            let disk = reserved.as_ref().ok().map(|it| it.disk).filter(|disk| *disk > 0);
-            sizes
-                .locked()
-                .extend(disk.filter(|_| !stopped.handle().is_aborted()).map(|it| (chunk, it)));
+            let disk =
+                reserved.as_ref().ok().map(|reserved| reserved.disk).filter(|disk| *disk > 0);
+            sizes.locked().extend(
+                disk.filter(|_| !stopped.handle().is_aborted()).map(|bytes| (chunk, bytes)),
+            );
             let fetch = async move { table.fetch(reserved?).await };
             Abortable::new(async move { (chunk, fetch.await) }, stopped)
         });
@@ -223,7 +224,7 @@ async fn run(
     };
     let inputs = inputs.ready_chunks(BATCH);
     let mut inputs = std::pin::pin!(inputs);
-    let memory = Extras::of(&config.manifest).and_then(|it| it.memory);
+    let memory = Extras::of(&config.manifest).and_then(|extras| extras.memory);
     while let Some(batch) = inputs.next().await {
         // With the place reserved, a chunk is either wanted or in the queue of the event loop.
         let place = OptionFuture::from(detour.get().map(mpsc::Sender::reserve)).await;
@@ -241,7 +242,7 @@ async fn run(
                     let mut chunk = Chunk { file, tree, step, ..Chunk::new(ticket, chunk, input) };
                     chunk.share.memory_bytes = memory
                         .as_ref()
-                        .and_then(|it| own_limit(it, config.manifest.values, &chunk));
+                        .and_then(|memory| own_limit(memory, config.manifest.values, &chunk));
                     chunks.push(chunk);
                 }
                 Err(lack) => {

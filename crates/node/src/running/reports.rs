@@ -283,7 +283,7 @@ impl Reporter {
             let stored = self.add(ticket, at, &Blob::Memory(last.clone()))?.finish();
             return stored
                 .map(|(name, gained)| (Leaf::Blob(name), gained))
-                .map_err(|it| unstored(&it));
+                .map_err(|error| unstored(&error));
         }
         let _void = self.coming().remove(&ticket);
         if last.len() <= bounds::INLINE_OUTPUT {

@@ -353,7 +353,8 @@ impl Source {
                     ));
                 }
                 Err(error) => {
-                    let reason = error.map_or("no peer sends a piece".into(), |it| it.to_string());
+                    let reason =
+                        error.map_or("no peer sends a piece".into(), |error| error.to_string());
                     return Err(Lack::Missing(format!("cannot fetch a blob: {reason}")));
                 }
             }

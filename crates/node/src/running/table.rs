@@ -115,7 +115,7 @@ impl Table {
         let tree = page.trees.get(at);
         let mut memory = None;
         let (mut files, mut disk) = tree.map_or((0, 0), |tree| (tree.blobs.into(), tree.bytes));
-        for name in input.blob().into_iter().chain(tree.and_then(|it| it.tree.blob())) {
+        for name in input.blob().into_iter().chain(tree.and_then(|files| files.tree.blob())) {
             if name.len <= LARGE_BYTES {
                 *memory.get_or_insert(0) += name.len;
             } else {

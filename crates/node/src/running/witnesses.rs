@@ -37,7 +37,7 @@ impl Witness {
     fn is_intact(&self, blobs: &Blobs) -> bool {
         let mut verified = self.verified.locked();
         let now = stamp_of(&self.blob);
-        if *verified == now || blobs.hashes().name(&self.blob).is_ok_and(|it| it == self.name) {
+        if *verified == now || blobs.hashes().name(&self.blob).is_ok_and(|name| name == self.name) {
             *verified = now;
         }
         *verified == now

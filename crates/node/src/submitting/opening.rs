@@ -256,7 +256,7 @@ impl Node {
         let Demands { is_fresh, wrong_below: asked, .. } = draft.demands();
         if let Some(is_wanted) = is_wanted
             && let Some(saved) =
-                self.same_job(&manifest, |it| it.wrong_below() == asked && is_wanted(it))?
+                self.same_job(&manifest, |saved| saved.wrong_below() == asked && is_wanted(saved))?
         {
             return Ok(Either::Right(saved));
         }
@@ -265,7 +265,8 @@ impl Node {
         let saved = draft.save(&self.home, row, program, key)?;
         // The bound would say nothing about the results of earlier jobs.
         let may_take = asked.is_none_or(|share| share >= 1.0);
-        let take = move |it: &SavedJob| if may_take { it.take_earlier(is_fresh) } else { Ok(0) };
+        let take =
+            move |saved: &SavedJob| if may_take { saved.take_earlier(is_fresh) } else { Ok(0) };
         let lookup = tokio::task::spawn_blocking(move || (take(&saved), saved));
         let (reused, saved) =
             lookup.await.map_err(|error| StoreError::Io(std::io::Error::other(error)))?;

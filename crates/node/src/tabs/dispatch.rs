@@ -279,7 +279,8 @@ impl Dispatch {
                 self.actions.push(Action::Fetch(index));
             }
         }
-        self.auditor.distrust(tab, roster.tabs.get(&tab).map(|it| it.standing).unwrap_or_default());
+        self.auditor
+            .distrust(tab, roster.tabs.get(&tab).map(|tab| tab.standing).unwrap_or_default());
         self.actions.push(Action::Caught(tab));
     }
 
@@ -337,7 +338,7 @@ impl Dispatch {
     pub fn end(mut self, roster: &mut Roster) {
         self.credit_time(roster);
         for (tab, part) in self.parts {
-            let tab = roster.tabs.get_mut(&tab).filter(|it| it.connection() == part.connection);
+            let tab = roster.tabs.get_mut(&tab).filter(|tab| tab.connection() == part.connection);
             let count = part.queue.len() + 1;
             tab.into_iter().for_each(|tab| tab.withdraw(Order::Forget { job: self.job }, count));
         }
@@ -416,7 +417,8 @@ impl Dispatch {
     ) {
         let room = self.room(number, cores, roster).min(most);
         let part = self.parts.get_mut(&number);
-        let Some(part) = part.filter(|it| it.queue.len() < room && roster.has_room(number)) else {
+        let Some(part) = part.filter(|part| part.queue.len() < room && roster.has_room(number))
+        else {
             return;
         };
         while part.queue.len() < room
@@ -501,7 +503,7 @@ impl Dispatch {
     fn count_accepted(&mut self, tab: u32, count: u32, roster: &mut Roster) {
         self.parts
             .entry(tab)
-            .and_modify(|it| (it.accepted, it.failures) = (it.accepted + count, 0));
+            .and_modify(|part| (part.accepted, part.failures) = (part.accepted + count, 0));
         roster.tabs.entry(tab).and_modify(|tab| tab.accept(count.into()));
     }
 

@@ -89,10 +89,9 @@ impl Givers {
     pub(super) fn put(&mut self, tab: NodeId, entry: (Giver, Standing)) {
         self.all.insert(tab.to_string(), entry);
         if self.all.len() > GIVERS {
-            let least = self
-                .all
-                .iter()
-                .min_by_key(|(_, (it, standing))| (it.cores > 0, it.chunks, standing.wrong));
+            let least = self.all.iter().min_by_key(|(_, (giver, standing))| {
+                (giver.cores > 0, giver.chunks, standing.wrong)
+            });
             least.map(|(tab, _)| tab.clone()).and_then(|tab| self.all.remove(&tab));
         }
     }

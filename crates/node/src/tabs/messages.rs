@@ -162,7 +162,7 @@ pub fn framed(message: &impl Serialize, payload: &[u8]) -> Bytes {
 pub fn unframed<T: DeserializeOwned>(message: &[u8], most: usize) -> Option<(T, &[u8])> {
     let (len, rest) = message.split_first_chunk()?;
     let (head, payload) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
-    Some((serde_json::from_slice(Some(head).filter(|it| it.len() <= most)?).ok()?, payload))
+    Some((serde_json::from_slice(Some(head).filter(|head| head.len() <= most)?).ok()?, payload))
 }
 
 impl Reply {

@@ -95,7 +95,7 @@ impl Offer {
     /// Describes the job with the number `job` in the worker pool.
     pub fn new(job: u32, manifest: &Manifest, spec: &ProgramSpec, program: Prepared) -> Offer {
         let names = manifest.data.iter().map(|mount| mount.blob.id);
-        let data = spec.data.files().iter().map(|it| Stretch::of(it.file.clone(), it.len));
+        let data = spec.data.files().iter().map(|file| Stretch::of(file.file.clone(), file.len));
         let mut files: Vec<_> = names.zip(data.map(Input::File)).collect();
         let order = Order::Job {
             job,

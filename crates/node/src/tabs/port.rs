@@ -213,7 +213,7 @@ async fn send_orders(mut queue: mpsc::Receiver<Order>, to: impl Sink<Bytes>, is_
 async fn last_message(order: Order, to: &mut (impl Sink<Bytes> + Unpin)) -> Option<Bytes> {
     let Order::Run { job, chunk, input, .. } = order else { return None };
     let (mut payload, len) =
-        input.upgrade().map(|it| (encode(&(it.chunk, &it.file)), it.input.len()))?;
+        input.upgrade().map(|held| (encode(&(held.chunk, &held.file)), held.input.len()))?;
     let head = payload.len();
     for at in (0..len).step_by(PART_BYTES) {
         if at > 0 {

@@ -336,7 +336,8 @@ impl Roster {
     /// Returns the memory for the results of a tab, of all tabs at its address, and of all tabs.
     fn used(&self, tab: u32) -> [usize; 3] {
         let Some(tab) = self.tabs.get(&tab) else { return BYTES };
-        let near = self.tabs.values().filter(|it| link_of(it.address) == link_of(tab.address));
+        let near =
+            self.tabs.values().filter(|other| link_of(other.address) == link_of(tab.address));
         [tab.bytes(), near.map(Tab::bytes).sum(), self.tabs.values().map(Tab::bytes).sum()]
     }
 }

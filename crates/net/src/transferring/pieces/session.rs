@@ -303,7 +303,8 @@ impl SessionContext {
             return Ok((piece, LAST));
         }
         let packer = self.packer.clone();
-        let pack = move || packer.pack(&piece).map_or((piece, LAST), |it| (it, LAST_PACKED));
+        let pack =
+            move || packer.pack(&piece).map_or((piece, LAST), |packed| (packed, LAST_PACKED));
         let (piece, last) = spawn_blocking(pack).await.map_err(io::Error::other)?;
         *untried = if last == LAST && self.packer.has_time() { UNTRIED } else { 0 };
         Ok((piece, last))

@@ -145,7 +145,9 @@ impl Usage {
         self.withheld += step * u32::from(is_upload_full);
         self.uploaded += uploaded - sent;
         // The first member is this node.
-        for member in members.iter().skip(1).filter(|it| it.alive && it.load.threads > 0) {
+        for member in
+            members.iter().skip(1).filter(|member| member.alive && member.load.threads > 0)
+        {
             let threads = member.load.threads;
             let open = member.held.saturating_sub(member.done);
             self.lent += step.as_secs_f64() * f64::from(threads);
