@@ -121,7 +121,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     let uplink =
         Uplink { node, client: client.clone(), upload: upload.clone(), packer: packer.clone() };
     let exchanges = Exchanges::new(uplink, config.serve_pieces);
-    let shared_files = config.shared_files.filter(|_| config.swarm.is_private());
+    let shared_files = if config.swarm.is_private() { config.shared_files } else { None };
     let mut task = SwarmTask::new(Parts {
         swarm,
         heard,

@@ -276,8 +276,11 @@ impl AuthorSide {
     /// Counts the work of the node whose output was accepted. `me` is the author's node.
     pub fn count_work(&mut self, chunk: ChunkIndex, worker: NodeId, me: NodeId) {
         let output = self.outputs.get(chunk.0);
-        let fetched = output.as_ref().filter(|_| worker != me);
-        self.usage.downloaded += fetched.map_or(0, |output| output.bytes.len());
+        if worker != me
+            && let Some(output) = &output
+        {
+            self.usage.downloaded += output.bytes.len();
+        }
         let reported = output.and_then(|output| output.cpu).unwrap_or_default();
         let limit = Duration::from_millis(self.manifest.body.options.limits.millis);
         self.work.add(worker, reported.min(limit));
@@ -290,7 +293,8 @@ impl AuthorSide {
         let checked = member.view().checks.checked;
         let found = self.usage.bottleneck(&self.work, chunks, checked, cores)?;
         // The results of a continued job may have waited at the peers for days.
-        Some(Bottleneck { speedup: found.speedup.filter(|_| !self.again), ..found })
+        let speedup = if self.again { None } else { found.speedup };
+        Some(Bottleneck { speedup, ..found })
     }
 
     /// Returns the state needed to continue a job after a restart.

@@ -189,7 +189,7 @@ impl Node {
                     .internet
                     .clone()
                     .map(|internet| Internet { peers_dir, ..internet }),
-                local_dir: config.local_dir.clone().filter(|_| config.mdns),
+                local_dir: if config.mdns { config.local_dir.clone() } else { None },
                 shared_files,
                 serve: Arc::new(move |id| served.find(&id)),
                 serve_pieces: Arc::new(move |name| given.pieces(name)),

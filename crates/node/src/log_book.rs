@@ -142,7 +142,8 @@ impl LogBook {
                 .into_iter()
                 .for_each(|log| log.add(piece));
         }
-        (entry.state, self.bytes) = (*state, self.bytes + entry.bytes());
+        self.bytes += entry.bytes();
+        entry.state = *state;
         match state {
             RunState::Running => {}
             RunState::Done => {

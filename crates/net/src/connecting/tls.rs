@@ -91,8 +91,9 @@ impl<C: AsyncRead + AsyncWrite + Send + Unpin + 'static> InboundConnectionUpgrad
     type Future = Handshake<C>;
 
     fn upgrade_inbound(self, socket: C, chosen: &'static str) -> Handshake<C> {
-        let Some((_, tls)) = self.tls.filter(|_| chosen == TLS) else {
-            return with_noise(self.noise.upgrade_inbound(socket, NOISE));
+        let tls = match self.tls {
+            Some((_, tls)) if chosen == TLS => tls,
+            _ => return with_noise(self.noise.upgrade_inbound(socket, NOISE)),
         };
         let accepted = tls.upgrade_inbound(BufReader::with_capacity(BYTES, socket), TLS);
         accepted.map_ok(|(peer, stream)| (peer, buffered(stream))).map_err(io::Error::other).boxed()
@@ -107,8 +108,9 @@ impl<C: AsyncRead + AsyncWrite + Send + Unpin + 'static> OutboundConnectionUpgra
     type Future = Handshake<C>;
 
     fn upgrade_outbound(self, socket: C, chosen: &'static str) -> Handshake<C> {
-        let Some((tls, _)) = self.tls.filter(|_| chosen == TLS) else {
-            return with_noise(self.noise.upgrade_outbound(socket, NOISE));
+        let tls = match self.tls {
+            Some((tls, _)) if chosen == TLS => tls,
+            _ => return with_noise(self.noise.upgrade_outbound(socket, NOISE)),
         };
         Box::pin(async move {
             let name = Ipv4Addr::UNSPECIFIED;

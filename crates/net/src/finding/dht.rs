@@ -47,8 +47,13 @@ impl Dht {
     /// Creates the behaviour. Its queries use only existing connections until
     /// [`Dht::allow_dials`] is called.
     pub fn new(kademlia: Kademlia) -> Dht {
-        let (ends, own, postponed) = Default::default();
-        Dht { kademlia, ends, own, may_dial: false, postponed }
+        Dht {
+            kademlia,
+            ends: HashMap::new(),
+            own: ListenAddresses::default(),
+            may_dial: false,
+            postponed: VecDeque::new(),
+        }
     }
 
     /// Lets all queries connect to further peers, including the queries that wait for this.

@@ -64,8 +64,8 @@ pub fn relay_of(addr: &Multiaddr) -> Option<(Multiaddr, PeerId)> {
         return None;
     }
     let (relay, peer) = split_peer(relay);
-    let peer = peer.filter(|_| !is_relayed(&relay))?;
-    Some((relay, peer))
+    let peer = peer?;
+    if is_relayed(&relay) { None } else { Some((relay, peer)) }
 }
 
 /// Part of the network in which an IP address always means the same machine. Elsewhere, the address
@@ -105,12 +105,15 @@ impl Reach {
 /// an IPv6 address, since a single customer of a provider may have all addresses that begin with
 /// them. Returns none for this machine, which is exempt.
 pub fn network(addr: &Multiaddr) -> Option<IpAddr> {
-    ip(addr).filter(|_| !is_on_loopback(addr)).map(|ip| prefix(ip, 32, 48))
+    if is_on_loopback(addr) {
+        return None;
+    }
+    ip(addr).map(|ip| prefix(ip, 32, 48))
 }
 
 /// Returns the [`network`] of a public address, for limits from which private networks are exempt.
 pub fn public_network(addr: &Multiaddr) -> Option<IpAddr> {
-    network(addr).filter(|_| Reach::of(addr) == Reach::World)
+    if Reach::of(addr) == Reach::World { network(addr) } else { None }
 }
 
 /// Returns the number of peers that cannot all be one attacker with a single IP address. Each peer
@@ -246,7 +249,7 @@ pub fn worth_passing_on(claimed: &[Multiaddr], seen: &Multiaddr) -> Vec<Multiadd
 /// Selects the private addresses among `claimed` that are in a subnet of this node's `own` addresses.
 pub fn in_subnets(claimed: &[Multiaddr], own: &[Multiaddr]) -> Vec<Multiaddr> {
     let private = |addr: &Multiaddr| {
-        subnet(addr).filter(|_| Reach::of(addr) == Reach::Network && !is_relayed(addr))
+        if Reach::of(addr) == Reach::Network && !is_relayed(addr) { subnet(addr) } else { None }
     };
     let is_near = |addr: &&Multiaddr| {
         private(addr).is_some_and(|subnet| own.iter().any(|own| private(own) == Some(subnet)))

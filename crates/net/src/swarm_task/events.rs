@@ -355,7 +355,10 @@ impl SwarmTask {
         };
         let gossip = &mut self.parts.swarm.behaviour_mut().gossip;
         gossip.report_message_validation_result(id, passed_on_by, acceptance);
-        if let (Verdict::Accept, Some(topic), Some(from)) = (verdict, topic, from) {
+        if verdict == Verdict::Accept
+            && let Some(topic) = topic
+            && let Some(from) = from
+        {
             // Gossip is repeated, so it is dropped before events that must not be lost.
             if self.deferred.len() < limits::EVENTS_HELD {
                 self.emit(Event::Gossip { topic, from, message: Bytes::from(message.data) });

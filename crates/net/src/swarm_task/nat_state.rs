@@ -73,10 +73,10 @@ impl Nat {
     pub fn on_identify(&mut self, id: ConnectionId, peer: &PeerState, observed: &Multiaddr) {
         let Some(connection) = peer.connections.get(&id) else { return };
         let (observed, _) = addr::split_peer(observed.clone());
-        let network = |at: &Multiaddr| reach::public_network(at).filter(|_| !is_relayed(at));
-        let (Some(by), Some(at)) = (network(&connection.address), network(&observed)) else {
-            return;
-        };
+        let network =
+            |at: &Multiaddr| if is_relayed(at) { None } else { reach::public_network(at) };
+        let Some(by) = network(&connection.address) else { return };
+        let Some(at) = network(&observed) else { return };
         let is_possible =
             is_tcp(&observed) == is_tcp(&connection.address) && by.is_ipv4() == at.is_ipv4();
         if !is_possible || !reach::is_endpoint(&observed) {

@@ -419,7 +419,10 @@ async fn reply(
 /// Returns the piece of a blob that begins at `at`, as it is sent. Blocks the thread.
 pub fn piece_at(blob: &Blob, at: u64, packer: Option<Packer>) -> io::Result<Bytes> {
     let piece = blob.read(at, limits::PIECE)?;
-    let Some(packer) = packer.filter(|_| !piece.is_empty()) else { return Ok(piece) };
+    if piece.is_empty() {
+        return Ok(piece);
+    }
+    let Some(packer) = packer else { return Ok(piece) };
     let piece = packer.pack(&piece).unwrap_or(piece);
     Ok([&(piece.len() as u32).to_be_bytes()[..], &piece].concat().into())
 }

@@ -209,8 +209,10 @@ impl Outboxes {
 }
 
 fn size(message: &Bytes) -> Result<u32, SendError> {
-    let fits = u32::try_from(message.len()).ok().filter(|_| message.len() <= limits::DIRECT_BYTES);
-    fits.ok_or(SendError::TooLarge(message.len()))
+    match u32::try_from(message.len()) {
+        Ok(size) if message.len() <= limits::DIRECT_BYTES => Ok(size),
+        _ => Err(SendError::TooLarge(message.len())),
+    }
 }
 
 /// Task that sends the queued messages to one peer.

@@ -69,7 +69,10 @@ impl LocalNodes {
     }
 
     fn socket_of(&self, node: &NodeId) -> Option<PathBuf> {
-        let folder = self.folder.as_ref().filter(|_| *node != self.me)?;
+        if *node == self.me {
+            return None;
+        }
+        let folder = self.folder.as_ref()?;
         Some(socket_path(folder, &full_name(&self.scope, node))).filter(|socket| socket.exists())
     }
 
@@ -148,7 +151,10 @@ async fn request(socket: PathBuf, full_name: blake3::Hash, name: BlobRef) -> io:
     stream.write_all(&[full_name.as_slice(), &encode_blob_ref(name)].concat()).await?;
     let mut offset = [0; 8];
     let (len, mut files) = stream.receive(&mut offset).await?;
-    let file = files.pop().filter(|_| len == offset.len()).ok_or(ErrorKind::NotFound)?;
+    let file = match files.pop() {
+        Some(file) if len == offset.len() => file,
+        _ => return Err(ErrorKind::NotFound.into()),
+    };
     let offset = u64::from_be_bytes(offset);
     // Reads from pipes and devices could block for ever.
     if !file.metadata()?.is_file() {

@@ -172,7 +172,10 @@ pub async fn survey(
             if is_missing { TUNING.survey_quiet_before_return } else { TUNING.survey_quiet };
         let until = if awaited.is_empty() { end.min(connected_at + quiet) } else { end };
         let event = timeout_at(until, events.recv()).await.ok().flatten();
-        match event.filter(|_| Instant::now() < end) {
+        if Instant::now() >= end {
+            break;
+        }
+        match event {
             Some(Event::Up(peer)) if asked.len() < MAX_PEERS && asked.insert(peer) => {
                 // An attempt at a former member's old address may fail at this moment.
                 awaited.insert(peer);

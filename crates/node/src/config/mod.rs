@@ -66,7 +66,7 @@ impl Config {
         match self.sandbox.clone() {
             Sandbox::Processes(config) => {
                 let cache_bytes = config.cache_bytes.min(self.disk_bytes);
-                let native = config.native.filter(|_| self.swarm.is_private());
+                let native = if self.swarm.is_private() { config.native } else { None };
                 let disk = (self.home.dir().to_owned(), self.disk_bytes);
                 Sandbox::Processes(ProcessConfig { cache_bytes, native, disk, ..config })
             }

@@ -129,7 +129,10 @@ impl Announcer {
 
     /// Creates a signed announcement of a job submitted by this node's user, unless it is withheld.
     pub(super) fn announcement(&self, ctx: &Context, job: JobId) -> Option<Announcement> {
-        let state = ctx.jobs.get(&job).filter(|_| !self.withheld.contains(&job))?;
+        if self.withheld.contains(&job) {
+            return None;
+        }
+        let state = ctx.jobs.get(&job)?;
         let author = state.author.as_ref()?;
         let until = since_1970() + keep_time(&author.manifest.body.options);
         let addresses = ctx.node.net.contact_addresses();
@@ -251,8 +254,8 @@ impl Announcer {
 
     /// Sets the job announcements that are sent to newly connected peers.
     pub(super) async fn greet(&self, ctx: &Context) {
-        let own = ctx.jobs.own().into_iter().filter(|_| self.only.is_none());
-        let own = own.filter_map(|job| self.announcement(ctx, job));
+        let own = if self.only.is_none() { ctx.jobs.own() } else { Vec::new() };
+        let own = own.into_iter().filter_map(|job| self.announcement(ctx, job));
         let others =
             self.passed_on.iter().filter_map(|job| ctx.jobs.get(job)?.announcement.clone());
         let others = others.map(Announcement::from);

@@ -79,7 +79,7 @@ impl EventLoop {
             self.ends.remember_leaving(&state.location);
         }
         self.logs.on_close(&self.ctx, job, state.author.is_some()).await;
-        let segment = state.segment().filter(|_| state.is_of_user());
+        let segment = if state.is_of_user() { state.segment() } else { None };
         let JobState { author, member, manifest, traffic, .. } = state;
         if let Some(mut author) = author {
             // Reputation and work are recorded at once, because the next job may begin at once.

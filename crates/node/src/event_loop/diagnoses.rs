@@ -61,7 +61,7 @@ impl Diagnoses {
         let serves = |state: &&JobState| {
             state.author.as_ref().is_some_and(|author| author.serves == Some(job))
         };
-        let later = || ctx.jobs.states().find(serves).filter(|_| chunk.is_none());
+        let later = || if chunk.is_none() { ctx.jobs.states().find(serves) } else { None };
         let state = ctx.jobs.get(&job).or_else(later)?;
         let author = state.author.as_ref()?;
         let view = state.member.view();

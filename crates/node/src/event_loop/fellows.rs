@@ -27,7 +27,11 @@ pub(super) async fn acquaint(ctx: &mut Context, job: JobId, newcomer: NodeId) {
     let (new, earlier): (Vec<_>, Vec<_>) =
         peers.iter().map(fellow).partition(|fellow| fellow.node == newcomer);
     let post = |to, fellows| ctx.node.post_bytes(to, Added::Fellows { job, fellows }.encode());
-    earlier.iter().filter(|_| !new.is_empty()).for_each(|to| post(to.node, new.clone()));
+    if !new.is_empty() {
+        for to in &earlier {
+            post(to.node, new.clone());
+        }
+    }
     if !earlier.is_empty() {
         post(newcomer, earlier);
     }

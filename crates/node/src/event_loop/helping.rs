@@ -34,8 +34,16 @@ pub(super) struct Helping {
 
 impl Helping {
     pub(super) fn new(terms: Volunteering, payers: Payers) -> Helping {
-        let (card, state, has_met, is_answered, searches, visit) = Default::default();
-        Helping { terms, payers, card, state, has_met, is_answered, searches, visit }
+        Helping {
+            terms,
+            payers,
+            card: None,
+            state: PleaState::default(),
+            has_met: false,
+            is_answered: false,
+            searches: 0,
+            visit: None,
+        }
     }
 
     fn gate(&self) -> Option<NodeId> {
@@ -78,8 +86,10 @@ impl Helping {
         } else if is_searching {
             ctx.node.net.try_addresses(self.terms.addresses.clone()).await;
         }
-        let peers = ctx.peers.connected().iter().copied().filter(|_| self.card.is_none());
-        peers.chain(self.gate()).for_each(|peer| say(ctx, peer, Word::Knock));
+        match self.gate() {
+            Some(gate) => say(ctx, gate, Word::Knock),
+            None => ctx.peers.connected().iter().for_each(|peer| say(ctx, *peer, Word::Knock)),
+        }
     }
 
     /// Begins a visit if the gate has answered, or ends it, as the node lends `cores` cores.
@@ -124,7 +134,8 @@ impl Helping {
             _ => return,
         };
         let is_gate = Some(from) == self.gate();
-        match (Word::read(message), self.visit.as_mut().filter(|_| is_gate)) {
+        let visit = if is_gate { self.visit.as_mut() } else { None };
+        match (Word::read(message), visit) {
             (Some(Word::Knock), _) => {
                 self.card.iter().for_each(|card| say(ctx, from, Word::Card(card.clone().into())));
             }

@@ -159,7 +159,8 @@ impl EventLoop {
         if let Some(state) = self.ctx.jobs.get_mut(&job) {
             state.traffic.messages_in += 1;
             state.traffic.bytes_in += bytes as u64;
-            if let (Message::Refused { chunks }, Some(keeping)) = (&message, &mut state.safekeeping)
+            if let Message::Refused { chunks } = &message
+                && let Some(keeping) = &mut state.safekeeping
                 && state.author_node == Some(from)
             {
                 keeping.forget(chunks);

@@ -173,7 +173,10 @@ fn to_drop_for(
 ) -> Option<JobId> {
     // Peers repeat the announcements of absent authors. Their jobs would push out one another
     // again and again.
-    let node = node.filter(|_| !announcement.location().left)?;
+    if announcement.location().left {
+        return None;
+    }
+    let node = node?;
     let author = announcement.manifest().author;
     let newcomer = (author, ctx.peers.place_of(Some(node)));
     let loads = accounts.loads(ctx.jobs.of_others().chain([newcomer]));

@@ -72,7 +72,10 @@ impl Logs {
         job: JobId,
         chunks: impl Iterator<Item = (ChunkIndex, bool)>,
     ) {
-        let Some(state) = ctx.jobs.get(&job).filter(|_| self.book.has(job)) else { return };
+        let Some(state) = ctx.jobs.get(&job) else { return };
+        if !self.book.has(job) {
+            return;
+        }
         for (ChunkIndex(chunk), has_failed) in chunks {
             for run in self
                 .book

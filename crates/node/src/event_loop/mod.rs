@@ -500,7 +500,9 @@ impl EventLoop {
                     self.steps.on_result(&mut self.ctx, (job, chunk), worker, leaf);
                 }
                 other => {
-                    if let (Output::Stop(chunks), Some(state)) = (&other, self.ctx.jobs.get(&job)) {
+                    if let Output::Stop(chunks) = &other
+                        && let Some(state) = self.ctx.jobs.get(&job)
+                    {
                         self.tabs.on_stopped(state.number, chunks);
                         self.logs.on_ended(
                             &self.ctx,

@@ -186,7 +186,7 @@ fn collect(
         Leaf::Blob(name) => {
             let (own, all) = author.collecting.of(worker, ctx.node.me);
             let is_far = worker != ctx.node.me && !ctx.node.net.is_local(&worker);
-            let in_pieces = Some(name).filter(|_| is_far && name.len >= HEAVY_BYTES);
+            let in_pieces = (is_far && name.len >= HEAVY_BYTES).then_some(name);
             let stopped = author.collecting.begin(chunk, in_pieces);
             let net = ctx.node.net.sharing(Arc::clone(&all));
             let source = Source::only(&ctx.node.blobs, &net, worker, None);

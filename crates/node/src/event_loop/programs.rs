@@ -61,8 +61,8 @@ impl Programs {
             return;
         }
         self.give(ctx, (state.number, state.spec.clone()), (state.program, bytes.clone()));
-        let verified = state.held.iter().filter(|_| state.description.native.is_some());
-        self.verified.insert(state.program, verified.map(|blob| blob.pieces()).collect());
+        let verified = if state.description.native.is_some() { &state.held[..] } else { &[] };
+        self.verified.insert(state.program, verified.iter().map(|blob| blob.pieces()).collect());
     }
 
     /// Gives the job with a number, and its program, to the worker pool.

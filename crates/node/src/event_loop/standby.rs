@@ -138,7 +138,9 @@ impl Standby {
     /// Returns the reason why this node currently runs no chunks, if there is one.
     fn notice(&self) -> Option<StandbyNotice> {
         let Lent { cores, why } = *self.lent.borrow();
-        if let (0, Some(limit)) = (cores, why) {
+        if cores == 0
+            && let Some(limit) = why
+        {
             let (cause, message, hint) = match limit {
                 LendingLimit::Paused => {
                     (Cause::Paused, "paused by its owner", "`essaim resume` there goes on")

@@ -140,7 +140,8 @@ impl StatusBoard {
     ) -> Vec<JobStatus> {
         let mut free = u64::from(cores);
         let described = |(job, number, held): (&Manifest, u32, usize)| {
-            let (held, running) = (held as u64, free.min(held as u64));
+            let held = held as u64;
+            let running = free.min(held);
             free -= running;
             JobStatus {
                 name: printable(&job.name),
@@ -179,7 +180,7 @@ fn refresh(state: &mut JobState, node: &LocalNode, connected: &HashSet<NodeId>) 
     let view = state.member.view();
     let others = view.members.iter().map(|member| member.node);
     let others = others.filter(|node| Some(*node) != author && connected.contains(node)).collect();
-    let author = author.filter(|_| !is_absent);
+    let author = if is_absent { None } else { author };
     let holders = Holders { author, others, is_patient: is_absent };
     state.holders.send_if_modified(|known| {
         let differ = *known != holders;

@@ -20,7 +20,10 @@ const FORGOTTEN: Duration = Duration::from_secs(6);
 /// started again, and its old steps would hold up the new ones.
 pub(super) fn forgotten(ctx: &Context) -> Vec<JobId> {
     let silence = |state: &JobState| {
-        let author = state.author_node.filter(|_| state.is_open() && state.author.is_none())?;
+        let author = state.author_node?;
+        if !state.is_open() || state.author.is_some() {
+            return None;
+        }
         Some((
             state.location.job,
             author,

@@ -100,7 +100,10 @@ impl Run {
 impl Steps {
     /// Takes a step, unless its job has closed, or must keep its chunks for further runs of earlier steps.
     pub(super) fn push(&mut self, ctx: &Context, step: NewStep) {
-        let (Some(_), now) = (ctx.jobs.author(&step.job), ctx.node.now()) else { return };
+        if ctx.jobs.author(&step.job).is_none() {
+            return;
+        }
+        let now = ctx.node.now();
         let job = self.jobs.entry(step.job).or_insert(OpenJob::new(now));
         if job.runs + job.steps >= RUNS / 2 {
             return;
@@ -160,7 +163,8 @@ impl Steps {
         {
             self.settle(ctx, *id, false);
         }
-        let (Some(step), now) = (self.steps.get(&number), ctx.node.now()) else { return };
+        let Some(step) = self.steps.get(&number) else { return };
+        let now = ctx.node.now();
         let job = self.jobs.entry(step.job).or_insert(OpenJob::new(now));
         // The job would end with its last chunk.
         if job.runs + 1 == RUNS {
@@ -500,11 +504,11 @@ fn is_refused(
         .members
         .into_iter()
         .filter(|member| member.alive && (member.node != ctx.node.me || ctx.node.cpus > 0));
-    let peers = ctx.peers.connected().iter().copied().filter(|_| waited < ANSWERED);
-    let mut expected = members.map(|member| member.node).chain(peers);
+    let has_answered = |node: NodeId| notices.contains_key(&node);
     !notices.is_empty()
         && notices.values().all(refuses)
-        && expected.all(|node| notices.contains_key(&node))
+        && members.map(|member| member.node).all(has_answered)
+        && (waited >= ANSWERED || ctx.peers.connected().iter().copied().all(has_answered))
 }
 
 /// Orders a node to run a step.

@@ -56,8 +56,16 @@ impl Tabs {
         status: watch::Sender<TabStatus>,
         reporter: Arc<Reporter>,
     ) -> Tabs {
-        let (roster, candidates, chosen) = Default::default();
-        Tabs { link: None, roster, candidates, chosen, recent: None, events, status, reporter }
+        Tabs {
+            link: None,
+            roster: Roster::default(),
+            candidates: BTreeMap::new(),
+            chosen: BTreeMap::new(),
+            recent: None,
+            events,
+            status,
+            reporter,
+        }
     }
 
     /// True if the user trusts the holders of the valid link.
@@ -169,8 +177,12 @@ impl Tabs {
                 }
             }
             TabEvent::File(name, to) => {
-                let mut offers = self.chosen.values().flatten().filter(|_| self.link.is_some());
-                let _ = offers.find_map(|(offer, _)| offer.file(name)).map(|file| to.send(file));
+                let mut offers = self.chosen.values().flatten();
+                if self.link.is_some()
+                    && let Some(file) = offers.find_map(|(offer, _)| offer.file(name))
+                {
+                    let _ = to.send(file);
+                }
             }
             TabEvent::Fetched(number, chunks) => self.on_fetched(ctx, number, chunks),
             TabEvent::Prepared(number, prepared) => self.on_prepared(ctx, number, prepared),
@@ -178,8 +190,8 @@ impl Tabs {
     }
 
     fn on_fetched(&mut self, ctx: &Context, number: u32, chunks: Vec<Chunk>) {
-        if let (Some(state), Some(Some((_, dispatch)))) =
-            (ctx.jobs.numbered(number), self.chosen.get_mut(&number))
+        if let Some(state) = ctx.jobs.numbered(number)
+            && let Some(Some((_, dispatch))) = self.chosen.get_mut(&number)
         {
             for chunk in chunks {
                 let index = of_ticket(chunk.ticket).1;
@@ -251,7 +263,10 @@ impl Tabs {
                 break;
             }
             let is_new = candidate.obstacle.is_none() && !self.chosen.contains_key(number);
-            let Some(state) = ctx.jobs.numbered(*number).filter(|_| is_new) else { continue };
+            if !is_new {
+                continue;
+            }
+            let Some(state) = ctx.jobs.numbered(*number) else { continue };
             // A node without cores compiles a program only for the checks.
             programs.load(ctx, state, &candidate.program);
             if !state.ready {
@@ -291,7 +306,7 @@ impl Tabs {
         let mut jobs = Vec::new();
         for (number, candidate) in &self.candidates {
             let obstacle = candidate.obstacle.clone().or_else(|| self.obstacle_of_tab(*number));
-            let notice = obstacle.or_else(|| deserted.clone()).filter(|_| is_invited);
+            let notice = if is_invited { obstacle.or_else(|| deserted.clone()) } else { None };
             let notice = notice.map(|text| StandbyNotice::new(Cause::Refuses, text));
             let Some(state) = ctx.jobs.numbered_mut(*number) else {
                 continue;

@@ -206,10 +206,18 @@ impl Visit {
             }
         });
         self.payers.add(number, Some(self.author), bounds::HEAVY_BYTES);
-        let (assets, is_answered, chunks, runs) = Default::default();
         self.jobs.insert(
             job,
-            Job { number, manifest, program, assets, is_answered, chunks, runs, _holders },
+            Job {
+                number,
+                manifest,
+                program,
+                assets: None,
+                is_answered: false,
+                chunks: BTreeMap::new(),
+                runs: 0,
+                _holders,
+            },
         );
     }
 

@@ -144,8 +144,11 @@ fn folders(
         } else {
             kind == "cgroup" && is_in(options)
         };
+        if !is_right {
+            return None;
+        }
         let unescaped = |path: &str| path.replace("\\040", " ").replace("\\134", "\\");
-        let mut paths = mount.split(' ').skip(3).map(unescaped).filter(|_| is_right);
+        let mut paths = mount.split(' ').skip(3).map(unescaped);
         // In a container, the mount shows only the container's own group and its children.
         let top = PathBuf::from(paths.next()?);
         let place = paths.next()?;

@@ -143,7 +143,7 @@ fn minute(text: &str) -> Result<u16, HoursError> {
     let number = |digits: &str, lengths: std::ops::RangeInclusive<usize>| {
         let is_one =
             lengths.contains(&digits.len()) && digits.bytes().all(|digit| digit.is_ascii_digit());
-        digits.parse::<u16>().ok().filter(|_| is_one)
+        if is_one { digits.parse::<u16>().ok() } else { None }
     };
     let minutes = || {
         let (hours, minutes) = text.split_once(':')?;

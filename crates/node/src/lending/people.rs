@@ -142,7 +142,7 @@ impl People {
         let mut keys = all()
             .map(|(_, key, _)| key)
             .filter(|key| digits.len() >= DIGITS && key.to_string().starts_with(&digits));
-        let me = homes.iter().find_map(|home| home.me).filter(|_| label == "you");
+        let me = if label == "you" { homes.iter().find_map(|home| home.me) } else { None };
         let shown = "give a person with the digits, as `essaim status` shows, or the whole key that `essaim run -v` prints";
         match AuthorId::parse(&digits).or(me).or_else(|| keys.next()) {
             Some(person) if keys.all(|other| other == person) => Ok(person),

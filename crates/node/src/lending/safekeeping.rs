@@ -107,7 +107,9 @@ impl Safekeeping {
     /// restart. A result that has met a limit then names no engine, so no job with higher limits
     /// reuses it.
     pub fn add(&mut self, mut result: KeptResult) {
-        result.run = result.run.filter(|_| !self.limited.contains(result.chunk));
+        if self.limited.contains(result.chunk) {
+            result.run = None;
+        }
         if !matches!(result.leaf, Leaf::Failed(_)) {
             self.unsaved.insert(result.chunk, result);
         }
@@ -237,7 +239,7 @@ impl Save {
         }
         keeping.is_saving = true;
         let is_first = header.is_some() && keeping.saved.is_none();
-        let program = keeping.program.as_ref().filter(|_| is_first);
+        let program = if is_first { keeping.program.as_ref() } else { None };
         Some(Save {
             files: Arc::clone(&keeping.files),
             sealed: sealed.clone(),
@@ -264,18 +266,20 @@ impl Save {
         let described: io::Result<()> = describe();
         let mut written = Vec::new();
         let mut error = None;
-        for result in results.into_iter().filter(|_| described.is_ok()) {
-            let output = match &result.leaf {
-                Leaf::Blob(name) => blobs.find(&name.id),
-                _ => None,
-            };
-            match files.put_result(engine, &result, output.as_ref()) {
-                Ok(()) => written.push(result),
-                // The author has collected the output meanwhile.
-                Err(_) if output.is_none() && matches!(result.leaf, Leaf::Blob(_)) => {}
-                Err(failure) => {
-                    error = Some(failure);
-                    break;
+        if described.is_ok() {
+            for result in results {
+                let output = match &result.leaf {
+                    Leaf::Blob(name) => blobs.find(&name.id),
+                    _ => None,
+                };
+                match files.put_result(engine, &result, output.as_ref()) {
+                    Ok(()) => written.push(result),
+                    // The author has collected the output meanwhile.
+                    Err(_) if output.is_none() && matches!(result.leaf, Leaf::Blob(_)) => {}
+                    Err(failure) => {
+                        error = Some(failure);
+                        break;
+                    }
                 }
             }
         }

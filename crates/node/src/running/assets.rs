@@ -135,7 +135,10 @@ fn layers(manifest: &Manifest) -> Vec<(BlobId, Vec<usize>)> {
 /// Returns the parts of a job's software that need no transfer, because this machine has unpacked their layers for an
 /// earlier job. `is_checked` is as in [`Host::has_layer`].
 pub fn unpacked(manifest: &Manifest, host: Option<&Host>, is_checked: bool) -> BTreeSet<BlobRef> {
-    let Some(host) = host.filter(|_| has_software(manifest)) else { return BTreeSet::new() };
+    let Some(host) = host else { return BTreeSet::new() };
+    if !has_software(manifest) {
+        return BTreeSet::new();
+    }
     let here = layers(manifest).into_iter().filter(|(id, _)| host.has_layer(*id, is_checked));
     here.flat_map(|(_, parts)| parts).map(|at| manifest.data[at].blob).collect()
 }

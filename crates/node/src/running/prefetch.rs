@@ -210,9 +210,12 @@ async fn run(
             let table = Arc::clone(&table);
             let disk =
                 reserved.as_ref().ok().map(|reserved| reserved.disk).filter(|disk| *disk > 0);
-            sizes.locked().extend(
-                disk.filter(|_| !stopped.handle().is_aborted()).map(|bytes| (chunk, bytes)),
-            );
+            if let Some(bytes) = disk {
+                let mut sizes = sizes.locked();
+                if !stopped.handle().is_aborted() {
+                    sizes.insert(chunk, bytes);
+                }
+            }
             let fetch = async move { table.fetch(reserved?).await };
             Abortable::new(async move { (chunk, fetch.await) }, stopped)
         });

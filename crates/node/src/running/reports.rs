@@ -138,7 +138,8 @@ impl Reporter {
     ) -> (Reporter, mpsc::Receiver<Vec<PoolEvent>>, watch::Receiver<Option<Diagnostic>>) {
         let (sender, receiver) = mpsc::channel(WAITING);
         let (trouble, watching) = watch::channel(None);
-        let (coming, witnesses) = Default::default();
+        let coming = Mutex::default();
+        let witnesses = Witnesses::default();
         (Reporter { blobs, payers, witnesses, coming, gauges, trouble, sender }, receiver, watching)
     }
 

@@ -409,7 +409,7 @@ impl Source {
                     }
                     let has = partial.have().len();
                     if has > had {
-                        (had, since) = (has, Instant::now());
+                        had = has; since = Instant::now();
                     }
                     if self.shared && seek.is_due(began.elapsed(), since.elapsed(), few) {
                         self.seek(name, sender.clone());

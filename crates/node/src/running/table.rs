@@ -101,7 +101,8 @@ impl Table {
 
     /// Looks up the inputs of a chunk, unless it is a `step`, and waits until there is enough memory and disk space for them.
     pub async fn reserve(&self, chunk: ChunkIndex, step: Option<Entry>) -> Result<Reserved, Lack> {
-        let (chunk, at) = (chunk.index(), chunk.index() % bounds::PAGE_CHUNKS);
+        let chunk = chunk.index();
+        let at = chunk % bounds::PAGE_CHUNKS;
         let (page, at, step) = match step {
             Some(Entry { step, input, tree }) => (
                 Arc::new(TablePage { inputs: vec![input], trees: vec![tree] }),
@@ -131,7 +132,7 @@ impl Table {
         let wanted = [
             (&self.budgets.memory, memory),
             (&self.budgets.files, Some(files).filter(|files| *files > 0)),
-            (&self.budgets.disk, Some(disk).filter(|_| files > 0 && !is_own())),
+            (&self.budgets.disk, (files > 0 && !is_own()).then_some(disk)),
         ];
         let mut permits = Vec::new();
         for (budget, amount) in wanted {

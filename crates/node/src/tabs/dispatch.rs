@@ -383,7 +383,7 @@ impl Dispatch {
         let is_worth = threads == 0 || self.chunk_time.is_none_or(|time| time >= SHORTEST);
         let cores_of = |(tab, part): (&u32, &Part)| {
             let works = may_check && is_worth && part.is_able() && part.rests_until < Some(now);
-            let claimed = roster.tabs.get(tab).filter(|_| works).map_or(0, |tab| tab.cores());
+            let claimed = if works { roster.tabs.get(tab).map_or(0, |tab| tab.cores()) } else { 0 };
             let cores = room.min(claimed.into()).min(1 << part.accepted.min(16));
             room -= cores;
             (*tab, cores as u16)
@@ -501,9 +501,10 @@ impl Dispatch {
     }
 
     fn count_accepted(&mut self, tab: u32, count: u32, roster: &mut Roster) {
-        self.parts
-            .entry(tab)
-            .and_modify(|part| (part.accepted, part.failures) = (part.accepted + count, 0));
+        self.parts.entry(tab).and_modify(|part| {
+            part.accepted += count;
+            part.failures = 0;
+        });
         roster.tabs.entry(tab).and_modify(|tab| tab.accept(count.into()));
     }
 
@@ -530,10 +531,8 @@ impl Dispatch {
         let Some(open) = self.open.get_mut(&index) else { return };
         let Some(number) = open.tab.take() else { return };
         open.answer.take_if(|_| is_unfinished);
-        let (Some(part), Some(tab)) = (self.parts.get_mut(&number), roster.tabs.get_mut(&number))
-        else {
-            return;
-        };
+        let Some(part) = self.parts.get_mut(&number) else { return };
+        let Some(tab) = roster.tabs.get_mut(&number) else { return };
         part.queue.retain(|(other, _)| *other != index);
         let next = part.queue.get(usize::from(tab.cores()).wrapping_sub(1));
         self.actions.extend(next.map(|(next, _)| Action::Started(*next)));

@@ -68,17 +68,16 @@ impl Givers {
     pub(super) fn of(&mut self, tab: NodeId) -> (Giver, Standing) {
         self.all.get(&tab.to_string()).cloned().unwrap_or_else(|| {
             self.arrivals = self.arrivals.wrapping_add(1);
-            let (name, is_named, cores, chunks, cpu_seconds) = Default::default();
             let number = self.arrivals;
             (
                 Giver {
                     number,
-                    name,
-                    is_named,
+                    name: String::new(),
+                    is_named: false,
                     device: Device::Computer,
-                    cores,
-                    chunks,
-                    cpu_seconds,
+                    cores: 0,
+                    chunks: 0,
+                    cpu_seconds: 0.0,
                 },
                 Standing::default(),
             )

@@ -237,7 +237,7 @@ impl Traversal {
         let mut all = self.forwarded.clone();
         all.extend(self.seen_by_quic());
         for own in self.listening.iter().filter(|own| is_shared(own, self.outgoing)) {
-            let like_own = |at: &Multiaddr| ip(at).filter(|_| is_v4(at) == is_v4(own));
+            let like_own = |at: &Multiaddr| if is_v4(at) == is_v4(own) { ip(at) } else { None };
             if Reach::of(own) == Reach::World {
                 all.push(own.clone());
             } else if let Some(outer) = self.most_seen(like_own) {

@@ -55,7 +55,8 @@ impl RememberedPeers {
         if !self.learn(connected) {
             return;
         }
-        let (Some(file), text) = (self.file.clone(), self.text()) else { return };
+        let Some(file) = self.file.clone() else { return };
+        let text = self.text();
         let write = move || {
             file.parent().map_or(Ok(()), private_files::new_folder)?;
             private_files::replace(&file, text.as_bytes())

@@ -66,7 +66,8 @@ impl fmt::Debug for Exchanges {
 
 impl Exchanges {
     pub fn new(uplink: Uplink, serve: ServePieces) -> Exchanges {
-        let (running, downloads) = Default::default();
+        let running = Mutex::default();
+        let downloads = AtomicU64::new(0);
         Exchanges(Arc::new(Shared { uplink, serve, running, downloads }))
     }
 

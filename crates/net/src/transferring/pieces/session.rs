@@ -182,7 +182,8 @@ impl SessionContext {
         while let Some(piece) = next {
             let (stored, read) =
                 tokio::join!(self.store(piece), self.read_piece(&mut stream, spare));
-            (spare, next) = (stored?, read?);
+            spare = stored?;
+            next = read?;
         }
         Ok(())
     }

@@ -84,7 +84,10 @@ impl Bottleneck {
 impl fmt::Display for Bottleneck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.cause())?;
-        match self.speedup.filter(|_| self.helping > 0) {
+        if self.helping == 0 {
+            return Ok(());
+        }
+        match self.speedup {
             None => Ok(()),
             Some(0.95..1.05) => write!(f, "; about as fast as this machine alone"),
             Some(times) => write!(f, "; about {times:.1} times as fast as this machine alone"),

@@ -137,7 +137,7 @@ impl Evidence {
     /// Returns the findings for a finished job. They include the chunks that failed at one peer
     /// before another peer ran them successfully, but not those that were given up.
     fn of_success(&self, given_up: &IntervalSet, me: NodeId, now: Instant) -> Vec<Finding> {
-        let bottleneck = self.bottleneck.filter(|_| given_up.is_empty());
+        let bottleneck = if given_up.is_empty() { self.bottleneck } else { None };
         let end = Finding::of_success(given_up.len()).limited_by(bottleneck);
         let passed = self
             .latest_failures()

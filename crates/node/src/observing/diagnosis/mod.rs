@@ -233,7 +233,7 @@ impl Diagnosis<'_> {
             let cause = if running > 0 { Cause::LongRunning } else { Cause::Preparing };
             Finding {
                 // A member that holds more chunks than it runs does not say which ones are running.
-                chunk: open.first().copied().filter(|_| open.len() <= running),
+                chunk: if open.len() <= running { open.first().copied() } else { None },
                 number: Some(member.held.saturating_sub(member.done)),
                 seconds: Some(self.behind(member).as_secs()),
                 words: self.slowness(member.node),
