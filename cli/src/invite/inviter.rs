@@ -351,7 +351,7 @@ impl Inviter {
             Multiaddr::from(ip).with(AddrPart::Tcp(0)),
         ];
         for left in (0..3 * TRIES).rev() {
-            match Gate::open(Arc::clone(reception), (record.seed, listen.clone()), config.clone())
+            match Gate::open(Arc::clone(reception), record.seed, listen.clone(), config.clone())
                 .await
             {
                 Ok(gate) => return Some(gate),

@@ -185,7 +185,7 @@ async fn work(host: &Host, hello: TabHello, address: IpAddr, socket: WebSocket) 
         Ok(Message::Binary(bytes)) => Some(bytes),
         _ => None,
     });
-    let farewell = host.reception.attend((hello, address), (orders, replies)).await;
+    let farewell = host.reception.attend(hello, address, orders, replies).await;
     let reason = json!(farewell).as_str().unwrap_or_default().into();
     let close = Message::Close(Some(CloseFrame { code: close_code::NORMAL, reason }));
     // The tab may be gone.

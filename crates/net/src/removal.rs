@@ -112,7 +112,7 @@ pub async fn call_roll(client: &Client, me: NodeId, membership: &Membership) -> 
             };
             machines.entry(mark).or_default().nodes.push((node, name.parse().ok()));
             for Neighbour(peer, addresses) in
-                peers.into_iter().filter(|neighbour| !asked.contains(&neighbour.0))
+                peers.into_iter().filter(|Neighbour(peer, _)| !asked.contains(peer))
             {
                 let addresses =
                     addresses.into_iter().filter_map(|bytes| bytes.try_into().ok()).collect();
@@ -171,7 +171,8 @@ pub async fn answer(
     mut stream: Stream,
     client: Client,
     membership: Membership,
-    (me, names): (NodeId, PeerNames),
+    me: NodeId,
+    names: PeerNames,
 ) -> io::Result<()> {
     if !membership.swarm().is_private() {
         return Ok(());

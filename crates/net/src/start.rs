@@ -169,7 +169,8 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
         &config.swarm,
         &client,
         &addresses_now,
-        (&members_now, lacks_now),
+        &members_now,
+        lacks_now,
     );
     if !config.peers.is_empty() {
         let members = members_now.clone();

@@ -18,6 +18,13 @@ const fn mins(minutes: u64) -> Duration {
     Duration::from_mins(minutes)
 }
 
+/// Bounds of an interval whose length varies.
+#[derive(Clone, Copy)]
+pub struct Interval {
+    pub shortest: Duration,
+    pub longest: Duration,
+}
+
 /// Timers of connections, and of the task that owns them.
 pub struct Connections {
     /// Timeout for opening the listening sockets when a node starts.
@@ -172,7 +179,7 @@ pub static NAT: LazyLock<Nat> = timers!(Nat {
 pub struct Discovery {
     /// Initial and maximum delay between attempts to reach the peers named by the user. The delay
     /// doubles after each attempt.
-    pub redial: (Duration, Duration),
+    pub redial: Interval,
     /// Time after which a peer named by the user counts as unreached if it has not answered.
     pub answer: Duration,
     /// Time for which a newly connected peer can prove that it belongs to the swarm, before a
@@ -191,7 +198,7 @@ pub struct Discovery {
     pub needs_peers: Duration,
     /// Shortest pause between two searches of the internet, and the longest for a node without
     /// members. Behind a router, such a node is found by nobody until it has searched.
-    pub search_pause: (Duration, Duration),
+    pub search_pause: Interval,
     /// Interval at which a node with few members dials the addresses of its latest search. A router
     /// lets a peer's packets in for about 30 seconds after this node has sent some to the peer. So
     /// two nodes behind such routers connect only if one of them dials at least that often.
@@ -214,14 +221,14 @@ pub struct Discovery {
 }
 
 pub static DISCOVERY: LazyLock<Discovery> = timers!(Discovery {
-    redial: (ms(250), secs(15)),
+    redial: Interval { shortest: ms(250), longest: secs(15) },
     answer: secs(3),
     newcomer: secs(1),
     rendezvous: secs(2),
     mdns_query: mins(30),
     mdns_seek: secs(8),
     needs_peers: secs(20),
-    search_pause: (secs(5), mins(5)),
+    search_pause: Interval { shortest: secs(5), longest: mins(5) },
     dial_again: secs(25),
     clock_difference: mins(60),
     remembered_first: secs(2),
@@ -250,14 +257,14 @@ pub struct Dht {
     pub query_fails: Duration,
     /// Shortest and longest pause between two searches of the DHT's routing table for more members.
     /// The pause doubles after each search, until this node loses a member.
-    pub seek_pause: (Duration, Duration),
+    pub seek_pause: Interval,
     /// Shortest and longest pause before a failed announcement on the DHT is repeated. The pause
     /// doubles after each failure.
-    pub announce_again: (Duration, Duration),
+    pub announce_again: Interval,
     /// Shortest and longest interval between a node's repeated announcements on the DHT. Each costs
     /// tens of connections. A node draws its interval, so that nodes that start together fall out
     /// of step.
-    pub provide: (Duration, Duration),
+    pub provide: Interval,
     /// Lifetime of an announcement on the DHT. A vanished worker is forgotten after this time.
     pub provided_for: Duration,
 }
@@ -269,9 +276,9 @@ pub static DHT: LazyLock<Dht> = timers!(Dht {
     ask: secs(3),
     query: secs(10),
     query_fails: secs(30),
-    seek_pause: (secs(5), secs(600)),
-    announce_again: (secs(5), secs(240)),
-    provide: (mins(10), mins(20)),
+    seek_pause: Interval { shortest: secs(5), longest: secs(600) },
+    announce_again: Interval { shortest: secs(5), longest: secs(240) },
+    provide: Interval { shortest: mins(10), longest: mins(20) },
     provided_for: mins(45),
 });
 

@@ -185,6 +185,15 @@ impl JobState {
     }
 }
 
+/// Limits of a job that are only defaults, so that a private swarm may exceed them.
+#[derive(Clone, Copy, Default)]
+pub struct DefaultLimits {
+    /// True if the limit on the job's outputs is only a default.
+    pub is_unbounded: bool,
+    /// True if the limit on the job's memory is only a default.
+    pub grows: bool,
+}
+
 /// Part of a job's state that exists only on the author's node.
 pub struct AuthorSide {
     /// Manifest that describes the job, signed by the author.
@@ -244,8 +253,7 @@ pub struct AuthorSide {
     pub acquainted: BTreeSet<NodeId>,
     /// Mean size of the inputs that members must fetch for a chunk, in bytes.
     pub input_bytes: u64,
-    /// True if the limit on the job's outputs is only a default, and the same for that on memory.
-    pub defaults: (bool, bool),
+    pub defaults: DefaultLimits,
     /// Members that were told about the job's files, each with the time of that.
     pub informed: HashMap<NodeId, Instant>,
     /// True if the program printed nothing on a chunk that this node has run, but wrote files, none

@@ -8,11 +8,13 @@ use essaim_jobs::logs::{Log, Pieces, STREAMS};
 use essaim_jobs::{JobId, NodeId, decode};
 use serde::{Deserialize, Serialize};
 
-/// Maximum size of all logs in bytes, and maximum number of their runs.
-const MOST: (usize, usize) = (32 << 20, RUNS);
+/// Maximum size of all logs in bytes.
+const BYTES: usize = 32 << 20;
+/// Maximum number of runs with a log.
 pub const RUNS: usize = 2_048;
-/// The same for the runs that have succeeded. They stay only for readers that have yet to see their ends.
-const MOST_DONE: (usize, usize) = (2 << 20, 512);
+/// The same two limits for the runs that have succeeded. They stay only for readers that have yet to see their ends.
+const DONE_BYTES: usize = 2 << 20;
+const DONE_RUNS: usize = 512;
 /// Number of the latest failed runs of a job whose logs are kept.
 pub const FAILED_RUNS: usize = 32;
 
@@ -152,7 +154,7 @@ impl LogBook {
             }
             RunState::Failed => self.failed.push_back(key),
         }
-        while (self.done_bytes > MOST_DONE.0 || self.done.len() > MOST_DONE.1)
+        while (self.done_bytes > DONE_BYTES || self.done.len() > DONE_RUNS)
             && let Some((key, bytes)) = self.done.pop_front()
         {
             self.done_bytes -= bytes;
@@ -168,7 +170,7 @@ impl LogBook {
             .and_then(|at| self.failed.remove(at))
             .into_iter()
             .for_each(|key| self.remove(key));
-        while self.bytes > MOST.0 || self.runs.len() > MOST.1 {
+        while self.bytes > BYTES || self.runs.len() > RUNS {
             let largest =
                 || self.runs.iter().max_by_key(|(_, entry)| entry.bytes()).map(|(key, _)| *key);
             let Some(key) = self.failed.front().copied().or_else(largest) else { break };
@@ -269,10 +271,10 @@ mod tests {
             .into_iter()
             .filter(|it| it.state == RunState::Failed);
         assert!(failed.map(|it| it.run.chunk).eq((0..3_000).step_by(3).skip(1_000 - FAILED_RUNS)));
-        assert!(book.bytes <= MOST_DONE.0 + FAILED_RUNS * 9_999);
+        assert!(book.bytes <= DONE_BYTES + FAILED_RUNS * 9_999);
         for (chunk, len) in (3_000..).zip([LOG_BYTES; 200].into_iter().chain([0; 3_000])) {
             book.add(JOB, &excerpt(chunk, RunState::Running, 0, len));
-            assert!(book.bytes <= MOST.0 && book.runs.len() <= MOST.1);
+            assert!(book.bytes <= BYTES && book.runs.len() <= RUNS);
         }
     }
 }

@@ -116,10 +116,12 @@ pub struct Tuning {
     pub download_patience: Duration,
     /// Time without a piece after which a download turns from the other holders of a blob to its author.
     pub holder_patience: Duration,
-    /// Minimum and maximum interval between DHT queries for nodes that have a blob. A download
+    /// Shortest interval between DHT queries for nodes that have a blob. A download
     /// queries the DHT if no piece arrives or too few holders are known. The interval doubles after
     /// each query.
-    pub seek_holders_every: (Duration, Duration),
+    pub seek_holders_first: Duration,
+    /// Longest interval between those queries.
+    pub seek_holders_longest: Duration,
     /// Time without a new piece after which a download also uses nodes behind relays.
     pub relayed_after: Duration,
     /// Interval after which new peers are asked for blobs, too.
@@ -168,7 +170,8 @@ pub static TUNING: LazyLock<Tuning> = timers!(Tuning {
     propose_again_after: Duration::from_secs(60),
     download_patience: Duration::from_secs(60),
     holder_patience: Duration::from_secs(5),
-    seek_holders_every: (Duration::from_secs(3), Duration::from_secs(60)),
+    seek_holders_first: Duration::from_secs(3),
+    seek_holders_longest: Duration::from_secs(60),
     relayed_after: Duration::from_secs(1),
     ask_new_peers_every: Duration::from_secs(1),
 });

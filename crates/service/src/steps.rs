@@ -130,12 +130,13 @@ async fn push(
         };
         let (end, ended) = oneshot::channel();
         let (to, heard) = mpsc::channel(NEWS);
-        let inputs = (Arc::clone(&inputs), blobs.clone());
+        let inputs = Arc::clone(&inputs);
+        let blobs = blobs.clone();
         let folder = work.draft.folder().to_owned();
         let name = name.clone();
         let entry = entry.clone();
         host.node
-            .push_step(NewStep { job, name, entry, retries, inputs, folder, news: to, end })
+            .push_step(NewStep { job, name, entry, retries, inputs, blobs, folder, news: to, end })
             .await;
         match follow(host, (heard, &news), ended).await {
             Ok(Some(end)) => return Ok((end, work.draft)),

@@ -129,8 +129,10 @@ struct Proof {
     membership: Membership,
     /// Secret for the MACs that depend only on the swarm's key.
     secret: [u8; 32],
-    /// Secret for the MACs that depend on the pass, too, and the edition of this pass.
-    pass: ([u8; 32], Option<Edition>),
+    /// Secret for the MACs that depend on the pass, too.
+    pass_secret: [u8; 32],
+    /// Edition of that pass.
+    edition: Option<Edition>,
     role: Endpoint,
     dialer: PeerId,
     listener: PeerId,
@@ -154,10 +156,11 @@ impl Proof {
         };
         let in_order = role == Endpoint::Dialer || !is_quic;
         let swarm = membership.swarm();
-        let [secret, pass] = [swarm.derive(Purpose::Proof), swarm.derive_with_pass(Purpose::Proof)]
-            .map(|secret| secret.unwrap_or_else(rand::random));
-        let pass = (pass, swarm.edition());
-        Proof { membership, secret, pass, role, dialer, listener, in_order }
+        let [secret, pass_secret] =
+            [swarm.derive(Purpose::Proof), swarm.derive_with_pass(Purpose::Proof)]
+                .map(|secret| secret.unwrap_or_else(rand::random));
+        let edition = swarm.edition();
+        Proof { membership, secret, pass_secret, edition, role, dialer, listener, in_order }
     }
 
     /// Exchanges the proofs on the first substream, and returns the connection.
@@ -171,7 +174,7 @@ impl Proof {
         };
         let early = driven(&mut muxer, exchange, self.in_order).await?;
         drop(stream);
-        if self.membership.swarm().edition() != self.pass.1 || *self.membership.outdated.borrow() {
+        if self.membership.swarm().edition() != self.edition || *self.membership.outdated.borrow() {
             return Err(io::Error::other("the pass of the proof has been replaced"));
         }
         Ok(StreamMuxerBox::new(Proven { muxer, early }))
@@ -184,7 +187,7 @@ impl Proof {
         let theirs = read_untimed(stream).await?;
         let nonces = [mine, theirs];
         let checked = self.check(stream, 2, &nonces).await;
-        if checked.is_ok() || self.pass.1.is_some() {
+        if checked.is_ok() || self.edition.is_some() {
             send_untimed(stream, &self.with_edition(3, &nonces)).await?;
         }
         if checked.is_err() {
@@ -212,7 +215,7 @@ impl Proof {
 
     /// Returns the MAC of a message, followed by the edition of this node's pass if it has one.
     fn with_edition(&self, message: u8, nonces: &[Nonce]) -> Vec<u8> {
-        let edition = self.pass.1.map(Edition::to_bytes).unwrap_or_default();
+        let edition = self.edition.map(Edition::to_bytes).unwrap_or_default();
         [&self.mac(message, nonces).as_bytes()[..], &edition].concat()
     }
 
@@ -240,7 +243,7 @@ impl Proof {
     /// the number of the message. `nonces` are those sent so far, the dialling side's first.
     fn mac(&self, message: u8, nonces: &[Nonce]) -> blake3::Hash {
         // An identity contains its own length, and the number of nonces depends on the message.
-        let secret = if matches!(message, 2 | 3) { &self.pass.0 } else { &self.secret };
+        let secret = if matches!(message, 2 | 3) { &self.pass_secret } else { &self.secret };
         let mut hasher = blake3::Hasher::new_keyed(secret);
         hasher.update(b"essaim swarm proof").update(&[VERSION, message]);
         hasher.update(&self.dialer.to_bytes()).update(&self.listener.to_bytes());
@@ -346,7 +349,16 @@ mod tests {
         let membership = (&SwarmName::default()).into();
         let secret = [secret; 32];
         let role = Endpoint::Dialer;
-        Proof { membership, secret, pass: (secret, None), role, dialer, listener, in_order: true }
+        Proof {
+            membership,
+            secret,
+            pass_secret: secret,
+            edition: None,
+            role,
+            dialer,
+            listener,
+            in_order: true,
+        }
     }
 
     /// Connection of a stranger that opens substreams without end. Counts those in memory.

@@ -8,7 +8,7 @@ use libp2p::{Multiaddr, PeerId};
 use tokio::time::Instant;
 
 use crate::limits;
-use crate::tuning::DHT;
+use crate::tuning::{DHT, Interval};
 
 /// Peers to which this node can connect if it has few members.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub struct Candidates {
 
 impl Candidates {
     pub fn new(now: Instant) -> Candidates {
-        let (shortest, _) = DHT.seek_pause;
+        let shortest = DHT.seek_pause.shortest;
         Candidates {
             near: VecDeque::new(),
             next: (now + shortest, shortest),
@@ -46,7 +46,7 @@ impl Candidates {
 
     /// True if it is time to search the DHT's routing table. This node lacks `missing` members.
     pub fn is_due(&mut self, now: Instant, missing: usize) -> bool {
-        let (shortest, longest) = DHT.seek_pause;
+        let Interval { shortest, longest } = DHT.seek_pause;
         let has_lost = missing > std::mem::replace(&mut self.missing, missing);
         let (at, pause) = match self.next {
             _ if missing == 0 => (now + shortest, shortest),

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use libp2p::kad;
 use tokio::time::Instant;
 
-use crate::tuning::DHT;
+use crate::tuning::{DHT, Interval};
 
 /// Number of consecutive failures of one announcement after which the user is told.
 const SERIOUS: u32 = 3;
@@ -30,7 +30,7 @@ impl FailedAnnouncements {
             return;
         }
         let failure = self.0.entry(key.clone()).or_insert(Failure { times: 0, retry_at: now });
-        let (shortest, longest) = DHT.announce_again;
+        let Interval { shortest, longest } = DHT.announce_again;
         let pause = shortest * 2_u32.saturating_pow(failure.times.min(16));
         failure.times += 1;
         failure.retry_at = now + pause.min(longest);
@@ -46,7 +46,7 @@ impl FailedAnnouncements {
         self.0.retain(|key, _| wanted.contains(key));
         let due = self.0.iter_mut().filter(|(_, failure)| failure.retry_at <= now);
         due.map(|(key, failure)| {
-            failure.retry_at = now + DHT.announce_again.1;
+            failure.retry_at = now + DHT.announce_again.longest;
             key.clone()
         })
         .collect()
@@ -96,7 +96,7 @@ mod tests {
             failed.on_outcome(&key, false, now);
         }
         assert!(failed.are_serious());
-        let later = now + DHT.announce_again.1;
+        let later = now + DHT.announce_again.longest;
         assert!(failed.take_due(&HashSet::new(), later).is_empty() && !failed.are_serious());
     }
 }

@@ -20,7 +20,7 @@ use crate::limits;
 use crate::naming::addr::{self, PeerAddr};
 use crate::naming::reach;
 use crate::naming::swarm_key::SwarmName;
-use crate::tuning::DISCOVERY;
+use crate::tuning::{DISCOVERY, Interval};
 
 /// File in which this node publishes its addresses to other nodes on the same machine. The file is
 /// deleted on drop.
@@ -191,7 +191,7 @@ pub async fn seek(
     mut members: watch::Receiver<usize>,
     unreached: watch::Sender<Vec<Unreached>>,
 ) {
-    let (first, longest) = DISCOVERY.redial;
+    let Interval { shortest: first, longest } = DISCOVERY.redial;
     let mut wait = first;
     loop {
         let began = Instant::now();

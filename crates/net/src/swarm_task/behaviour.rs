@@ -18,7 +18,7 @@ use crate::finding::provider_store::ProviderStore;
 use crate::limits;
 use crate::naming::peer_names::MachineName;
 use crate::naming::swarm_key::SwarmName;
-use crate::tuning::{CONNECTIONS, DHT, GOSSIP};
+use crate::tuning::{CONNECTIONS, DHT, GOSSIP, Interval};
 
 type TopicFilter = gossipsub::MaxCountSubscriptionFilter<
     gossipsub::CallbackSubscriptionFilter<fn(&TopicHash) -> bool>,
@@ -100,7 +100,7 @@ pub fn swarm(
 fn dht(me: PeerId, name: &SwarmName) -> Dht {
     let protocol = StreamProtocol::try_from_owned(format!("/essaim/{}/kad/1", name.scope()))
         .expect("the protocol name begins with a slash");
-    let (shortest, longest) = DHT.provide;
+    let Interval { shortest, longest } = DHT.provide;
     let mut config = kad::Config::new(protocol);
     config
         .set_query_timeout(DHT.query_fails)

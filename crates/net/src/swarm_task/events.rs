@@ -506,8 +506,9 @@ impl SwarmTask {
             }
             (Kind::DialBack, _) => dial_back::answer(stream, id, client()).boxed(),
             (Kind::Removal, _) => {
-                let me = (parts.node, parts.names.clone());
-                removal::answer(stream, client(), parts.membership.clone(), me).boxed()
+                let names = parts.names.clone();
+                removal::answer(stream, client(), parts.membership.clone(), parts.node, names)
+                    .boxed()
             }
             (Kind::Tether, _) => tether::answer(stream).boxed(),
             (Kind::Place, Some(shared)) => shared.clone().answer(stream).boxed(),

@@ -28,8 +28,8 @@ impl SwarmTask {
         if self.nat.has_moved(&self.parts.addresses.borrow()) {
             self.disconnect_far(now);
         }
-        if now < self.nat.lost.1 {
-            for peer in self.nat.lost.0.clone() {
+        if now < self.nat.reconnect_until {
+            for peer in self.nat.lost.clone() {
                 let _ = self.dial(Some(peer), Vec::new());
             }
         }

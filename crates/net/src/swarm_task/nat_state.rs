@@ -26,11 +26,14 @@ pub struct Nat {
     pub places: HashMap<ListenerId, PeerId>,
     /// Addresses at which peers dial this node for hole punching.
     pub punched: Vec<Multiaddr>,
-    /// Time of the latest step.
-    stepped: (Instant, SystemTime),
-    /// Members to which this node connects anew until the given time, at most
+    /// Time of the latest call of [`Nat::has_moved`].
+    checked: Instant,
+    /// The same time by the wall clock.
+    checked_wall: SystemTime,
+    /// Members to which this node connects anew until `reconnect_until`, at most
     /// [`limits::RECONNECTED`].
-    pub lost: (Vec<PeerId>, Instant),
+    pub lost: Vec<PeerId>,
+    pub reconnect_until: Instant,
     pub status: watch::Sender<NatStatus>,
 }
 
@@ -51,8 +54,10 @@ impl Nat {
             traversal: Traversal::default(),
             places: HashMap::new(),
             punched: Vec::new(),
-            stepped: (now, SystemTime::now()),
-            lost: (Vec::new(), now),
+            checked: now,
+            checked_wall: SystemTime::now(),
+            lost: Vec::new(),
+            reconnect_until: now,
             status: watch::Sender::default(),
         }
     }
@@ -95,8 +100,8 @@ impl Nat {
 
     /// Lets this node connect anew to members that it has lost.
     pub fn reconnect(&mut self, now: Instant, members: impl IntoIterator<Item = PeerId>) {
-        let (lost, until) = &mut self.lost;
-        if now >= *until {
+        let lost = &mut self.lost;
+        if now >= self.reconnect_until {
             lost.clear();
         }
         for member in members {
@@ -104,16 +109,17 @@ impl Nat {
                 lost.push(member);
             }
         }
-        *until = now + NAT.reconnect;
+        self.reconnect_until = now + NAT.reconnect;
     }
 
     /// True if the machine has slept, or has lost the address that it used for connections to the
     /// internet. All connections to other machines are dead then.
     pub fn has_moved(&mut self, listening: &[Multiaddr]) -> bool {
-        let now = (Instant::now(), SystemTime::now());
-        let before = std::mem::replace(&mut self.stepped, now);
+        let before = std::mem::replace(&mut self.checked, Instant::now());
+        let before_wall = std::mem::replace(&mut self.checked_wall, SystemTime::now());
         // Some clocks stand still while the machine sleeps.
-        let passed = now.1.duration_since(before.1).unwrap_or_default().max(now.0 - before.0);
+        let passed_wall = self.checked_wall.duration_since(before_wall).unwrap_or_default();
+        let passed = passed_wall.max(self.checked - before);
         let is_gone = |ip: &IpAddr| listening.iter().all(|at| addr::ip(at) != Some(*ip));
         let left = outgoing_ip()
             .and_then(|new| self.traversal.outgoing.replace(new).filter(|old| *old != new));
@@ -135,7 +141,7 @@ mod tests {
             nat.reconnect(now, [relay]);
         }
         nat.reconnect(now, [member]);
-        assert_eq!(nat.lost.0, [relay, member]);
+        assert_eq!(nat.lost, [relay, member]);
     }
 
     #[test]

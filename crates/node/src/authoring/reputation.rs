@@ -115,11 +115,12 @@ impl Observations {
         let now = since_1970().as_millis() as u64;
         let mut news = Vec::new();
         for (node, agreed, outvoted) in votes {
-            let before = self.written.insert(node, (agreed, outvoted)).unwrap_or_default();
+            let (agreed_before, outvoted_before) =
+                self.written.insert(node, (agreed, outvoted)).unwrap_or_default();
             let banned = self.banned.remove(&node);
-            if before != (agreed, outvoted) || banned {
-                let agreed = agreed.saturating_sub(before.0);
-                let outvoted = outvoted.saturating_sub(before.1);
+            if agreed != agreed_before || outvoted != outvoted_before || banned {
+                let agreed = agreed.saturating_sub(agreed_before);
+                let outvoted = outvoted.saturating_sub(outvoted_before);
                 let banned_ms = banned.then_some(now);
                 let repute = Reputation {
                     agreed: agreed.into(),

@@ -31,8 +31,10 @@ pub struct NewStep {
     pub entry: Entry,
     /// Number of the further runs after failures that may be the step's own fault, if its user has chosen one.
     pub retries: Option<u32>,
-    /// Files of the step, and the blobs in them that a member fetches.
-    pub inputs: (Arc<Inputs>, Vec<BlobRef>),
+    /// Files of the step.
+    pub inputs: Arc<Inputs>,
+    /// Blobs in the step's files that a member fetches.
+    pub blobs: Vec<BlobRef>,
     /// Folder for the output.
     pub folder: PathBuf,
     /// Channel for news. They are dropped while it is full.

@@ -14,7 +14,7 @@ use futures::{StreamExt, stream};
 use tokio::time::Instant;
 
 use super::context::Context;
-use crate::job::JobState;
+use crate::job::{DefaultLimits, JobState};
 use crate::running::table::FETCHES;
 use crate::running::witnesses::HINT;
 use crate::tuning::TUNING;
@@ -25,7 +25,8 @@ use crate::write_to_disk;
 const INFORMED: usize = 4_096;
 
 /// Gives the chunks of a job the room that this node's swarm allows, if its limits on outputs or memory are only defaults.
-pub(super) fn widen(ctx: &Context, spec: &mut ProgramSpec, (is_unbounded, grows): (bool, bool)) {
+pub(super) fn widen(ctx: &Context, spec: &mut ProgramSpec, defaults: DefaultLimits) {
+    let DefaultLimits { is_unbounded, grows } = defaults;
     if ctx.node.net.swarm().is_private() {
         let most = &mut spec.limits.output_bytes;
         *most = if is_unbounded { bounds::FILE_BYTES } else { *most };
@@ -48,7 +49,7 @@ pub(super) fn inform(ctx: &mut Context, job: JobId, member: NodeId) {
     let Some(state) = ctx.jobs.get_mut(&job) else { return };
     let Some(author) = &mut state.author else { return };
     let input_bytes = author.input_bytes;
-    let (is_unbounded, grows) = author.defaults;
+    let DefaultLimits { is_unbounded, grows } = author.defaults;
     let told = &mut author.informed;
     let is_wider = (is_unbounded || grows) && ctx.node.net.swarm().is_private();
     let is_told = told.get(&member).is_some_and(|at| at.elapsed() < TUNING.repeat_notice_after);
@@ -74,7 +75,7 @@ pub(super) fn on_facts(
     ctx: &mut Context,
     from: NodeId,
     job: JobId,
-    defaults: (bool, bool),
+    defaults: DefaultLimits,
     input_bytes: u64,
 ) {
     let Some(state) = ctx.jobs.get(&job).filter(|state| state.author_node == Some(from)) else {

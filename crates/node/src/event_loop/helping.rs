@@ -122,7 +122,8 @@ impl Helping {
     pub(super) fn on_event(
         &mut self,
         ctx: &mut Context,
-        (programs, work): (&mut Programs, &mut WorkLog),
+        programs: &mut Programs,
+        work: &mut WorkLog,
         event: &Event,
     ) {
         let (from, message) = match event {
@@ -140,7 +141,7 @@ impl Helping {
                 self.card.iter().for_each(|card| say(ctx, from, Word::Card(card.clone().into())));
             }
             (Some(Word::Card(card)), _) if is_genuine(&card, self.terms.secret) => {
-                self.on_card(ctx, (programs, work), from, *card);
+                self.on_card(ctx, programs, work, from, *card);
             }
             (Some(Word::Tab(number, order)), Some(visit)) if number == visit.number => {
                 self.state = PleaState::Connected;
@@ -162,7 +163,8 @@ impl Helping {
     fn on_card(
         &mut self,
         ctx: &mut Context,
-        (programs, work): (&mut Programs, &mut WorkLog),
+        programs: &mut Programs,
+        work: &mut WorkLog,
         from: NodeId,
         card: Signed<Card>,
     ) {

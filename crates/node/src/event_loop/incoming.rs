@@ -15,12 +15,14 @@ use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, info, warn};
 
 use super::context::TaskEvent;
+use super::steps::RunId;
 use super::visit::Output;
 use super::{
     EventLoop, absent_author, accounts, diagnoses, fellows, files, joining, outputs, restoring,
     saving, spans, stepping,
 };
 use crate::authoring::handover::{Answer, CustodyReply};
+use crate::job::DefaultLimits;
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::running::prefetch::LostInput;
@@ -32,7 +34,7 @@ use crate::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Direct};
 impl EventLoop {
     pub(super) async fn on_event(&mut self, event: Event) {
         if let Some(helping) = &mut self.helping {
-            helping.on_event(&mut self.ctx, (&mut self.programs, &mut self.work), &event);
+            helping.on_event(&mut self.ctx, &mut self.programs, &mut self.work, &event);
         }
         match event {
             Event::Direct { .. } | Event::Gossip { .. } if self.helping.is_some() => {}
@@ -88,7 +90,7 @@ impl EventLoop {
                     &mut self.ctx,
                     from,
                     job,
-                    (is_unbounded, grows),
+                    DefaultLimits { is_unbounded, grows },
                     input_bytes,
                 );
             }
@@ -97,10 +99,10 @@ impl EventLoop {
                 return self.logs.on_excerpts(&self.ctx, from, job, &excerpts);
             }
             Some(Added::Step { job, chunk, entry }) if message.len() <= ENTRY_BYTES => {
-                return stepping::on_order(&mut self.ctx, from, (job, chunk), *entry);
+                return stepping::on_order(&mut self.ctx, from, job, chunk, *entry);
             }
             Some(Added::Stepping { job, chunk, pieces }) => {
-                return self.steps.on_running(&self.ctx, from, (job, chunk), pieces);
+                return self.steps.on_running(&self.ctx, from, RunId { job, chunk }, pieces);
             }
             Some(Added::Step { .. }) | None => {}
         }
@@ -185,7 +187,7 @@ impl EventLoop {
             PoolEvent::Started { number, chunk } => {
                 if let Some(job) = self.ctx.jobs.by_number(number) {
                     self.ctx.input(job, Input::Started { chunk });
-                    self.tell_of_step((job, chunk), Pieces::default());
+                    self.tell_of_step(job, chunk, Pieces::default());
                 }
             }
             PoolEvent::Finished { number, finished } => {
@@ -213,7 +215,7 @@ impl EventLoop {
                     .numbered(number)
                     .map(|state| (state.location.job, state.is_open()))
                 {
-                    Some((job, true)) => self.tell_of_step((job, chunk), pieces),
+                    Some((job, true)) => self.tell_of_step(job, chunk, pieces),
                     Some((job, false)) => {
                         self.logs.on_pieces(&self.ctx, job, chunk, pieces, is_first);
                     }
@@ -261,7 +263,8 @@ impl EventLoop {
             return visit.into_iter().for_each(|visit| visit.on_pool_event(&event));
         };
         self.status.on_finished(&finished.results);
-        let owned = |(chunk, leaf)| (chunk, Output(leaf, Arc::clone(&self.ctx.node.blobs)));
+        let owned =
+            |(chunk, leaf)| (chunk, Output { leaf, blobs: Arc::clone(&self.ctx.node.blobs) });
         let outputs: Vec<_> = finished.results.into_iter().map(owned).collect();
         let Some(visit) = visit else { return };
         if let Some((manifest, ..)) = visit.jobs().find(|(_, other, _)| *other == number) {
@@ -273,9 +276,9 @@ impl EventLoop {
     }
 
     /// Tells the author of an open job that a step is running here, and what it has printed.
-    fn tell_of_step(&mut self, run: (JobId, ChunkIndex), pieces: Pieces) {
-        if let Some(own) = stepping::tell(&self.ctx, run, pieces) {
-            self.steps.on_running(&self.ctx, self.ctx.node.me, run, own);
+    fn tell_of_step(&mut self, job: JobId, chunk: ChunkIndex, pieces: Pieces) {
+        if let Some(own) = stepping::tell(&self.ctx, job, chunk, pieces) {
+            self.steps.on_running(&self.ctx, self.ctx.node.me, RunId { job, chunk }, own);
         }
     }
 
@@ -316,8 +319,8 @@ impl EventLoop {
             }
             TaskEvent::StillFetching { job, author, payer, bytes } => {
                 if self.ctx.jobs.is_joining(&job) {
-                    let arriving = self.ctx.node.blobs.cache().arriving(Some(payer));
-                    let notice = StandbyNotice::transferring("a data file", arriving);
+                    let (here, all) = self.ctx.node.blobs.cache().arriving(Some(payer));
+                    let notice = StandbyNotice::transferring("a data file", here, all);
                     let notice = notice.unwrap_or_else(|| StandbyNotice::fetching(bytes));
                     joining::report_later(
                         &self.ctx,
@@ -352,7 +355,7 @@ impl EventLoop {
             TaskEvent::Parted { job } => self.end(job, None, None).await,
             TaskEvent::Stored { job, stored } => self.on_stored(job, stored).await,
             TaskEvent::StepOutput { job, chunk, saved } => {
-                self.steps.on_output(&mut self.ctx, (job, chunk), saved);
+                self.steps.on_output(&mut self.ctx, RunId { job, chunk }, saved);
             }
             TaskEvent::Offered { number, assets } => {
                 if let Some(visit) =

@@ -497,7 +497,7 @@ impl EventLoop {
                 Output::Collect { chunk, worker, leaf, .. }
                     if self.ctx.jobs.get(&job).is_some_and(JobState::is_open) =>
                 {
-                    self.steps.on_result(&mut self.ctx, (job, chunk), worker, leaf);
+                    self.steps.on_result(&mut self.ctx, steps::RunId { job, chunk }, worker, leaf);
                 }
                 other => {
                     if let Output::Stop(chunks) = &other

@@ -167,15 +167,8 @@ impl EventLoop {
         let keep = self.ctx.node.admission.keep(&manifest.options);
         let node = dormant.as_ref().map_or(location.node, Dormant::stand_in);
         let copies = dormant.as_mut().map(Dormant::take_copies).unwrap_or_default();
-        let mut member = new_member(
-            &self.ctx,
-            (&manifest, native),
-            node,
-            keep,
-            author.as_ref(),
-            copies,
-            will_run,
-        );
+        let mut member =
+            new_member(&self.ctx, &manifest, native, node, author.as_ref(), copies, will_run);
         if self.tabs.are_trusted() {
             member.trust_helpers();
         }
@@ -264,14 +257,15 @@ fn safekeeping(
 /// Creates the state machine of a job. `copies` are results of an earlier run of this node.
 fn new_member(
     ctx: &Context,
-    (manifest, native): (&Manifest, Option<&Native>),
+    manifest: &Manifest,
+    native: Option<&Native>,
     author_node: NodeId,
-    author_silence: Duration,
     author: Option<&AuthorSide>,
     copies: Vec<(ChunkIndex, Leaf)>,
     will_run: bool,
 ) -> Member {
     let chunks = manifest.chunks;
+    let author_silence = ctx.node.admission.keep(&manifest.options);
     let longest_chunk = Duration::from_millis(manifest.options.limits.millis);
     // This node may have dropped the job before. Its peers ignore numbers that they have seen,
     // and get less than one message per millisecond from it.

@@ -60,7 +60,7 @@ impl Programs {
         if !self.loaded.insert(state.number) {
             return;
         }
-        self.give(ctx, (state.number, state.spec.clone()), (state.program, bytes.clone()));
+        self.give(ctx, state.number, state.spec.clone(), state.program, bytes.clone());
         let verified = if state.description.native.is_some() { &state.held[..] } else { &[] };
         self.verified.insert(state.program, verified.iter().map(|blob| blob.pieces()).collect());
     }
@@ -69,8 +69,10 @@ impl Programs {
     pub(super) fn give(
         &mut self,
         ctx: &Context,
-        (job, spec): (u32, ProgramSpec),
-        (program, bytes): (ProgramId, Input),
+        job: u32,
+        spec: ProgramSpec,
+        program: ProgramId,
+        bytes: Input,
     ) {
         self.idle.remove(program);
         self.verified.entry(program).or_default();

@@ -101,13 +101,11 @@ impl Standby {
         if let Some(shortage) = ctx.node.pool.shortage(state.number.into()) {
             return Some(StandbyNotice::waiting(shortage));
         }
-        let fetching = match &state.author {
-            Some(author) => StandbyNotice::transferring("outputs", author.outputs.arrived()),
-            None => StandbyNotice::transferring(
-                "inputs",
-                ctx.node.blobs.cache().arriving(state.payer()),
-            ),
+        let (what, (here, all)) = match &state.author {
+            Some(author) => ("outputs", author.outputs.arrived()),
+            None => ("inputs", ctx.node.blobs.cache().arriving(state.payer())),
         };
+        let fetching = StandbyNotice::transferring(what, here, all);
         if fetching.is_some() && state.member.view().members[0].load.running == 0 {
             return fetching;
         }

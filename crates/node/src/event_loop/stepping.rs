@@ -43,7 +43,8 @@ pub(super) fn forgotten(ctx: &Context) -> Vec<JobId> {
 pub(super) fn on_order(
     ctx: &mut Context,
     from: NodeId,
-    (job, chunk): (JobId, ChunkIndex),
+    job: JobId,
+    chunk: ChunkIndex,
     entry: Entry,
 ) {
     if let Some(state) = ctx
@@ -59,7 +60,8 @@ pub(super) fn on_order(
 /// Tells the author's node that a chunk is running, if it is a step. Returns the pieces if that node is this one.
 pub(super) fn tell(
     ctx: &Context,
-    (job, chunk): (JobId, ChunkIndex),
+    job: JobId,
+    chunk: ChunkIndex,
     mut pieces: Pieces,
 ) -> Option<Pieces> {
     let author = ctx.jobs.get(&job).filter(|state| state.is_open())?.author_node?;

@@ -36,7 +36,11 @@ const REPEAT: Duration = Duration::from_secs(2);
 const ANSWERED: Duration = Duration::from_secs(15);
 
 /// Job and chunk of a run.
-type RunId = (JobId, ChunkIndex);
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct RunId {
+    pub(super) job: JobId,
+    pub(super) chunk: ChunkIndex,
+}
 
 /// Unfinished steps of this node's user.
 #[derive(Default)]
@@ -112,12 +116,12 @@ impl Steps {
         job.used = now;
         self.is_changed = true;
         let mut held = BTreeMap::new();
-        for blob in step.inputs.1.iter().filter(|blob| blob.len >= NEAR_BYTES) {
+        for blob in step.blobs.iter().filter(|blob| blob.len >= NEAR_BYTES) {
             for node in ctx.node.net.holdings().of(&blob.id) {
                 *held.entry(node).or_default() += blob.len;
             }
         }
-        let bytes = step.inputs.1.iter().map(|blob| blob.len).sum();
+        let bytes = step.blobs.iter().map(|blob| blob.len).sum();
         held.insert(ctx.node.me, bytes);
         self.placer.add(self.pushed, step.job, Inputs { bytes, held }, now);
         step.retries.inspect(|retries| self.placer.set_retries(self.pushed, *retries));
@@ -138,7 +142,7 @@ impl Steps {
         for next in self.placer.place(&seats, ctx.node.now()) {
             match next {
                 Move::Send { step, node, lacking, is_queued } => {
-                    self.begin(ctx, step, (node, is_queued), lacking);
+                    self.begin(ctx, step, node, is_queued, lacking);
                 }
                 Move::Turn(step) => self
                     .runs
@@ -156,7 +160,8 @@ impl Steps {
         &mut self,
         ctx: &mut Context,
         number: u64,
-        (worker, is_queued): (NodeId, bool),
+        worker: NodeId,
+        is_queued: bool,
         bytes_in: u64,
     ) {
         if let Some((id, _)) = self.runs.iter().find(|(_, run)| run.step == number && run.is_queued)
@@ -175,14 +180,14 @@ impl Steps {
             );
             return self.end(ctx, number, Some(StepEnd::Failed(None, note)));
         }
-        let id = (step.job, ChunkIndex(job.runs));
+        let id = RunId { job: step.job, chunk: ChunkIndex(job.runs) };
         job.runs += 1;
         if let Some(silent) = self.runs.values().find(|run| run.step == number) {
             let reason = Diagnostic::new(format!("{} does not go on", silent.shown.machine), "");
             let _ = step.news.try_send(StepNews::Again(reason));
             ctx.node.net.holdings().forget(silent.worker);
         }
-        ctx.node.blobs.serve(served_as(number), Arc::clone(&step.inputs.0));
+        ctx.node.blobs.serve(served_as(number), Arc::clone(&step.inputs));
         let shown = StepRun {
             name: step.name.clone(),
             machine: ctx.node.net.names().label(&worker),
@@ -217,7 +222,7 @@ impl Steps {
         if let Some(step) = self.steps.get(&run.step)
             && !pieces.0.is_empty()
         {
-            let _ = step.news.try_send(StepNews::Printed(id.1.0, pieces));
+            let _ = step.news.try_send(StepNews::Printed(id.chunk.0, pieces));
         }
     }
 
@@ -232,7 +237,7 @@ impl Steps {
         run.take_turn(ctx);
         run.shown.ran = Some(ctx.node.now().as_secs_f64());
         self.is_changed = true;
-        let most = ctx.jobs.get(&id.0).map_or(0, |state| state.spec.limits.output_bytes);
+        let most = ctx.jobs.get(&id.job).map_or(0, |state| state.spec.limits.output_bytes);
         self.placer.on_result(run.step, worker);
         if worker == ctx.node.me {
             self.latecomers.on_run_here(ctx, step);
@@ -256,7 +261,7 @@ impl Steps {
         let (fetch, stop) = abortable(fetch_output(source, worker, leaf, step.folder.clone()));
         run.fetch = Some(stop);
         ctx.tasks.spawn_event(async move {
-            Some(TaskEvent::StepOutput { job: id.0, chunk: id.1, saved: fetch.await.ok()? })
+            Some(TaskEvent::StepOutput { job: id.job, chunk: id.chunk, saved: fetch.await.ok()? })
         });
     }
 
@@ -269,10 +274,11 @@ impl Steps {
         let note = note.clone();
         let seats = self.seats(ctx);
         let now = ctx.node.now();
-        let is_new = self.jobs.get(&id.0).is_some_and(|job| now < job.opened + ANSWERED);
+        let is_new = self.jobs.get(&id.job).is_some_and(|job| now < job.opened + ANSWERED);
         let is_joining = |peer: &NodeId| {
-            let notice = ctx.jobs.author(&id.0).and_then(|author| author.evidence.notice_of(peer));
-            let is_seated = seats.get(&id.0).is_some_and(|members| members.contains_key(peer));
+            let notice =
+                ctx.jobs.author(&id.job).and_then(|author| author.evidence.notice_of(peer));
+            let is_seated = seats.get(&id.job).is_some_and(|members| members.contains_key(peer));
             !is_seated && notice.map_or(is_new, |notice| notice.cause == Cause::Preparing)
         };
         let waits = now < at + Tuning::default().lone_failure
@@ -346,7 +352,10 @@ impl Steps {
             return;
         };
         fetch.inspect(AbortHandle::abort);
-        ctx.input(id.0, Input::Settled { chunk: id.1, worker, is_running: shown.ran.is_none() });
+        ctx.input(
+            id.job,
+            Input::Settled { chunk: id.chunk, worker, is_running: shown.ran.is_none() },
+        );
         if !is_queued {
             self.chronicle.add(StepRun {
                 ended: Some(ctx.node.now().as_secs_f64()),
@@ -394,7 +403,7 @@ impl Steps {
         let seats = self.seats(ctx);
         let passed = now - std::mem::replace(&mut self.tended, now);
         let is_over = |(number, step): (&u64, &NewStep)| {
-            let changed = step.inputs.0.changed_file().map(|(_, message)| {
+            let changed = step.inputs.changed_file().map(|(_, message)| {
                 FailureNote::new(FailureKind::InputMissing, message, witnesses::HINT)
             });
             (step.end.is_closed() || changed.is_some())
@@ -462,7 +471,7 @@ impl Steps {
             *most = (*most).max(u32::from(*threads) * u32::from(cores(job)));
         }
         let runs = self.runs.iter().filter(|(_, run)| !run.is_queued);
-        let runs = runs.map(|((job, _), run)| (&run.shown, cores(job)));
+        let runs = runs.map(|(RunId { job, .. }, run)| (&run.shown, cores(job)));
         let mut used = self.jobs.iter().filter(|(_, job)| job.steps > 0);
         let delay = if used.all(|(id, _)| !self.latecomers.of(ctx, id).is_empty()) {
             Delay::Joining
@@ -512,9 +521,9 @@ fn is_refused(
 }
 
 /// Orders a node to run a step.
-fn order(ctx: &mut Context, (job, chunk): RunId, worker: NodeId, step: &NewStep) {
+fn order(ctx: &mut Context, RunId { job, chunk }: RunId, worker: NodeId, step: &NewStep) {
     if worker == ctx.node.me {
-        stepping::on_order(ctx, worker, (job, chunk), step.entry.clone());
+        stepping::on_order(ctx, worker, job, chunk, step.entry.clone());
     } else {
         ctx.node.post_bytes(
             worker,

@@ -117,9 +117,9 @@ impl Tabs {
         for (chunk, leaf) in results {
             let Some(Some((_, dispatch))) = self.chosen.get_mut(&number) else { return };
             // The job must hear of a tab's result before it hears of this node's.
-            carry_out(ctx, number, dispatch, (&self.reporter, &self.roster));
-            let liar = dispatch.on_finished((*chunk, leaf, cpu), &mut self.roster);
-            carry_out(ctx, number, dispatch, (&self.reporter, &self.roster));
+            carry_out(ctx, number, dispatch, &self.reporter, &self.roster);
+            let liar = dispatch.on_finished(*chunk, leaf, cpu, &mut self.roster);
+            carry_out(ctx, number, dispatch, &self.reporter, &self.roster);
             if let Some(liar) = liar {
                 let all = self.chosen.values_mut().flatten();
                 all.for_each(|(_, dispatch)| dispatch.distrust(liar, &self.roster));
@@ -132,7 +132,7 @@ impl Tabs {
         match event {
             TabEvent::Link(link, done) => {
                 self.roster.tabs.values_mut().for_each(|tab| tab.dismiss(Farewell::Ended));
-                self.link = link.as_ref().map(|link| link.0);
+                self.link = link.as_ref().map(|(link, _)| *link);
                 self.recent = None;
                 self.roster.is_trusted = false;
                 if let Some((link, givers)) = link {
@@ -165,7 +165,7 @@ impl Tabs {
                     // Other members cannot take a withheld chunk from a node that stands still.
                     let needs_check =
                         |chunk| !may_check(ctx, state) || state.member.is_deciding(chunk);
-                    dispatch.on_reply((tab, reply, &payload), needs_check, &mut self.roster)
+                    dispatch.on_reply(tab, reply, &payload, needs_check, &mut self.roster)
                 });
                 if !is_expected {
                     self.roster.tabs.entry(tab).and_modify(|tab| tab.on_stray());
@@ -232,7 +232,7 @@ impl Tabs {
         for (number, job) in &mut self.chosen {
             let Some((offer, dispatch)) = job else { continue };
             // The job's sample may draw a new result before it is believed.
-            carry_out(ctx, *number, dispatch, (&self.reporter, &self.roster));
+            carry_out(ctx, *number, dispatch, &self.reporter, &self.roster);
             let Some(state) = ctx.jobs.numbered(*number) else { continue };
             let threads = state.member.own_threads();
             let id = state.location.job;
@@ -250,7 +250,7 @@ impl Tabs {
             if state.member.load().threads - threads != helpers {
                 ctx.input(id, Input::Helpers(helpers));
             }
-            carry_out(ctx, *number, dispatch, (&self.reporter, &self.roster));
+            carry_out(ctx, *number, dispatch, &self.reporter, &self.roster);
         }
         !self.chosen.is_empty()
     }
@@ -366,7 +366,8 @@ fn carry_out(
     ctx: &mut Context,
     number: u32,
     dispatch: &mut Dispatch,
-    (reporter, roster): (&Arc<Reporter>, &Roster),
+    reporter: &Arc<Reporter>,
+    roster: &Roster,
 ) {
     let Some(job) = ctx.jobs.by_number(number) else { return };
     let mut chunks = Vec::new();

@@ -69,12 +69,15 @@ struct Job {
 }
 
 /// Result of the worker pool. Its blob is deleted with it.
-pub(super) struct Output(pub(super) Leaf, pub(super) Arc<Blobs>);
+pub(super) struct Output {
+    pub(super) leaf: Leaf,
+    pub(super) blobs: Arc<Blobs>,
+}
 
 impl Drop for Output {
     fn drop(&mut self) {
-        if let Leaf::Blob(name) = &self.0 {
-            self.1.forget(&name.id);
+        if let Leaf::Blob(name) = &self.leaf {
+            self.blobs.forget(&name.id);
         }
     }
 }
@@ -156,7 +159,7 @@ impl Visit {
                 let input = self.joined((job, chunk), payload);
                 if !self.is_leaving
                     && input
-                        .and_then(|input| self.run(ctx, (job, chunk), head, input.into()))
+                        .and_then(|input| self.run(ctx, job, chunk, head, input.into()))
                         .is_none()
                 {
                     self.reply(Reply::Failed {
@@ -231,7 +234,7 @@ impl Visit {
         match (assets, self.jobs.values_mut().find(|job| job.number == number)) {
             (Ok(assets), Some(job)) => {
                 let Assets { program, data, .. } = job.assets.insert(assets).clone();
-                programs.give(ctx, (number, spec(&job.manifest, data)), (job.program, program));
+                programs.give(ctx, number, spec(&job.manifest, data), job.program, program);
             }
             (assets, _) => self.answer(|job| job.number == number, assets.err().map(String::from)),
         }
@@ -276,7 +279,8 @@ impl Visit {
     fn run(
         &mut self,
         ctx: &Context,
-        (job, chunk): Numbers,
+        job: u32,
+        chunk: u32,
         head: usize,
         message: Bytes,
     ) -> Option<()> {
@@ -318,7 +322,7 @@ impl Visit {
             return;
         };
         let Some((chunk, _)) = state.chunks.remove(&index) else { return };
-        let reason = match output.as_ref().map(|output| &output.0) {
+        let reason = match output.as_ref().map(|output| &output.leaf) {
             Some(Leaf::Failed(note)) => bounds::cut(note.message.clone(), REASON_BYTES),
             _ => "their outputs are too long".to_owned(),
         };
@@ -337,7 +341,7 @@ impl Job {
 
 /// Returns the messages that carry an output, or else `reply`, which then names the chunk. Blocks.
 fn messages(reply: &Reply, output: Option<Output>) -> Vec<Bytes> {
-    let read = |Output(leaf, blobs): &Output| match leaf {
+    let read = |Output { leaf, blobs }: &Output| match leaf {
         Leaf::Inline(bytes) => Some(bytes.clone()),
         Leaf::Blob(name) => blobs
             .find(&name.id)

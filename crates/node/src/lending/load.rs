@@ -54,10 +54,10 @@ impl LoadMeter {
     pub(super) fn used_by_others(&mut self) -> f32 {
         let seconds = self.measured.elapsed().as_secs_f32().max(0.001);
         self.measured = Instant::now();
-        let busy = if let Some(now) = busy_times() {
-            let before = std::mem::replace(&mut self.times, now);
-            let all = now.1.saturating_sub(before.1).max(Duration::from_micros(1));
-            vec![("", now.0.saturating_sub(before.0).div_duration_f32(all)); self.cores.into()]
+        let busy = if let Some((busy, all)) = busy_times() {
+            let (busy_before, all_before) = std::mem::replace(&mut self.times, (busy, all));
+            let all = all.saturating_sub(all_before).max(Duration::from_micros(1));
+            vec![("", busy.saturating_sub(busy_before).div_duration_f32(all)); self.cores.into()]
         } else {
             self.system.refresh_cpu_usage();
             self.system.cpus().iter().map(|cpu| (cpu.name(), cpu.usage() / 100.0)).collect()

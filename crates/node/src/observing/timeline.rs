@@ -72,7 +72,8 @@ pub enum Delay {
 #[derive(Debug, Default)]
 pub struct Chronicle {
     ended: VecDeque<StepRun>,
-    bytes: (u64, u64),
+    bytes_in: u64,
+    bytes_out: u64,
     /// Seconds that cores have spent computing, waiting for files, free while steps were waiting, and free otherwise.
     spent: [f64; 4],
     /// Seconds in which there were steps.
@@ -84,7 +85,8 @@ pub struct Chronicle {
 impl Chronicle {
     /// Adds a run that has ended.
     pub fn add(&mut self, run: StepRun) {
-        self.bytes = (self.bytes.0 + run.bytes_in, self.bytes.1 + run.bytes_out);
+        self.bytes_in += run.bytes_in;
+        self.bytes_out += run.bytes_out;
         self.ended.drain(..self.ended.len().saturating_sub(RUNS - 1));
         self.ended.push_back(run);
     }
@@ -158,8 +160,8 @@ impl Chronicle {
         };
         let runs = self.ended.iter().cloned().chain(going).collect();
         Timeline {
-            bytes_in: self.bytes.0,
-            bytes_out: self.bytes.1,
+            bytes_in: self.bytes_in,
+            bytes_out: self.bytes_out,
             limit,
             runs,
             ..Timeline::default()

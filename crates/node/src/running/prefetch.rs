@@ -113,7 +113,7 @@ impl Prefetch {
         let detour = Detour::default();
         let entries = Entries::default();
         let prefetching =
-            run(config, incoming, wanted.clone(), (sizes.clone(), entries.clone()), detour.clone())
+            run(config, incoming, wanted.clone(), sizes.clone(), entries.clone(), detour.clone())
                 .in_current_span();
         let task = tokio::spawn(async move {
             let _guard = guard;
@@ -177,7 +177,8 @@ async fn run(
     config: PrefetchConfig,
     incoming: mpsc::Receiver<Vec<(ChunkIndex, AbortRegistration)>>,
     wanted: Wanted,
-    (sizes, entries): (Sizes, Entries),
+    sizes: Sizes,
+    entries: Entries,
     detour: Detour,
 ) {
     let manifest = Arc::clone(&config.manifest);

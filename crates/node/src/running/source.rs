@@ -492,7 +492,7 @@ struct Seek {
 
 impl Default for Seek {
     fn default() -> Seek {
-        Seek { patience: TUNING.seek_holders_every.0, at: TUNING.seek_holders_every.0 }
+        Seek { patience: TUNING.seek_holders_first, at: TUNING.seek_holders_first }
     }
 }
 
@@ -500,10 +500,10 @@ impl Seek {
     /// Returns true if the download should query the DHT now. `idle` is the time since the last new
     /// piece, and `few` tells that too few holders are known.
     fn is_due(&mut self, now: Duration, idle: Duration, few: bool) -> bool {
-        if now < self.at || !few && idle < TUNING.seek_holders_every.0 {
+        if now < self.at || !few && idle < TUNING.seek_holders_first {
             return false;
         }
-        self.patience = (self.patience * 2).min(TUNING.seek_holders_every.1);
+        self.patience = (self.patience * 2).min(TUNING.seek_holders_longest);
         self.at = now + self.patience;
         true
     }

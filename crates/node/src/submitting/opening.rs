@@ -21,7 +21,7 @@ use crate::authoring::holders::holders;
 use crate::authoring::job_handle::{Job, Progress};
 use crate::authoring::reputation::{credible, distrusted};
 use crate::event_loop::Command;
-use crate::job::{AuthorSide, EngineKind};
+use crate::job::{AuthorSide, DefaultLimits, EngineKind};
 use crate::running::assets::Assets;
 use crate::running::source::{Holders, Source};
 use crate::segment::Segment;
@@ -170,11 +170,11 @@ impl Node {
             usage: Default::default(),
             acquainted: Default::default(),
             input_bytes,
-            // A chunk that can be divided needs no more memory.
-            defaults: (
-                outputs.runs().is_unbounded(),
-                outputs.runs().grows() && inputs.cutting().is_none(),
-            ),
+            defaults: DefaultLimits {
+                is_unbounded: outputs.runs().is_unbounded(),
+                // A chunk that can be divided needs no more memory.
+                grows: outputs.runs().grows() && inputs.cutting().is_none(),
+            },
             holders,
             informed: Default::default(),
             lost_files: false,

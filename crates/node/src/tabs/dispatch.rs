@@ -176,7 +176,9 @@ impl Dispatch {
     /// is checked in any case if `needs_check` says so.
     pub fn on_reply(
         &mut self,
-        (tab, reply, payload): (u32, Reply, &[u8]),
+        tab: u32,
+        reply: Reply,
+        payload: &[u8],
         needs_check: impl Fn(ChunkIndex) -> bool,
         roster: &mut Roster,
     ) -> bool {
@@ -230,7 +232,9 @@ impl Dispatch {
     /// Handles this node's own result of a chunk. Returns a tab whose result was wrong.
     pub fn on_finished(
         &mut self,
-        (index, leaf, cpu): (ChunkIndex, &Leaf, Duration),
+        index: ChunkIndex,
+        leaf: &Leaf,
+        cpu: Duration,
         roster: &mut Roster,
     ) -> Option<u32> {
         let open = self.take(index, roster)?;
@@ -309,7 +313,7 @@ impl Dispatch {
                 self.run_here(index);
             }
             for (tab, cores) in tabs.iter().copied() {
-                self.fill((tab, cores), depth * usize::from(cores), now, roster);
+                self.fill(tab, cores, depth * usize::from(cores), now, roster);
             }
         }
         for (tab, cores) in tabs {
@@ -408,13 +412,7 @@ impl Dispatch {
     }
 
     /// Gives waiting chunks to a tab, until it has `most` or no room.
-    fn fill(
-        &mut self,
-        (number, cores): (u32, u16),
-        most: usize,
-        now: Instant,
-        roster: &mut Roster,
-    ) {
+    fn fill(&mut self, number: u32, cores: u16, most: usize, now: Instant, roster: &mut Roster) {
         let room = self.room(number, cores, roster).min(most);
         let part = self.parts.get_mut(&number);
         let Some(part) = part.filter(|part| part.queue.len() < room && roster.has_room(number))

@@ -29,7 +29,10 @@ pub struct GateConfig {
 
 /// Running gate. It ends when it is dropped.
 #[derive(Debug)]
-pub struct Gate(oneshot::Sender<()>, JoinHandle<()>);
+pub struct Gate {
+    open: oneshot::Sender<()>,
+    task: JoinHandle<()>,
+}
 
 impl Gate {
     /// Starts the gate with the secret key `seed`.
@@ -38,7 +41,8 @@ impl Gate {
     /// Returns an error if it cannot listen.
     pub async fn open(
         reception: Arc<Reception>,
-        (seed, listen): ([u8; 32], Vec<Multiaddr>),
+        seed: [u8; 32],
+        listen: Vec<Multiaddr>,
         GateConfig { mdns, internet, upload }: GateConfig,
     ) -> Result<Gate, NetError> {
         let whole = reception.port.clone();
@@ -63,14 +67,14 @@ impl Gate {
         net.seek_member(true);
         net.subscribe(AT_WORK).await;
         let (open, closed) = oneshot::channel();
-        Ok(Gate(open, tokio::spawn(run(reception, net, events, closed))))
+        Ok(Gate { open, task: tokio::spawn(run(reception, net, events, closed)) })
     }
 
     /// Sends the last messages, and has the router close its ports.
     pub async fn close(self) {
-        drop(self.0);
+        drop(self.open);
         // The task fails only if the runtime ends.
-        let _ = self.1.await;
+        let _ = self.task.await;
     }
 }
 
@@ -135,8 +139,10 @@ async fn run(
                         tasks.spawn(attend(
                             Arc::clone(&reception),
                             net.clone(),
-                            (from, visit),
-                            (hello, *address),
+                            from,
+                            visit,
+                            hello,
+                            *address,
                             replies,
                         ));
                     }
@@ -160,13 +166,15 @@ async fn run(
 async fn attend(
     reception: Arc<Reception>,
     net: net::Handle,
-    (peer, visit): (NodeId, u64),
-    hello: (TabHello, IpAddr),
+    peer: NodeId,
+    visit: u64,
+    hello: TabHello,
+    address: IpAddr,
     mut replies: mpsc::Receiver<Bytes>,
 ) {
     let orders = sink::unfold((), |(), order| net.send(peer, Word::Tab(visit, order).into()));
     let replies = stream::poll_fn(|cx| replies.poll_recv(cx).map(|reply| reply.map(Some)));
-    let farewell = reception.attend(hello, (orders, replies)).await;
+    let farewell = reception.attend(hello, address, orders, replies).await;
     // The volunteer may be gone.
     let _ = net.post(peer, Word::Farewell(visit, farewell).into());
 }

@@ -33,8 +33,10 @@ impl Reception {
     /// Lets a tab work, as [`TabPort::serve`] does. A link outlives its node.
     pub async fn attend(
         &self,
-        (hello, address): (TabHello, IpAddr),
-        connection: (impl Sink<Bytes>, impl Stream<Item = Option<Bytes>>),
+        hello: TabHello,
+        address: IpAddr,
+        to: impl Sink<Bytes>,
+        from: impl Stream<Item = Option<Bytes>>,
     ) -> Farewell {
         let mut admitted = None;
         let on_admitted = |tab: &TabReport, is_new| {
@@ -43,7 +45,7 @@ impl Reception {
                 (self.report)(tab);
             }
         };
-        let farewell = self.port.serve((self.link, hello, address), connection, on_admitted).await;
+        let farewell = self.port.serve((self.link, hello, address), (to, from), on_admitted).await;
         match (farewell, admitted) {
             (Farewell::Ended, _) if self.card.borrow().body.until > 0 => return Farewell::Away,
             (Farewell::Banned, Some(tab)) => (self.report)(&TabReport { banned: true, ..tab }),

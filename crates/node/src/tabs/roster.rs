@@ -84,7 +84,9 @@ pub struct Tab {
     /// CPU time that the accepted results are worth.
     pub cpu: Duration,
     /// Entry of the tab in the link's record, before this node met it.
-    before: (Giver, Standing),
+    before: Giver,
+    /// Standing of the tab in that entry.
+    standing_before: Standing,
     /// Number of the link with which the tab has come.
     link: u64,
     /// Number of messages about withdrawn orders that may still arrive.
@@ -128,7 +130,7 @@ impl Tab {
     /// Counts results that the node has accepted, and tells the tab.
     pub fn accept(&mut self, count: u64) {
         self.accepted += count;
-        let Giver { chunks, number, .. } = self.before.0;
+        let Giver { chunks, number, .. } = self.before;
         self.send(Order::Accepted { chunks: chunks + self.accepted, number });
     }
 
@@ -146,8 +148,8 @@ impl Tab {
             address: self.address,
             cores: self.cores(),
             accepted: self.accepted,
-            right: self.standing.right - self.before.1.right,
-            wrong: self.standing.wrong - self.before.1.wrong,
+            right: self.standing.right - self.standing_before.right,
+            wrong: self.standing.wrong - self.standing_before.wrong,
             banned: self.standing.is_banned(),
         }
     }
@@ -155,7 +157,7 @@ impl Tab {
     /// Returns the tab's entry in the record of its link.
     fn entry(&self) -> (Giver, Standing) {
         let TabHello { name, is_named, device, .. } = self.hello.clone();
-        let before = &self.before.0;
+        let before = &self.before;
         let chunks = before.chunks + self.accepted;
         let cpu_seconds = before.cpu_seconds + self.cpu.as_secs_f64();
         (
@@ -235,9 +237,10 @@ impl Roster {
         hello.key = String::new();
         hello.cores = hello.cores.clamp(1, CORES);
         let known = self.tabs.iter().find(|(_, tab)| (tab.id, tab.link) == (id, self.link));
-        let before = known.map_or_else(|| self.givers.of(id), |(_, tab)| tab.entry());
+        let (before, standing_before) =
+            known.map_or_else(|| self.givers.of(id), |(_, tab)| tab.entry());
         let known = known.map(|(number, _)| *number);
-        let is_banned = before.1.is_banned();
+        let is_banned = standing_before.is_banned();
         if is_banned || !self.make_room(known, address) {
             let _ = seat.farewell.send(if is_banned { Farewell::Banned } else { Farewell::Full });
             return None;
@@ -248,9 +251,10 @@ impl Roster {
             hello: hello.clone(),
             address,
             seat: None,
-            standing: before.1,
+            standing: standing_before,
             cpu: Duration::ZERO,
             before,
+            standing_before,
             link: self.link,
             accepted: 0,
             late_messages: 0,

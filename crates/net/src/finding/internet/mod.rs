@@ -60,7 +60,8 @@ pub fn search(
     swarm: &SwarmName,
     client: &Client,
     addresses: &watch::Receiver<Vec<Multiaddr>>,
-    (members, lacks): (&watch::Receiver<usize>, watch::Receiver<Option<bool>>),
+    members: &watch::Receiver<usize>,
+    lacks: watch::Receiver<Option<bool>>,
 ) -> watch::Receiver<bool> {
     let (searchable, searchable_now) = watch::channel(true);
     if let Some(config) = config {
@@ -136,7 +137,7 @@ impl Search {
                 next_dials = Instant::now() + DISCOVERY.dial_again;
                 self.dial(&named).await;
             }
-            sleep_until(now + DISCOVERY.search_pause.0).await;
+            sleep_until(now + DISCOVERY.search_pause.shortest).await;
             if is_due || dials {
                 self.remembered.update(self.peers().await).await;
             }

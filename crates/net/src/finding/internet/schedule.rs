@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::limits;
-use crate::tuning::DISCOVERY;
+use crate::tuning::{DISCOVERY, Interval};
 
 /// Schedule of the lookups in the DHT. Each lookup also announces this node.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl Schedule {
     /// Returns the pause after the latest lookup: a quarter of the time without news. So a newcomer
     /// waits for this node at most a quarter as long as this node has waited for it.
     pub(super) fn pause(&self) -> Duration {
-        let (shortest, alone) = DISCOVERY.search_pause;
+        let Interval { shortest, longest: alone } = DISCOVERY.search_pause;
         let quiet = self.looked.map_or(Duration::ZERO, |looked| looked.duration_since(self.news));
         match self.members {
             0 => (quiet / 4).clamp(shortest, alone),

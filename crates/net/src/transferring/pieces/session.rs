@@ -47,8 +47,16 @@ const FIRST_READ: usize = 32 << 10;
 const READ: usize = 128 << 10;
 /// Number of pieces that are sent as they are after one that could not be compressed.
 const UNTRIED: u32 = 15;
-/// Number of pieces that a fast line carries within a time. It gets each piece in one frame.
-const FAST: (usize, Duration) = (16, Duration::from_secs(1));
+/// Number of pieces that a fast line carries within [`FAST_WINDOW`]. It gets each piece in one frame.
+const FAST_PIECES: usize = 16;
+const FAST_WINDOW: Duration = Duration::from_secs(1);
+
+/// Latest report on the progress of an arriving piece.
+struct Reported {
+    /// Length of the piece at that time, in bytes.
+    len: usize,
+    time: Instant,
+}
 
 /// Sends a peer a proposal to exchange a blob. Returns an error if the peer declines.
 pub(super) async fn propose(stream: &mut Stream, name: BlobRef) -> io::Result<()> {
@@ -196,7 +204,7 @@ impl SessionContext {
     ) -> io::Result<Option<Received>> {
         // Number of the piece, and its length so far.
         let mut arriving: Option<(u32, usize)> = None;
-        let mut reported = (0, Instant::now());
+        let mut reported = Reported { len: 0, time: Instant::now() };
         // Between frames a peer may be silent for any time. The exchange closes idle sessions.
         while let Some([kind, len @ ..]) = read_head::<5>(&mut stream).await? {
             let len = u32::from_be_bytes(len);
@@ -216,12 +224,12 @@ impl SessionContext {
                         ));
                     }
                     if at == 0 {
-                        reported = (0, Instant::now());
+                        reported = Reported { len: 0, time: Instant::now() };
                     }
                     // The first part tells the peer's latency.
                     let part = at..at + len;
                     let is_told = at == 0 || kind != PART;
-                    self.read_part(&mut stream, &mut bytes, (part, is_told), &mut reported).await?;
+                    self.read_part(&mut stream, &mut bytes, part, is_told, &mut reported).await?;
                     if kind != PART {
                         let len = at + len;
                         let is_packed = kind == LAST_PACKED;
@@ -243,8 +251,9 @@ impl SessionContext {
         &self,
         stream: &mut (impl AsyncRead + Unpin),
         bytes: &mut Vec<u8>,
-        (Range { start: mut at, end }, is_told): (Range<usize>, bool),
-        reported: &mut (usize, Instant),
+        Range { start: mut at, end }: Range<usize>,
+        is_told: bool,
+        reported: &mut Reported,
     ) -> io::Result<()> {
         while at < end {
             // The length is only a claim, so a piece gets its memory once its beginning has arrived.
@@ -257,13 +266,13 @@ impl SessionContext {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 n => at += n,
             }
-            if at == end && is_told || reported.1.elapsed() >= TRANSFERS.progress_interval {
+            if at == end && is_told || reported.time.elapsed() >= TRANSFERS.progress_interval {
                 self.tell(Input::BytesReceived {
                     from: self.peer,
-                    bytes: (at - reported.0) as u64,
+                    bytes: (at - reported.len) as u64,
                 })
                 .await?;
-                *reported = (at, Instant::now());
+                *reported = Reported { len: at, time: Instant::now() };
             }
         }
         Ok(())
@@ -332,9 +341,9 @@ impl SessionContext {
                 },
                 Some((piece, bytes)) = pieces_out.recv() => {
                     let (bytes, last) = self.pack(bytes, &mut untried).await?;
-                    let oldest = (sent_at.len() == FAST.0).then(|| sent_at.pop_front()).flatten();
-                    let is_fast = oldest.is_some_and(|at| at.elapsed() < FAST.1) && !self.upload.is_limited && self.packer.is_wide(&self.peer);
-                    self.write_piece(&mut stream, &mut messages, (piece, &bytes, last), is_fast).await?;
+                    let oldest = (sent_at.len() == FAST_PIECES).then(|| sent_at.pop_front()).flatten();
+                    let is_fast = oldest.is_some_and(|at| at.elapsed() < FAST_WINDOW) && !self.upload.is_limited && self.packer.is_wide(&self.peer);
+                    self.write_piece(&mut stream, &mut messages, piece, &bytes, last, is_fast).await?;
                     sent_at.push_back(Instant::now());
                     self.tell(Input::PieceSent { to: self.peer, piece, sent: true }).await?;
                 }
@@ -348,7 +357,9 @@ impl SessionContext {
         &self,
         stream: &mut WriteHalf<Stream>,
         messages: &mut mpsc::Receiver<Message>,
-        (piece, bytes, last): (u32, &[u8], u8),
+        piece: u32,
+        bytes: &[u8],
+        last: u8,
         is_fast: bool,
     ) -> io::Result<()> {
         let piece = piece.to_be_bytes();

@@ -55,7 +55,7 @@ impl StandbyNotice {
     }
 
     /// Creates a notice that a node is transferring heavy blobs, if `here` of their `all` bytes have arrived.
-    pub(crate) fn transferring(what: &str, (here, all): (u64, u64)) -> Option<StandbyNotice> {
+    pub(crate) fn transferring(what: &str, here: u64, all: u64) -> Option<StandbyNotice> {
         let percent = (here * 100).checked_div(all)? as u8 / PERCENT_STEP * PERCENT_STEP;
         let message = format!("fetching {what} ({}): {percent} %", size(all));
         Some(StandbyNotice::of(Cause::Preparing, message, "wait: a file is sent to a machine once"))

@@ -33,7 +33,7 @@ fn shares(chunks: u32) -> (usize, Vec<usize>) {
     let situation = Situation { now, threads: 1, may_check: true, room: 100, is_dry: false };
     dispatch.advance(&Order::Alive, situation, |_| false, &mut roster);
     for tab in 1..=4 {
-        assert!(dispatch.on_reply((tab, Reply::Ready { job: 0 }, &[]), |_| false, &mut roster));
+        assert!(dispatch.on_reply(tab, Reply::Ready { job: 0 }, &[], |_| false, &mut roster));
     }
     dispatch.chunk_time = Some(Duration::from_millis(2));
     for index in 0..chunks {
