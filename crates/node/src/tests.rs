@@ -111,7 +111,7 @@ async fn the_inputs_of_dropped_chunks_are_not_fetched_any_further() {
             ..Description::default().manifest(BlobRef::of(b"program"), &[]).unwrap()
         }),
         source: node.source().await,
-        witnesses: Default::default(),
+        input_watch: Default::default(),
         budgets: InputBudgets::new(1 << 20),
         pool: Arc::new(Workers::new(Sandbox::Threads(engine, 1), drop).unwrap()),
         lost,

@@ -15,13 +15,13 @@ pub struct Probe {
     /// Connection on which the peer was asked.
     pub connection: Option<ConnectionId>,
     pub answer: Option<oneshot::Receiver<Result<Stream, OpenError>>>,
-    /// Time of the latest step.
-    pub stepped: Option<Instant>,
+    /// Time of the latest poll.
+    pub polled: Option<Instant>,
 }
 
-/// Next step of a [`Probe`].
+/// Next action of a [`Probe`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum ProbeAction {
     Wait,
     Ask,
     /// The peer has not answered in time.
@@ -29,9 +29,9 @@ pub enum Step {
 }
 
 impl Probe {
-    /// Returns the next step. A peer is asked once, and again and again if `is_used` is true.
-    pub fn step(&mut self, now: Instant, is_used: bool) -> Step {
-        let before = self.stepped.replace(now);
+    /// Returns the next action. A peer is asked once, and again and again if `is_used` is true.
+    pub fn poll(&mut self, now: Instant, is_used: bool) -> ProbeAction {
+        let before = self.polled.replace(now);
         if before.is_some_and(|before| now >= before + CONNECTIONS.probe) {
             // This node has stood still itself, and has perhaps not read the answer yet.
             self.asked = None;
@@ -39,18 +39,18 @@ impl Probe {
         }
         let Some(answer) = &mut self.answer else {
             let is_due = self.asked.is_none_or(|at| is_used && now >= at + CONNECTIONS.probe);
-            return if is_due { Step::Ask } else { Step::Wait };
+            return if is_due { ProbeAction::Ask } else { ProbeAction::Wait };
         };
         let is_late = self.asked.is_none_or(|at| now >= at + CONNECTIONS.probe_answer);
-        let step = match answer.try_recv() {
-            Ok(None) if !is_late => return Step::Wait,
-            Ok(None) => Step::Close,
-            Ok(Some(Err(OpenError::TimedOut))) => Step::Close,
+        let action = match answer.try_recv() {
+            Ok(None) if !is_late => return ProbeAction::Wait,
+            Ok(None) => ProbeAction::Close,
+            Ok(Some(Err(OpenError::TimedOut))) => ProbeAction::Close,
             // Even a refusal is a sign of life.
-            _ => Step::Wait,
+            _ => ProbeAction::Wait,
         };
         self.answer = None;
-        step
+        action
     }
 }
 
@@ -63,28 +63,28 @@ mod tests {
         let began = Instant::now();
         let later = began + CONNECTIONS.probe;
         for (answer, next) in [
-            (Some(OpenError::TimedOut), Step::Close),
-            (Some(OpenError::NotSpoken), Step::Wait),
-            (None, Step::Wait),
+            (Some(OpenError::TimedOut), ProbeAction::Close),
+            (Some(OpenError::NotSpoken), ProbeAction::Wait),
+            (None, ProbeAction::Wait),
         ] {
             let mut probe = Probe::default();
-            assert_eq!(probe.step(began, false), Step::Ask, "a new connection may be dead");
+            assert_eq!(probe.poll(began, false), ProbeAction::Ask, "a new connection may be dead");
             let (reply, answered) = oneshot::channel();
             probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
-            assert_eq!(probe.step(later, true), Step::Wait, "the peer has time to answer");
+            assert_eq!(probe.poll(later, true), ProbeAction::Wait, "the peer has time to answer");
             match answer {
                 Some(error) => drop(reply.send(Err(error))),
                 None => drop(reply),
             }
-            assert_eq!(probe.step(later, true), next);
-            assert_eq!(probe.step(later, false), Step::Wait, "the connection is not used");
-            assert_eq!(probe.step(later, true), Step::Ask);
+            assert_eq!(probe.poll(later, true), next);
+            assert_eq!(probe.poll(later, false), ProbeAction::Wait, "the connection is not used");
+            assert_eq!(probe.poll(later, true), ProbeAction::Ask);
         }
         let (_reply, answered) = oneshot::channel();
         let late = began + CONNECTIONS.probe_answer;
         let mut probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
-        assert_eq!(probe.step(late - CONNECTIONS.probe / 2, true), Step::Wait);
-        assert_eq!(probe.step(late, true), Step::Close);
+        assert_eq!(probe.poll(late - CONNECTIONS.probe / 2, true), ProbeAction::Wait);
+        assert_eq!(probe.poll(late, true), ProbeAction::Close);
     }
 
     #[test]
@@ -92,8 +92,8 @@ mod tests {
         let began = Instant::now();
         let (reply, answered) = oneshot::channel();
         let mut probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
-        assert_eq!(probe.step(began, true), Step::Wait);
+        assert_eq!(probe.poll(began, true), ProbeAction::Wait);
         drop(reply.send(Err(OpenError::TimedOut)));
-        assert_eq!(probe.step(began + CONNECTIONS.probe_answer, true), Step::Ask);
+        assert_eq!(probe.poll(began + CONNECTIONS.probe_answer, true), ProbeAction::Ask);
     }
 }

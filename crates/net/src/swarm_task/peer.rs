@@ -197,7 +197,7 @@ pub mod tests {
     use futures::channel::oneshot;
 
     use super::*;
-    use crate::connecting::probe::Step;
+    use crate::connecting::probe::ProbeAction;
     use crate::naming::addr::tests::addrs;
     use crate::tuning::CONNECTIONS;
 
@@ -233,17 +233,17 @@ pub mod tests {
         let quic = "/ip4/203.0.113.8/udp/1/quic-v1";
         let tcp = "/ip4/203.0.113.8/tcp/1";
         for (ends, next) in [
-            (&[&*relayed][..], Step::Wait),
-            (&[tcp], Step::Wait),
-            (&[quic], Step::Close),
-            (&[tcp, &relayed], Step::Close),
+            (&[&*relayed][..], ProbeAction::Wait),
+            (&[tcp], ProbeAction::Wait),
+            (&[quic], ProbeAction::Close),
+            (&[tcp, &relayed], ProbeAction::Close),
         ] {
             let mut peer = member(ends);
             let began = Instant::now();
             let (_reply, answered) = oneshot::channel();
             peer.probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
             peer.on_heard(began + CONNECTIONS.probe_answer);
-            assert_eq!(peer.probe.step(began + CONNECTIONS.probe_answer, true), next, "{ends:?}");
+            assert_eq!(peer.probe.poll(began + CONNECTIONS.probe_answer, true), next, "{ends:?}");
         }
     }
 

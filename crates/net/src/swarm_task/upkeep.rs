@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::peer::PeerState;
 use super::state::{Query, SwarmTask};
-use crate::connecting::probe::{Probe, Step};
+use crate::connecting::probe::{Probe, ProbeAction};
 use crate::connecting::streams::{Kind, OpenError, Opening};
 use crate::connecting::trimming::{Link, missing, surplus};
 use crate::finding::candidates::sample;
@@ -230,21 +230,21 @@ impl SwarmTask {
                 peer.on_heard(now);
             }
             let is_used = peer.has_streams() || relays.contains(id);
-            match peer.probe.step(now, is_used) {
-                Step::Wait => {}
-                Step::Ask => {
+            match peer.probe.poll(now, is_used) {
+                ProbeAction::Wait => {}
+                ProbeAction::Ask => {
                     let (reply, answer) = oneshot::channel();
                     peer.probe = Probe {
                         asked: Some(now),
                         connection: peer.latest_connection(),
                         answer: Some(answer),
-                        stepped: Some(now),
+                        polled: Some(now),
                     };
                     // A member answers each hello.
                     let opening = Opening { kind: Kind::Hello, reply };
                     self.parts.swarm.behaviour_mut().streams.open(*id, opening);
                 }
-                Step::Close => {
+                ProbeAction::Close => {
                     tracing::debug!(parent: span(peer.node), "a peer does not answer: disconnecting");
                     dead.extend(peer.silent_connections());
                 }

@@ -68,17 +68,17 @@ impl RateFloor {
     /// free, or if it stalls.
     async fn wait_for(
         &mut self,
-        step: impl Future<Output = io::Result<usize>>,
+        operation: impl Future<Output = io::Result<usize>>,
     ) -> io::Result<usize> {
         let began = Instant::now();
-        let mut step = pin!(step);
-        let bytes = match timeout(self.patience, &mut step).await {
+        let mut operation = pin!(operation);
+        let bytes = match timeout(self.patience, &mut operation).await {
             Ok(done) => done?,
             Err(_) if self.places.available_permits() == 0 => {
                 return Err(io::ErrorKind::TimedOut.into());
             }
             Err(_) => {
-                timeout(TRANSFERS.stall, step).await.map_err(|_| io::ErrorKind::TimedOut)??
+                timeout(TRANSFERS.stall, operation).await.map_err(|_| io::ErrorKind::TimedOut)??
             }
         };
         self.on_progress(bytes, began.elapsed());
@@ -134,11 +134,11 @@ mod tests {
     async fn a_slow_transfer_fails_only_while_all_places_are_taken() {
         let places = Arc::new(Semaphore::new(1));
         let outcome_after = async |delay: Duration| {
-            let step = async {
+            let operation = async {
                 sleep(delay).await;
                 Ok(1)
             };
-            RateFloor::new(&places).wait_for(step).await.map_err(|error| error.kind())
+            RateFloor::new(&places).wait_for(operation).await.map_err(|error| error.kind())
         };
         let longest = TRANSFERS.grace + TRANSFERS.stall;
         assert_eq!(outcome_after(longest - SECOND).await, Ok(1));

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
-use crate::running::source::{LARGE_BYTES, Source, rank};
+use crate::running::source::{BlobSource, LARGE_BYTES, rank};
 use crate::segment::Segment;
 use crate::tuning::TUNING;
 use crate::wire::{BUNDLED, Bundle, Collected, Direct, KEPT};
@@ -277,7 +277,7 @@ fn bundle(outputs: &Outputs, sealed: &IntervalSet, store: &Blobs) -> std::io::Re
 /// store. Returns the blobs that are kept, and the indices of the others. A blob for which the
 /// author's share of the disk has no space is not fetched.
 pub async fn keep(
-    source: Source,
+    source: BlobSource,
     blobs: Vec<BlobRef>,
     files: Option<Arc<KeptJob>>,
 ) -> (Vec<BlobRef>, Vec<u16>) {
@@ -326,7 +326,7 @@ pub async fn keep(
 ///
 /// # Errors
 /// Returns an error if an output cannot be fetched or stored.
-pub async fn collect(source: &Source, list: BlobRef, outputs: Outputs) -> Result<(), String> {
+pub async fn collect(source: &BlobSource, list: BlobRef, outputs: Outputs) -> Result<(), String> {
     let list = source.fetch_now(list).await?;
     let Collected(bundles) = decode(&list, MAX_BYTES).map_err(|e| e.to_string())?;
     let outputs = Arc::new(outputs);
@@ -405,7 +405,7 @@ mod tests {
             let cache = BlobCache::new(&dir.path().join("blobs"), mebibytes << 20).unwrap();
             let blobs = Arc::new(Blobs::new(dir.path().to_owned(), cache));
             let payer = Some(AuthorId([1; 32]));
-            let source = Source::only(&blobs, &keeper, worker.node(), payer);
+            let source = BlobSource::only(&blobs, &keeper, worker.node(), payer);
             assert_eq!(keep(source, vec![name], None).await.0.len(), kept);
             assert_eq!(requests.load(Ordering::Relaxed), kept);
         }

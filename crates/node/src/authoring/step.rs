@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 
 use crate::observing::diagnosis::standby::StandbyNotice;
-use crate::running::source::{Lack, Source};
+use crate::running::source::{BlobError, BlobSource};
 
 /// Function that returns the names of the hosts whose workers are still starting.
 pub type StartingHosts = Box<dyn Fn() -> Vec<String> + Send + Sync>;
@@ -106,24 +106,24 @@ pub fn save_output(output: &Blob, folder: &Path) -> io::Result<PathBuf> {
 
 /// Fetches an output from the node of `source`, which is `worker`, to a new file in `folder`. Returns its path.
 pub async fn fetch_output(
-    source: Source,
+    source: BlobSource,
     worker: NodeId,
     leaf: Leaf,
     folder: PathBuf,
-) -> Result<PathBuf, Lack> {
+) -> Result<PathBuf, BlobError> {
     let output = match leaf {
         Leaf::Inline(bytes) => Blob::Memory(bytes),
         Leaf::Blob(name) if worker == source.net.node() => source.find(name).await?.0,
         Leaf::Blob(name) => {
             let (file, path): (File, _) =
-                NamedTempFile::new_in(folder).map_err(Lack::Disk)?.into_parts();
+                NamedTempFile::new_in(folder).map_err(BlobError::Disk)?.into_parts();
             let fetched =
-                source.net.fetch_to(worker, name, Arc::new(file)).await.map_err(Lack::Disk)?;
-            fetched.map_err(|error| Lack::Missing(error.to_string()))?;
-            return path.keep().map_err(|error| Lack::Disk(error.error));
+                source.net.fetch_to(worker, name, Arc::new(file)).await.map_err(BlobError::Disk)?;
+            fetched.map_err(|error| BlobError::Missing(error.to_string()))?;
+            return path.keep().map_err(|error| BlobError::Disk(error.error));
         }
-        Leaf::Failed(note) => return Err(Lack::Missing(note.message)),
+        Leaf::Failed(note) => return Err(BlobError::Missing(note.message)),
     };
     let saved = spawn_blocking(move || save_output(&output, &folder)).await;
-    saved.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(Lack::Disk)
+    saved.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(BlobError::Disk)
 }

@@ -14,7 +14,7 @@ use super::{accounts, kept, saving};
 use crate::authoring::handover::{self, Answer};
 use crate::job::JobState;
 use crate::lending::safekeeping::Promise;
-use crate::running::source::Source;
+use crate::running::source::BlobSource;
 use crate::wire::{BUNDLES, VerifiedAnnouncement};
 
 /// Maximum number of blobs that this node keeps for a job in addition to the job's own: bundles of
@@ -131,7 +131,7 @@ pub(super) fn on_custody_request(
     let payer = state.payer();
     let store = Arc::clone(&ctx.node.blobs);
     let net = ctx.node.net.clone();
-    let source = Source::shared(&store, &net, holders, payer);
+    let source = BlobSource::shared(&store, &net, holders, payer);
     ctx.tasks.spawn_event(async move {
         let (kept, without) = handover::keep(source, blobs, files).await;
         Some(TaskEvent::InCustody { job, kept, promise: Promise { without, ..promise } })

@@ -54,13 +54,13 @@ impl EventLoop {
         // Nobody takes the outputs of chunks that still run, or pays for their disk space.
         let tickets = state.member.at_worker().map(|chunk| ticket(state.number, chunk)).collect();
         self.ctx.node.pool.submit(Request::Stop { tickets });
-        self.payers.remove(state.number);
+        self.quota_owners.remove(state.number);
         self.steps.on_close(
             &mut self.ctx,
             job,
             state.author.as_ref().and_then(|author| author.trouble.as_deref()),
         );
-        self.ctx.node.witnesses.end_job(state.number);
+        self.ctx.node.input_watch.end_job(state.number);
         self.programs.release(&self.ctx, &state);
         self.tabs.on_close(&mut self.ctx, state.number);
         if self.leaving && statement.is_none() {

@@ -15,8 +15,8 @@ use tokio::time::Instant;
 
 use super::context::Context;
 use crate::job::{DefaultLimits, JobState};
+use crate::running::input_watch::HINT;
 use crate::running::table::FETCHES;
-use crate::running::witnesses::HINT;
 use crate::tuning::TUNING;
 use crate::wire::Added;
 use crate::write_to_disk;

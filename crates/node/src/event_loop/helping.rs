@@ -10,7 +10,7 @@ use super::programs::Programs;
 use super::visit::Visit;
 use crate::config::Volunteering;
 use crate::observing::status::{Plea, PleaState};
-use crate::running::reports::Payers;
+use crate::running::reports::QuotaOwners;
 use crate::tabs::card::{AT_WORK, Card, Word, is_genuine};
 use crate::tabs::messages::Farewell;
 
@@ -21,7 +21,7 @@ const SELDOM: u64 = 10;
 /// State of a node that has joined by a link.
 pub(super) struct Helping {
     terms: Volunteering,
-    payers: Payers,
+    quota_owners: QuotaOwners,
     card: Option<Signed<Card>>,
     state: PleaState,
     /// True if the gate itself has shown the card. Another holder may not know that the link was extended.
@@ -33,10 +33,10 @@ pub(super) struct Helping {
 }
 
 impl Helping {
-    pub(super) fn new(terms: Volunteering, payers: Payers) -> Helping {
+    pub(super) fn new(terms: Volunteering, quota_owners: QuotaOwners) -> Helping {
         Helping {
             terms,
-            payers,
+            quota_owners,
             card: None,
             state: PleaState::default(),
             has_met: false,
@@ -102,7 +102,7 @@ impl Helping {
             self.leave(ctx, programs, self.state);
         } else if may_begin && matches!(self.state, PleaState::Connected | PleaState::Full) {
             let visit =
-                self.visit.insert(Visit::new(ctx, gate, author, self.payers.clone())).number;
+                self.visit.insert(Visit::new(ctx, gate, author, self.quota_owners.clone())).number;
             let Volunteering { name, is_named, .. } = self.terms.clone();
             say(ctx, gate, Word::Hello { visit, name, is_named, cores: ctx.node.cpus });
         }

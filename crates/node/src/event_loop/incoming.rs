@@ -25,10 +25,10 @@ use crate::authoring::handover::{Answer, CustodyReply};
 use crate::job::DefaultLimits;
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
+use crate::running::input_watch;
 use crate::running::prefetch::LostInput;
 use crate::running::reports::PoolEvent;
-use crate::running::source::Lack;
-use crate::running::witnesses;
+use crate::running::source::BlobError;
 use crate::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Direct};
 
 impl EventLoop {
@@ -247,7 +247,7 @@ impl EventLoop {
                         return self.on_input_lost(LostInput {
                             number,
                             chunk,
-                            lack: Lack::Disk(io::Error::other(shortage)),
+                            error: BlobError::Disk(io::Error::other(shortage)),
                         });
                     }
                     state.postponed.add(chunk, shortage, Instant::now());
@@ -386,10 +386,10 @@ impl EventLoop {
         }
     }
 
-    fn on_input_lost(&mut self, LostInput { number, chunk, lack }: LostInput) {
+    fn on_input_lost(&mut self, LostInput { number, chunk, error }: LostInput) {
         self.tabs.on_stopped(number, &[chunk]);
         let Some(job) = self.ctx.jobs.by_number(number) else { return };
-        if let Lack::Disk(error) = &lack
+        if let BlobError::Disk(error) = &error
             && let Some(error) = NoRoom::of(error)
             // A step does not wait for room: its author knows if another machine is free.
             && let Some(state) = self.ctx.jobs.get_mut(&job).filter(|state| !state.is_open())
@@ -398,15 +398,15 @@ impl EventLoop {
             return state.postponed.add(chunk, NoRoom { bytes, ..error }, Instant::now());
         }
         self.ctx.jobs.get(&job).inspect(|state| state.prefetch.drop_chunks(&[chunk]));
-        let note = match lack {
-            Lack::Missing(_) => FailureNote::new(FailureKind::InputMissing, lack, ""),
-            Lack::InputFile(_) => {
-                FailureNote::new(FailureKind::InputMissing, lack, witnesses::HINT)
+        let note = match error {
+            BlobError::Missing(_) => FailureNote::new(FailureKind::InputMissing, error, ""),
+            BlobError::InputFile(_) => {
+                FailureNote::new(FailureKind::InputMissing, error, input_watch::HINT)
             }
-            Lack::Disk(_) => {
+            BlobError::Disk(_) => {
                 let hint = "make room on its disk, or let it have more with --disk SIZE";
-                self.status.on_input_not_stored(Diagnostic::new(&lack, hint));
-                FailureNote::new(FailureKind::DiskFull, lack, hint)
+                self.status.on_input_not_stored(Diagnostic::new(&error, hint));
+                FailureNote::new(FailureKind::DiskFull, error, hint)
             }
         };
         let results = vec![(chunk, Leaf::Failed(note))];

@@ -15,7 +15,7 @@ use crate::lending::admission::{lacking_ability, native_refusal};
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::running::assets::{Assets, program_of, unpacked};
-use crate::running::source::{Holders, Lack, Source};
+use crate::running::source::{BlobError, BlobSource, Holders};
 use crate::since_1970;
 use crate::tuning::TUNING;
 use crate::wire::{Announcement, AnnouncementError, VerifiedAnnouncement};
@@ -104,7 +104,7 @@ impl EventLoop {
     pub(super) async fn on_assets(
         &mut self,
         announcement: VerifiedAnnouncement,
-        assets: Result<Assets, Lack>,
+        assets: Result<Assets, BlobError>,
     ) {
         let job = announcement.location().job;
         let node = self.ctx.jobs.announcer(&job);
@@ -138,19 +138,19 @@ impl EventLoop {
                 self.ctx.jobs.on_announced(&job, node, self.ctx.peers.place_of(node));
             }
             // The next announcement of the job starts another attempt.
-            Err(lack) => {
-                warn!(%lack, "cannot join a job");
-                let notice = match &lack {
-                    Lack::Disk(error) if let Some(error) = NoRoom::of(error) => {
+            Err(error) => {
+                warn!(lack = %error, "cannot join a job");
+                let notice = match &error {
+                    BlobError::Disk(error) if let Some(error) = NoRoom::of(error) => {
                         StandbyNotice::no_room("the job's data files", error)
                     }
-                    Lack::Disk(_) => StandbyNotice::of(Cause::DiskFull, &lack, ""),
-                    _ => StandbyNotice::of(Cause::DataMissing, &lack, ""),
+                    BlobError::Disk(_) => StandbyNotice::of(Cause::DiskFull, &error, ""),
+                    _ => StandbyNotice::of(Cause::DataMissing, &error, ""),
                 };
                 let author = announcement.location().node;
                 self.standby.send(&self.ctx, author, Some(job), Some(&notice));
                 let name = printable(&announcement.manifest().name);
-                let message = format!("cannot take part in `{name}`: {lack}");
+                let message = format!("cannot take part in `{name}`: {error}");
                 self.status.on_join_failed(Diagnostic::new(message, ""));
             }
         }
@@ -265,7 +265,7 @@ fn join(
         report_fetching(ctx, &announcement, author);
     }
     let payer = Some(announcement.manifest().author);
-    let source = Source::shared(&ctx.node.blobs, &ctx.node.net, holders, payer);
+    let source = BlobSource::shared(&ctx.node.blobs, &ctx.node.net, holders, payer);
     let program = programs.recent(announcement.manifest().program);
     let host = ctx.node.native.clone();
     ctx.tasks.spawn_event(async move {

@@ -95,7 +95,7 @@ use crate::lending::claims::Claims;
 use crate::lending::governor::{Governor, Lent, OwnerRequest, watch_machine};
 use crate::lending::power::Power;
 use crate::observing::status::{Engagement, Status};
-use crate::running::reports::{Payers, PoolEvent, ProgressGauges, Reporter};
+use crate::running::reports::{PoolEvent, ProgressGauges, QuotaOwners, Reporter};
 use crate::running::table::InputBudgets;
 use crate::since_1970;
 use crate::tabs::port::{TabEvent, TabPort};
@@ -151,7 +151,7 @@ pub struct EventLoop {
     /// Queue of events that concern tabs.
     tab_events: mpsc::Receiver<TabEvent>,
     /// Authors whose shares of the disk the outputs of the worker pool use.
-    payers: Payers,
+    quota_owners: QuotaOwners,
     /// Queue of events from the worker pool.
     reports: mpsc::Receiver<Vec<PoolEvent>>,
     /// True if the node is leaving the swarm.
@@ -179,10 +179,10 @@ impl EventLoop {
         let closed = store.closed_jobs(since_1970().as_millis() as u64)?;
         let own_nodes = OwnNodes::new(me, home, &config.swarm, named);
         let gauges = ProgressGauges::default();
-        let payers = Payers::default();
+        let quota_owners = QuotaOwners::default();
         let (reporter, reports, disk) =
-            Reporter::new(Arc::clone(&blobs), payers.clone(), gauges.clone());
-        let witnesses = reporter.witnesses.clone();
+            Reporter::new(Arc::clone(&blobs), quota_owners.clone(), gauges.clone());
+        let input_watch = reporter.input_watch.clone();
         let native = sandbox.native();
         let reporter = Arc::new(reporter);
         let (port, tab_events, tab_status) = TabPort::new();
@@ -223,7 +223,7 @@ impl EventLoop {
                 store: Arc::clone(store),
                 ownership: Signed::sign(Ownership { swarm, node: me }, author),
                 pool,
-                witnesses,
+                input_watch,
                 engine_tag: essaim_worker::tag(),
                 alarm,
                 cpus: terms.cpus,
@@ -254,10 +254,10 @@ impl EventLoop {
             logs: Logs::default(),
             steps: Steps::default(),
             tabs,
-            helping: parts.volunteering.map(|terms| Helping::new(terms, payers.clone())),
+            helping: parts.volunteering.map(|terms| Helping::new(terms, quota_owners.clone())),
             engagement: parts.engagement,
             tab_events,
-            payers,
+            quota_owners,
             reports,
             leaving: false,
         };

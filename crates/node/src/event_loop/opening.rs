@@ -27,10 +27,10 @@ use crate::lending::weights::Place;
 use crate::observing::outcome;
 use crate::observing::snapshot::Traffic;
 use crate::running::assets::{Assets, program_of, spec_of};
+use crate::running::input_watch::WatchedBlob;
 use crate::running::postponed::Postponed;
 use crate::running::prefetch::{Prefetch, PrefetchConfig};
-use crate::running::source::{Holders, Source, near_bytes};
-use crate::running::witnesses::Witness;
+use crate::running::source::{BlobSource, Holders, near_bytes};
 use crate::wire::{AuthorLocation, VerifiedAnnouncement};
 
 /// Maximum number of queued requests to prefetch inputs for one job. The core's window of chunks is
@@ -153,10 +153,10 @@ impl EventLoop {
         if let Some(author) = &author {
             spec.author = Author::Own;
             let data = manifest.data.iter().filter(|file| layer_of(file.name.as_str()).is_none());
-            let witness = |Mount { blob, .. }: &Mount| {
-                Some(Witness::unverified(*blob, author.inputs.find(&blob.id)?))
+            let watched = |Mount { blob, .. }: &Mount| {
+                Some(WatchedBlob::unverified(*blob, author.inputs.find(&blob.id)?))
             };
-            self.ctx.node.witnesses.watch((number, None), data.filter_map(witness).collect());
+            self.ctx.node.input_watch.watch((number, None), data.filter_map(watched).collect());
         }
         let mut wide = spec.clone();
         files::widen(
@@ -180,7 +180,7 @@ impl EventLoop {
             is_patient: author_node.is_none(),
         });
         let payer = author.is_none().then_some(manifest.author);
-        self.payers.add(number, payer, near_bytes(&manifest));
+        self.quota_owners.add(number, payer, near_bytes(&manifest));
         let prefetch = start_prefetch(&self.ctx, number, &manifest, watching, payer);
         let mut state = JobState {
             number,
@@ -324,14 +324,14 @@ fn start_prefetch(
     holders: watch::Receiver<Holders>,
     payer: Option<AuthorId>,
 ) -> Prefetch {
-    let source = Source::shared(&ctx.node.blobs, &ctx.node.net, holders, payer);
+    let source = BlobSource::shared(&ctx.node.blobs, &ctx.node.net, holders, payer);
     let config = PrefetchConfig {
         number,
         manifest: Arc::clone(manifest),
-        source: Source { near_bytes: near_bytes(manifest), ..source },
+        source: BlobSource { near_bytes: near_bytes(manifest), ..source },
         budgets: ctx.tasks.input_budgets.clone(),
         pool: Arc::clone(&ctx.node.pool),
-        witnesses: ctx.node.witnesses.clone(),
+        input_watch: ctx.node.input_watch.clone(),
         lost: ctx.tasks.lost_sender.clone(),
         window: BATCHES,
     };

@@ -26,7 +26,7 @@ use crate::failure::NodeFailure;
 use crate::job::JobState;
 use crate::running::prefetch::ticket;
 use crate::running::reports::Finished;
-use crate::running::source::{Lack, Source};
+use crate::running::source::{BlobError, BlobSource};
 use crate::tuning::TUNING;
 
 /// Carries out an action that concerns the chunks or outputs of a job.
@@ -129,7 +129,7 @@ fn copy(ctx: &mut Context, job: JobId, chunk: ChunkIndex, worker: NodeId, leaf: 
     let payer = state.payer();
     let permits = Arc::clone(&ctx.tasks.copying);
     let net = ctx.node.net.sharing(Arc::clone(&permits));
-    let source = Source::only(&ctx.node.blobs, &net, worker, payer);
+    let source = BlobSource::only(&ctx.node.blobs, &net, worker, payer);
     ctx.tasks.spawn_event(async move {
         let _queued = queued;
         let _permit = permits.acquire_owned().await;
@@ -189,14 +189,14 @@ fn collect(
             let in_pieces = (is_far && name.len >= HEAVY_BYTES).then_some(name);
             let stopped = author.collecting.begin(chunk, in_pieces);
             let net = ctx.node.net.sharing(Arc::clone(&all));
-            let source = Source::only(&ctx.node.blobs, &net, worker, None);
+            let source = BlobSource::only(&ctx.node.blobs, &net, worker, None);
             let fetch = async move {
                 // The worker's own place comes first: while its outputs wait for one, they use no
                 // place of the others.
                 let _own = own.acquire_owned().await;
                 let permit = all.acquire_owned().await.ok();
                 let slowest = TUNING.collected_within + Duration::from_secs(name.len / SLOWEST);
-                let late = || Lack::Missing("it sends its output too slowly".to_owned());
+                let late = || BlobError::Missing("it sends its output too slowly".to_owned());
                 let fetched = async {
                     if in_pieces.is_none() {
                         return Ok(source.find(name).await?.0);
@@ -206,17 +206,17 @@ fn collect(
                 let found = timeout(slowest, fetched).await.unwrap_or_else(|_| Err(late()));
                 let found = match found {
                     Ok(bytes) => checked(bytes).await,
-                    lack => lack,
+                    error => error,
                 };
                 match found {
                     Ok(bytes) => {
                         outputs.put(output(bytes, false, permit));
                         None
                     }
-                    Err(Lack::Missing(reason) | Lack::InputFile(reason)) => {
+                    Err(BlobError::Missing(reason) | BlobError::InputFile(reason)) => {
                         Some(TaskEvent::Uncollected { job, chunk, worker, reason })
                     }
-                    Err(Lack::Disk(error)) => {
+                    Err(BlobError::Disk(error)) => {
                         let stored = (Vec::new(), Err(outputs.refused(error)));
                         Some(TaskEvent::Stored { job, stored })
                     }
@@ -308,11 +308,11 @@ fn is_promised(limits: &Limits, output: BlobRef) -> bool {
 
 /// Returns an output that a worker has sent, unless no program can have such an output. The author
 /// could not save the files in it.
-async fn checked(output: Blob) -> Result<Blob, Lack> {
+async fn checked(output: Blob) -> Result<Blob, BlobError> {
     let check = move || Written::of(&output).map(|_| output);
     match spawn_blocking(check).await {
         Ok(Ok(output)) => Ok(output),
-        _ => Err(Lack::Missing("it sends nonsense instead of files".to_owned())),
+        _ => Err(BlobError::Missing("it sends nonsense instead of files".to_owned())),
     }
 }
 

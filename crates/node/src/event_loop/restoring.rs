@@ -26,7 +26,7 @@ use crate::authoring::survey::record_request;
 use crate::job::JobState;
 use crate::lending::safekeeping::Header;
 use crate::running::assets::Assets;
-use crate::running::source::{Holders, LARGE_BYTES, Source};
+use crate::running::source::{BlobSource, Holders, LARGE_BYTES};
 use crate::since_1970;
 use crate::wire::VerifiedAnnouncement;
 
@@ -226,7 +226,7 @@ async fn read_files(ctx: &Context, dormant: &mut Dormant) -> io::Result<Option<A
     };
     let net = ctx.node.net.clone();
     let holders = watch::channel(Holders::default()).1;
-    let source = Source::shared(&blobs, &net, holders, Some(manifest.author));
+    let source = BlobSource::shared(&blobs, &net, holders, Some(manifest.author));
     Ok(Assets::fetch(&source, &manifest, None, None).await.ok())
 }
 

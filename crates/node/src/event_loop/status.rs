@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::context::{Context, JobTable, LocalNode};
 use crate::job::JobState;
 use crate::lending::governor::Lent;
-use crate::lending::power::Vigil;
+use crate::lending::power::SleepInhibitor;
 use crate::observing::status::{JobStatus, Status, outdated_key};
 use crate::running::reports::ProgressGauges;
 use crate::running::source::Holders;
@@ -38,7 +38,7 @@ pub(super) struct StatusBoard {
     output_problem: watch::Receiver<Option<Diagnostic>>,
     /// Progress of the chunks running on this node.
     gauges: ProgressGauges,
-    vigil: Vigil,
+    sleep_inhibitor: SleepInhibitor,
     /// Jobs from the gate of a link, which are in no table.
     pub(super) visited: Vec<JobStatus>,
 }
@@ -59,7 +59,7 @@ impl StatusBoard {
             is_outdated: false,
             output_problem,
             gauges,
-            vigil: Vigil::default(),
+            sleep_inhibitor: SleepInhibitor::default(),
             visited: Vec::new(),
         }
     }
@@ -103,7 +103,7 @@ impl StatusBoard {
     /// Updates the progress of all jobs, and publishes the status of the node.
     pub(super) fn refresh(&mut self, ctx: &mut Context, lent: Lent) {
         ctx.jobs.states_mut().for_each(|state| refresh(state, &ctx.node, ctx.peers.connected()));
-        self.vigil.set(ctx.jobs.states().any(|state| state.author.is_some()));
+        self.sleep_inhibitor.set(ctx.jobs.states().any(|state| state.author.is_some()));
         self.is_announced = ctx.node.net.is_announced();
         self.is_outdated = *ctx.node.net.outdated().borrow();
         self.report(&ctx.jobs, ctx.node.cpus, lent, ctx.peers.count());

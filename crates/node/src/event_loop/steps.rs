@@ -21,9 +21,9 @@ use crate::authoring::step::{NewStep, StepEnd, StepNews, fetch_output};
 use crate::job::JobState;
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
-use crate::observing::timeline::{Chronicle, Delay, StepRun, Timeline};
-use crate::running::source::{Lack, Source};
-use crate::running::witnesses;
+use crate::observing::timeline::{Delay, StepRun, Timeline, TimelineRecorder};
+use crate::running::input_watch;
+use crate::running::source::{BlobError, BlobSource};
 use crate::wire::Added;
 
 /// Time for which a job stays open without steps.
@@ -57,7 +57,7 @@ pub(super) struct Steps {
     is_changed: bool,
     /// Time of the latest call of [`Steps::tend`].
     tended: Duration,
-    chronicle: Chronicle,
+    recorder: TimelineRecorder,
     pub(super) latecomers: Latecomers,
 }
 
@@ -251,13 +251,13 @@ impl Steps {
                 return self.on_output(
                     ctx,
                     id,
-                    Err(Lack::Missing("it is longer than the job allows".to_owned())),
+                    Err(BlobError::Missing("it is longer than the job allows".to_owned())),
                 );
             }
             Leaf::Blob(name) if worker != ctx.node.me => run.shown.bytes_out = name.len,
             Leaf::Blob(_) | Leaf::Inline(_) => {}
         }
-        let source = Source::only(&ctx.node.blobs, &ctx.node.net, worker, None);
+        let source = BlobSource::only(&ctx.node.blobs, &ctx.node.net, worker, None);
         let (fetch, stop) = abortable(fetch_output(source, worker, leaf, step.folder.clone()));
         run.fetch = Some(stop);
         ctx.tasks.spawn_event(async move {
@@ -291,7 +291,12 @@ impl Steps {
     }
 
     /// Takes the output of a run, or the reason why it has not arrived.
-    pub(super) fn on_output(&mut self, ctx: &mut Context, id: RunId, saved: Result<PathBuf, Lack>) {
+    pub(super) fn on_output(
+        &mut self,
+        ctx: &mut Context,
+        id: RunId,
+        saved: Result<PathBuf, BlobError>,
+    ) {
         let Some(Run { step, worker, shown, .. }) = self.runs.get(&id) else { return };
         let number = *step;
         let worker = *worker;
@@ -308,7 +313,7 @@ impl Steps {
                     Some(StepEnd::Output(ctx.node.net.names().label(&worker), path.into())),
                 );
             }
-            Err(Lack::Disk(error)) => {
+            Err(BlobError::Disk(error)) => {
                 let hint = "make room on the disk of essaim's home, or name another folder with --home DIR";
                 let note = FailureNote::new(
                     FailureKind::DiskFull,
@@ -317,10 +322,10 @@ impl Steps {
                 );
                 self.end(ctx, number, Some(StepEnd::Failed(None, note)));
             }
-            Err(lack) => {
+            Err(error) => {
                 let note = FailureNote::new(
                     FailureKind::Worker,
-                    format!("its output has not arrived: {lack}"),
+                    format!("its output has not arrived: {error}"),
                     "",
                 );
                 let goes_on = self.placer.on_loss(number, worker);
@@ -357,7 +362,7 @@ impl Steps {
             Input::Settled { chunk: id.chunk, worker, is_running: shown.ran.is_none() },
         );
         if !is_queued {
-            self.chronicle.add(StepRun {
+            self.recorder.add(StepRun {
                 ended: Some(ctx.node.now().as_secs_f64()),
                 has_failed,
                 ..shown
@@ -404,7 +409,7 @@ impl Steps {
         let passed = now - std::mem::replace(&mut self.tended, now);
         let is_over = |(number, step): (&u64, &NewStep)| {
             let changed = step.inputs.changed_file().map(|(_, message)| {
-                FailureNote::new(FailureKind::InputMissing, message, witnesses::HINT)
+                FailureNote::new(FailureKind::InputMissing, message, input_watch::HINT)
             });
             (step.end.is_closed() || changed.is_some())
                 .then(|| (*number, changed.map(|note| StepEnd::Failed(None, note))))
@@ -480,7 +485,7 @@ impl Steps {
         } else {
             Delay::None
         };
-        self.chronicle.sample(time, machines.values().sum(), runs, delay);
+        self.recorder.sample(time, machines.values().sum(), runs, delay);
     }
 
     pub(super) fn timeline(&self, ctx: &Context) -> Timeline {
@@ -492,7 +497,7 @@ impl Steps {
             is_open: !self.jobs.is_empty(),
             waiting: self.placer.waiting(&self.seats(ctx)) as u64,
             ended: self.pushed - self.steps.len() as u64,
-            ..self.chronicle.timeline(going.into_iter())
+            ..self.recorder.timeline(going.into_iter())
         }
     }
 }

@@ -17,8 +17,8 @@ use super::programs::Programs;
 use crate::lending::admission::lacking_ability;
 use crate::running::assets::{Assets, program_of, spec};
 use crate::running::prefetch::ticket;
-use crate::running::reports::{Payers, PoolEvent};
-use crate::running::source::{Holders, Lack, Source};
+use crate::running::reports::{PoolEvent, QuotaOwners};
+use crate::running::source::{BlobError, BlobSource, Holders};
 use crate::tabs::card::Word;
 use crate::tabs::dispatch::REASON_BYTES;
 use crate::tabs::messages::{
@@ -38,7 +38,7 @@ pub(super) struct Visit {
     pub(super) number: u64,
     gate: NodeId,
     author: AuthorId,
-    payers: Payers,
+    quota_owners: QuotaOwners,
     /// Jobs by their numbers at the gate.
     jobs: BTreeMap<u32, Job>,
     /// Job, chunk and first bytes of the input that is arriving. The bytes are missing if they had no room.
@@ -83,7 +83,12 @@ impl Drop for Output {
 }
 
 impl Visit {
-    pub(super) fn new(ctx: &Context, gate: NodeId, author: AuthorId, payers: Payers) -> Visit {
+    pub(super) fn new(
+        ctx: &Context,
+        gate: NodeId,
+        author: AuthorId,
+        quota_owners: QuotaOwners,
+    ) -> Visit {
         let number = rand::random();
         let net = ctx.node.net.clone();
         let (replies, mut queue) = mpsc::channel(2 * JOBS * WINDOW);
@@ -104,7 +109,7 @@ impl Visit {
             number,
             gate,
             author,
-            payers,
+            quota_owners,
             jobs: BTreeMap::new(),
             arriving: None,
             replies,
@@ -198,7 +203,7 @@ impl Visit {
             ctx.peers.connected().iter().copied().filter(|peer| *peer != self.gate).collect();
         let (_holders, holders) =
             watch::channel(Holders { author: Some(self.gate), others, is_patient: false });
-        let source = Source::shared(&ctx.node.blobs, &ctx.node.net, holders, Some(self.author));
+        let source = BlobSource::shared(&ctx.node.blobs, &ctx.node.net, holders, Some(self.author));
         let number = ctx.jobs.take_number();
         let program = program_of(&manifest, None);
         let described = Arc::clone(&manifest);
@@ -208,7 +213,7 @@ impl Visit {
                 () = source.ended() => None,
             }
         });
-        self.payers.add(number, Some(self.author), bounds::HEAVY_BYTES);
+        self.quota_owners.add(number, Some(self.author), bounds::HEAVY_BYTES);
         self.jobs.insert(
             job,
             Job {
@@ -229,7 +234,7 @@ impl Visit {
         ctx: &Context,
         programs: &mut Programs,
         number: u32,
-        assets: Result<Assets, Lack>,
+        assets: Result<Assets, BlobError>,
     ) {
         match (assets, self.jobs.values_mut().find(|job| job.number == number)) {
             (Ok(assets), Some(job)) => {
@@ -256,7 +261,7 @@ impl Visit {
         let Some(mut job) = self.jobs.remove(&job) else { return };
         job.stop(ctx, |_| true);
         ctx.node.pool.submit(Request::ForgetJob { job: job.number.into() });
-        self.payers.remove(job.number);
+        self.quota_owners.remove(job.number);
         if self.jobs.values().all(|other| other.program != job.program) {
             programs.retire(ctx, job.program);
         }

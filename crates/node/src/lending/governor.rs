@@ -196,13 +196,13 @@ impl Governor {
 
 /// Detector for other programs that slow down the chunks of a node.
 #[derive(Debug, Default)]
-struct Crowd {
+struct ContentionDetector {
     /// Average number of cores that other programs have used lately.
     others: f32,
     is_crowded: bool,
 }
 
-impl Crowd {
+impl ContentionDetector {
     /// Returns true if other programs leave too few of the machine's `cores` cores to a node that
     /// lends `lent` of them. They have used `others` cores for `seconds` seconds.
     fn update(&mut self, others: f32, seconds: f32, cores: u16, lent: u16) -> bool {
@@ -245,7 +245,7 @@ pub fn watch_machine(
     let (sender, lent) = watch::channel(first);
     let watching = move || {
         let _guard = guard;
-        let mut crowd = Crowd::default();
+        let mut contention = ContentionDetector::default();
         let mut others = 0.0;
         let pause = pause.max(MINIMUM_CPU_UPDATE_INTERVAL);
         let mut due = Instant::now() + pause;
@@ -262,7 +262,8 @@ pub fn watch_machine(
                     others = meter.used_by_others();
                     let seconds = pause.as_secs_f32();
                     let lent = sender.borrow().cores;
-                    is_crowded.store(crowd.update(others, seconds, cores, lent), Ordering::Relaxed);
+                    is_crowded
+                        .store(contention.update(others, seconds, cores, lent), Ordering::Relaxed);
                 }
             }
             let request = *requests.borrow_and_update();
@@ -347,9 +348,9 @@ mod tests {
 
     #[test]
     fn a_machine_is_crowded_after_some_seconds_of_load() {
-        let mut crowd = Crowd::default();
+        let mut contention = ContentionDetector::default();
         let mut after = |others, seconds: u32| {
-            (0..seconds).map(|_| crowd.update(others, 1.0, 2, 1)).collect::<Vec<_>>()
+            (0..seconds).map(|_| contention.update(others, 1.0, 2, 1)).collect::<Vec<_>>()
         };
         assert_eq!(after(0.9, 20), [false; 20], "one core is free");
         let busy = after(2.0, 20);
@@ -357,7 +358,10 @@ mod tests {
         assert!((2..8).contains(&quiet) && busy[quiet..].iter().all(|is| *is), "{busy:?}");
         assert!(after(1.3, 20)[19], "nearly as much load as before");
         assert!(!after(1.0, 20)[19]);
-        assert!(!Crowd::default().update(9.0, 60.0, 2, 0), "a node that lends nothing");
+        assert!(
+            !ContentionDetector::default().update(9.0, 60.0, 2, 0),
+            "a node that lends nothing"
+        );
     }
 
     #[test]

@@ -38,9 +38,9 @@ impl Power {
 
 /// Guard that keeps this machine awake while its user has a job. Other people's jobs never do.
 #[derive(Debug, Default)]
-pub struct Vigil(Option<(Instant, Option<Awake>)>);
+pub struct SleepInhibitor(Option<(Instant, Option<Awake>)>);
 
-impl Vigil {
+impl SleepInhibitor {
     /// Records if the user has a job now. Called regularly.
     pub fn set(&mut self, has_job: bool) {
         self.0.take_if(|_| !has_job);

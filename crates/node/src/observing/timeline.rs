@@ -70,7 +70,7 @@ pub enum Delay {
 
 /// Record from which timelines are made.
 #[derive(Debug, Default)]
-pub struct Chronicle {
+pub struct TimelineRecorder {
     ended: VecDeque<StepRun>,
     bytes_in: u64,
     bytes_out: u64,
@@ -82,7 +82,7 @@ pub struct Chronicle {
     joining_seconds: f64,
 }
 
-impl Chronicle {
+impl TimelineRecorder {
     /// Adds a run that has ended.
     pub fn add(&mut self, run: StepRun) {
         self.bytes_in += run.bytes_in;
@@ -176,14 +176,14 @@ mod tests {
     #[test]
     fn the_limit_is_what_the_cores_spend_their_time_on() {
         let limit = |runs: &[&StepRun]| {
-            let mut chronicle = Chronicle::default();
-            chronicle.sample(
+            let mut recorder = TimelineRecorder::default();
+            recorder.sample(
                 Duration::from_secs(1),
                 4,
                 runs.iter().map(|run| (*run, 1)),
                 Delay::None,
             );
-            chronicle.timeline(std::iter::empty()).limit
+            recorder.timeline(std::iter::empty()).limit
         };
         let fetching = StepRun { bytes_in: 1 << 20, ..StepRun::default() };
         let computing = StepRun { started: Some(0.0), ..fetching.clone() };
@@ -195,10 +195,10 @@ mod tests {
 
     #[test]
     fn more_steps_are_advised_only_if_nothing_delays_the_present_ones() {
-        let mut chronicle = Chronicle::default();
+        let mut recorder = TimelineRecorder::default();
         let mut limit = |seconds, delay| {
-            chronicle.sample(Duration::from_secs(seconds), 4, std::iter::empty(), delay);
-            chronicle.timeline(std::iter::empty()).limit
+            recorder.sample(Duration::from_secs(seconds), 4, std::iter::empty(), delay);
+            recorder.timeline(std::iter::empty()).limit
         };
         assert!(limit(1, Delay::Joining).contains("still joining 100 %"));
         assert!(limit(3, Delay::Waiting).contains("not ready for the waiting steps"));

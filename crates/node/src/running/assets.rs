@@ -17,7 +17,7 @@ use essaim_worker::{
 };
 use tokio::task::spawn_blocking;
 
-use super::source::{Lack, Source};
+use super::source::{BlobError, BlobSource};
 
 /// Program and data files of one job.
 #[derive(Clone, Debug)]
@@ -38,12 +38,12 @@ impl Assets {
     /// # Errors
     /// Returns an error if a blob cannot be fetched or stored, or exceeds its size limit.
     pub async fn fetch(
-        source: &Source,
+        source: &BlobSource,
         manifest: &Manifest,
         program: Option<Bytes>,
         host: Option<Arc<Host>>,
-    ) -> Result<Assets, Lack> {
-        let missing = |text: String| Lack::Missing(text);
+    ) -> Result<Assets, BlobError> {
+        let missing = |text: String| BlobError::Missing(text);
         let cache = source.blobs.cache();
         let mut held = Vec::new();
         let mut spared = BTreeSet::new();
@@ -59,7 +59,9 @@ impl Assets {
             .map(|file| file.blob)
             .filter(|blob| !spared.contains(blob) && !cache.has_for(manifest.author, *blob));
         let absent: BTreeSet<BlobRef> = absent.collect();
-        cache.check(source.payer, absent.iter().map(|blob| blob.len).sum()).map_err(Lack::Disk)?;
+        cache
+            .check(source.payer, absent.iter().map(|blob| blob.len).sum())
+            .map_err(BlobError::Disk)?;
         let mut data = Vec::with_capacity(manifest.data.len());
         for mount in &manifest.data {
             if spared.contains(&mount.blob) && layer_of(mount.name.as_str()).is_some() {

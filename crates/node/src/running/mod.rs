@@ -3,9 +3,9 @@
 
 pub mod assets;
 mod budget;
+pub mod input_watch;
 pub mod postponed;
 pub mod prefetch;
 pub mod reports;
 pub mod source;
 pub mod table;
-pub mod witnesses;

@@ -19,9 +19,9 @@ use futures::{StreamExt, stream};
 use tokio::sync::mpsc;
 use tracing::Instrument;
 
-use super::source::{Lack, Source};
+use super::input_watch::InputWatch;
+use super::source::{BlobError, BlobSource};
 use super::table::{FETCHES, Fetched, InputBudgets, Table};
-use super::witnesses::Witnesses;
 use crate::failure::Watch;
 use crate::tabs::port::TabEvent;
 
@@ -66,13 +66,13 @@ pub struct PrefetchConfig {
     /// Manifest that describes the job.
     pub manifest: Arc<Manifest>,
     /// Source of the inputs.
-    pub source: Source,
+    pub source: BlobSource,
     /// Limits on prefetched inputs, shared by all jobs.
     pub budgets: InputBudgets,
     /// Worker pool that runs the chunks.
     pub pool: Arc<Workers>,
     /// Watch over the inputs that the pool reads in place.
-    pub witnesses: Witnesses,
+    pub input_watch: InputWatch,
     /// Channel for reporting inputs that could not be fetched.
     pub lost: mpsc::Sender<LostInput>,
     /// Maximum number of queued requests to fetch the inputs of chunks. The core's window allows no
@@ -88,7 +88,7 @@ pub struct LostInput {
     /// Index of the chunk whose input cannot be fetched.
     pub chunk: ChunkIndex,
     /// Reason why the input cannot be fetched.
-    pub lack: Lack,
+    pub error: BlobError,
 }
 
 /// Returns the number (ticket) that identifies a chunk of a job in the worker pool.
@@ -201,7 +201,7 @@ async fn run(
             let step = entries.locked().remove(&chunk);
             async move {
                 let reserved = match is_open && step.is_none() {
-                    true => Err(Lack::Missing("its step is not known".to_owned())),
+                    true => Err(BlobError::Missing("its step is not known".to_owned())),
                     false => table.reserve(chunk, step).await,
                 };
                 (chunk, stopped, reserved)
@@ -238,8 +238,8 @@ async fn run(
             let is_wanted = wanted.lock().remove(&chunk).is_some();
             match input {
                 _ if !is_wanted => {}
-                Ok(Fetched { file, input, tree, step, witnesses }) => {
-                    config.witnesses.watch((config.number, Some(chunk)), witnesses);
+                Ok(Fetched { file, input, tree, step, watched }) => {
+                    config.input_watch.watch((config.number, Some(chunk)), watched);
                     let ticket = ticket(config.number, chunk);
                     // The random numbers of a step must not depend on its place in the job.
                     let chunk = if is_open { 0 } else { config.manifest.first_chunk + chunk.0 };
@@ -249,8 +249,8 @@ async fn run(
                         .and_then(|memory| own_limit(memory, config.manifest.values, &chunk));
                     chunks.push(chunk);
                 }
-                Err(lack) => {
-                    let lost = LostInput { number: config.number, chunk, lack };
+                Err(error) => {
+                    let lost = LostInput { number: config.number, chunk, error };
                     if config.lost.send(lost).await.is_err() {
                         return;
                     }

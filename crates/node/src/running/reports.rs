@@ -17,8 +17,8 @@ use essaim_worker::{Failure, ProgramError, ProgramId, Report};
 use tokio::sync::{mpsc, watch};
 use tracing::{debug, warn};
 
+use super::input_watch::InputWatch;
 use super::prefetch::{of_ticket, ticket};
-use super::witnesses::Witnesses;
 use crate::tuning::TUNING;
 
 /// Maximum number of queued report batches from the worker pool. When the queue is full, the pool's
@@ -90,12 +90,12 @@ impl ProgressGauges {
 /// Authors of the jobs in the worker pool, indexed by the job's number there. The outputs of a job
 /// use its author's share of the disk. The jobs of this node's user have no such author.
 #[derive(Clone, Default)]
-pub struct Payers(Arc<Mutex<BTreeMap<u32, Payer>>>);
+pub struct QuotaOwners(Arc<Mutex<BTreeMap<u32, QuotaOwner>>>);
 
 /// Author of a job, and the length from which the cache keeps an output of it, in bytes.
-type Payer = (Option<AuthorId>, u64);
+type QuotaOwner = (Option<AuthorId>, u64);
 
-impl Payers {
+impl QuotaOwners {
     pub fn add(&self, number: u32, payer: Option<AuthorId>, near_bytes: u64) {
         self.0.locked().insert(number, (payer, near_bytes));
     }
@@ -104,7 +104,7 @@ impl Payers {
         self.0.locked().remove(&number);
     }
 
-    fn of(&self, ticket: u64) -> Payer {
+    fn of(&self, ticket: u64) -> QuotaOwner {
         self.0.locked().get(&of_ticket(ticket).0).copied().unwrap_or((None, bounds::HEAVY_BYTES))
     }
 }
@@ -112,9 +112,9 @@ impl Payers {
 /// Receiver of the worker pool's reports.
 pub struct Reporter {
     blobs: Arc<Blobs>,
-    payers: Payers,
+    quota_owners: QuotaOwners,
     /// Files of this node's user that running chunks read.
-    pub witnesses: Witnesses,
+    pub input_watch: InputWatch,
     /// Outputs that have been received only in part so far. If an output could not be stored, its
     /// entry is the error. The key is the chunk's ticket in the worker pool. There is at most one
     /// entry per process.
@@ -133,14 +133,18 @@ impl Reporter {
     /// at the expense of its author in `payers`.
     pub fn new(
         blobs: Arc<Blobs>,
-        payers: Payers,
+        quota_owners: QuotaOwners,
         gauges: ProgressGauges,
     ) -> (Reporter, mpsc::Receiver<Vec<PoolEvent>>, watch::Receiver<Option<Diagnostic>>) {
         let (sender, receiver) = mpsc::channel(WAITING);
         let (trouble, watching) = watch::channel(None);
         let coming = Mutex::default();
-        let witnesses = Witnesses::default();
-        (Reporter { blobs, payers, witnesses, coming, gauges, trouble, sender }, receiver, watching)
+        let input_watch = InputWatch::default();
+        (
+            Reporter { blobs, quota_owners, input_watch, coming, gauges, trouble, sender },
+            receiver,
+            watching,
+        )
     }
 
     /// Handles a batch of reports from the worker pool. Blocks the pool's thread while the queue of
@@ -171,10 +175,10 @@ impl Reporter {
         let mut finish = |ticket, mut leaf, cpu, wall| {
             let (number, chunk) = of_ticket(ticket);
             let finished = finished.entry(number).or_default();
-            if let Some(note) = self.witnesses.failure((number, Some(chunk)), &self.blobs) {
+            if let Some(note) = self.input_watch.failure((number, Some(chunk)), &self.blobs) {
                 self.void(&mut leaf, note);
             }
-            self.witnesses.end_chunk(number, chunk);
+            self.input_watch.end_chunk(number, chunk);
             finished.results.push((chunk, leaf));
             finished.cpu_micros += cpu;
             finished.wall_micros += wall;
@@ -250,7 +254,7 @@ impl Reporter {
                     // A stopped chunk needs no result.
                     if let Failure::Stopped = failure {
                         let (number, chunk) = of_ticket(ticket);
-                        self.witnesses.end_chunk(number, chunk);
+                        self.input_watch.end_chunk(number, chunk);
                         continue;
                     }
                     finish(ticket, Leaf::Failed(failure.note()), cpu_micros, wall_micros);
@@ -258,7 +262,7 @@ impl Reporter {
             }
         }
         for (number, mut finished) in finished {
-            if let Some(note) = self.witnesses.failure((number, None), &self.blobs) {
+            if let Some(note) = self.input_watch.failure((number, None), &self.blobs) {
                 finished.results.iter_mut().for_each(|(_, leaf)| self.void(leaf, note.clone()));
             }
             let chunks = finished.results.iter().map(|(chunk, _)| chunk.0);
@@ -279,7 +283,7 @@ impl Reporter {
     /// from offset `at` on. A large output is stored, and the result only names the blob. Also returns
     /// the blobs that the cache has gained.
     fn keep(&self, ticket: u64, at: u64, last: &Bytes) -> Result<(Leaf, Vec<BlobRef>), Unstored> {
-        let (payer, near_bytes) = self.payers.of(ticket);
+        let (payer, near_bytes) = self.quota_owners.of(ticket);
         if at > 0 || last.len() as u64 >= near_bytes {
             let stored = self.add(ticket, at, &Blob::Memory(last.clone()))?.finish();
             return stored
@@ -299,7 +303,7 @@ impl Reporter {
         let before = self.coming().remove(&ticket);
         let mut output = match before {
             _ if at == 0 => {
-                let (payer, near_bytes) = self.payers.of(ticket);
+                let (payer, near_bytes) = self.quota_owners.of(ticket);
                 NewOutput::new(Arc::clone(&self.blobs), payer, near_bytes)
             }
             Some(before) => before?,
@@ -366,11 +370,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let cache = BlobCache::new(&dir.path().join("blobs"), 1 << 20).unwrap();
         let blobs = Arc::new(Blobs::new(dir.path().to_owned(), cache));
-        let payers = Payers::default();
-        payers.add(1, Some(AuthorId([1; 32])), bounds::HEAVY_BYTES);
-        payers.add(2, Some(AuthorId([2; 32])), bounds::HEAVY_BYTES);
+        let quota_owners = QuotaOwners::default();
+        quota_owners.add(1, Some(AuthorId([1; 32])), bounds::HEAVY_BYTES);
+        quota_owners.add(2, Some(AuthorId([2; 32])), bounds::HEAVY_BYTES);
         let (reporter, mut events, trouble) =
-            Reporter::new(blobs, payers, ProgressGauges::default());
+            Reporter::new(blobs, quota_owners, ProgressGauges::default());
         let finished = |number, chunk, at, bytes| Report::Finished {
             ticket: ticket(number, ChunkIndex(chunk)),
             at,

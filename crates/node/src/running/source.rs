@@ -37,7 +37,7 @@ pub type Found = (Blob, Option<Arc<CachedBlob>>);
 
 /// Reason why a blob could not be fetched.
 #[derive(Debug, thiserror::Error)]
-pub enum Lack {
+pub enum BlobError {
     /// No peer has sent the blob.
     #[error("{0}")]
     Missing(String),
@@ -49,9 +49,9 @@ pub enum Lack {
     Disk(io::Error),
 }
 
-impl From<Lack> for String {
-    fn from(lack: Lack) -> String {
-        lack.to_string()
+impl From<BlobError> for String {
+    fn from(error: BlobError) -> String {
+        error.to_string()
     }
 }
 
@@ -94,7 +94,7 @@ pub fn near_bytes(manifest: &Manifest) -> u64 {
 
 /// Source of the blobs of one job.
 #[derive(Clone, Debug)]
-pub struct Source {
+pub struct BlobSource {
     /// Blob store of this node, searched first.
     pub blobs: Arc<Blobs>,
     /// Handle to this node's network layer.
@@ -109,15 +109,15 @@ pub struct Source {
     pub near_bytes: u64,
 }
 
-impl Source {
+impl BlobSource {
     /// Creates a source for blobs that other nodes need, too.
     pub fn shared(
         blobs: &Arc<Blobs>,
         net: &net::Handle,
         holders: watch::Receiver<Holders>,
         payer: Option<AuthorId>,
-    ) -> Source {
-        Source {
+    ) -> BlobSource {
+        BlobSource {
             blobs: Arc::clone(blobs),
             net: net.clone(),
             holders,
@@ -134,9 +134,9 @@ impl Source {
         net: &net::Handle,
         from: NodeId,
         payer: Option<AuthorId>,
-    ) -> Source {
+    ) -> BlobSource {
         let holders = watch::channel(Holders { author: Some(from), ..Holders::default() }).1;
-        Source { shared: false, ..Source::shared(blobs, net, holders, payer) }
+        BlobSource { shared: false, ..BlobSource::shared(blobs, net, holders, payer) }
     }
 
     /// Waits until this node no longer works on the job that needs the blobs, or no longer joins
@@ -164,15 +164,15 @@ impl Source {
     /// Fetches a small blob, and returns its bytes.
     ///
     /// # Errors
-    /// Returns an error in the cases of [`Source::find`], and if the blob cannot be read.
-    pub async fn fetch(&self, name: BlobRef) -> Result<Bytes, Lack> {
+    /// Returns an error in the cases of [`BlobSource::find`], and if the blob cannot be read.
+    pub async fn fetch(&self, name: BlobRef) -> Result<Bytes, BlobError> {
         let (blob, _held) = self.find(name).await?;
         if let Blob::Memory(bytes) = blob {
             return Ok(bytes);
         }
         let read = tokio::task::spawn_blocking(move || blob.read(0, name.len as usize)).await;
         read.unwrap_or_else(|error| Err(io::Error::other(error)))
-            .map_err(|e| Lack::Missing(format!("cannot read it: {e}")))
+            .map_err(|e| BlobError::Missing(format!("cannot read it: {e}")))
     }
 
     /// Returns a blob from this node's store, or fetches the blob from other nodes. A blob of up to
@@ -180,17 +180,17 @@ impl Source {
     /// long as the returned handle lives. A patient source waits for a holder.
     ///
     /// # Errors
-    /// Returns [`Lack::InputFile`] if the blob is an input of this node's user, and otherwise the
+    /// Returns [`BlobError::InputFile`] if the blob is an input of this node's user, and otherwise the
     /// error of the last attempt.
-    pub async fn find(&self, name: BlobRef) -> Result<Found, Lack> {
+    pub async fn find(&self, name: BlobRef) -> Result<Found, BlobError> {
         self.explained(name, self.search(name).await).await
     }
 
-    /// Returns a blob as [`Source::find_input`] does, but in a file, however small it is.
+    /// Returns a blob as [`BlobSource::find_input`] does, but in a file, however small it is.
     ///
     /// # Errors
-    /// Returns the errors of [`Source::find`].
-    pub async fn find_file(&self, name: BlobRef) -> Result<Found, Lack> {
+    /// Returns the errors of [`BlobSource::find`].
+    pub async fn find_file(&self, name: BlobRef) -> Result<Found, BlobError> {
         let found = match self.blobs.find(&name.id) {
             _ if name.len > LARGE_BYTES => return self.find_input(name).await,
             Some(blob) => own(&self.blobs, name, blob, false).await.map(|blob| (blob, None)),
@@ -200,25 +200,29 @@ impl Source {
     }
 
     /// Names the file of this node's user that is the reason why a blob is missing, if there is one.
-    async fn explained(&self, name: BlobRef, found: Result<Found, Lack>) -> Result<Found, Lack> {
+    async fn explained(
+        &self,
+        name: BlobRef,
+        found: Result<Found, BlobError>,
+    ) -> Result<Found, BlobError> {
         match found {
             // Errors of other people's jobs do not contain the paths of this machine.
-            Err(Lack::Missing(reason)) if self.payer.is_none() => {
+            Err(BlobError::Missing(reason)) if self.payer.is_none() => {
                 let blobs = Arc::clone(&self.blobs);
                 let fault = tokio::task::spawn_blocking(move || blobs.fault(&name.id)).await;
-                Err(fault.ok().flatten().map_or(Lack::Missing(reason), Lack::InputFile))
+                Err(fault.ok().flatten().map_or(BlobError::Missing(reason), BlobError::InputFile))
             }
             found => found,
         }
     }
 
-    /// Returns the input of a chunk, as [`Source::find`] does. If the author's node is a local one
+    /// Returns the input of a chunk, as [`BlobSource::find`] does. If the author's node is a local one
     /// ([`net::Handle::is_local`]), first tries to copy a large input to a file of its own, which
     /// leaves out the cache.
     ///
     /// # Errors
-    /// Returns the errors of [`Source::find`].
-    pub async fn find_input(&self, name: BlobRef) -> Result<Found, Lack> {
+    /// Returns the errors of [`BlobSource::find`].
+    pub async fn find_input(&self, name: BlobRef) -> Result<Found, BlobError> {
         let author = self.holders.borrow().author;
         if let Some(author) = author
             && self.net.is_local(&author)
@@ -232,8 +236,8 @@ impl Source {
         self.find(name).await
     }
 
-    /// Searches this node's store and the other nodes for a blob, as [`Source::find`] does.
-    async fn search(&self, name: BlobRef) -> Result<Found, Lack> {
+    /// Searches this node's store and the other nodes for a blob, as [`BlobSource::find`] does.
+    async fn search(&self, name: BlobRef) -> Result<Found, BlobError> {
         let mut pause = TUNING.fetch_pause;
         let mut tries = 0;
         loop {
@@ -256,7 +260,7 @@ impl Source {
             if !holders.is_patient {
                 tries += 1;
                 if tries == TRIES {
-                    return Err(Lack::Missing(format!("cannot fetch a blob: {reason}")));
+                    return Err(BlobError::Missing(format!("cannot fetch a blob: {reason}")));
                 }
             }
             sleep(pause).await;
@@ -265,20 +269,21 @@ impl Source {
     }
 
     /// Creates a temporary file for a blob of `len` bytes.
-    async fn scratch(&self, len: u64) -> Result<Arc<File>, Lack> {
+    async fn scratch(&self, len: u64) -> Result<Arc<File>, BlobError> {
         let blobs = Arc::clone(&self.blobs);
         let payer = self.payer;
         let file = tokio::task::spawn_blocking(move || blobs.scratch(payer, len)).await;
-        file.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(Lack::Disk)
+        file.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(BlobError::Disk)
     }
 
     /// Fetches a blob from one node.
-    async fn of(&self, node: NodeId, name: BlobRef) -> Result<Result<Blob, FetchError>, Lack> {
+    async fn of(&self, node: NodeId, name: BlobRef) -> Result<Result<Blob, FetchError>, BlobError> {
         if name.len <= LARGE_BYTES {
             return Ok(self.net.fetch(node, name).await.map(Blob::Memory));
         }
         let file = self.scratch(name.len).await?;
-        let fetched = self.net.fetch_to(node, name, Arc::clone(&file)).await.map_err(Lack::Disk)?;
+        let fetched =
+            self.net.fetch_to(node, name, Arc::clone(&file)).await.map_err(BlobError::Disk)?;
         Ok(fetched.map(|()| Blob::File { file, offset: 0, len: name.len }))
     }
 
@@ -289,7 +294,7 @@ impl Source {
     /// # Errors
     /// Returns an error if no piece arrives for 60 s and the source is not patient, or if the blob
     /// cannot be stored.
-    pub async fn download(&self, name: BlobRef) -> Result<(Arc<CachedBlob>, Blob), Lack> {
+    pub async fn download(&self, name: BlobRef) -> Result<(Arc<CachedBlob>, Blob), BlobError> {
         let cache = Arc::clone(self.blobs.cache());
         let payer = self.payer;
         let partial = opened(move || cache.open(payer, name)).await?;
@@ -297,7 +302,8 @@ impl Source {
             self.spare_author(&partial).await;
         }
         self.complete(&partial.partial()).await?;
-        let blob = partial.blob().ok_or_else(|| Lack::Missing("a blob cannot be opened".into()))?;
+        let blob =
+            partial.blob().ok_or_else(|| BlobError::Missing("a blob cannot be opened".into()))?;
         tokio::spawn(self.clone().announce(name));
         Ok((partial, blob))
     }
@@ -305,19 +311,19 @@ impl Source {
     /// Downloads a heavy output to its place among the `outputs` of its job, or else to a temporary file.
     ///
     /// # Errors
-    /// Returns the errors of [`Source::download`].
+    /// Returns the errors of [`BlobSource::download`].
     pub async fn download_output(
         &self,
         outputs: &Arc<Outputs>,
         name: BlobRef,
-    ) -> Result<Blob, Lack> {
+    ) -> Result<Blob, BlobError> {
         let outputs = Arc::clone(outputs);
         match opened(move || outputs.arriving(name)).await {
             Ok((pieces, blob)) => self.complete(&pieces).await.map(|()| blob),
-            Err(Lack::Disk(error)) if error.kind() == io::ErrorKind::FileTooLarge => {
+            Err(BlobError::Disk(error)) if error.kind() == io::ErrorKind::FileTooLarge => {
                 Ok(self.find(name).await?.0)
             }
-            Err(lack) => Err(lack),
+            Err(error) => Err(error),
         }
     }
 
@@ -332,14 +338,14 @@ impl Source {
     }
 
     /// Downloads the missing pieces of a blob.
-    async fn complete(&self, partial: &Arc<PartialBlob>) -> Result<(), Lack> {
+    async fn complete(&self, partial: &Arc<PartialBlob>) -> Result<(), BlobError> {
         let name = partial.name();
         let cache = self.blobs.cache();
         let payer = self.payer;
         while !partial.is_complete() {
             match self.download_rest(partial).await {
                 Ok(()) if partial.is_complete() => break,
-                Ok(()) => return Err(Lack::Missing("a blob is incomplete".into())),
+                Ok(()) => return Err(BlobError::Missing("a blob is incomplete".into())),
                 // Two jobs of this node's user can have the same output.
                 Err(Some(FetchError::Elsewhere(_))) => sleep(TUNING.longest_fetch_pause).await,
                 Err(Some(FetchError::Disk { reason, .. })) => {
@@ -348,14 +354,14 @@ impl Source {
                     let kind =
                         if is_full { io::ErrorKind::StorageFull } else { io::ErrorKind::Other };
                     let room = cache.check(payer, name.len);
-                    return Err(Lack::Disk(
+                    return Err(BlobError::Disk(
                         room.err().unwrap_or_else(|| io::Error::new(kind, reason)),
                     ));
                 }
                 Err(error) => {
                     let reason =
                         error.map_or("no peer sends a piece".into(), |error| error.to_string());
-                    return Err(Lack::Missing(format!("cannot fetch a blob: {reason}")));
+                    return Err(BlobError::Missing(format!("cannot fetch a blob: {reason}")));
                 }
             }
         }
@@ -440,9 +446,9 @@ impl Source {
 /// Opens the pieces of a blob, which may read them all.
 async fn opened<T: Send + 'static>(
     open: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Result<T, Lack> {
+) -> Result<T, BlobError> {
     let opened = tokio::task::spawn_blocking(open).await;
-    opened.map_err(|error| Lack::Missing(error.to_string()))?.map_err(Lack::Disk)
+    opened.map_err(|error| BlobError::Missing(error.to_string()))?.map_err(BlobError::Disk)
 }
 
 /// Returns those of a blob's holders that a download should use now. A relay is slow, and serves
@@ -511,7 +517,7 @@ impl Seek {
 
 /// Verifies a blob from this node's store, and copies it into memory first if it `loads`. Checks
 /// the hash, because the file of an input may have changed.
-async fn own(blobs: &Blobs, name: BlobRef, blob: Blob, loads: bool) -> Result<Blob, Lack> {
+async fn own(blobs: &Blobs, name: BlobRef, blob: Blob, loads: bool) -> Result<Blob, BlobError> {
     let hashes = blobs.hashes();
     let is_put = blobs.has_put(&name.id) && blob.len() == name.len;
     let verify = move || {
@@ -520,9 +526,9 @@ async fn own(blobs: &Blobs, name: BlobRef, blob: Blob, loads: bool) -> Result<Bl
     };
     let found: io::Result<_> =
         tokio::task::spawn_blocking(verify).await.unwrap_or_else(|e| Err(io::Error::other(e)));
-    let found = found.map_err(|e| Lack::Missing(format!("cannot read an input: {e}")))?;
+    let found = found.map_err(|e| BlobError::Missing(format!("cannot read an input: {e}")))?;
     found.ok_or_else(|| {
-        Lack::Missing("an input file has changed since the job was submitted".into())
+        BlobError::Missing("an input file has changed since the job was submitted".into())
     })
 }
 

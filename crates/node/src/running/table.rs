@@ -14,8 +14,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use tokio::sync::{Mutex, Semaphore};
 
 use super::budget::{Budget, Permit};
-use super::source::{LARGE_BYTES, Lack, Source};
-use super::witnesses::Witness;
+use super::input_watch::WatchedBlob;
+use super::source::{BlobError, BlobSource, LARGE_BYTES};
 
 /// Maximum number of inputs, or of a tree's blobs, that are fetched at the same time.
 pub const FETCHES: usize = 8;
@@ -67,7 +67,7 @@ impl AsRef<[u8]> for Guarded {
 /// come in rising order.
 pub struct Table {
     manifest: Arc<Manifest>,
-    source: Source,
+    source: BlobSource,
     budgets: InputBudgets,
     page: Mutex<Option<(usize, Arc<TablePage>)>>,
     heavy: Semaphore,
@@ -90,17 +90,21 @@ pub struct Fetched {
     pub tree: Vec<Input>,
     pub step: Option<Box<Step>>,
     /// Files of this node's user among them.
-    pub witnesses: Vec<Witness>,
+    pub watched: Vec<WatchedBlob>,
 }
 
 impl Table {
-    pub fn new(manifest: Arc<Manifest>, source: Source, budgets: InputBudgets) -> Table {
+    pub fn new(manifest: Arc<Manifest>, source: BlobSource, budgets: InputBudgets) -> Table {
         let heavy = Semaphore::new(HEAVY_FETCHES as usize);
         Table { manifest, source, budgets, page: Mutex::default(), heavy }
     }
 
     /// Looks up the inputs of a chunk, unless it is a `step`, and waits until there is enough memory and disk space for them.
-    pub async fn reserve(&self, chunk: ChunkIndex, step: Option<Entry>) -> Result<Reserved, Lack> {
+    pub async fn reserve(
+        &self,
+        chunk: ChunkIndex,
+        step: Option<Entry>,
+    ) -> Result<Reserved, BlobError> {
         let chunk = chunk.index();
         let at = chunk % bounds::PAGE_CHUNKS;
         let (page, at, step) = match step {
@@ -111,7 +115,8 @@ impl Table {
             ),
             None => (self.page(chunk / bounds::PAGE_CHUNKS).await?, at, None),
         };
-        let missing = || Lack::Missing(format!("the job's table has no input for chunk {chunk}"));
+        let missing =
+            || BlobError::Missing(format!("the job's table has no input for chunk {chunk}"));
         let input = page.inputs.get(at).ok_or_else(missing)?;
         let tree = page.trees.get(at);
         let mut memory = None;
@@ -152,20 +157,15 @@ impl Table {
     pub async fn fetch(
         &self,
         Reserved { input, tree, step, permits, .. }: Reserved,
-    ) -> Result<Fetched, Lack> {
+    ) -> Result<Fetched, BlobError> {
         let file = if let ChunkInput::File { name, .. } = &input {
             Some(name.as_str().to_owned())
         } else {
             None
         };
-        let (input, witness) = self.input(input, &permits).await?;
-        let mut fetched = Fetched {
-            file,
-            input,
-            tree: Vec::new(),
-            step,
-            witnesses: witness.into_iter().collect(),
-        };
+        let (input, watched) = self.input(input, &permits).await?;
+        let mut fetched =
+            Fetched { file, input, tree: Vec::new(), step, watched: watched.into_iter().collect() };
         let Some(TreeRef { tree, blobs, bytes }) = tree else { return Ok(fetched) };
         fetched.tree.push(self.input(tree, &permits).await?.0);
         if blobs == 0 {
@@ -178,13 +178,14 @@ impl Table {
             names.len() == usize::from(blobs)
                 && names.iter().map(|name| name.len).sum::<u64>() == bytes
         };
-        let names =
-            names.filter(is_promised).ok_or_else(|| Lack::Missing("its tree is corrupt".into()))?;
+        let names = names
+            .filter(is_promised)
+            .ok_or_else(|| BlobError::Missing("its tree is corrupt".into()))?;
         let permits = &permits;
         let files = stream::iter(names).map(|name| self.file(name, permits)).buffered(FETCHES);
-        for (file, witness) in files.try_collect::<Vec<_>>().await? {
+        for (file, watched) in files.try_collect::<Vec<_>>().await? {
             fetched.tree.push(file);
-            fetched.witnesses.extend(witness);
+            fetched.watched.extend(watched);
         }
         Ok(fetched)
     }
@@ -193,7 +194,7 @@ impl Table {
         &self,
         input: ChunkInput,
         permits: &Permits,
-    ) -> Result<(Input, Option<Witness>), Lack> {
+    ) -> Result<(Input, Option<WatchedBlob>), BlobError> {
         match input {
             ChunkInput::Inline(bytes) => Ok((bytes.into(), None)),
             ChunkInput::Blob(name) | ChunkInput::File { blob: name, .. }
@@ -212,10 +213,10 @@ impl Table {
         &self,
         name: BlobRef,
         permits: &Permits,
-    ) -> Result<(Input, Option<Witness>), Lack> {
-        let witness = self.source.blobs.find(&name.id).map(|blob| Witness::new(name, blob));
+    ) -> Result<(Input, Option<WatchedBlob>), BlobError> {
+        let watched = self.source.blobs.find(&name.id).map(|blob| WatchedBlob::new(name, blob));
         let weight = match name.len / HEAVY_BYTES {
-            _ if witness.is_some() => 0,
+            _ if watched.is_some() => 0,
             0 => 0,
             1..8 => 1,
             _ => HEAVY_FETCHES,
@@ -232,10 +233,10 @@ impl Table {
                 Input::File(stretch)
             }
         };
-        Ok((input, witness))
+        Ok((input, watched))
     }
 
-    pub async fn page(&self, number: usize) -> Result<Arc<TablePage>, Lack> {
+    pub async fn page(&self, number: usize) -> Result<Arc<TablePage>, BlobError> {
         let mut kept = self.page.lock().await;
         if let Some((at, page)) = &*kept
             && *at == number
@@ -245,7 +246,7 @@ impl Table {
         let name = self.manifest.pages[number];
         let bytes = self.source.fetch(name).await?;
         let page = TablePage::decode(&bytes)
-            .map_err(|e| Lack::Missing(format!("the job's table is corrupt: {e}")))?;
+            .map_err(|e| BlobError::Missing(format!("the job's table is corrupt: {e}")))?;
         let page = Arc::new(page);
         *kept = Some((number, Arc::clone(&page)));
         Ok(page)

@@ -23,7 +23,7 @@ use crate::authoring::reputation::{credible, distrusted};
 use crate::event_loop::Command;
 use crate::job::{AuthorSide, DefaultLimits, EngineKind};
 use crate::running::assets::Assets;
-use crate::running::source::{Holders, Source};
+use crate::running::source::{BlobSource, Holders};
 use crate::segment::Segment;
 use crate::tuning::TUNING;
 use crate::{Node, since_1970};
@@ -119,7 +119,7 @@ impl Node {
         let (data, held) = if row.remote {
             let source = self.source().await;
             let assets = Assets::fetch(&source, &row.manifest.body, None, None).await;
-            let assets = assets.map_err(|lack| SubmitError::Unreachable(lack.into()))?;
+            let assets = assets.map_err(|error| SubmitError::Unreachable(error.into()))?;
             (assets.data, assets.held)
         } else {
             (mounted(&inputs, &row.manifest.body, again)?, Vec::new())
@@ -192,7 +192,7 @@ impl Node {
 
     /// Returns a source that fetches blobs from all connected peers, also from those that connect
     /// later. A search for a blob waits until a peer has it.
-    pub(crate) async fn source(&self) -> Source {
+    pub(crate) async fn source(&self) -> BlobSource {
         let (known, holders) = watch::channel(all_peers(&self.net).await);
         let net = self.net.clone();
         tokio::spawn(async move {
@@ -200,7 +200,7 @@ impl Node {
                 known.send_replace(all_peers(&net).await);
             }
         });
-        Source::shared(&self.blobs, &self.net, holders, None)
+        BlobSource::shared(&self.blobs, &self.net, holders, None)
     }
 }
 

@@ -14,7 +14,7 @@ use crate::failure::{Alarm, NodeFailure};
 use crate::lending::safekeeping::{Promise, Saved};
 use crate::running::assets::Assets;
 use crate::running::prefetch::LostInput;
-use crate::running::source::Lack;
+use crate::running::source::BlobError;
 use crate::running::table::InputBudgets;
 use crate::wire::VerifiedAnnouncement;
 
@@ -29,7 +29,7 @@ const QUEUED_COPIES: usize = 4_096;
 /// Result of a background task.
 pub enum TaskEvent {
     /// The program and data of an announced job were fetched, or the fetch failed.
-    Fetched { announcement: Box<VerifiedAnnouncement>, assets: Result<Assets, Lack> },
+    Fetched { announcement: Box<VerifiedAnnouncement>, assets: Result<Assets, BlobError> },
     /// The program and data of an announced job may still be on their way. They have `bytes` bytes
     /// in total.
     StillFetching { job: JobId, author: NodeId, payer: AuthorId, bytes: u64 },
@@ -51,9 +51,9 @@ pub enum TaskEvent {
     /// All peers have acknowledged the author's departure, or the time limit has passed.
     Parted { job: JobId },
     /// The output of the run of a step is in a file with this path, or could not be fetched.
-    StepOutput { job: JobId, chunk: ChunkIndex, saved: Result<PathBuf, Lack> },
+    StepOutput { job: JobId, chunk: ChunkIndex, saved: Result<PathBuf, BlobError> },
     /// The program and data of a job from a link's gate were fetched, or the fetch failed.
-    Offered { number: u32, assets: Result<Assets, Lack> },
+    Offered { number: u32, assets: Result<Assets, BlobError> },
     /// The input of a chunk could not be fetched.
     InputLost(LostInput),
 }

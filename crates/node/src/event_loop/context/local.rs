@@ -16,7 +16,7 @@ use tracing::debug;
 
 use crate::failure::Alarm;
 use crate::lending::admission::Admission;
-use crate::running::witnesses::Witnesses;
+use crate::running::input_watch::InputWatch;
 use crate::wire::{Direct, Ownership};
 
 /// Network, storage, worker pool and settings of this node.
@@ -42,7 +42,7 @@ pub struct LocalNode {
     /// Worker pool that runs the chunks.
     pub pool: Arc<Workers>,
     /// Files of this node's user that the worker pool reads in place.
-    pub witnesses: Witnesses,
+    pub input_watch: InputWatch,
     /// Version and architecture of this node's WebAssembly engine.
     pub engine_tag: String,
     /// Alarm that reports the failure of an essential task of the node.

@@ -142,10 +142,10 @@ impl Usage {
             return;
         }
         let (before, sent) = self.sampled.replace((now, uploaded)).unwrap_or((now, uploaded));
-        let step = now - before;
-        self.elapsed += step;
-        self.congested += step * u32::from(is_congested);
-        self.withheld += step * u32::from(is_upload_full);
+        let interval = now - before;
+        self.elapsed += interval;
+        self.congested += interval * u32::from(is_congested);
+        self.withheld += interval * u32::from(is_upload_full);
         self.uploaded += uploaded - sent;
         // The first member is this node.
         for member in
@@ -153,11 +153,11 @@ impl Usage {
         {
             let threads = member.load.threads;
             let open = member.held.saturating_sub(member.done);
-            self.lent += step.as_secs_f64() * f64::from(threads);
-            self.supplied += step.as_secs_f64() * open.min(threads.into()) as f64;
+            self.lent += interval.as_secs_f64() * f64::from(threads);
+            self.supplied += interval.as_secs_f64() * open.min(threads.into()) as f64;
             // A report of a short chunk may be out of date.
             let running = if member.behind >= MEASURABLE { member.load.running } else { 0 };
-            self.seen_running += step.as_secs_f64() * f64::from(running.min(threads.into()));
+            self.seen_running += interval.as_secs_f64() * f64::from(running.min(threads.into()));
             let chunk_time = Duration::from_micros(member.load.chunk_micros.into());
             self.peers.insert(member.node, Lender { threads, chunk_time, unsealed: member.done });
         }

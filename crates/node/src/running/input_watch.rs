@@ -15,22 +15,22 @@ pub const HINT: &str = "run the command again; input files must not change until
 
 /// Blob in one of the user's files.
 #[derive(Debug)]
-pub struct Witness {
+pub struct WatchedBlob {
     name: BlobRef,
     blob: Blob,
     /// State of the file before its bytes were last verified, if they were.
     verified: Mutex<Option<Stamp>>,
 }
 
-impl Witness {
+impl WatchedBlob {
     /// Watches a blob that is about to be verified.
-    pub fn new(name: BlobRef, blob: Blob) -> Witness {
-        Witness { name, verified: Mutex::new(stamp_of(&blob)), blob }
+    pub fn new(name: BlobRef, blob: Blob) -> WatchedBlob {
+        WatchedBlob { name, verified: Mutex::new(stamp_of(&blob)), blob }
     }
 
     /// Watches a blob that may have changed already.
-    pub fn unverified(name: BlobRef, blob: Blob) -> Witness {
-        Witness { name, blob, verified: Mutex::default() }
+    pub fn unverified(name: BlobRef, blob: Blob) -> WatchedBlob {
+        WatchedBlob { name, blob, verified: Mutex::default() }
     }
 
     /// True if the blob has its bytes. Reads them if the file has been written.
@@ -54,10 +54,10 @@ type Key = (u32, Option<ChunkIndex>);
 
 /// Watched blobs of all jobs. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Witnesses(Arc<Mutex<BTreeMap<Key, Arc<[Witness]>>>>);
+pub struct InputWatch(Arc<Mutex<BTreeMap<Key, Arc<[WatchedBlob]>>>>);
 
-impl Witnesses {
-    pub fn watch(&self, key: Key, blobs: Vec<Witness>) {
+impl InputWatch {
+    pub fn watch(&self, key: Key, blobs: Vec<WatchedBlob>) {
         if !blobs.is_empty() {
             self.0.locked().insert(key, blobs.into());
         }
@@ -75,7 +75,7 @@ impl Witnesses {
     /// Returns the failure for a result if one of the blobs has changed. Blocks.
     pub fn failure(&self, key: Key, blobs: &Blobs) -> Option<FailureNote> {
         let watched = Arc::clone(self.0.locked().get(&key)?);
-        let changed = watched.iter().find(|witness| !witness.is_intact(blobs))?;
+        let changed = watched.iter().find(|blob| !blob.is_intact(blobs))?;
         let unknown = || "an input file has changed since the job was submitted".to_owned();
         let message = blobs.fault(&changed.name.id).unwrap_or_else(unknown);
         Some(FailureNote::new(FailureKind::InputMissing, message, HINT))
