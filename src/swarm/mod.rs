@@ -187,8 +187,9 @@ impl Swarm {
             .map(|host| host.as_ref().parse())
             .collect::<Result<_, run::Error>>()?;
         let folders = std::env::var_os("PATH").unwrap_or_default();
-        let command =
-            std::env::split_paths(&folders).map(|it| it.join("essaim")).find(|it| it.is_file());
+        let command = std::env::split_paths(&folders)
+            .map(|folder| folder.join("essaim"))
+            .find(|path| path.is_file());
         if !config.swarm.is_private() {
             config.swarm = config.swarm.with_new_key();
         }

@@ -49,7 +49,9 @@ pub fn change(group: &str, fields: &mut [(&str, &mut dyn Any)], changes: &str) {
         let is_known = change.split_once('.').is_some_and(|(name, _)| GROUPS.contains(&name));
         assert!(is_known, "{VARIABLE} has {change}, which names none of {GROUPS:?}");
     }
-    for change in changes.split(',').filter_map(|it| it.strip_prefix(group)?.strip_prefix('.')) {
+    for change in
+        changes.split(',').filter_map(|change| change.strip_prefix(group)?.strip_prefix('.'))
+    {
         let changed = change.split_once('=').and_then(|(name, time)| {
             let (_, field) = fields.iter_mut().find(|(field, _)| *field == name)?;
             *field.downcast_mut::<Duration>()? = humantime::parse_duration(time).ok()?;

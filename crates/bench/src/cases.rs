@@ -78,7 +78,7 @@ impl Rounds {
         // If one figure is impossible, nobody knows which of the times was disturbed.
         let is_possible = speedup.into_iter().chain(efficiency).all(f64::is_finite);
         let [speedup, efficiency] =
-            [speedup, efficiency].map(|it| it.filter(|_| is_possible).unwrap_or(f64::NAN));
+            [speedup, efficiency].map(|figure| figure.filter(|_| is_possible).unwrap_or(f64::NAN));
         Some(Run {
             peers: case.peers,
             times: case.times,

@@ -77,7 +77,8 @@ impl Report {
     }
 
     fn impossible_costs(&self) -> Option<String> {
-        let impossible = self.workloads.iter().filter(|it| it.sandbox.is_some_and(f64::is_nan));
+        let impossible =
+            self.workloads.iter().filter(|workload| workload.sandbox.is_some_and(f64::is_nan));
         let names: Vec<&str> = impossible.map(|workload| workload.name.as_str()).collect();
         (!names.is_empty()).then(|| {
             format!(

@@ -119,8 +119,8 @@ impl Filling {
 /// Returns the number of the archives for some files. Returns `None` if a file is too long for one.
 pub fn count(items: &[Item]) -> Option<usize> {
     let mut filling = Filling::default();
-    let count =
-        usize::from(!items.is_empty()) + items.iter().filter(|it| filling.begins_next(it)).count();
+    let count = usize::from(!items.is_empty())
+        + items.iter().filter(|item| filling.begins_next(item)).count();
     items.iter().all(|item| item.len <= FILE_BYTES).then_some(count)
 }
 

@@ -213,6 +213,6 @@ impl Given {
     /// True if an option has a value, and is not turned off.
     #[must_use]
     pub fn is_on(&self, name: &str) -> bool {
-        self.0.get(name).and_then(|all| all.last()).is_some_and(|it| it.is_on)
+        self.0.get(name).and_then(|all| all.last()).is_some_and(|change| change.is_on)
     }
 }

@@ -45,7 +45,10 @@ impl Delays {
 
     /// Returns the reason why invited browsers do not work on the job.
     pub fn of_browsers(&self) -> Option<&StandbyNotice> {
-        self.peers.iter().find(|(peer, _)| Worker::from(**peer) == Worker::Tabs).map(|(_, it)| it)
+        self.peers
+            .iter()
+            .find(|(peer, _)| Worker::from(**peer) == Worker::Tabs)
+            .map(|(_, notice)| notice)
     }
 
     /// Returns the number of nodes that work slowly, because other programs use their machines.

@@ -73,7 +73,9 @@ impl Divider {
         output: Option<SealedOutput>,
     ) -> Vec<Result<SealedOutput, Lost>> {
         let is_failed = output.as_ref().is_some_and(|output| output.failed);
-        let Some(Ok(mut outputs)) = output.map(|it| segment.outputs.standing_for(chunk, it)) else {
+        let Some(Ok(mut outputs)) =
+            output.map(|output| segment.outputs.standing_for(chunk, output))
+        else {
             return vec![Err(Lost)];
         };
         let mut result = Ok(());
@@ -81,7 +83,7 @@ impl Divider {
             && is_failed
         {
             let mut is_whole = true;
-            if let Some(output) = outputs.pop_if(|it| it.failed) {
+            if let Some(output) = outputs.pop_if(|output| output.failed) {
                 let labels = ChunkLabels::new(segment.clone());
                 let mut division =
                     Division { shared, segment, chunk, labels, parts: None, is_whole };
@@ -95,7 +97,7 @@ impl Divider {
                 }
             }
             let mut divided = shared.divided();
-            divided.workers.extend(outputs.last().filter(|_| is_whole).map(|it| it.worker));
+            divided.workers.extend(outputs.last().filter(|_| is_whole).map(|output| output.worker));
             divided.trouble = result.clone().err().flatten().or(divided.trouble.take());
         } else if outputs[0].failed {
             let Ok(saved) = segment.outputs.saved_of(chunk) else { return vec![Err(Lost)] };
@@ -113,7 +115,9 @@ impl Divider {
         let outputs = segments.flat_map(move |segment| {
             let divider = self.clone();
             let chunks = 0..segment.manifest.chunks;
-            chunks.flat_map(move |it| divider.outputs(&segment, it, segment.outputs.wait(it)))
+            chunks.flat_map(move |chunk| {
+                divider.outputs(&segment, chunk, segment.outputs.wait(chunk))
+            })
         });
         outputs.map(|output| output?.printed().map_err(|_| Lost))
     }
@@ -201,7 +205,7 @@ impl Division<'_> {
         let start = |(first, pieces): (u32, Vec<Piece>)| {
             let work = self
                 .submission(first, &pieces, is_last_try)
-                .map_err(|it| shared.not_stored(&it))?;
+                .map_err(|error| shared.not_stored(&error))?;
             Ok((shared.step.submit(work)?.ok_or(None)?, first, pieces))
         };
         let started: Vec<_> = jobs.map(start).collect::<Result<_, Option<Error>>>()?;
@@ -239,7 +243,8 @@ impl Division<'_> {
             let position = Some(bytes).filter(|bytes| !bytes.is_empty()).and_then(within);
             let range = bytes.is_empty().then(|| String::from_utf8_lossy(input).into_owned());
             failed.input = position.as_ref().map(TextPosition::text).or(range);
-            failed.print = position.map(|it| it.hint(failed.number)).unwrap_or_default();
+            failed.print =
+                position.map(|position| position.hint(failed.number)).unwrap_or_default();
         }
         let chunk = failed.number;
         let input = &failed.input;
@@ -269,7 +274,11 @@ impl Division<'_> {
         let is_unbounded = outputs.runs().is_unbounded();
         let grows = outputs.runs().grows();
         draft.set_demands(Demands { wrong_below, serves, is_fresh: false, is_unbounded, grows });
-        inputs.cutting().filter(|_| !is_retried).into_iter().for_each(|it| draft.set_cutting(it));
+        inputs
+            .cutting()
+            .filter(|_| !is_retried)
+            .into_iter()
+            .for_each(|cutting| draft.set_cutting(cutting));
         for data in &manifest.data {
             let (path, _) = inputs.place(&data.blob.id).ok_or(io::ErrorKind::NotFound)?;
             let number = draft.file(&path, Arc::new(std::fs::File::open(&path)?))?;

@@ -114,7 +114,10 @@ impl Failures {
                 continue;
             }
             self.failed.add(segment.number(index));
-            self.errors.iter_mut().filter(|it| it.text == text).for_each(|it| it.more += 1);
+            self.errors
+                .iter_mut()
+                .filter(|error| error.text == text)
+                .for_each(|error| error.more += 1);
         }
     }
 

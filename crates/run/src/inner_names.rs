@@ -53,8 +53,9 @@ pub fn check(run: &RunOptions, files: &[OsString], reporter: &Reporter) -> Resul
         }
     }
     let mut destinations = run.out_files.iter().filter_map(|file| file.destination.as_ref());
-    let is_beside =
-        |path: &Arg| ["{}", "{.}", "{//}"].iter().any(|it| path.as_str().starts_with(it));
+    let is_beside = |path: &Arg| {
+        ["{}", "{.}", "{//}"].iter().any(|placeholder| path.as_str().starts_with(placeholder))
+    };
     let is_shortened = |file: &&OsString| {
         Path::new(&name_for_program(file)) != Path::new(&*file.to_string_lossy())
     };
@@ -66,7 +67,9 @@ pub fn check(run: &RunOptions, files: &[OsString], reporter: &Reporter) -> Resul
     }
     let is_other =
         |file: &&OsString| is_shortened(file) || run.is_native && Path::new(file).has_root();
-    let has_folder = |arg: &String| ["{}", "{.}", "{//}", "{1}"].iter().any(|it| arg.contains(it));
+    let has_folder = |arg: &String| {
+        ["{}", "{.}", "{//}", "{1}"].iter().any(|placeholder| arg.contains(placeholder))
+    };
     if let Some(file) = files.iter().find(is_other)
         && run.args.iter().any(has_folder)
     {

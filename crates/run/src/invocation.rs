@@ -201,7 +201,7 @@ impl Invocation {
             options
                 .out_files
                 .iter_mut()
-                .for_each(|it| _ = it.destination.take_if(|to| *to == it.path));
+                .for_each(|file| _ = file.destination.take_if(|to| *to == file.path));
         }
         let mut invocation = Invocation {
             in_paths: InPaths::of(&more.inputs, &method, &files)?,
@@ -340,10 +340,11 @@ fn interpreter_of_wheel() -> Option<PathBuf> {
     let prefix = command.parent()?.parent()?;
     let versions =
         ["lib", "lib64"].into_iter().flat_map(|lib| prefix.join(lib).read_dir()).flatten();
-    let packages = |version: PathBuf| ["site-packages", "dist-packages"].map(|it| version.join(it));
+    let packages =
+        |version: PathBuf| ["site-packages", "dist-packages"].map(|name| version.join(name));
     let folders = versions.flatten().flat_map(|version| packages(version.path()));
     let files = folders
         .chain([prefix.to_owned()])
-        .map(|it| it.join("essaim/interpreter").join(INTERPRETER));
+        .map(|folder| folder.join("essaim/interpreter").join(INTERPRETER));
     files.into_iter().find(|file| file.is_file())
 }

@@ -50,7 +50,7 @@ pub(super) fn check(run: &RunOptions) -> Result<(), Error> {
     } else if run.native.tags.len() > bounds::TAGS {
         (format!("a job can need at most {} tags", bounds::TAGS), "leave some out")
     } else if let Some(path) =
-        paths.find(|path| path.starts_with('/') || path.split('/').any(|it| it == ".."))
+        paths.find(|path| path.starts_with('/') || path.split('/').any(|part| part == ".."))
     {
         let message = format!("a native program cannot write `{}`", printable_line(path));
         (message, "give the program and --out-file a path in its working folder, such as out.png")

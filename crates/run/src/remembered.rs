@@ -136,7 +136,9 @@ impl Remembered {
     /// current folder.
     pub fn base(&self) -> PathBuf {
         let folder = self.folder.as_ref().map(PathBuf::from);
-        folder.filter(|it| std::env::current_dir().ok().as_ref() != Some(it)).unwrap_or_default()
+        folder
+            .filter(|folder| std::env::current_dir().ok().as_ref() != Some(folder))
+            .unwrap_or_default()
     }
 
     /// Returns the files that the job's command has read, beside those that the job itself lists.

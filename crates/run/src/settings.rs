@@ -62,7 +62,9 @@ impl Settings {
             return Ok(Settings::default());
         };
         let mut table = match whole::read(&path, SHORT_BYTES) {
-            Ok(saved) => parse(saved).map_err(|it| it.in_context(path.display()).wrong_use())?,
+            Ok(saved) => {
+                parse(saved).map_err(|error| error.in_context(path.display()).wrong_use())?
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound && named.is_none() => {
                 Table::new()
             }
@@ -130,8 +132,9 @@ impl Settings {
             has_table: input.values.iter().flatten().any(|word| word == "::::"),
             has_list: input.files_from.is_some(),
         };
-        let rival =
-            |row: &Row, of: &Given| TABLE.iter().find(|it| of.is_on(it.name) && row.excludes(it));
+        let rival = |row: &Row, of: &Given| {
+            TABLE.iter().find(|other| of.is_on(other.name) && row.excludes(other))
+        };
         let mut set = Given::default();
         let path = self.path.as_deref();
         for row in TABLE.iter().filter(|row| !given.0.contains_key(row.name) && (row.fits)(&case)) {
@@ -285,7 +288,7 @@ fn expand_home(table: &mut Table, home: &str) {
             Value::String(text) => {
                 let at = text.find(['=', '+']).filter(|_| expanded(text).is_none());
                 let (name, path) = text.split_at(at.map_or(0, |at| at + 1));
-                *text = expanded(path).map_or_else(|| text.clone(), |it| format!("{name}{it}"));
+                *text = expanded(path).map_or_else(|| text.clone(), |path| format!("{name}{path}"));
             }
             _ => {}
         }
@@ -321,7 +324,10 @@ fn parse_value(row: &Row, value: &Value, file: Option<&Path>) -> Result<Vec<Chan
     let no_value = || Error::new("write a text, a number, true or false", "");
     let words = words(value.clone()).ok_or_else(|| wrong("…", no_value()))?;
     let skipped = if row.kind == OptionKind::Texts { 0 } else { words.len().saturating_sub(1) };
-    words[skipped..].iter().map(|word| (row.parse)(word).map_err(|it| wrong(word, it))).collect()
+    words[skipped..]
+        .iter()
+        .map(|word| (row.parse)(word).map_err(|error| wrong(word, error)))
+        .collect()
 }
 
 /// Converts a value from the settings file into command-line arguments.
@@ -348,7 +354,7 @@ fn value_words(lists: &[Vec<String>]) -> Result<Vec<OsString>, Error> {
         return Err(Error::new(format!("`{value}` cannot be a value"), hint).wrong_use());
     }
     let words =
-        lists.iter().flat_map(|it| [":::"].into_iter().chain(it.iter().map(String::as_str)));
+        lists.iter().flat_map(|list| [":::"].into_iter().chain(list.iter().map(String::as_str)));
     Ok(words.map(Into::into).collect())
 }
 

@@ -165,7 +165,7 @@ pub fn write(
     let fold = folds.then(|| fold(job, &inputs)).transpose()?;
     let fold = fold.map(|fold| Folding { fold, combiner: None });
     let has_content =
-        |file: &&PathBuf| file.metadata().is_ok_and(|it| it.is_file() && it.len() > 0);
+        |file: &&PathBuf| file.metadata().is_ok_and(|about| about.is_file() && about.len() > 0);
     let is_part = sealed == chunks && !outputs.failed().is_empty() && !output.is_printed();
     if let Some(file) = output.file.as_ref().filter(|_| is_part).filter(has_content) {
         let reason = format!("{} is not replaced by a part of the output", file.display());

@@ -26,10 +26,10 @@ const TRUST: [(&str, &str); 3] = [
 
 macro_rules! rows {
     ($($(#[doc = $help:literal])* $name:literal: $kind:ident $($value:literal)?
-        $([$($field:ident: $it:expr),*])?, $parse:expr => $set:expr;)*) => {
+        $([$($field:ident: $content:expr),*])?, $parse:expr => $set:expr;)*) => {
         &[$(Row {
             $(value: $value,)?
-            $($($field: $it,)*)?
+            $($($field: $content,)*)?
             name: $name,
             kind: OptionKind::$kind,
             help: &[$($help),*],
@@ -65,13 +65,15 @@ pub static TABLE: &[Row] = rows! {
     /// The job uses this machine, the hosts of -S, and the machines that have joined with --gpus. A chunk finds its
     /// devices in CUDA_VISIBLE_DEVICES or ROCR_VISIBLE_DEVICES, and can open no others. Chunks that share a device must
     /// keep to their part of its memory themselves.
-    "gpus": Text "N" [after: "cores", fits: |job| job.is_native], gpus => |run, it| run.more.gpus = it;
+    "gpus": Text "N" [after: "cores", fits: |job| job.is_native],
+        gpus => |run, gpus| run.more.gpus = gpus;
     /// Send a folder with software, or a command of the system with its libraries (can be repeated)
     ///
     /// Chunks then find the command, or those in the folder's `bin`, on machines that lack them. Each file travels once.
     /// If your shell finds the job's command in a venv, or in an environment of conda or pixi, essaim sends that
     /// without this option.
-    "with": Texts "PREFIX|COMMAND" [fits: |job| job.is_native], path => |run, it| run.more.with.push(it);
+    "with": Texts "PREFIX|COMMAND" [fits: |job| job.is_native],
+        path => |run, path| run.more.with.push(path);
     /// Send no environment unless --with names it, and use what each machine has installed
     "no-software": Switch [fits: |job| job.is_native], switch => |run, on| run.more.installed.extend(on.then(|| "/".into()));
     /// Use only machines that have joined with `--tag TAG` (can be repeated)
@@ -97,7 +99,7 @@ pub static TABLE: &[Row] = rows! {
     /// regular expression. Quotation marks mean nothing, except with --csv. Empty rows are left
     /// out. To read a table from standard input, write `:::: -`.
     "colsep": Text "REGEX" [after: "null", short: "C", fits: |job| job.has_values],
-        column_separator => |run, it| run.input.column_separator = Some(it);
+        column_separator => |run, separator| run.input.column_separator = Some(separator);
     /// Read each list after `::::` as a table that a spreadsheet has saved (CSV or TSV)
     ///
     /// Each row is one run, and {1} is its first cell. A cell between quotation marks can contain
@@ -111,18 +113,18 @@ pub static TABLE: &[Row] = rows! {
     /// its name, too. With a text as INPUT, each chunk begins with the first N lines or rows of its
     /// file; `:` is 1, or the whole heading of VCF, GFF and SAM. With 0, there is no heading.
     "header": Text ":|N" [excludes: &["per-file"], fits: |job| job.is_text || job.has_table],
-        header => |run, it| run.input.header = Some(it);
+        header => |run, header| run.input.header = Some(header);
     /// Read lists in the encoding NAME, such as windows-1252 [default: UTF-8, or UTF-16]
     ///
     /// This applies to `::::` and --files-from. The program gets the bytes of INPUT unchanged.
     "encoding": Text "NAME" [fits: |job| job.has_values || job.has_list],
-        encoding => |run, it| run.input.encoding = Some(it);
+        encoding => |run, encoding| run.input.encoding = Some(encoding);
     /// Remove spaces from the left (`l`), the right (`r`), both sides (`lr`) or no side (`n`) of
     /// each value
     ///
     /// With --colsep, the default is `lr`. With --csv, only quotation marks keep spaces.
     "trim": Text "SIDES" [fits: |job| job.has_values || job.has_list],
-        trim => |run, it| run.input.trim = Some(it);
+        trim => |run, sides| run.input.trim = Some(sides);
     /// Leave out the empty lines of a list
     "no-run-if-empty": Switch [short: "r", fits: |job| job.has_values],
         switch => |run, on| run.input.skips_empty = on;
@@ -131,7 +133,7 @@ pub static TABLE: &[Row] = rows! {
     /// In the program's arguments, {1} is the first of the N values, {2} the second one, and so on.
     /// The last run can have fewer values. With --per-file, each run gets N files.
     "max-args": Number "N" [short: "Nn", aliases: &["max-replace-args"], fits: |job| job.has_values],
-        positive => |run, it| run.input.values_per_chunk = Some(it);
+        positive => |run, count| run.input.values_per_chunk = Some(count);
     /// Split the input into chunks of about SIZE bytes, such as 64KiB [default: chosen
     /// automatically]
     ///
@@ -140,34 +142,34 @@ pub static TABLE: &[Row] = rows! {
     /// chunk.
     "block": Size "SIZE" [heading: "Chunks of the input", aliases: &["block-size", "chunk-size"],
         excludes: &["per-file", "lines"], fits: |job| job.is_text || job.is_range],
-        block => |run, it| run.input.block = Some(it);
+        block => |run, size| run.input.block = Some(size);
     /// Split the input into chunks of N lines each
     ///
     /// With --records, --delimiter or --recstart, N is the number of records per chunk, and with
     /// CSV the number of rows. A chunk of FASTA or FASTQ goes on to the end of its last record.
     "lines": Number "N" [excludes: &["per-file"], fits: |job| job.is_text],
-        positive => |run, it| run.input.lines = Some(it);
+        positive => |run, count| run.input.lines = Some(count);
     /// Split the input between records of BYTES bytes each, instead of between lines
     ///
     /// A chunk can contain many records.
     "records": Size "BYTES" [excludes: &["per-file", "delimiter", "format"],
-        fits: |job| job.is_text], record => |run, it| run.input.record_bytes = Some(it);
+        fits: |job| job.is_text], record => |run, bytes| run.input.record_bytes = Some(bytes);
     /// Split the input only after TEXT, such as ';', instead of at line ends
     ///
     /// A chunk can contain TEXT many times. In TEXT, you can write special characters as \n, \r,
     /// \t, \0 and \\, and any byte as a hexadecimal number, such as \x1e.
     "delimiter": Text "TEXT" [excludes: &["per-file", "format"], fits: |job| job.is_text],
-        delimiter => |run, it| run.input.delimiter = Some(it.0);
+        delimiter => |run, text| run.input.delimiter = Some(text.0);
     /// Split the input only before a line that begins with TEXT, such as '>'
     ///
     /// TEXT is written as for --delimiter.
     "recstart": Text "TEXT" [excludes: &CUTTING, fits: |job| job.is_text],
-        delimiter => |run, it| run.input.record_start = Some(it.0);
+        delimiter => |run, text| run.input.record_start = Some(text.0);
     /// Expect TEXT before the text of --recstart, instead of a line end
     ///
     /// With '', a record can begin anywhere. Without --recstart, this is the same as --delimiter.
     "recend": Text "TEXT" [excludes: &CUTTING, fits: |job| job.is_text],
-        record_end => |run, it| run.input.record_end = Some(it.0);
+        record_end => |run, text| run.input.record_end = Some(text.0);
     /// Split the input as csv, tsv, jsonl, fasta, fastq or lines, or recognise nothing (`raw`)
     /// [default: auto]
     ///
@@ -175,7 +177,7 @@ pub static TABLE: &[Row] = rows! {
     /// and xz, and never splits a file that is no text, such as Parquet, xlsx or a picture. With
     /// `raw`, the bytes of any file are split at line feeds.
     "format": Text "FORMAT" [excludes: &["per-file"], fits: |job| job.is_text],
-        format => |run, it| run.input.format = it;
+        format => |run, format| run.input.format = format;
     /// Give each chunk the file or folder PATH, which can contain placeholders (can be repeated)
     ///
     /// The program finds it under the same path, as in `--in {}_R1.fq --in {}_R2.fq`. A machine gets
@@ -183,13 +185,13 @@ pub static TABLE: &[Row] = rows! {
     /// bit, links within them, and the order of their files' times. GNU parallel's --transferfile and
     /// --basefile are other names for this option.
     "in": Texts "PATH" [after: "data", aliases: &["transferfile", "tf", "basefile", "bf"]],
-        path => |run, it| run.more.add_input(it);
+        path => |run, path| run.more.add_input(path);
     /// Give each chunk the files that its values name; the same as `--in {}`
     "transfer": Switch, switch => |run, on| if on { run.more.add_input("{}".to_owned()) };
     /// Tell the program that its own name is NAME, instead of the name of its file
     ///
     /// Some programs behave differently under another name. Lists and messages show the name, too.
-    "arg0": Text "NAME", program_name => |run, it| run.arg0 = Some(it);
+    "arg0": Text "NAME", program_name => |run, name| run.arg0 = Some(name);
     /// Set an environment variable for the program (can be repeated)
     ///
     /// VALUE can contain placeholders, as in `--env SEED={}`. Without VALUE, the variable has the value
@@ -199,7 +201,7 @@ pub static TABLE: &[Row] = rows! {
     ///
     /// With this option, the program can be a library (a WASI reactor). The function must have no
     /// parameters. If it returns an integer, this is the exit status.
-    "invoke": Text "NAME" [fits: |job| !job.is_native], text => |run, it| run.invoke = Some(it);
+    "invoke": Text "NAME" [fits: |job| !job.is_native], text => |run, name| run.invoke = Some(name);
     /// Make floating-point results identical on all types of processors, at the cost of speed
     ///
     /// Without this option, the bits of NaN values can differ. With this option, floating-point
@@ -211,29 +213,29 @@ pub static TABLE: &[Row] = rows! {
     /// Time in which the program waits for a free core does not count. For a limit on the real time
     /// of the whole job, use --wall.
     "timeout": Text "TIME" [heading: "Limits", default: "60s"],
-        chunk_time => |run, it| run.limits.millis = it.as_millis() as u64;
+        chunk_time => |run, time| run.limits.millis = time.as_millis() as u64;
     /// Limit the program's memory to SIZE for each chunk of the input
     ///
     /// With a high limit, a machine may run the program on fewer cores at once. SIZE can contain
     /// placeholders, as in `--memory {2}GiB`. For native programs, and in a private swarm unless results
     /// are checked, the default is only a first guess: a chunk gets more if a machine has it.
     "memory": Size "SIZE" [default: "512MiB", aliases: &["max-memory"]],
-        memory => |run, it| {
-            (run.more.limits_memory, run.more.memory) = (true, it.clone().err());
-            run.limits.memory_bytes = it.unwrap_or(run.limits.memory_bytes);
+        memory => |run, size| {
+            (run.more.limits_memory, run.more.memory) = (true, size.clone().err());
+            run.limits.memory_bytes = size.unwrap_or(run.limits.memory_bytes);
         };
     /// Stop the program with an error if it prints more than SIZE for one chunk of the input
     ///
     /// The files that --out-file and --collect save count, too. In a private swarm, only the disks
     /// set a limit by default, unless results are checked or combined into one.
     "max-output": Size "SIZE" [default: "64MiB", aliases: &["output"]],
-        chunk_output => |run, it| (run.limits.output_bytes, run.more.limits_output) = (it, true);
+        chunk_output => |run, bytes| (run.limits.output_bytes, run.more.limits_output) = (bytes, true);
     /// Limit the program to N WebAssembly instructions for each chunk of the input
     ///
     /// Unlike --timeout, this limit has the same effect on every machine. The program runs more
     /// slowly, because its instructions are counted. By default, there is no such limit.
     "fuel": Number "N" [fits: |job| !job.is_native],
-        positive => |run, it| run.limits.fuel = Some(it.get());
+        positive => |run, fuel| run.limits.fuel = Some(fuel.get());
     /// Stop the job on all machines after TIME, such as 2h [default: no limit]
     ///
     /// The time starts with the command, and is real time. When it is over, essaim exits with
@@ -241,23 +243,23 @@ pub static TABLE: &[Row] = rows! {
     ///
     /// To continue the job, run the same command again. Finished chunks are then not run again,
     /// except with --no-cache, or if standard input was endless.
-    "wall": Text "TIME" [conflicts: &["detach"]], wall_time => |run, it| run.wall = Some(it);
+    "wall": Text "TIME" [conflicts: &["detach"]], wall_time => |run, time| run.wall = Some(time);
     /// Retry a failed chunk of the input up to N times, each time on another machine
     "retries": Number "N" [heading: "Failures and wrong results", default: "1"],
-        |word| number(word, 0..=100) => |run, it| run.retries = it.into();
+        |word| number(word, 0..=100) => |run, count| run.retries = count.into();
     /// Treat these exit statuses of the program as success, such as 0,1 for `grep`
     ///
     /// `grep` ends with status 1 if it finds nothing, and `diff` if there are differences. By
     /// default, each status except 0 means that the chunk of the input has failed. 0 always means
     /// success.
-    "ok": Text "STATUSES" [default: "0"], statuses => |run, it| run.ok = it;
+    "ok": Text "STATUSES" [default: "0"], statuses => |run, statuses| run.ok = statuses;
     /// Stop the job after N failures (`now,fail=N`), or continue despite failures (`never`)
     ///
     /// A failure is a chunk of the input that has failed in spite of all retries. With
     /// `soon,fail=N`, the job also stops after N failures, but essaim prints the outputs that have
     /// already arrived. With `never`, essaim prints the outputs of all other chunks, lists the
     /// failed chunks at the end, and exits with status 1.
-    "halt": Text "WHEN" [default: "now,fail=1"], halt => |run, it| run.halt = it;
+    "halt": Text "WHEN" [default: "now,fail=1"], halt => |run, halt| run.halt = halt;
     /// Recompute results of other machines as a check: some (`audit`), all (`quorum`), none (`own`)
     ///
     /// To check a result, essaim runs the same work again on a second machine. The outputs of a
@@ -266,7 +268,7 @@ pub static TABLE: &[Row] = rows! {
     /// Results from your own machines are not checked. These are this machine, and the machines
     /// that you have named with `essaim peers --mine`. In a private swarm, the default is `own`.
     "trust": Text "RULE" [default: "audit", choices: &TRUST, fits: |job| !job.is_native],
-        trust => |run, it| run.trust = it;
+        trust => |run, rule| run.trust = rule;
     /// Go on until this machine has shown that less than SHARE of strangers' results is wrong
     ///
     /// SHARE is written as 1% or 0.01. This machine runs a random sample of the results again: about
@@ -277,36 +279,39 @@ pub static TABLE: &[Row] = rows! {
     /// chunks. A job with it needs a core of this machine, and takes no results of earlier jobs.
     /// 100% asks for nothing.
     "wrong-below": Text "SHARE" [fits: |job| !job.is_native],
-        share => |run, it| run.more.wrong_below = Some(it);
+        share => |run, share| run.more.wrong_below = Some(share);
     /// Process each chunk of the input on N machines, and accept the output only if all N agree
     ///
     /// If N is greater than 1, --trust has no effect.
     "copies": Number "N" [default: "1", fits: |job| !job.is_native],
-        |word| number(word, 1..=8) => |run, it| run.copies = it;
+        |word| number(word, 1..=8) => |run, count| run.copies = count;
     /// Save the file that the program writes to PATH as FILE on this machine
     ///
     /// With placeholders in FILE, each chunk of the input gets a file of its own, as in `--out-file
     /// 'small/{/}=/out.png'`. PATH can contain placeholders, too. With --results, leave out
     /// `FILE=`. If the program does not write the file, the chunk fails. The option can be
     /// repeated.
-    "out-file": Texts "[FILE=]PATH" [after: "joblog"], out_file => |run, it| run.out_files.push(it);
+    "out-file": Texts "[FILE=]PATH" [after: "joblog"],
+        out_file => |run, file| run.out_files.push(file);
     /// Save all files that the program writes to the folder PATH in the folder DIR on this machine
     ///
     /// DIR and PATH are as for --out-file. There may be no files.
-    "collect": Texts "[DIR=]PATH", out_folder => |run, it| run.out_files.push(it);
+    "collect": Texts "[DIR=]PATH", out_folder => |run, folder| run.out_files.push(folder);
     /// Save the file or folder that the program writes to PATH under the same path on this machine
     ///
     /// PATH can contain placeholders, as in `--return {.}.mp4`. Folders keep what they do with --in.
     /// `--return .` saves all that the chunks write, as if they ran here. The option can be repeated.
-    "return": Texts "PATH", returned => |run, it| { run.out_files.push(it); run.more.has_trees = true };
+    "return": Texts "PATH",
+        returned => |run, file| { run.out_files.push(file); run.more.has_trees = true };
     /// Do the same as `--return PATH`, and save the last 256 KiB of the file also if the chunk fails
-    "log": Texts "PATH" [fits: |job| job.is_native], returned => |run, it| {
+    "log": Texts "PATH" [fits: |job| job.is_native], returned => |run, file| {
         run.more.logs.push(run.released.out_files.len());
-        run.out_files.push(it);
+        run.out_files.push(file);
         run.more.has_trees = true;
     };
     /// Do the same as `--transfer --return PATH`
-    "trc": Texts "PATH", returned => |run, it| { run.out_files.push(it); run.more.add_input("{}".to_owned()) };
+    "trc": Texts "PATH",
+        returned => |run, file| { run.out_files.push(file); run.more.add_input("{}".to_owned()) };
     /// Do nothing: the files of a chunk are always removed after it
     "cleanup": Switch, switch => |_, _| ();
     /// Print all outputs one after another, even if the program can combine them into one result
@@ -320,7 +325,7 @@ pub static TABLE: &[Row] = rows! {
     /// Delete the job on other machines if this machine stays disconnected for TIME
     ///
     /// The longest possible time is 30 days.
-    "keep": Text "TIME" [default: "7d"], keep => |run, it| run.keep = it;
+    "keep": Text "TIME" [default: "7d"], keep => |run, time| run.keep = time;
     /// Run everything again, instead of reusing results of earlier jobs
     ///
     /// By default, essaim reuses the result for a chunk of the input if an earlier job had the same

@@ -163,7 +163,7 @@ impl Listing {
         let wrong =
             |what: &str, hint: &str| Err(Error::new(format!("{} {what}", path.display()), hint));
         let target = fs::read_link(path).ok().filter(|_| !above.is_empty());
-        let kept = target.as_ref().and_then(|it| it.to_str()).map(with_slashes);
+        let kept = target.as_ref().and_then(|target| target.to_str()).map(with_slashes);
         if let Some(kept) = kept.filter(|to| below.is_some_and(|below| is_inner(below, to))) {
             return self.insert(inner, path, None, Kind::Link(text(&kept)?));
         }
@@ -183,8 +183,9 @@ impl Listing {
         } else if above.contains(&id) {
             return wrong("leads back to a folder that contains it", "remove this link");
         }
-        let names = fs::read_dir(path)
-            .and_then(|all| all.map(|it| Ok(it?.file_name())).collect::<io::Result<Vec<_>>>());
+        let names = fs::read_dir(path).and_then(|all| {
+            all.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()
+        });
         let names = names.map_err(|error| unreadable(path.as_os_str(), &error))?;
         if names.is_empty() && !inner.is_empty() {
             return self.insert(inner, path, None, Kind::Folder);
@@ -223,8 +224,8 @@ impl Listing {
 
     /// Adds an empty folder at a path of the program, unless that has entries, or is below one.
     pub fn add_folder(&mut self, folder: &str) {
-        self.entries.retain(|name, it| {
-            !matches!(it.kind, Kind::Folder) || !Path::new(folder).starts_with(name)
+        self.entries.retain(|name, entry| {
+            !matches!(entry.kind, Kind::Folder) || !Path::new(folder).starts_with(name)
         });
         if !self
             .names()
@@ -248,7 +249,10 @@ impl Listing {
 
     /// Returns the total length of the files, in bytes.
     pub fn bytes(&self) -> u64 {
-        self.entries.values().map(|it| if let Kind::File(len, _) = it.kind { len } else { 0 }).sum()
+        self.entries
+            .values()
+            .map(|entry| if let Kind::File(len, _) = entry.kind { len } else { 0 })
+            .sum()
     }
 
     /// Returns the beginnings of the typed paths that the program does not get, each with the one that it gets.
@@ -258,7 +262,8 @@ impl Listing {
 
     /// Returns the distinct times of the entries, the latest first.
     pub fn times(&self) -> Vec<SystemTime> {
-        let times: BTreeSet<SystemTime> = self.entries.values().map(|it| it.modified).collect();
+        let times: BTreeSet<SystemTime> =
+            self.entries.values().map(|entry| entry.modified).collect();
         times.into_iter().rev().collect()
     }
 
@@ -279,8 +284,8 @@ impl Listing {
                 "a path has at most 64 parts, has no backslash, and leads through no other file";
             Error::new(format!("no file of a chunk can have the path {name:?}"), hint).wrong_use()
         })?;
-        let lengths = self.entries.values().filter_map(|it| match it.kind {
-            Kind::File(len, _) => Some((len, it.id?)),
+        let lengths = self.entries.values().filter_map(|entry| match entry.kind {
+            Kind::File(len, _) => Some((len, entry.id?)),
             _ => None,
         });
         let mut lengths: Vec<_> = lengths.filter(|(len, _)| *len > SMALL_BYTES).collect();

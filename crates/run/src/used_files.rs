@@ -74,7 +74,11 @@ impl UsedFiles {
             match identify(&path) {
                 Ok((id, about)) if about.is_dir() && folders.insert(id) => {
                     left.extend(
-                        fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path()),
+                        fs::read_dir(path)
+                            .into_iter()
+                            .flatten()
+                            .flatten()
+                            .map(|entry| entry.path()),
                     );
                 }
                 Ok(file) => self.add_existing(file, purpose),
@@ -158,7 +162,8 @@ impl UsedFiles {
             let name = path.file_name().unwrap_or_default().as_encoded_bytes();
             name.first().is_some_and(u8::is_ascii_digit)
         };
-        let entries = fs::read_dir(&folder).into_iter().flatten().flatten().map(|it| it.path());
+        let entries =
+            fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.path());
         let is_used = |(id, _)| self.existing.contains_key(&id);
         self.named.keys().any(|path| path.parent() == Some(&compared) && is_numbered(path))
             || entries.filter(is_numbered).any(|path| identify(&path).is_ok_and(is_used))

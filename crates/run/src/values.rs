@@ -70,8 +70,10 @@ pub fn memory(text: &str) -> Result<Result<u64, String>, Error> {
 
 /// Parses a number of GPUs, and returns it in hundredths.
 pub fn gpus(text: &str) -> Result<u16, Error> {
-    let is_valid = |it: &f64| {
-        *it == 0.0 || (0.01..1.0).contains(it) || (1.0..=64.0).contains(it) && it.fract() == 0.0
+    let is_valid = |count: &f64| {
+        *count == 0.0
+            || (0.01..1.0).contains(count)
+            || (1.0..=64.0).contains(count) && count.fract() == 0.0
     };
     let gpus =
         text.parse().ok().filter(is_valid).ok_or_else(|| {
@@ -176,7 +178,9 @@ pub fn block(text: &str) -> Result<NonZeroU64, Error> {
 /// Parses the value of `--out-file`, which is `PATH` or `FILE=PATH`.
 pub fn out_file(text: &str) -> Result<OutFile, Error> {
     let (destination, path) = destination(text)?;
-    if path.ends_with('/') || destination.is_some_and(|it| with_slashes(it).ends_with('/')) {
+    if path.ends_with('/')
+        || destination.is_some_and(|destination| with_slashes(destination).ends_with('/'))
+    {
         let hint = "--collect keeps all files in a folder";
         return Err(Error::new("a name of a file does not end with a slash", hint));
     }
@@ -255,7 +259,7 @@ pub(super) fn number(text: &str, bounds: RangeInclusive<u8>) -> Result<u8, Error
     let unknown =
         |_| wrong(format!("write a whole number from {} to {}", bounds.start(), bounds.end()));
     let number: i64 = text.parse().map_err(unknown)?;
-    let fitting = number.try_into().ok().filter(|it| bounds.contains(it));
+    let fitting = number.try_into().ok().filter(|number| bounds.contains(number));
     fitting.ok_or_else(|| wrong(format!("{number} is not in {bounds:?}")))
 }
 

@@ -121,7 +121,8 @@ pub fn check_stored(
     };
     // The chunks of a job from another machine are not known here.
     let own = saved.filter(|saved| !saved.row().remote);
-    let Some((saved, (inputs, outputs))) = own.and_then(|it| Some((it, it.open().ok()?))) else {
+    let Some((saved, (inputs, outputs))) = own.and_then(|saved| Some((saved, saved.open().ok()?)))
+    else {
         return writes.check(sources, std::iter::empty());
     };
     let manifest = Arc::new(saved.row().manifest.body.clone());
@@ -215,7 +216,10 @@ impl Writes<'_> {
         paths.check_nesting()?;
         check_destination(self.output, self.continues_log)?;
         // The others are created when the first file arrives.
-        let existing = paths.folders.iter().filter_map(|it| it.ancestors().find(|it| it.exists()));
+        let existing = paths
+            .folders
+            .iter()
+            .filter_map(|folder| folder.ancestors().find(|ancestor| ancestor.exists()));
         existing.collect::<BTreeSet<_>>().into_iter().try_for_each(check_folder)?;
         Ok(used)
     }

@@ -65,8 +65,8 @@ impl Service {
         network: Option<Vec<String>>,
     ) -> Result<Service, Error> {
         labels::learn_from(&node);
-        let host = Host::start(node, swarm, network, |host, line, it| {
-            Box::pin(session::serve(host, line, it))
+        let host = Host::start(node, swarm, network, |host, line, connection| {
+            Box::pin(session::serve(host, line, connection))
         })?;
         Ok(Service { about: Arc::new(host.about.clone()), host: Some(host), cores: 0 })
     }

@@ -145,8 +145,11 @@ async fn push(
             Err(refusal) => {
                 let peers = host.node.net().find_spare().await;
                 let most = peers.iter().map(|peer| peer.advert.cores).fold(cores, u16::max);
-                let native =
-                    work.description.native.as_mut().filter(|it| (1..it.cores).contains(&most));
+                let native = work
+                    .description
+                    .native
+                    .as_mut()
+                    .filter(|native| (1..native.cores).contains(&most));
                 native.ok_or(refusal)?.cores = most;
                 let _ = news.send(StepNews::Shrunk(most)).await;
             }

@@ -56,12 +56,12 @@ impl Arriving {
 
     /// Forgets the places that overlap a range of the file with stored outputs.
     pub(super) fn avoid(&mut self, stored: Range<u64>) -> io::Result<()> {
-        let overlaps = |name: &BlobRef, it: &mut Place| {
-            it.offset < stored.end && stored.start < it.offset + name.len
+        let overlaps = |name: &BlobRef, place: &mut Place| {
+            place.offset < stored.end && stored.start < place.offset + name.len
         };
         let mut overlapping = self.places.extract_if(overlaps);
         overlapping
-            .try_for_each(|(name, it)| fs::remove_file(tree_path(&self.dir, name, it.offset)))
+            .try_for_each(|(name, place)| fs::remove_file(tree_path(&self.dir, name, place.offset)))
     }
 
     /// Returns the offset behind the last place.
@@ -112,7 +112,7 @@ impl Arriving {
 
     fn remove_needless(&mut self) {
         let is_unused = |_: &BlobRef, place: &mut Place| {
-            place.is_needless && place.blob.as_ref().is_none_or(|it| Arc::strong_count(it) == 1)
+            place.is_needless && place.blob.as_ref().is_none_or(|blob| Arc::strong_count(blob) == 1)
         };
         // A file that cannot be removed here is deleted with the folder of the job.
         for (name, Place { offset, blob, .. }) in self.places.extract_if(is_unused) {

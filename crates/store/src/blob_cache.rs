@@ -491,7 +491,9 @@ impl BlobCache {
     #[doc(hidden)]
     pub fn arriving(&self, payer: Option<AuthorId>) -> (u64, u64) {
         let all: Vec<_> = self.state.locked().in_use.values().filter_map(Weak::upgrade).collect();
-        let heavy = all.iter().filter(|it| it.space.payer == payer && it.name().len >= HEAVY_BYTES);
-        PartialBlob::progress(heavy.map(|it| &*it.blob))
+        let heavy = all
+            .iter()
+            .filter(|cached| cached.space.payer == payer && cached.name().len >= HEAVY_BYTES);
+        PartialBlob::progress(heavy.map(|cached| &*cached.blob))
     }
 }

@@ -122,7 +122,8 @@ impl Blobs {
             return None;
         }
         let jobs = self.jobs();
-        let Some(mut complete) = blob.and_then(|it| CompleteBlob::with(&self.hashes(), name, it))
+        let Some(mut complete) =
+            blob.and_then(|blob| CompleteBlob::with(&self.hashes(), name, blob))
         else {
             jobs.iter().for_each(|inputs| inputs.note_change(&name.id));
             return None;

@@ -249,8 +249,8 @@ fn uses_numbers(dir: &Path, manifest: &Manifest) -> bool {
         return true;
     }
     let mut script = Vec::new();
-    let read =
-        File::open(dir.join(PROGRAM)).and_then(|it| it.take(SCRIPT_BYTES).read_to_end(&mut script));
+    let read = File::open(dir.join(PROGRAM))
+        .and_then(|file| file.take(SCRIPT_BYTES).read_to_end(&mut script));
     let paths = manifest.out_files.iter().map(|file| &file.path);
     let variables = manifest.env.iter().map(|(_, value)| value);
     let mut words = manifest.argv.iter().chain(paths).chain(variables).map(|word| word.as_str());
@@ -283,13 +283,13 @@ fn alike(
     let alike = cached.into_iter().filter_map(open);
     if !manifest.is_native() {
         let is_within =
-            |it: &Alike| it.manifest.options.limits.are_within(&manifest.options.limits);
+            |cached: &Alike| cached.manifest.options.limits.are_within(&manifest.options.limits);
         return alike.filter(is_within).take(COMPARED).collect();
     }
     let mut alike: Vec<Alike> = alike.collect();
-    alike.sort_by_key(|it| Reverse(it.manifest.created_ms));
+    alike.sort_by_key(|cached| Reverse(cached.manifest.created_ms));
     alike.truncate(if is_fresh { 1 } else { COMPARED });
-    alike.retain(|it| !is_fresh || runs::is_stopped(&it.dir));
+    alike.retain(|cached| !is_fresh || runs::is_stopped(&cached.dir));
     alike
 }
 
@@ -355,7 +355,7 @@ pub(super) fn look_up(
             place.take_if(|chunk| !taking.missing[*chunk as usize]);
         }
         let has_moved =
-            (0..).zip(&places).any(|(chunk, place)| place.is_some_and(|it| it != chunk));
+            (0..).zip(&places).any(|(chunk, place)| place.is_some_and(|place| place != chunk));
         let decided = if manifest.is_native() { places.clone() } else { Vec::new() };
         runs::add_limited(dir, &apply_limits(&mut places, &theirs, manifest.options.limits))?;
         taking.take_all(job, &outputs, &places)?;

@@ -72,7 +72,9 @@ impl CompleteBlob {
         let (saved, mended) = self.saved.as_ref()?;
         let is_damaged = || !hash_tree::is_sound(self.outboard(&self.hashes));
         let mend = || {
-            is_damaged().then(|| saved.save_tree(&self.blob).ok())?.filter(|it| *it == self.name)
+            is_damaged()
+                .then(|| saved.save_tree(&self.blob).ok())?
+                .filter(|name| *name == self.name)
         };
         mended.get_or_init(|| saved.tree(mend()?)).as_ref()
     }
@@ -104,7 +106,10 @@ impl Pieces for CompleteBlob {
         let encoded =
             with(&self.hashes).or_else(|error| self.mended_tree().map_or(Err(error), with));
         encoded.map(Bytes::from).inspect_err(|_| {
-            self.jobs.iter().filter_map(Weak::upgrade).for_each(|it| it.note_change(&self.name.id));
+            self.jobs
+                .iter()
+                .filter_map(Weak::upgrade)
+                .for_each(|job| job.note_change(&self.name.id));
         })
     }
 

@@ -206,7 +206,9 @@ pub(super) fn segment_bytes(disk_bytes: u64) -> u64 {
 pub fn usual_budget(home: &Path, is_private: bool) -> u64 {
     let cached = || {
         let files = home.join(BLOBS).read_dir().into_iter().flatten().flatten();
-        files.filter_map(|it| Some(bytes_on_disk(&it.path(), &it.metadata().ok()?))).sum::<u64>()
+        files
+            .filter_map(|file| Some(bytes_on_disk(&file.path(), &file.metadata().ok()?)))
+            .sum::<u64>()
     };
     let room = if is_private { free_bytes(home).unwrap_or(0).saturating_add(cached()) } else { 0 };
     USUAL_BYTES.max(room / 2)

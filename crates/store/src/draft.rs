@@ -529,7 +529,7 @@ impl Draft {
     /// True if a blob of the job is too long for the releases.
     #[doc(hidden)]
     pub fn is_large(&self) -> bool {
-        self.contents.locations.iter().any(|it| it.blob.len > bounds::BLOB_BYTES)
+        self.contents.locations.iter().any(|location| location.blob.len > bounds::BLOB_BYTES)
     }
 
     /// Returns the name of the first `len` bytes of one of the user's files. Blocks.

@@ -33,7 +33,7 @@ impl Hashed {
         let is_same =
             |now: Stamp| self.0 == Stamp { changed: self.0.changed.and(now.changed), ..now };
         self.1.elapsed().is_ok_and(|age| age < FRESH)
-            && file.metadata().is_ok_and(|it| is_same(stamp(&it)))
+            && file.metadata().is_ok_and(|about| is_same(stamp(&about)))
     }
 }
 
@@ -136,7 +136,7 @@ pub(super) fn encode(
         }
     }
     encoded.truncate(len);
-    let is_valid = hashed.is_some_and(|it| it.is_fresh(data))
+    let is_valid = hashed.is_some_and(|hashed| hashed.is_fresh(data))
         || decode(name, layout, piece, &encoded).is_some();
     is_valid.then_some(encoded).ok_or_else(|| invalid(io::Error::other("a hash does not match")))
 }
@@ -180,7 +180,8 @@ pub(super) fn is_sound(hashes: impl Outboard) -> bool {
     hashes.tree().ranges_pre_order_chunks_iter_ref(&ChunkRanges::all(), 0).all(|part| {
         let wanted = expected.pop();
         let BaoChunk::Parent { node, is_root, .. } = part else { return true };
-        let pair = hashes.load(node).ok().flatten().inspect(|it| expected.extend([it.1, it.0]));
+        let pair =
+            hashes.load(node).ok().flatten().inspect(|pair| expected.extend([pair.1, pair.0]));
         pair.map(|pair| parent_hash(pair, is_root)) == wanted
     })
 }

@@ -76,7 +76,7 @@ impl Hashes {
         let before = settled(file);
         // A full home still lets a job begin.
         let Ok(name) = self.save_tree(blob) else { return blob.name() };
-        if let Some(before) = before.filter(|it| it.len == *len)
+        if let Some(before) = before.filter(|before| before.len == *len)
             && before == stamp(&file.metadata()?)
         {
             // A record that a crash has cut off cannot be decoded.
@@ -111,7 +111,10 @@ impl Hashes {
             heavy.filter(|path| File::open(path).is_ok_and(|file| has_reliable_times(&file)));
         let heavy = Vec::from_iter(heavy.collect::<BTreeSet<_>>());
         // Whoever needs the hash of a file reports its error.
-        heavy.par_iter().with_min_len(heavy.len().div_ceil(READERS)).for_each(|it| _ = hash(it));
+        heavy
+            .par_iter()
+            .with_min_len(heavy.len().div_ceil(READERS))
+            .for_each(|file| _ = hash(file));
     }
 
     /// Returns the hash tree of a blob in post-order, if it was saved.
@@ -185,7 +188,8 @@ impl Hashes {
 
 /// Records the use of a file. Many disks keep no times of access.
 pub(super) fn touch(path: &Path) {
-    let _ = private_files::options().open(path).and_then(|it| it.set_modified(SystemTime::now()));
+    let _ =
+        private_files::options().open(path).and_then(|file| file.set_modified(SystemTime::now()));
 }
 
 /// Returns the stamp of a file if any later write will change it.

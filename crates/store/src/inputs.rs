@@ -242,7 +242,7 @@ impl Inputs {
         let page = self.table.pages.first().and_then(|_| self.table.page(0).ok());
         let TablePage { inputs, trees } = page.unwrap_or_default();
         let blobs =
-            inputs.iter().chain(trees.iter().map(|it| &it.tree)).filter_map(ChunkInput::blob);
+            inputs.iter().chain(trees.iter().map(|files| &files.tree)).filter_map(ChunkInput::blob);
         let lengths = blobs.map(|blob| blob.len).chain(trees.iter().map(|tree| tree.bytes));
         let bytes = lengths.fold(0, u64::saturating_add);
         bytes.checked_div(inputs.len() as u64).unwrap_or(0)
@@ -309,7 +309,7 @@ impl Inputs {
             let _ = self.for_each_chunk(
                 |_| true,
                 |chunk, blobs| {
-                    needy = needy.or(blobs.iter().any(|it| it.id == *id).then_some(chunk));
+                    needy = needy.or(blobs.iter().any(|blob| blob.id == *id).then_some(chunk));
                 },
             );
             self.unsendable.get_or_init(|| (needy.unwrap_or(0), fault));
@@ -380,8 +380,8 @@ impl Inputs {
             let first = (number * essaim_jobs::bounds::PAGE_CHUNKS) as u32;
             for (chunk, input) in (first..).zip(inputs).filter(|(chunk, _)| is_wanted(*chunk)) {
                 let tree = trees.get((chunk - first) as usize);
-                let own = input.blob().into_iter().chain(tree.and_then(|it| it.tree.blob()));
-                let others = match tree.filter(|it| it.blobs > 0).map(|it| &it.tree) {
+                let own = input.blob().into_iter().chain(tree.and_then(|files| files.tree.blob()));
+                let others = match tree.filter(|files| files.blobs > 0).map(|files| &files.tree) {
                     None => None,
                     Some(ChunkInput::Inline(bytes)) => Some(Blob::Memory(bytes.clone())),
                     Some(other) => other.blob().and_then(|name| self.find(&name.id)),

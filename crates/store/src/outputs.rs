@@ -106,7 +106,7 @@ impl Outputs {
         chunks: u32,
     ) -> Result<Outputs, StoreError> {
         let mut arriving = Arriving::read(dir)?;
-        let outputs = Outputs::indexed(file, store, job, chunks, |it| arriving.avoid(it))?;
+        let outputs = Outputs::indexed(file, store, job, chunks, |stored| arriving.avoid(stored))?;
         let mut index = outputs.index.locked();
         index.end = index.end.max(arriving.end());
         // Bytes beyond the end are the remains of an unfinished write.
@@ -276,7 +276,9 @@ impl Outputs {
     /// Returns an error if the disk is full, or if the database cannot be used.
     pub fn take(&self, outputs: &[Output]) -> Result<(), StoreError> {
         let chunks = self.index.locked().entries.len();
-        if let Some(Output { chunk, .. }) = outputs.iter().find(|it| it.chunk as usize >= chunks) {
+        if let Some(Output { chunk, .. }) =
+            outputs.iter().find(|output| output.chunk as usize >= chunks)
+        {
             return Err(io::Error::other(format!("there is no chunk {chunk}")).into());
         }
         self.write(outputs.iter().collect())

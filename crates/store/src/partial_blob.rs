@@ -122,12 +122,12 @@ impl PartialBlob {
     /// Returns about the number of the bytes that have arrived of the incomplete ones among `blobs`, and
     /// their total length. Leaves out those that are being verified.
     pub(super) fn progress<'a>(blobs: impl Iterator<Item = &'a PartialBlob>) -> (u64, u64) {
-        let lengths = blobs.filter_map(|it| {
-            Some((it.have.get()?.locked().len() * it.layout.bytes(0), it.name.len))
+        let lengths = blobs.filter_map(|blob| {
+            Some((blob.have.get()?.locked().len() * blob.layout.bytes(0), blob.name.len))
         });
         lengths
             .filter(|(here, len)| here < len)
-            .fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
+            .fold((0, 0), |sum, blob| (sum.0 + blob.0, sum.1 + blob.1))
     }
 
     /// Reserves disk space for each piece that arrives from now on, as long as `space` exists.
@@ -287,7 +287,7 @@ impl Pieces for PartialBlob {
         let piece_bytes = self.layout.bytes(0);
         pairs.retain(|(node, _)| {
             let [start, end] = [node.chunk_range().start, node.chunk_range().end]
-                .map(|it| it.to_bytes() / piece_bytes);
+                .map(|chunk| chunk.to_bytes() / piece_bytes);
             let next = have.spans().partition_point(|span| u64::from(span.end) <= start);
             have.spans().get(next).is_none_or(|span| u64::from(span.start) >= end)
         });

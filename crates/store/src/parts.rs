@@ -95,7 +95,8 @@ impl Outputs {
     #[doc(hidden)]
     pub fn saved_of(&self, chunk: u32) -> io::Result<Vec<SealedOutput>> {
         let path = self.runs().dir().map(|dir| dir.join(name(chunk)).with_extension("some"));
-        path.filter(|it| it.exists()).map_or(Ok(Vec::new()), |it| read(Arc::new(File::open(it)?)))
+        path.filter(|path| path.exists())
+            .map_or(Ok(Vec::new()), |path| read(Arc::new(File::open(path)?)))
     }
 
     /// Returns the chunks that were completed in parts when the outputs were opened, or when

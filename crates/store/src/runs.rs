@@ -262,8 +262,8 @@ impl Runs {
     #[doc(hidden)]
     pub fn save_tabs(&self) {
         Some(self.tabs.locked())
-            .filter(|it| !it.names.is_empty())
-            .inspect(|it| self.write(TABS, &**it));
+            .filter(|tabs| !tabs.names.is_empty())
+            .inspect(|tabs| self.write(TABS, &**tabs));
     }
 
     /// Returns the job whose chunks this one divides, or whose outputs it combines. Reads the disk.
@@ -333,7 +333,7 @@ pub(super) fn wrong_below(dir: &Path) -> Option<f64> {
 /// True if machines have disagreed about an output of the job with the folder `dir`. Its stored
 /// outputs may then be wrong.
 pub(super) fn is_disputed(dir: &Path) -> bool {
-    read(dir, FATAL).is_some_and(|it: FatalFailure| it.note.kind == FailureKind::Disagreement)
+    read(dir, FATAL).is_some_and(|fatal: FatalFailure| fatal.note.kind == FailureKind::Disagreement)
 }
 
 /// True if its time limit has stopped the job with the folder `dir`.

@@ -194,7 +194,7 @@ pub fn needs_more(start: &[u8]) -> bool {
         || is_long && ends_in_first_rows(body)
         || heading::is_open(&text)
         || match lines.next() {
-            Some([b'>', ..]) => lines.enumerate().all(|(nth, it)| nth < NAMES && it[0] == b'>'),
+            Some([b'>', ..]) => lines.enumerate().all(|(nth, line)| nth < NAMES && line[0] == b'>'),
             Some([b'@', ..]) => lines.all(is_sequence),
             Some(_) => false,
             None => is_long && body.starts_with(b";"),
@@ -202,7 +202,7 @@ pub fn needs_more(start: &[u8]) -> bool {
 }
 
 fn is_sequence(line: &[u8]) -> bool {
-    line.trim_ascii_end().iter().all(|it| it.is_ascii_alphabetic() || b"*-.".contains(it))
+    line.trim_ascii_end().iter().all(|byte| byte.is_ascii_alphabetic() || b"*-.".contains(byte))
 }
 
 impl FromStr for Format {

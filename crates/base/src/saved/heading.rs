@@ -50,10 +50,11 @@ pub fn may_have_names(rows: &[Row]) -> bool {
     let is_value = |(at, cell): (usize, &Vec<u8>)| {
         is_number(cell)
             || column(at).any(|other| other == cell)
-            || has_digit(cell) && (below.is_empty() || is_most(at, &|it| shape(it) == shape(cell)))
+            || has_digit(cell)
+                && (below.is_empty() || is_most(at, &|other| shape(other) == shape(cell)))
     };
     let year = |cell: &[u8]| {
-        str::from_utf8(cell).ok()?.parse().ok().filter(|it| (1900..2100).contains(it))
+        str::from_utf8(cell).ok()?.parse().ok().filter(|year| (1900..2100).contains(year))
     };
     let has_years = |cells: &[Vec<u8>]| {
         let years: Vec<u16> = cells.iter().filter_map(|cell| year(cell)).collect();
@@ -70,7 +71,9 @@ fn has_digit(cell: &[u8]) -> bool {
 
 /// True if a cell stands for a missing number.
 fn is_missing(cell: &[u8]) -> bool {
-    ["na", "n/a", "nan", "null", "-", "."].iter().any(|it| it.as_bytes().eq_ignore_ascii_case(cell))
+    ["na", "n/a", "nan", "null", "-", "."]
+        .iter()
+        .any(|word| word.as_bytes().eq_ignore_ascii_case(cell))
 }
 
 /// Returns a cell in which `0` stands for each row of digits, and `a` for each row of letters.

@@ -54,7 +54,8 @@ impl Packing {
     /// Recognises a compressed file by its first bytes.
     #[must_use]
     pub fn of(start: &[u8]) -> Option<Packing> {
-        let found = STARTS.iter().find(|(it, _)| start.len() >= it.len() && agree(start, it));
+        let found =
+            STARTS.iter().find(|(magic, _)| start.len() >= magic.len() && agree(start, magic));
         found.map(|(_, packing)| *packing)
     }
 

@@ -158,7 +158,7 @@ pub fn begins_with_names(rows: &[Row]) -> bool {
     let [first, _, ..] = rows else { return false };
     let below = &rows[2.min(rows.len() - 1)..];
     let has_numbers = |column| {
-        below.iter().all(|row| row.cells.get(column).is_some_and(|it: &Vec<u8>| is_number(it)))
+        below.iter().all(|row| row.cells.get(column).is_some_and(|cell: &Vec<u8>| is_number(cell)))
     };
     !first.cells.iter().any(|cell| is_number(cell))
         && (0..below.last().map_or(0, |row| row.cells.len())).any(has_numbers)

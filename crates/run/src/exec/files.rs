@@ -25,8 +25,8 @@ impl ExecFiles {
         let is_spread = is_native
             && [&self.inputs, &self.outputs, &self.logs].into_iter().flatten().any(leaves);
         let here =
-            std::env::current_dir().ok().and_then(|it| it.into_os_string().into_string().ok());
-        let here = here.filter(|it| is_spread && it.len() > 1 && it.starts_with('/'));
+            std::env::current_dir().ok().and_then(|dir| dir.into_os_string().into_string().ok());
+        let here = here.filter(|dir| is_spread && dir.len() > 1 && dir.starts_with('/'));
         here.as_deref().map_or_else(Listing::default, Listing::around).with(&self.inputs, is_native)
     }
 
@@ -37,9 +37,9 @@ impl ExecFiles {
         is_native: bool,
     ) -> Result<(Vec<Target>, bool), Error> {
         let is_rest = |typed: &String| is_native && [".", "./"].contains(&typed.as_str());
-        let outputs = self.outputs.iter().filter(|it| !is_rest(it)).map(|it| (it, false));
+        let outputs = self.outputs.iter().filter(|path| !is_rest(path)).map(|path| (path, false));
         let mut targets = Vec::new();
-        for (typed, is_log) in outputs.chain(self.logs.iter().map(|it| (it, true))) {
+        for (typed, is_log) in outputs.chain(self.logs.iter().map(|path| (path, true))) {
             let inner = listing.place(typed, is_native);
             targets.push(Target::new(typed, inner.clone(), is_log)?);
             if Path::new(typed).is_dir() {
@@ -59,13 +59,14 @@ impl ExecFiles {
 
 /// Warns if an argument has a path that is another one for the program.
 pub fn warn_of_paths(arguments: &[String], listing: &Listing, reporter: &Reporter) {
-    let here = std::env::current_dir().ok().filter(|it| it.parent().is_some());
+    let here = std::env::current_dir().ok().filter(|dir| dir.parent().is_some());
     let mut paths = listing
         .moved()
         .iter()
         .map(|(typed, _)| typed.as_str())
         .chain(here.as_deref().and_then(Path::to_str));
-    if let Some(path) = paths.find(|path| arguments.iter().any(|it| it.contains(path))) {
+    if let Some(path) = paths.find(|path| arguments.iter().any(|argument| argument.contains(path)))
+    {
         let message = format!("{} has another path where the step runs", printable_line(path));
         let hint =
             "if the command records paths, as `cc -g` and `cc -MD` do, give it relative ones";

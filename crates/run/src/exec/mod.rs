@@ -177,8 +177,8 @@ impl Exec {
         let paths = |is_log| {
             self.targets
                 .iter()
-                .filter(|it| it.is_log == is_log)
-                .map(|it| it.inner.clone())
+                .filter(|target| target.is_log == is_log)
+                .map(|target| target.inner.clone())
                 .collect()
         };
         let step = Step {

@@ -49,13 +49,18 @@ impl Target {
         (files, tree): (&[(String, Blob)], &Tree),
         now: SystemTime,
     ) -> Result<Option<TempDir>, OutputError> {
-        let Some(entry) =
-            tree.entries.iter().find(|it| Path::new(it.path.as_str()).starts_with(&self.inner))
+        let Some(entry) = tree
+            .entries
+            .iter()
+            .find(|entry| Path::new(entry.path.as_str()).starts_with(&self.inner))
         else {
             return Ok(None);
         };
-        let folder =
-            self.path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let folder = self
+            .path
+            .parent()
+            .filter(|parent| !parent.as_os_str().is_empty())
+            .unwrap_or(Path::new("."));
         let stage = fs::create_dir_all(folder)
             .and_then(|()| Builder::new().prefix(STAGE).tempdir_in(folder));
         let stage = stage.map_err(|error| refused(&self.path, &error))?;
@@ -101,9 +106,9 @@ pub fn rest<'a>(
     named: &[Target],
 ) -> Vec<(&'a str, &'a str)> {
     let others =
-        paths.filter(|path| !named.iter().any(|it| Path::new(path).starts_with(&it.inner)));
-    let inside =
-        others.filter_map(|it| Some((it, Path::new(it).strip_prefix(folder).ok()?.to_str()?)));
+        paths.filter(|path| !named.iter().any(|target| Path::new(path).starts_with(&target.inner)));
+    let inside = others
+        .filter_map(|path| Some((path, Path::new(path).strip_prefix(folder).ok()?.to_str()?)));
     inside.filter(|(_, path)| may_be_rest(path)).take(REST).collect()
 }
 
@@ -151,7 +156,7 @@ fn merge(from: &Path, to: &Path, now: SystemTime) -> io::Result<()> {
     if is_folder && to.is_dir() {
         let before = fs::metadata(to)?.modified()?;
         for entry in fs::read_dir(from)? {
-            entry.and_then(|it| merge(&it.path(), &to.join(it.file_name()), now))?;
+            entry.and_then(|entry| merge(&entry.path(), &to.join(entry.file_name()), now))?;
             // make would take a folder with a new time for finished.
             date(before);
         }

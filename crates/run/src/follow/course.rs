@@ -47,7 +47,7 @@ impl Course {
         let (queue, segments) = queue::channel(Source::Input.room());
         let latest = (job.id, 0);
         let is_streamed = stream.is_some();
-        let bytes = stream.as_ref().map_or(0, |it| it.bytes);
+        let bytes = stream.as_ref().map_or(0, |stream| stream.bytes);
         let mut course = Course {
             jobs,
             stream,
@@ -75,9 +75,9 @@ impl Course {
 
     /// Waits for the next event. No event is lost if the future is dropped.
     pub async fn next(&mut self) -> Event {
-        let mut stream = self.stream.as_mut().filter(|it| it.may_open(&self.jobs.steps));
-        let read = std::future::poll_fn(|it| {
-            stream.as_mut().map_or(Poll::Pending, |stream| stream.source.poll_next(it))
+        let mut stream = self.stream.as_mut().filter(|stream| stream.may_open(&self.jobs.steps));
+        let read = std::future::poll_fn(|context| {
+            stream.as_mut().map_or(Poll::Pending, |stream| stream.source.poll_next(context))
         });
         tokio::select! {
             news = self.jobs.next() => Event::Job(news),
@@ -101,7 +101,7 @@ impl Course {
         service: &Service,
         filled: Option<Box<FilledDraft>>,
     ) -> Option<Value> {
-        let Some(FilledDraft { draft, is_last, trouble }) = filled.map(|it| *it) else {
+        let Some(FilledDraft { draft, is_last, trouble }) = filled.map(|boxed| *boxed) else {
             let message = "the thread that reads standard input has stopped";
             self.end_input(Error::new(message, "please report it"));
             return None;
@@ -125,7 +125,9 @@ impl Course {
     }
 
     fn order(&mut self, home: &Storage) {
-        if let Some(Err(error)) = self.stream.as_mut().map(|it| it.order(&self.jobs.steps, home)) {
+        if let Some(Err(error)) =
+            self.stream.as_mut().map(|stream| stream.order(&self.jobs.steps, home))
+        {
             self.end_input(error);
         }
     }
@@ -207,8 +209,11 @@ impl Course {
     /// Returns the reason why the run has ended; `None` if jobs go on elsewhere, or if a part of the
     /// input was not read.
     pub fn reason(&self) -> Option<Reason> {
-        let ends =
-            || self.steps().of(Source::Input).map(|it| it.end.as_ref().and_then(|end| end.reason));
+        let ends = || {
+            self.steps()
+                .of(Source::Input)
+                .map(|entry| entry.end.as_ref().and_then(|end| end.reason))
+        };
         let early = [Reason::Failed, Reason::Cancelled];
         let early = early.into_iter().find(|reason| ends().any(|end| end == Some(*reason)));
         early.or((!self.is_cut_short && ends().all(|end| end.is_some())).then_some(Reason::Done))

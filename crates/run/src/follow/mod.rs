@@ -272,7 +272,8 @@ async fn follow(
     let is_handed = detaches && course.has_ended();
     let is_left = followed.keeps || matches!(result, Err(Stop::Left(_) | Stop::Now(_)));
     let (kept, remains) = course.end(&home, is_left);
-    let has_promised = is_out_of_time && followed.time_limit.is_some_and(|it| it.keeps_results);
+    let has_promised =
+        is_out_of_time && followed.time_limit.is_some_and(|limit| limit.keeps_results);
     if has_promised && end.progress.sealed > 0 && matches!(home.job(id), Ok(None)) {
         reporter.warn(&time_limit::not_kept(), "not-kept");
     }

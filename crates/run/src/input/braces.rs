@@ -53,7 +53,7 @@ fn commands(options: &RunOptions) -> Vec<String> {
     let name = |word: &Path| {
         let name = word.file_name().unwrap_or_default().to_string_lossy();
         name.trim_end_matches(".wasm")
-            .trim_end_matches(|it: char| it.is_ascii_digit() || it == '.')
+            .trim_end_matches(|character: char| character.is_ascii_digit() || character == '.')
             .to_owned()
     };
     [options.program.as_path()].into_iter().chain(words).map(name).collect()
@@ -63,7 +63,8 @@ fn commands(options: &RunOptions) -> Vec<String> {
 pub fn script(options: &RunOptions) -> Option<Script> {
     commands(options).iter().enumerate().find_map(|(first, name)| {
         let is_shell = SHELLS.contains(&name.as_str());
-        let other = || INTERPRETERS.iter().find(|(known, _)| known == name).map(|it| it.1);
+        let other =
+            || INTERPRETERS.iter().find(|(known, _)| known == name).map(|(_, letter)| *letter);
         let letter = if is_shell { 'c' } else { other()? };
         let mut has_option = false;
         let mut before = "";
@@ -143,7 +144,7 @@ pub fn check(options: &mut RunOptions, has_values: bool, reporter: &Reporter) ->
         let number = options.args.iter().find_map(|arg| NUMBER.captures(arg));
         number
             .filter(|_| !has_values)
-            .inspect(|it| reporter.warn(&no_column(&it[1]), "placeholder"));
+            .inspect(|found| reporter.warn(&no_column(&found[1]), "placeholder"));
     }
     Ok(())
 }
@@ -160,7 +161,7 @@ fn warn_of_code(options: &RunOptions, reporter: &Reporter) {
         let message = format!("a value replaces the braces in `{}`", &found[0]);
         warn(message, "if they are the program's own, write a backslash before them");
     } else if let Some(Script { at, is_shell }) =
-        script(options).filter(|it| has_value(&options.args[it.at]))
+        script(options).filter(|script| has_value(&options.args[script.at]))
     {
         let script = printable_line(&essaim_jobs::bounds::cut(options.args[at].clone(), 60));
         let message =

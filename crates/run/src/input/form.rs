@@ -185,7 +185,8 @@ impl Top {
     fn of(start: &[u8], is_table: bool) -> Top {
         let marked = heading::marked_lines(start);
         let comments = Some(heading::comments(start));
-        let comments = comments.filter(|it| !heading::below(start, *it).is_empty()).unwrap_or(0);
+        let comments =
+            comments.filter(|lines| !heading::below(start, *lines).is_empty()).unwrap_or(0);
         let below = heading::below(start, marked.max(comments));
         let rows =
             |text, is_wanted: bool| if is_wanted { table::first_rows(text) } else { Vec::new() };
@@ -216,7 +217,8 @@ impl Top {
         let title = rows.get(table::title_rows(rows)).map_or(1, |row| row.line);
         let comments = self.comments + if has_names { first_row } else { 0 };
         // A row of units, for example.
-        let second = rows.get(1).filter(|_| begins_with_names(&rows[1..])).map_or(1, |it| it.line);
+        let second =
+            rows.get(1).filter(|_| begins_with_names(&rows[1..])).map_or(1, |row| row.line);
         let lines = if title > 1 { title.max(comments) } else { comments.max(second) };
         if lines <= 1 {
             return Ok(1);

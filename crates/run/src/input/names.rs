@@ -125,12 +125,15 @@ impl Names {
         for found in braces_in(text, is_shell) {
             let whole = found.get_match();
             let braces = &found[0][found[1].len()..];
-            let is_number = found[3].parse().is_ok_and(|it: usize| it <= self.columns.len());
+            let is_number =
+                found[3].parse().is_ok_and(|number: usize| number <= self.columns.len());
             let part = found.get(4).map_or("", |part| part.as_str());
             let meanings = [(&found[2], ""), (&found[3], part)];
             let known = meanings.into_iter().find(|(name, _)| self.numbers(name).next().is_some());
             let is_word = found[3].starts_with(char::is_alphabetic)
-                && found[3].chars().all(|it| it.is_alphanumeric() || " _-.()%/".contains(it));
+                && found[3]
+                    .chars()
+                    .all(|character| character.is_alphanumeric() || " _-.()%/".contains(character));
             let new = match known {
                 _ if is_number || (known.is_none() && !is_word) => continue,
                 _ if !found[1].is_empty() && has_placeholder(braces) => continue,
@@ -148,7 +151,10 @@ impl Names {
 
     /// Returns the numbers of the columns with a name.
     fn numbers(&self, name: &str) -> impl Iterator<Item = usize> {
-        (1..).zip(&self.columns).filter(move |(_, it)| *it == name).map(|(number, _)| number)
+        (1..)
+            .zip(&self.columns)
+            .filter(move |(_, column)| *column == name)
+            .map(|(number, _)| number)
     }
 
     fn number(&self, name: &str, braces: &str, has_several_rows: bool) -> Result<usize, Error> {

@@ -74,12 +74,16 @@ impl InPaths {
         let wrong = |error: essaim_jobs::placeholder::PlaceholderError| {
             Error::new(&error, error.hint()).wrong_use()
         };
-        let is_own = |it: &String| {
-            method.has_values() && (super::braces::has_value(it) || without_values(it).is_err())
+        let is_own = |template: &String| {
+            method.has_values()
+                && (super::braces::has_value(template) || without_values(template).is_err())
         };
         let (own, common): (Vec<String>, Vec<String>) = templates.iter().cloned().partition(is_own);
-        let common =
-            common.iter().map(|it| without_values(it)).collect::<Result<_, _>>().map_err(wrong)?;
+        let common = common
+            .iter()
+            .map(|template| without_values(template))
+            .collect::<Result<_, _>>()
+            .map_err(wrong)?;
         let inputs: (u8, Box<dyn Iterator<Item = Vec<u8>>>) = match method {
             _ if own.is_empty() => return Ok(InPaths { common, own: Vec::new() }),
             Method::Values(parameters) => {
@@ -156,7 +160,7 @@ impl OwnFiles<'_> {
         let file = draft.begin_tree().map_err(not_stored)?;
         let (tree, large) =
             listing.pack((&file, home), (self.common, tree::BLOBS), &mut self.known, draft)?;
-        for Large { blob, path } in large.into_iter().filter(|it| self.added.insert(it.blob)) {
+        for Large { blob, path } in large.into_iter().filter(|file| self.added.insert(file.blob)) {
             let number = File::open(&path).and_then(|file| draft.file(&path, Arc::new(file)));
             draft.data(blob, number.map_err(|error| unreadable(path.as_os_str(), &error))?);
         }

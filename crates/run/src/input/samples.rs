@@ -21,7 +21,8 @@ const PIECE_BYTES: usize = 64 << 10;
 /// heading and of whole records, has about `len` bytes, and begins near the position `at`. Returns
 /// `None` if the text ends before, or if a record there is too long for a trial.
 pub fn sample(text: &Blob, layout: &Layout, at: u64, len: u64) -> io::Result<Option<(Bytes, u64)>> {
-    let heading = layout.heading_splitter().map_or(Ok(Some(0)), |it| first_end(text, it))?;
+    let heading =
+        layout.heading_splitter().map_or(Ok(Some(0)), |splitter| first_end(text, splitter))?;
     let Some(heading) = heading.filter(|heading| at.max(*heading) < text.len()) else {
         return Ok(None);
     };

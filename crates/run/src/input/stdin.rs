@@ -104,7 +104,7 @@ pub fn read_beginning(
         let timeout = part.began.map(|began| patience.saturating_sub(began.elapsed()));
         if timeout == Some(Duration::ZERO) {
             let needs_more =
-                || telling_start(&part.content()).is_ok_and(|it| format::needs_more(&it));
+                || telling_start(&part.content()).is_ok_and(|start| format::needs_more(&start));
             if !is_examined || part.len >= MAX_TELLING_BYTES || part.len > examined && !needs_more()
             {
                 break;

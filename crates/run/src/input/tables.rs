@@ -130,12 +130,12 @@ fn text(cell: &[u8]) -> String {
 impl Reader<'_> {
     fn read(mut self) -> Result<Table, Error> {
         let list = self.list;
-        let filled =
-            rows(list, self.separator).filter(|it| !it.as_ref().is_ok_and(|it| it.filled() == 0));
+        let filled = rows(list, self.separator)
+            .filter(|row| !row.as_ref().is_ok_and(|row| row.filled() == 0));
         let first = filled.take(SAMPLE_ROWS).collect::<Result<Vec<Row>, Error>>()?;
         let heading = self.heading(&first)?;
-        let body =
-            &first[first.partition_point(|row| heading.is_some_and(|it| row.line <= it.line))..];
+        let body = &first[first
+            .partition_point(|row| heading.is_some_and(|heading| row.line <= heading.line))..];
         self.warn_of_heading(body, heading);
         let width = self.width(body, heading)?;
         self.warn_of_separator(&first);
@@ -175,7 +175,7 @@ impl Reader<'_> {
             self.warn(last.line, "it looks like a sum", DELETE_THE_ROW);
         }
         let names: Vec<String> =
-            heading.iter().flat_map(|it| &it.cells[..width]).map(|it| text(it)).collect();
+            heading.iter().flat_map(|row| &row.cells[..width]).map(|cell| text(cell)).collect();
         self.report(&table, &names);
         Ok(Table { rows: table, names, skipped: skipped.map(|line| list.place(line)) })
     }
@@ -203,7 +203,7 @@ impl Reader<'_> {
         let list = self.list;
         let used = &self.needs.names.used;
         let known =
-            |at: &usize| first[*at].cells.iter().filter(|it| used.contains(&text(it))).count();
+            |at: &usize| first[*at].cells.iter().filter(|cell| used.contains(&text(cell))).count();
         let named =
             (0..first.len()).rev().max_by_key(known).filter(|at| self.is_table && known(at) > 0);
         let at = named.unwrap_or_else(|| table::title_rows(first));
@@ -237,7 +237,7 @@ impl Reader<'_> {
     fn warn_of_heading(&mut self, body: &[Row], heading: Option<&Row>) {
         let (list, Some(first)) = (self.list, body.first()) else { return };
         let cells =
-            body.iter().take(5).flat_map(|row| row.cells.iter().map(|it| (row.line, text(it))));
+            body.iter().take(5).flat_map(|row| row.cells.iter().map(|cell| (row.line, text(cell))));
         let mut named = cells.filter(|(_, cell)| self.needs.names.used.contains(cell));
         if let Some((line, name)) = named.next()
             && heading.is_none()
@@ -282,7 +282,8 @@ impl Reader<'_> {
 
     /// Returns the number of columns. Spreadsheets add empty ones, which a CSV file does not keep.
     fn width(&self, body: &[Row], heading: Option<&Row>) -> Result<usize, Error> {
-        let usual = most_frequent(body.iter().map(|row| row.cells.len())).map_or(1, |(it, _)| it);
+        let usual =
+            most_frequent(body.iter().map(|row| row.cells.len())).map_or(1, |(width, _)| width);
         match heading {
             // A column need not have a name.
             Some(heading) => {
@@ -343,7 +344,9 @@ impl Reader<'_> {
         }
         if self.separator.is_none() {
             self.warn_of_plain(row);
-        } else if let Some(cell) = row.cells.iter().find(|it| it.contains(&b',') && is_number(it)) {
+        } else if let Some(cell) =
+            row.cells.iter().find(|cell| cell.contains(&b',') && is_number(cell))
+        {
             let reason = format!("the program gets the number {} with its comma", text(cell));
             self.warn(line, &reason, "most programs expect a decimal point, and no other mark");
         }
@@ -427,8 +430,8 @@ impl Reader<'_> {
         };
         let named =
             if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) };
-        let [height, width] =
-            [(rows.count(), "row"), (rows.columns(), "column")].map(|(n, it)| count(n as u64, it));
+        let [height, width] = [(rows.count(), "row"), (rows.columns(), "column")]
+            .map(|(n, noun)| count(n as u64, noun));
         let message =
             printable_line(&format!("essaim: {name}: {height} of {width}{between}{named}"));
         let separator = separator as char;

@@ -141,7 +141,7 @@ impl InputCutter<'_> {
         let input = InputSize::text(total, trial.spec.limits.memory_bytes);
         // A pipe cannot be read again, and the lines of a compressed file are not in it.
         let is_plain = |text: &&Text<'_>| text.name != "-" && text.form.packing.is_none();
-        let first = texts.first().filter(is_plain).filter(|it| Path::new(it.name).is_file());
+        let first = texts.first().filter(is_plain).filter(|text| Path::new(text.name).is_file());
         let file = first.map(|text| text.name.into());
         let forms: Vec<&Form> = texts.iter().map(|text| &text.form).collect();
         let size = chunk_size(&forms, options, block, total, |query| {

@@ -89,7 +89,7 @@ impl Arrivals {
             for Piece { stream, at, bytes } in pieces
                 .0
                 .into_iter()
-                .filter(|_| segment.outputs.get(chunk).is_none_or(|it| it.failed))
+                .filter(|_| segment.outputs.get(chunk).is_none_or(|output| output.failed))
             {
                 let path =
                     stream.checked_sub(FIRST_FILE).and_then(|nth| paths.get(usize::from(nth)));

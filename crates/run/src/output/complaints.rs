@@ -73,7 +73,8 @@ impl Complaints {
 
     pub fn report(self, reporter: &Reporter) {
         let (Some((chunk, stderr)), (chunks, alarms)) = (self.shown, self.chunks) else { return };
-        let lines: Vec<&str> = stderr.lines().filter(|it| alarms == 0 || is_alarming(it)).collect();
+        let lines: Vec<&str> =
+            stderr.lines().filter(|line| alarms == 0 || is_alarming(line)).collect();
         let lines = &lines[lines.len().saturating_sub(LINES)..];
         let lines: String = lines.iter().map(|line| format!("\n  | {line}")).collect();
         let hint = if self.may_hide_failures {

@@ -97,7 +97,7 @@ impl ChunkFiles {
             let destination: PathBuf = self.base.join(destination).components().collect();
             let inside = archive_path(&path);
             let file = files.iter().find(|(name, _)| *name == inside && !path.ends_with('/'));
-            let is_there = |it: &Entry| Path::new(it.path.as_str()).starts_with(&inside);
+            let is_there = |entry: &Entry| Path::new(entry.path.as_str()).starts_with(&inside);
             if let Some((_, file)) = file {
                 let entry = tree.entries.iter().find(|entry| entry.path.as_str() == inside);
                 let entry = entry.filter(|entry| matches!(entry.kind, Kind::File(..)));
@@ -140,15 +140,17 @@ impl ChunkFiles {
             let rest = path.strip_prefix(inside)?;
             if inside.is_empty() { Some(rest) } else { rest.strip_prefix('/') }
         }
-        let entries =
-            tree.entries.iter().filter_map(|it| Some((below(it.path.as_str(), inside)?, it)));
+        let entries = tree
+            .entries
+            .iter()
+            .filter_map(|entry| Some((below(entry.path.as_str(), inside)?, entry)));
         let entries: Vec<_> =
             entries.filter(|(path, _)| !self.is_spared(&folder.join(path))).collect();
-        let links = entries.iter().filter(|(_, it)| matches!(it.kind, Kind::Link(_)));
+        let links = entries.iter().filter(|(_, entry)| matches!(entry.kind, Kind::Link(_)));
         let links: HashSet<PathBuf> = links.map(|(path, _)| folder.join(path)).collect();
         let lacks_order = tree.entries.is_empty() && files.len() > 1;
         let files: Vec<_> =
-            files.iter().filter_map(|(path, it)| Some((below(path, inside)?, it))).collect();
+            files.iter().filter_map(|(path, blob)| Some((below(path, inside)?, blob))).collect();
         // A folder that must not be changed stays as it is.
         files.iter().try_for_each(|(path, _)| self.check_unused(&place_inside(folder, path)?))?;
         let paths = files.iter().map(|(path, _)| folder.join(path));
@@ -165,8 +167,10 @@ impl ChunkFiles {
                 _ => self.restore(&place_inside(folder, path)?, entry, now)?,
             }
         }
-        let is_empty =
-            tree.entries.iter().any(|it| it.path.as_str() == inside && it.kind == Kind::Folder);
+        let is_empty = tree
+            .entries
+            .iter()
+            .any(|entry| entry.path.as_str() == inside && entry.kind == Kind::Folder);
         if is_empty { fs::create_dir_all(folder).map_err(not_written) } else { Ok(()) }
     }
 
@@ -311,7 +315,7 @@ fn open_for_attributes(path: &Path) -> std::io::Result<File> {
 }
 
 fn is_link(path: &Path, target: &str) -> bool {
-    fs::read_link(path).is_ok_and(|it| it == Path::new(target))
+    fs::read_link(path).is_ok_and(|existing| existing == Path::new(target))
 }
 
 /// Returns the place of a file in a folder. The machine that has run the chunk has chosen `path`, which
@@ -330,7 +334,7 @@ fn place_inside(folder: &Path, path: &str) -> Result<PathBuf, OutputError> {
 /// Returns the paths of all files below a folder. Follows no links.
 fn files_below(folder: &Path) -> Box<dyn Iterator<Item = PathBuf>> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    Box::new(entries.flat_map(|entry| match entry.file_type().is_ok_and(|it| it.is_dir()) {
+    Box::new(entries.flat_map(|entry| match entry.file_type().is_ok_and(|kind| kind.is_dir()) {
         true => files_below(&entry.path()),
         false => Box::new(std::iter::once(entry.path())),
     }))

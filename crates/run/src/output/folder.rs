@@ -56,7 +56,8 @@ impl Folder {
         fs::create_dir_all(dir).map_err(|error| refused(dir, &error))?;
         let is_numbered = |entry: &fs::DirEntry| {
             let name = entry.file_name();
-            name.as_encoded_bytes().iter().take_while(|it| it.is_ascii_digit()).count() >= DIGITS
+            name.as_encoded_bytes().iter().take_while(|byte| byte.is_ascii_digit()).count()
+                >= DIGITS
         };
         let entries = fs::read_dir(dir).into_iter().flatten().flatten();
         let earlier = entries.filter(is_numbered).map(|entry| entry.path()).collect();

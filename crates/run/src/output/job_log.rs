@@ -120,10 +120,12 @@ impl JobLog {
         sealed: &SealedOutput,
         labels: &mut ChunkLabels,
     ) -> Result<(), OutputError> {
-        let parts =
-            segment.outputs.standing_for(chunk, sealed.clone()).map_err(|it| unreadable(&it))?;
+        let parts = segment
+            .outputs
+            .standing_for(chunk, sealed.clone())
+            .map_err(|error| unreadable(&error))?;
         let times = segment.outputs.runs().times(chunk);
-        let len = parts.iter().map(|it| it.bytes.len()).sum();
+        let len = parts.iter().map(|part| part.bytes.len()).sum();
         let result = parts[0].failure().map_or(Ok(len), Err);
         self.write(segment, &Run { chunk, worker: sealed.worker, times, result }, labels)
     }
@@ -234,7 +236,9 @@ fn status(note: &FailureNote) -> (i32, u8) {
     const TERM: u8 = 15;
     match (note.kind, note.limit.map(|limit| limit.resource)) {
         // Older workers do not send the status, and no failure may look like a success.
-        (FailureKind::Exit, _) => (note.exit_status().filter(|it| *it != 0).unwrap_or(1), 0),
+        (FailureKind::Exit, _) => {
+            (note.exit_status().filter(|status| *status != 0).unwrap_or(1), 0)
+        }
         (FailureKind::Trap, _) => (-1, ABRT),
         (FailureKind::StackOverflow, _) => (-1, SEGV),
         (_, Some(Resource::Memory)) => (-1, KILL),

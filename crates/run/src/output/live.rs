@@ -149,7 +149,7 @@ impl Live {
             .logs
             .read(&mut current.reader)
             .into_iter()
-            .filter(|it| current.only.is_none_or(|me| it.run.worker == me))
+            .filter(|excerpt| current.only.is_none_or(|me| excerpt.run.worker == me))
         {
             let run = excerpt.run;
             let number = current.labels.number(excerpt.run.chunk);

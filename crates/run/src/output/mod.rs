@@ -242,7 +242,8 @@ pub fn check_destination(options: &OutputOptions, continues_log: bool) -> Result
     // The folder of the results is created before the log.
     let full = full_path(log);
     let results = options.folder.as_deref().map(full_path);
-    let is_new = |dir: &Path| !dir.exists() && results.is_some_and(|it| it.starts_with(dir));
+    let is_new =
+        |dir: &Path| !dir.exists() && results.is_some_and(|results| results.starts_with(dir));
     if is_dash(log) || full.parent().is_some_and(is_new) {
         return Ok(());
     }
@@ -295,10 +296,14 @@ pub fn write_outputs(
         .map_err(OutputError::Refused)?;
     let in_order = !options.unordered && lines.is_none();
     let live = logs.map(|logs| Live::start(logs, reporter.clone(), lines, options.tag));
-    let (live, following) =
-        live.transpose().map_err(|error| no_thread(&error))?.map(|it| (it.clone(), it)).unzip();
-    let segments = segments
-        .inspect(move |segment| following.iter().for_each(|it| it.locked().follow(Some(segment))));
+    let (live, following) = live
+        .transpose()
+        .map_err(|error| no_thread(&error))?
+        .map(|live| (live.clone(), live))
+        .unzip();
+    let segments = segments.inspect(move |segment| {
+        following.iter().for_each(|live| live.locked().follow(Some(segment)))
+    });
     let (thread, sender) = arrivals.start()?.unzip();
     let segments = in_step(sender, segments);
     let written = match (target, fold) {
@@ -329,7 +334,7 @@ pub fn write_outputs(
         }
     };
     live.iter().for_each(|live| live.locked().follow(None));
-    let written = divider.take_trouble().map_or(written, |it| Err(OutputError::Failed(it)));
+    let written = divider.take_trouble().map_or(written, |error| Err(OutputError::Failed(error)));
     if !matches!(written, Ok(()) | Err(OutputError::JobEnded | OutputError::AllFailed)) {
         // The job still runs: the other thread would wait for its outputs.
         return written;

@@ -44,7 +44,7 @@ pub fn split_remarks(stderr: &str) -> (&str, &str) {
 /// Adds paths to a list, until it has one more than are named.
 fn add_paths(list: &mut Vec<String>, paths: impl Iterator<Item = impl AsRef<Path>>) {
     let room = (NAMED + 1).saturating_sub(list.len());
-    list.extend(paths.take(room).map(|it| printable_line(&it.as_ref().to_string_lossy())));
+    list.extend(paths.take(room).map(|path| printable_line(&path.as_ref().to_string_lossy())));
 }
 
 fn listed(paths: &[String]) -> Option<String> {

@@ -46,11 +46,14 @@ impl Table {
         };
         let [heading, output] = [heading, output].map(|text| with_line_feeds(text.to_vec()));
         let has_tab = heading.iter().chain(&output).any(|byte| *byte == b'\t');
-        let separator = self.shape.map_or(if has_tab { b'\t' } else { b',' }, |(it, _)| it);
+        let separator =
+            self.shape.map_or(if has_tab { b'\t' } else { b',' }, |(separator, _)| separator);
         let read = |text| {
             let rows = Rows::new(text, separator);
             let rows = rows.filter(|row| !row.as_ref().is_ok_and(|row| row.cells.is_empty()));
-            rows.map(|it| it.map_err(|Fault { line, kind }| wrong(format!("line {line}: {kind}"))))
+            rows.map(|row| {
+                row.map_err(|Fault { line, kind }| wrong(format!("line {line}: {kind}")))
+            })
         };
         let mut to = csv::Writer::from_writer(to);
         if let Some(names) = read(&heading).last() {
@@ -129,7 +132,8 @@ fn write(
     values: &[Vec<u8>],
     results: &[Vec<u8>],
 ) -> Result<(), OutputError> {
-    let is_number = |cell: &[u8]| str::from_utf8(cell).is_ok_and(|it| it.parse::<f64>().is_ok());
+    let is_number =
+        |cell: &[u8]| str::from_utf8(cell).is_ok_and(|text| text.parse::<f64>().is_ok());
     let safe = |cell: &Vec<u8>| match cell.trim_ascii_start() {
         [b'=' | b'+' | b'-' | b'@', _, ..] if !is_number(cell) => [b"'", &cell[..]].concat(),
         _ => cell.clone(),

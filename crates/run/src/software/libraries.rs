@@ -132,7 +132,7 @@ fn library(line: &str) -> Option<(String, PathBuf)> {
     let name = Path::new(name)
         .file_name()?
         .to_str()
-        .filter(|name| !OF_WORKER.iter().any(|it| name.starts_with(it)))?;
+        .filter(|name| !OF_WORKER.iter().any(|prefix| name.starts_with(prefix)))?;
     path.starts_with('/').then(|| (name.to_owned(), path.into()))
 }
 
@@ -143,7 +143,8 @@ impl Libraries {
     /// # Errors
     /// Returns an error if `ldd` cannot be run.
     pub fn of(&mut self, code: &[&Item], own: &str, sent: &[String]) -> Result<Vec<Item>, Error> {
-        let system = Item::file(String::new(), Path::new("/etc/ld.so.cache")).map(|it| it.version);
+        let system =
+            Item::file(String::new(), Path::new("/etc/ld.so.cache")).map(|item| item.version);
         let question = hash((
             Vec::from_iter(code.iter().map(|item| (&item.path, item.version))),
             sent,
@@ -151,8 +152,8 @@ impl Libraries {
             std::env::var_os("LD_LIBRARY_PATH"),
         ));
         if question != self.question {
-            self.ask(code, sent).map_err(|it| {
-                Error::new(format!("cannot run ldd: {it}"), "install it, or add --no-software")
+            self.ask(code, sent).map_err(|error| {
+                Error::new(format!("cannot run ldd: {error}"), "install it, or add --no-software")
             })?;
             self.question = question;
         }

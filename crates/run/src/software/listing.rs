@@ -73,11 +73,11 @@ impl Python {
             let mut versions = fs::read_dir(venv.join("lib"))
                 .ok()?
                 .flatten()
-                .filter_map(|it| it.file_name().into_string().ok());
+                .filter_map(|entry| entry.file_name().into_string().ok());
             let version = versions.find(|name| name.starts_with("py"))?;
             // With `--copies`, no link leads to the installation.
             let linked = Some(venv.join("bin/python").canonicalize().ok()?)
-                .filter(|it| !it.starts_with(venv));
+                .filter(|python| !python.starts_with(venv));
             let home = settings
                 .iter()
                 .find(|(key, _)| key == "home")
@@ -108,10 +108,13 @@ impl Python {
         let mut items = Vec::new();
         for folder in folders.filter(|folder| folder.is_dir()) {
             let is_unused = |name: &str| {
-                UNUSED[if sees_system { 2 } else { 0 }..].iter().any(|it| name.starts_with(it))
+                UNUSED[if sees_system { 2 } else { 0 }..]
+                    .iter()
+                    .any(|prefix| name.starts_with(prefix))
             };
             let is_top = |path: &Path| {
-                path.parent().is_some_and(|it| it == folder || it.ends_with("lib-dynload"))
+                path.parent()
+                    .is_some_and(|parent| parent == folder || parent.ends_with("lib-dynload"))
             };
             items.extend(walk(&folder, sent, &|path| {
                 is_top(path) && is_unused(&path.file_name().unwrap_or_default().to_string_lossy())
@@ -128,7 +131,7 @@ impl Source {
     /// Returns an error if the folder cannot be read, or is one of the system.
     pub fn of_folder(typed: &Path) -> Result<(Source, Option<Source>), Error> {
         let real = typed.canonicalize().map_err(|error| unreadable(typed.as_os_str(), &error))?;
-        if ["/", "/usr", "/home"].iter().any(|it| real == Path::new(it))
+        if ["/", "/usr", "/home"].iter().any(|folder| real == Path::new(folder))
             || std::env::home_dir().as_ref() == Some(&real)
         {
             let hint = "--with COMMAND sends one command with its libraries";
@@ -136,8 +139,8 @@ impl Source {
                 Error::new(format!("{} is too much to be sent", real.display()), hint).wrong_use()
             );
         }
-        let typed = absolute(typed).ok().filter(|it| it.iter().all(|name| name != ".."));
-        let typed = typed.map_or_else(|| real.clone(), |it| it.components().collect());
+        let typed = absolute(typed).ok().filter(|path| path.iter().all(|name| name != ".."));
+        let typed = typed.map_or_else(|| real.clone(), |path| path.components().collect());
         let base =
             Python::of(&real)?.map(|python| python.base).filter(|base| base.join(CONDA).is_dir());
         let base =
@@ -175,7 +178,7 @@ impl Source {
             Source::Folder { is_searched: false, .. } => Vec::new(),
             Source::Folder { .. } => self
                 .prefixes()
-                .map(|it| (Path::new(&it).join("bin"), format!("{}/bin", &it[1..])))
+                .map(|prefix| (Path::new(&prefix).join("bin"), format!("{}/bin", &prefix[1..])))
                 .collect(),
             Source::Command(file) => vec![(file.clone(), format!("{}/bin", self.own_folder()))],
         }
@@ -209,7 +212,7 @@ impl Source {
             }
             Source::Folder { real, typed, .. } => {
                 let is_left_out = |path: &Path| {
-                    self.is_padded() && NOT_OF_BASE.iter().any(|it| path == real.join(it))
+                    self.is_padded() && NOT_OF_BASE.iter().any(|name| path == real.join(name))
                 };
                 // A project may contain its venv, which is a source of its own.
                 let is_other = |path: &Path| {
@@ -310,7 +313,7 @@ fn walk(
         Ok(vec![match file
             .canonicalize()
             .ok()
-            .filter(|real| sent.iter().any(|it| real.starts_with(it)))
+            .filter(|real| sent.iter().any(|prefix| real.starts_with(prefix)))
         {
             Some(real) if target.is_absolute() => {
                 link(format!("{ENVIRONMENT_FOLDER}{}", real.display()))

@@ -66,7 +66,7 @@ impl Software {
     pub fn named(options: &mut RunOptions, more: &More) -> Result<Software, Error> {
         let mut software = Software::default();
         if let Some(prefix) =
-            environment_of(&options.program).filter(|it| more.finds_software_in(it))
+            environment_of(&options.program).filter(|prefix| more.finds_software_in(prefix))
         {
             software.add_folder(&prefix)?;
             options.program = options.program.file_name().unwrap_or_default().into();
@@ -77,7 +77,7 @@ impl Software {
             let command = if is_name {
                 in_path_of(&options.env, word).or_else(|| in_path(word))
             } else {
-                absolute(path).ok().filter(|it| it.is_file())
+                absolute(path).ok().filter(|path| path.is_file())
             };
             match command.filter(|_| !is_environment(path)) {
                 Some(file) => match environment_of(&file) {
@@ -117,7 +117,7 @@ impl Software {
         native: &mut Native,
     ) -> Result<(), Error> {
         let interpreters =
-            native.requires.iter().filter(|it| it.starts_with('/')).map(PathBuf::from);
+            native.requires.iter().filter(|command| command.starts_with('/')).map(PathBuf::from);
         let commands = names(options, native)
             .into_iter()
             .filter(|name| !self.has(name))
@@ -126,7 +126,7 @@ impl Software {
             interpreters.chain(commands).filter_map(|file| environment_of(&file)).collect();
         prefixes
             .iter()
-            .filter(|it| more.finds_software_in(it))
+            .filter(|prefix| more.finds_software_in(prefix))
             .try_for_each(|prefix| self.add_folder(prefix))?;
         native.requires.retain(|command| !self.has(command));
         native.platform = native.platform.take().or((!self.sources.is_empty()).then(platform));
@@ -144,7 +144,10 @@ impl Software {
         let (source, base) = Source::of_folder(typed)?;
         for source in [source].into_iter().chain(base) {
             self.prefixes.extend(
-                source.prefixes().filter(|it| !self.prefixes.contains(it)).collect::<Vec<_>>(),
+                source
+                    .prefixes()
+                    .filter(|prefix| !self.prefixes.contains(prefix))
+                    .collect::<Vec<_>>(),
             );
             self.add(source);
         }
@@ -170,7 +173,7 @@ impl Software {
     /// Warns of those that lead to other modules.
     pub fn add_variables(&self, variables: &mut Vec<(String, String)>, reporter: &Reporter) {
         let is_local = |name: &str| {
-            ["_", "PATH"].contains(&name) || LOCAL.iter().any(|it| name.starts_with(it))
+            ["_", "PATH"].contains(&name) || LOCAL.iter().any(|prefix| name.starts_with(prefix))
         };
         let of_shell = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
@@ -242,8 +245,10 @@ impl Software {
             self.warn_of_editable(&items, reporter);
             warn_of_replaced(&record.libraries, reporter);
             let new = record.lacking(&mut items)?;
-            let [bytes, new_bytes] =
-                [items.iter().map(|it| it.len).sum(), new.iter().map(|it| it.len).sum::<u64>()];
+            let [bytes, new_bytes] = [
+                items.iter().map(|item| item.len).sum(),
+                new.iter().map(|item| item.len).sum::<u64>(),
+            ];
             let path = source.path().display().to_string();
             let files = count(items.len() as u64, "file");
             let changed = if new.is_empty() || new.len() >= items.len() {

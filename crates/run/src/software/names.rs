@@ -32,18 +32,19 @@ pub fn names(options: &RunOptions, native: &Native) -> BTreeSet<String> {
         let own = (native.origin == Origin::Job).then_some(options.program.as_path());
         let script = own.or_else(|| words.map(Path::new).find(|path| path.is_file()));
         script
-            .and_then(|it| File::open(it).ok())
+            .and_then(|path| File::open(path).ok())
             .map(|script| script.take(SCRIPT_BYTES).read_to_end(&mut text));
     }
     let text = String::from_utf8_lossy(&text);
     let code = text.lines().filter(|line| !line.trim_start().starts_with('#'));
     let commands = code.flat_map(|line| line.split(['|', '&', ';', '(', '`']));
     let is_name = |word: &&str| {
-        let is_option = word.starts_with(|it: char| it == '-' || it.is_ascii_digit());
+        let is_option = word.starts_with(|first: char| first == '-' || first.is_ascii_digit());
         !(is_option || word.contains('=') || is_starter(word) || KEYWORDS.contains(word))
     };
-    let names = commands
-        .filter_map(|it| it.split([' ', '\t', ')']).filter(|it| !it.is_empty()).find(is_name));
+    let names = commands.filter_map(|command| {
+        command.split([' ', '\t', ')']).filter(|word| !word.is_empty()).find(is_name)
+    });
     let names = names.chain(native.requires.iter().map(String::as_str));
     names.filter(|name| !name.contains('/')).map(str::to_owned).collect()
 }

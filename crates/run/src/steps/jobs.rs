@@ -87,7 +87,8 @@ impl Jobs {
     /// Creates a run without jobs, and the entrance of its step for pushed inputs.
     pub fn new(service: &Service, reporter: Reporter) -> (Jobs, Step) {
         let (requests, mut requested) = mpsc::channel(REQUESTS);
-        let events = stream::poll_fn(move |it| requested.poll_recv(it)).map(Event::Request);
+        let events =
+            stream::poll_fn(move |context| requested.poll_recv(context)).map(Event::Request);
         let service = service.clone();
         let events = stream::select_all([events.boxed()]);
         let step = Step {
@@ -141,7 +142,9 @@ impl Jobs {
         let unchecked = async move { progress.wait_for(has_unchecked).await.is_ok() };
         let mut unchecked = unchecked.boxed().fuse();
         let events = stream::poll_fn(move |context| {
-            if let Some(Poll::Ready(last)) = ended.as_mut().map(|it| Pin::new(it).poll(context)) {
+            if let Some(Poll::Ready(last)) =
+                ended.as_mut().map(|ended| Pin::new(ended).poll(context))
+            {
                 ended = None;
                 end = Some(Event::Ended(id, last.ok().map(Box::new)));
                 notices.close();
@@ -252,7 +255,7 @@ impl Jobs {
                         // A source that has gone drops the place.
                         let _ = answer.send(place);
                         self.expect(
-                            added.map(move |it| Event::Opened(source, it.ok().map(Box::new))),
+                            added.map(move |added| Event::Opened(source, added.ok().map(Box::new))),
                         );
                     }
                 }
@@ -276,7 +279,9 @@ impl Jobs {
                         };
                         unheard?.err()
                     });
-                    self.expect(delete.map(move |it| Event::Deleted(source, it.ok().flatten())));
+                    self.expect(
+                        delete.map(move |deleted| Event::Deleted(source, deleted.ok().flatten())),
+                    );
                 }
             }
         }

@@ -183,7 +183,8 @@ impl<J> Steps<J> {
         let mut doubts = Vec::new();
         let Some(entry) = self.jobs.iter_mut().find(|entry| entry.id == id) else { return doubts };
         self.bound.add(bound);
-        for (peer, count) in end.progress.by.iter().filter(|(it, _)| !entry.caught.contains(it)) {
+        for (peer, count) in end.progress.by.iter().filter(|(peer, _)| !entry.caught.contains(peer))
+        {
             match entry.doubted.contains(peer) {
                 true => doubts.push((*peer, *count)),
                 false => *self.results.entry(*peer).or_default() += count,
@@ -237,8 +238,9 @@ impl<J> Steps<J> {
             }
         }
         let is_open = self.orders.0 == Order::Run;
-        let is_due =
-            |it: &Source| self.steps[*it as usize].asking > 0 && (!is_open || self.has_room(*it));
+        let is_due = |source: &Source| {
+            self.steps[*source as usize].asking > 0 && (!is_open || self.has_room(*source))
+        };
         let source = [Source::Parts, Source::Combine, Source::Pushed].into_iter().find(is_due)?;
         self.steps[source as usize].asking -= 1;
         self.steps[source as usize].unsettled += usize::from(is_open);
@@ -293,7 +295,7 @@ impl<J> Steps<J> {
     /// True if no job is running, or being opened or deleted.
     pub fn is_idle(&self) -> bool {
         self.jobs.iter().all(|entry| entry.end.is_some())
-            && self.steps.iter().all(|it| it.unsettled == 0)
+            && self.steps.iter().all(|step| step.unsettled == 0)
     }
 }
 

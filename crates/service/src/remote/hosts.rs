@@ -51,7 +51,8 @@ impl Hosts {
     pub fn start(net: &net::Handle, ssh: Ssh, reporter: Reporter) -> Result<Hosts, Error> {
         let mut logins: Vec<Login> = Vec::new();
         for login in &ssh.logins {
-            if logins.len() <= HOSTS && logins.iter().all(|it| it.to_string() != login.to_string())
+            if logins.len() <= HOSTS
+                && logins.iter().all(|known| known.to_string() != login.to_string())
             {
                 logins.push(login.clone());
             }
@@ -85,13 +86,14 @@ impl Hosts {
     /// Guesses the number of cores on the hosts that have not failed, before they have told it.
     pub fn expected_cores(&self) -> u32 {
         let states = self.states.borrow();
-        let hosts = self.logins.iter().zip(&*states).filter(|(_, it)| !matches!(it, State::Ended));
+        let hosts =
+            self.logins.iter().zip(&*states).filter(|(_, state)| !matches!(state, State::Ended));
         hosts.map(|(login, _)| u32::from(login.cores.map_or_else(all_cpus, u16::from))).sum()
     }
 
     /// True if a host has no worker, and may get one.
     pub(crate) fn is_starting(&self) -> bool {
-        self.states.borrow().iter().any(|it| matches!(it, State::Starting(_) | State::Lost))
+        self.states.borrow().iter().any(|state| matches!(state, State::Starting(_) | State::Lost))
     }
 
     /// Returns a function that names the hosts whose first worker has not joined yet.
@@ -110,8 +112,8 @@ impl Hosts {
     pub fn first(&self) -> impl Future<Output = bool> + use<> {
         let mut states = self.states.subscribe();
         async move {
-            let has_ended = |all: &[State]| all.iter().all(|it| matches!(it, State::Ended));
-            let is_up = |all: &[State]| all.iter().any(|it| matches!(it, State::Joined(_)));
+            let has_ended = |all: &[State]| all.iter().all(|state| matches!(state, State::Ended));
+            let is_up = |all: &[State]| all.iter().any(|state| matches!(state, State::Joined(_)));
             let known = states.wait_for(|all| is_up(all) || has_ended(all)).await;
             known.is_ok_and(|all| is_up(&all))
         }

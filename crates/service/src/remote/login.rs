@@ -61,7 +61,7 @@ impl fmt::Display for Login {
 fn parse(text: &str) -> Option<Login> {
     let (cores, rest) = match text.split_once('/') {
         Some((cores, rest)) => {
-            (Some(cores.parse().ok().filter(|it: &NonZeroU16| it.get() <= 1024)?), rest)
+            (Some(cores.parse().ok().filter(|cores: &NonZeroU16| cores.get() <= 1024)?), rest)
         }
         None => (None, text),
     };
@@ -95,7 +95,8 @@ pub fn read_logins(file: &Path) -> Result<Vec<Login>, Error> {
         return Err(wrong(&"it names none"));
     }
     let of_line = |(number, line): (u32, &str)| {
-        Login::list(line).map_err(|it| it.in_context(format!("{}, line {number}", file.display())))
+        Login::list(line)
+            .map_err(|error| error.in_context(format!("{}, line {number}", file.display())))
     };
     Ok(lines.into_iter().map(of_line).collect::<Result<Vec<_>, _>>()?.concat())
 }

@@ -50,7 +50,11 @@ pub fn place(peer: NodeId, me: NodeId) -> String {
 
 /// Returns the name that a peer has given itself, if it has told one.
 pub fn peer_name(peer: &NodeId) -> Option<String> {
-    NAMES.get().and_then(|names| names.of(peer)).or_else(|| TOLD.of(peer)).map(|it| it.to_string())
+    NAMES
+        .get()
+        .and_then(|names| names.of(peer))
+        .or_else(|| TOLD.of(peer))
+        .map(|name| name.to_string())
 }
 
 /// Returns the label of a peer whose identifier and name are text. The name may be empty.

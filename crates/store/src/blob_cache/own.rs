@@ -77,7 +77,8 @@ impl NewBlob {
         let blob = self.blob()?;
         let cache = Arc::clone(&self.space.cache);
         let files = Written::of(&blob).unwrap_or_default().files.into_iter().map(|(_, file)| file);
-        let printed = sealed_output::printed(&blob).ok().filter(|it| it.len() < blob.len());
+        let printed =
+            sealed_output::printed(&blob).ok().filter(|printed| printed.len() < blob.len());
         let cached = self.adopt()?;
         let named = |part: Blob| match part {
             Blob::File { offset, len, .. } if len >= least => {
@@ -153,6 +154,9 @@ impl BlobCache {
 /// Deletes the files that an earlier process was writing.
 pub(super) fn remove_unfinished(dir: &Path) -> io::Result<()> {
     let is_unfinished =
-        |it: &fs::DirEntry| it.file_name().to_string_lossy().starts_with(UNFINISHED);
-    fs::read_dir(dir)?.flatten().filter(is_unfinished).try_for_each(|it| fs::remove_file(it.path()))
+        |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(UNFINISHED);
+    fs::read_dir(dir)?
+        .flatten()
+        .filter(is_unfinished)
+        .try_for_each(|entry| fs::remove_file(entry.path()))
 }
