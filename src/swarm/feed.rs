@@ -82,7 +82,10 @@ impl Series {
     }
 
     fn node(&self) -> Result<Arc<Shared>, Error> {
-        self.shared.upgrade().filter(|_| !self.events.is_closed()).ok_or(Error::Gone)
+        match self.shared.upgrade() {
+            Some(shared) if !self.events.is_closed() => Ok(shared),
+            _ => Err(Error::Gone),
+        }
     }
 
     /// Returns the task that runs one job, and sends its events.

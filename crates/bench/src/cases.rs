@@ -77,8 +77,12 @@ impl Rounds {
         let efficiency = of_native.or(speedup.map(|speedup| speedup / f64::from(case.peers)));
         // If one figure is impossible, nobody knows which of the times was disturbed.
         let is_possible = speedup.into_iter().chain(efficiency).all(f64::is_finite);
-        let [speedup, efficiency] =
-            [speedup, efficiency].map(|figure| figure.filter(|_| is_possible).unwrap_or(f64::NAN));
+        let shown = |figure| match figure {
+            Some(figure) if is_possible => figure,
+            _ => f64::NAN,
+        };
+        let speedup = shown(speedup);
+        let efficiency = shown(efficiency);
         Some(Run {
             peers: case.peers,
             times: case.times,

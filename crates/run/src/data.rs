@@ -210,7 +210,10 @@ impl Data {
         let StoredInput { number, file, len, is_copy } = input;
         let shown = path.map_or(OsStr::new("the packed data files"), Path::as_os_str);
         let blob = hash(shown, &file, len, draft)?;
-        let place = path.filter(|_| !is_copy).map(Path::to_owned).ok_or(number);
+        let place = match path {
+            Some(path) if !is_copy => Ok(path.to_owned()),
+            _ => Err(number),
+        };
         self.mount(name, Location { blob, file, place })
     }
 

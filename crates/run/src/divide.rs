@@ -97,7 +97,9 @@ impl Divider {
                 }
             }
             let mut divided = shared.divided();
-            divided.workers.extend(outputs.last().filter(|_| is_whole).map(|output| output.worker));
+            if is_whole {
+                divided.workers.extend(outputs.last().map(|output| output.worker));
+            }
             divided.trouble = result.clone().err().flatten().or(divided.trouble.take());
         } else if outputs[0].failed {
             let Ok(saved) = segment.outputs.saved_of(chunk) else { return vec![Err(Lost)] };
@@ -217,7 +219,7 @@ impl Division<'_> {
                     format!("cannot run the parts of a chunk: {reason}"),
                     "--block chooses smaller chunks",
                 );
-                Some(error).filter(|_| end.reason != Some(Reason::Cancelled))
+                if end.reason == Some(Reason::Cancelled) { None } else { Some(error) }
             };
             for (at, piece) in (0..).zip(pieces) {
                 let output = job.segment.outputs.get(at).ok_or_else(lost)?;
@@ -274,11 +276,11 @@ impl Division<'_> {
         let is_unbounded = outputs.runs().is_unbounded();
         let grows = outputs.runs().grows();
         draft.set_demands(Demands { wrong_below, serves, is_fresh: false, is_unbounded, grows });
-        inputs
-            .cutting()
-            .filter(|_| !is_retried)
-            .into_iter()
-            .for_each(|cutting| draft.set_cutting(cutting));
+        if let Some(cutting) = inputs.cutting()
+            && !is_retried
+        {
+            draft.set_cutting(cutting);
+        }
         for data in &manifest.data {
             let (path, _) = inputs.place(&data.blob.id).ok_or(io::ErrorKind::NotFound)?;
             let number = draft.file(&path, Arc::new(std::fs::File::open(&path)?))?;

@@ -202,7 +202,10 @@ impl Failures {
 
 /// Returns the hint for work that has exceeded a limit, and that cannot be made smaller.
 pub fn remedy(note: &FailureNote) -> Option<&'static str> {
-    match note.limit.filter(|_| note.kind == FailureKind::Limit)?.resource {
+    if note.kind != FailureKind::Limit {
+        return None;
+    }
+    match note.limit?.resource {
         Resource::Memory => Some("allow more memory (--memory)"),
         Resource::Time => Some("allow more time (--timeout)"),
         Resource::Fuel => Some("allow more fuel (--fuel)"),

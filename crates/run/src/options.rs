@@ -313,9 +313,9 @@ impl DataOption {
     /// Returns an error if the text has an `=`, but no name or no file beside it.
     pub fn parse(value: OsString) -> Result<DataOption, String> {
         let bytes = bytes_of_name(&value);
-        let sign = bytes.iter().position(|byte| *byte == b'=');
-        let Some(sign) = sign.filter(|_| !Path::new(&value).exists()) else {
-            return Ok(DataOption { name: None, file: value.into() });
+        let sign = match bytes.iter().position(|byte| *byte == b'=') {
+            Some(sign) if !Path::new(&value).exists() => sign,
+            _ => return Ok(DataOption { name: None, file: value.into() }),
         };
         match (str::from_utf8(&bytes[..sign]), &bytes[sign + 1..]) {
             (Ok(name), file) if !name.is_empty() && !file.is_empty() => {

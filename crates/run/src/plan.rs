@@ -197,10 +197,11 @@ impl Plan {
             reuse: options.cache && cut.rest.is_none(),
             is_streamed: cut.rest.is_some(),
             notes: (!options.output.is_kept).then(|| notes.encode()),
-            cutting: cut
-                .cutting
-                .clone()
-                .filter(|_| !has_chunk_files && options.output.can_divide()),
+            cutting: if !has_chunk_files && options.output.can_divide() {
+                cut.cutting.clone()
+            } else {
+                None
+            },
             options: Choices { released: invocation.options, more: invocation.more },
             data,
             folds,
@@ -293,7 +294,7 @@ fn notes(
         _ => None,
     };
     // Each job of a stream has only a part of the output, which must not take the file's name.
-    let file = output.file.clone().filter(|_| cut.rest.is_none());
+    let file = if cut.rest.is_none() { output.file.clone() } else { None };
     let notes = Remembered::new(sources.iter().filter_map(source), cut.size.chosen);
     notes.with_output(&OutputOptions { file, ..output.clone() })
 }

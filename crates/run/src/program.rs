@@ -69,8 +69,8 @@ impl CheckedProgram {
     ) -> Result<CheckedProgram, Error> {
         let name = native.command.clone();
         let bytes = if native.origin == Origin::Job { read(&path)? } else { name.clone().into() };
-        let (roles, functions, imports) = Default::default();
-        let outline = ProgramInfo { roles, functions, imports };
+        let outline =
+            ProgramInfo { roles: Default::default(), functions: Vec::new(), imports: Vec::new() };
         let reporter = reporter.clone();
         let compiled = OnceLock::new();
         Ok(CheckedProgram { reporter, name, path, bytes, outline, engine: None, compiled })

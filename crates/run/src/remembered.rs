@@ -105,7 +105,8 @@ impl Remembered {
         let is_shaped = given.tag || given.csv || given.heading.is_some();
         let is_one_text = given.file.is_some() || given.unordered || is_shaped;
         let value_names = self.value_names.clone();
-        let folder = given.folder.or_else(|| path(&self.results).filter(|_| !is_one_text));
+        let folder =
+            if is_one_text { given.folder } else { given.folder.or_else(|| path(&self.results)) };
         if folder.is_some() {
             let plain = OutputOptions::default();
             return OutputOptions { folder, job_log, appends_log, value_names, ..plain };
@@ -127,9 +128,15 @@ impl Remembered {
 
     /// Returns the options `given` with the remembered form of the output, such as its tags.
     pub fn form(&self, given: OutputOptions) -> OutputOptions {
-        let (file, results, job_log, unordered) = Default::default();
-        Remembered { file, results, job_log, unordered, appends_log: false, ..self.clone() }
-            .output(given)
+        Remembered {
+            file: None,
+            results: None,
+            job_log: None,
+            unordered: false,
+            appends_log: false,
+            ..self.clone()
+        }
+        .output(given)
     }
 
     /// Returns the folder at which the paths of output files begin. It is empty if that is the
@@ -160,8 +167,10 @@ impl Remembered {
 
 /// Returns the path by which another process finds a file, if there is one.
 fn lasting(path: &Path) -> Option<OsString> {
-    let is_own = is_dash(path) || is_of_this_process(path);
-    absolute(path).ok().filter(|_| !is_own).map(Into::into)
+    if is_dash(path) || is_of_this_process(path) {
+        return None;
+    }
+    absolute(path).ok().map(Into::into)
 }
 
 /// Returns the size of a stored job's chunks, if essaim has chosen it.

@@ -138,9 +138,10 @@ impl Settings {
         let mut set = Given::default();
         let path = self.path.as_deref();
         for row in TABLE.iter().filter(|row| !given.0.contains_key(row.name) && (row.fits)(&case)) {
-            let Some(value) = self.of_run(row.name).filter(|_| rival(row, given).is_none()) else {
+            let Some(value) = self.of_run(row.name) else { continue };
+            if rival(row, given).is_some() {
                 continue;
-            };
+            }
             set.0.insert(row.name, parse_value(row, value, path)?);
             if let Some(other) = rival(row, &set)
                 && set.is_on(row.name)
@@ -286,8 +287,11 @@ fn expand_home(table: &mut Table, home: &str) {
         match value {
             Value::Array(all) => all.iter_mut().for_each(|value| expand(value, home)),
             Value::String(text) => {
-                let at = text.find(['=', '+']).filter(|_| expanded(text).is_none());
-                let (name, path) = text.split_at(at.map_or(0, |at| at + 1));
+                let at = match text.find(['=', '+']) {
+                    Some(sign) if expanded(text).is_none() => sign + 1,
+                    _ => 0,
+                };
+                let (name, path) = text.split_at(at);
                 *text = expanded(path).map_or_else(|| text.clone(), |path| format!("{name}{path}"));
             }
             _ => {}

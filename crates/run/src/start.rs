@@ -85,7 +85,10 @@ impl Plan {
                 Destination::new(&reporter, &options.output)?.with_out_files(&options.out_files)
             }
         };
-        let to = is_written.then(to).transpose()?.filter(|_| !options.detach);
+        let mut to = is_written.then(to).transpose()?;
+        if options.detach {
+            to = None;
+        }
         if *folds && options.resume {
             // A stored job is not touched if its outputs could not be folded.
             blocking(|| program.compiled().map(drop))?;
@@ -117,12 +120,16 @@ impl Plan {
         report_earlier_work(&reporter, &job, options.resume);
         let source = cut.rest.map(input::Reader::start).transpose().map_err(Error::no_thread)?;
         let (jobs, step) = Jobs::new(service, reporter.clone());
-        let combiner = combine.filter(|_| to.is_some()).map(|policy| {
+        let combiner = if to.is_some()
+            && let Some(policy) = combine
+        {
             let step = step.of(Source::Combine);
             let template = Arc::clone(&template);
             let chunks = source.is_none().then_some(job.manifest.chunks);
-            Combiner::new(chunks, policy, CombineStep { step, template, job: job.id })
-        });
+            Some(Combiner::new(chunks, policy, CombineStep { step, template, job: job.id }))
+        } else {
+            None
+        };
         let combines = combiner.is_some();
         let divides = to.is_some() && template.cutting.is_some();
         let divider = if divides { Divider::new(&step, &reporter) } else { Divider::default() };
@@ -169,7 +176,9 @@ impl Plan {
 /// Reports if an unfinished job is continued, and if results of earlier jobs are taken. `resume` is
 /// true if the user expects the former.
 fn report_earlier_work(reporter: &Reporter, job: &Opened, resume: bool) {
-    let (id, here, all) = (job.id.short(), job.progress.borrow().sealed, job.manifest.chunks);
+    let id = job.id.short();
+    let here = job.progress.borrow().sealed;
+    let all = job.manifest.chunks;
     let chunks = count(all.into(), "chunk");
     let fields = json!({ "job": job.id.to_string(), "again": job.again, "sealed": here });
     if job.again {

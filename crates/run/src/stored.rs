@@ -167,7 +167,7 @@ pub fn write(
     let has_content =
         |file: &&PathBuf| file.metadata().is_ok_and(|about| about.is_file() && about.len() > 0);
     let is_part = sealed == chunks && !outputs.failed().is_empty() && !output.is_printed();
-    if let Some(file) = output.file.as_ref().filter(|_| is_part).filter(has_content) {
+    if is_part && let Some(file) = output.file.as_ref().filter(has_content) {
         let reason = format!("{} is not replaced by a part of the output", file.display());
         return Err(incomplete(&reason, "-o with a new name saves the part"));
     }

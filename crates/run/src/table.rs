@@ -221,7 +221,8 @@ pub static TABLE: &[Row] = rows! {
     /// are checked, the default is only a first guess: a chunk gets more if a machine has it.
     "memory": Size "SIZE" [default: "512MiB", aliases: &["max-memory"]],
         memory => |run, size| {
-            (run.more.limits_memory, run.more.memory) = (true, size.clone().err());
+            run.more.limits_memory = true;
+            run.more.memory = size.clone().err();
             run.limits.memory_bytes = size.unwrap_or(run.limits.memory_bytes);
         };
     /// Stop the program with an error if it prints more than SIZE for one chunk of the input
@@ -229,7 +230,10 @@ pub static TABLE: &[Row] = rows! {
     /// The files that --out-file and --collect save count, too. In a private swarm, only the disks
     /// set a limit by default, unless results are checked or combined into one.
     "max-output": Size "SIZE" [default: "64MiB", aliases: &["output"]],
-        chunk_output => |run, bytes| (run.limits.output_bytes, run.more.limits_output) = (bytes, true);
+        chunk_output => |run, bytes| {
+            run.limits.output_bytes = bytes;
+            run.more.limits_output = true;
+        };
     /// Limit the program to N WebAssembly instructions for each chunk of the input
     ///
     /// Unlike --timeout, this limit has the same effect on every machine. The program runs more
@@ -301,8 +305,10 @@ pub static TABLE: &[Row] = rows! {
     ///
     /// PATH can contain placeholders, as in `--return {.}.mp4`. Folders keep what they do with --in.
     /// `--return .` saves all that the chunks write, as if they ran here. The option can be repeated.
-    "return": Texts "PATH",
-        returned => |run, file| { run.out_files.push(file); run.more.has_trees = true };
+    "return": Texts "PATH", returned => |run, file| {
+        run.out_files.push(file);
+        run.more.has_trees = true;
+    };
     /// Do the same as `--return PATH`, and save the last 256 KiB of the file also if the chunk fails
     "log": Texts "PATH" [fits: |job| job.is_native], returned => |run, file| {
         run.more.logs.push(run.released.out_files.len());
@@ -310,8 +316,10 @@ pub static TABLE: &[Row] = rows! {
         run.more.has_trees = true;
     };
     /// Do the same as `--transfer --return PATH`
-    "trc": Texts "PATH",
-        returned => |run, file| { run.out_files.push(file); run.more.add_input("{}".to_owned()) };
+    "trc": Texts "PATH", returned => |run, file| {
+        run.out_files.push(file);
+        run.more.add_input("{}".to_owned());
+    };
     /// Do nothing: the files of a chunk are always removed after it
     "cleanup": Switch, switch => |_, _| ();
     /// Print all outputs one after another, even if the program can combine them into one result

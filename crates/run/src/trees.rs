@@ -106,16 +106,16 @@ impl Listing {
                 .collect::<Vec<_>>()
                 .join("/")
         };
-        let new =
-            match typed.trim_end_matches('/').rsplit_once('/').filter(|_| typed.starts_with('/')) {
-                Some(("", _)) => Some((typed.to_owned(), way(typed))),
-                // `/data` is also the beginning of `/database`.
-                Some((folder, _)) if folder.rfind('/') == Some(0) => {
-                    Some((format!("{folder}/"), way(folder) + "/"))
-                }
-                Some((folder, _)) => Some((folder.to_owned(), way(folder))),
-                None => None,
-            };
+        let new = match typed.trim_end_matches('/').rsplit_once('/') {
+            _ if !typed.starts_with('/') => None,
+            Some(("", _)) => Some((typed.to_owned(), way(typed))),
+            // `/data` is also the beginning of `/database`.
+            Some((folder, _)) if folder.rfind('/') == Some(0) => {
+                Some((format!("{folder}/"), way(folder) + "/"))
+            }
+            Some((folder, _)) => Some((folder.to_owned(), way(folder))),
+            None => None,
+        };
         self.moved.extend(new);
         resolved(&self.here, typed).join("/")
     }
@@ -162,7 +162,7 @@ impl Listing {
     ) -> Result<(), Error> {
         let wrong =
             |what: &str, hint: &str| Err(Error::new(format!("{} {what}", path.display()), hint));
-        let target = fs::read_link(path).ok().filter(|_| !above.is_empty());
+        let target = if above.is_empty() { None } else { fs::read_link(path).ok() };
         let kept = target.as_ref().and_then(|target| target.to_str()).map(with_slashes);
         if let Some(kept) = kept.filter(|to| below.is_some_and(|below| is_inner(below, to))) {
             return self.insert(inner, path, None, Kind::Link(text(&kept)?));
@@ -191,7 +191,7 @@ impl Listing {
             return self.insert(inner, path, None, Kind::Folder);
         }
         let above = [above, &[id]].concat();
-        let below = below.filter(|_| target.is_none());
+        let below = if target.is_none() { below } else { None };
         for name in names {
             let Some(name) = name.to_str() else {
                 return wrong("contains a name that is not UTF-8", "rename that file");

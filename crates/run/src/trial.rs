@@ -171,7 +171,8 @@ pub struct ThreadCount {
 impl ThreadCount {
     /// Starts counting the cores of peers in the background.
     pub fn start(service: &Service) -> ThreadCount {
-        let (service, own) = (service.clone(), service.cores());
+        let service = service.clone();
+        let own = service.cores();
         let are_elsewhere = own == 0;
         let are_invited = service.invites();
         let (found, known) = watch::channel(Threads { are_elsewhere, are_invited, ..own.into() });

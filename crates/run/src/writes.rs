@@ -244,8 +244,10 @@ impl Paths {
         };
         for file @ OutFile { path, destination } in writes.out_files {
             let is_folder = replace(path)?.ends_with('/');
-            let pattern = destination.as_ref().filter(|_| writes.output.folder.is_none());
-            let Some(pattern) = pattern else { continue };
+            let Some(pattern) = destination else { continue };
+            if writes.output.folder.is_some() {
+                continue;
+            }
             let destination = replace(pattern)?;
             let wrong = |message: String, hint| Err(Error::new(message, hint).wrong_use());
             if parents(&destination) > parents(pattern.as_str()) {

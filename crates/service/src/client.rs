@@ -150,7 +150,8 @@ impl Mirror {
         }
         self.outputs.close();
         if is_released {
-            let (progress, traffic) = (self.progress.borrow().clone(), Traffic::default());
+            let progress = self.progress.borrow().clone();
+            let traffic = Traffic::default();
             let end = End { reason: None, trouble: None, handed: None, progress, traffic };
             self.apply(Update::Ended(Box::new(end)));
         }

@@ -167,7 +167,11 @@ async fn follow(
         tokio::select! {
             biased;
             Some(next) = heard.recv() => {
-                refusal(&next).filter(|_| !host.expects_hosts()).map_or(Ok(()), Err)?;
+                if let Some(error) = refusal(&next)
+                    && !host.expects_hosts()
+                {
+                    return Err(error);
+                }
                 // The client may be gone.
                 let _ = news.send(next).await;
             }

@@ -270,10 +270,12 @@ impl BlobCache {
     fn open_files(&self, state: &mut State, name: BlobRef) -> io::Result<Arc<PartialBlob>> {
         let stem = PartialBlob::stem(&name);
         let _verified = state.heavy.remove(&stem).filter(|blob| blob.is_untouched());
-        let open = state.open.get(&stem).and_then(Weak::upgrade);
-        let blob = match open.filter(|_| self.contains(name)) {
-            Some(blob) => blob,
-            None => Arc::new(PartialBlob::create(&self.dir, name)?),
+        let blob = if let Some(blob) = state.open.get(&stem).and_then(Weak::upgrade)
+            && self.contains(name)
+        {
+            blob
+        } else {
+            Arc::new(PartialBlob::create(&self.dir, name)?)
         };
         touch(&blob.paths[1]);
         state.add(&blob);

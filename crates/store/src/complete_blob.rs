@@ -38,7 +38,10 @@ impl CompleteBlob {
     pub fn new(name: BlobRef, blob: Blob) -> io::Result<CompleteBlob> {
         let other =
             || io::Error::new(io::ErrorKind::InvalidData, "the blob's bytes do not match its hash");
-        let layout = Layout::of(name.len).filter(|_| blob.len() == name.len).ok_or_else(other)?;
+        if blob.len() != name.len {
+            return Err(other());
+        }
+        let layout = Layout::of(name.len).ok_or_else(other)?;
         let mut hashes = Vec::with_capacity(hash_tree::of(name).outboard_size() as usize);
         if hash_tree::in_post_order(&blob, &mut hashes)? != name {
             return Err(other());
@@ -50,7 +53,10 @@ impl CompleteBlob {
     /// Returns a blob with its saved tree. Without one, the tree is computed, and saved if it is too
     /// large for memory. Each piece is verified when it is sent.
     pub(super) fn with(saved: &Hashes, name: BlobRef, blob: Blob) -> Option<CompleteBlob> {
-        let layout = Layout::of(name.len).filter(|_| blob.len() == name.len)?;
+        if blob.len() != name.len {
+            return None;
+        }
+        let layout = Layout::of(name.len)?;
         let hashes = match saved.tree(name) {
             Some(tree) => tree,
             None if name.len <= bounds::BLOB_BYTES => return CompleteBlob::new(name, blob).ok(),

@@ -472,11 +472,10 @@ impl Draft {
         let count = self.chunks() as usize;
         let number = chunk / bounds::PAGE_CHUNKS;
         let at = chunk % bounds::PAGE_CHUNKS;
-        let mut page = vec![
-            0;
-            pages.get(number).filter(|_| chunk < count).ok_or(io::ErrorKind::NotFound)?.len
-                as usize
-        ];
+        let mut page = match pages.get(number) {
+            Some(page) if chunk < count => vec![0; page.len as usize],
+            _ => return Err(io::ErrorKind::NotFound.into()),
+        };
         self.pages.flush()?;
         let file = self.pages.get_mut();
         file.read_exact_at(&mut page, pages[..number].iter().map(|page| page.len).sum())?;

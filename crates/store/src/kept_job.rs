@@ -135,7 +135,9 @@ impl KeptJob {
             }
             let is_same_engine = log.index.locked().engine.as_deref() == Some(engine);
             for mut result in found {
-                result.run = result.run.filter(|_| is_same_engine);
+                if !is_same_engine {
+                    result.run = None;
+                }
                 let has_run = results.get(&result.chunk).is_some_and(|known| known.run.is_some());
                 if result.run.is_some() || !has_run {
                     results.insert(result.chunk, result);
@@ -168,8 +170,11 @@ impl KeptJob {
         let mut names = Vec::new();
         for log in self.logs.locked().iter() {
             let index = log.index.locked();
-            let blobs = index.blobs.iter().filter(|_| index.engine.is_none());
-            names.extend(blobs.map(|(id, (_, len))| BlobRef { id: *id, len: *len }));
+            if index.engine.is_none() {
+                names.extend(
+                    index.blobs.iter().map(|(id, (_, len))| BlobRef { id: *id, len: *len }),
+                );
+            }
         }
         names
     }

@@ -150,7 +150,8 @@ impl Log {
         cache.reserve(Some(payer), bytes, &self.file)?;
         let write = || {
             self.file.write_all_at(&head, start)?;
-            let (Some(blob), Entry::Blob(name)) = (blob, entry) else { return Ok(()) };
+            let Some(blob) = blob else { return Ok(()) };
+            let Entry::Blob(name) = entry else { return Ok(()) };
             let offset = start + head.len() as u64;
             let written = blob.copy(|piece, at| self.file.write_all_at(piece, offset + at))?;
             if written == *name { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }

@@ -48,7 +48,10 @@ impl Lock {
             }
         };
         let home = Locked::new(&dir.join(LOCK), true)?;
-        Ok(home.map(|_home| Lock { _home, _turn: turn.filter(|_| holder == Holder::Visitor) }))
+        Ok(home.map(|_home| Lock {
+            _home,
+            _turn: if holder == Holder::Visitor { turn } else { None },
+        }))
     }
 }
 

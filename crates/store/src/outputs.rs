@@ -243,7 +243,7 @@ impl Outputs {
         for &chunk in index.order.get(skipped..).unwrap_or_default() {
             let OutputEntry { worker, cpu_micros, from_cache, failed, .. } =
                 index.entries[chunk as usize];
-            let worker = index.workers.all.get(worker as usize).filter(|_| !from_cache);
+            let worker = if from_cache { None } else { index.workers.all.get(worker as usize) };
             each(SealedChunk { chunk, worker, failed, cpu_micros });
         }
     }

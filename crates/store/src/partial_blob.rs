@@ -79,8 +79,16 @@ impl PartialBlob {
         let layout = Layout::of(name.len).ok_or(io::ErrorKind::FileTooLarge)?;
         let have = if paths[1].exists() { OnceLock::new() } else { Mutex::default().into() };
         lengthen(&paths[1], hash_tree::of(name).outboard_size())?;
-        let (completed, space) = Default::default();
-        Ok(PartialBlob { name, layout, paths, offset, have, completed, hashed: None, space })
+        Ok(PartialBlob {
+            name,
+            layout,
+            paths,
+            offset,
+            have,
+            completed: OnceLock::new(),
+            hashed: None,
+            space: Mutex::default(),
+        })
     }
 
     /// Opens a blob whose files this process has just written as a whole.

@@ -85,9 +85,9 @@ impl Outputs {
     #[doc(hidden)]
     pub fn standing_for(&self, chunk: u32, output: SealedOutput) -> io::Result<Vec<SealedOutput>> {
         let is_divided = output.failed && self.runs().divided.locked().contains(chunk);
-        match self.runs().dir().filter(|_| is_divided) {
-            Some(dir) => read(Arc::new(File::open(dir.join(name(chunk)))?)),
-            None => Ok(vec![output]),
+        match self.runs().dir() {
+            Some(dir) if is_divided => read(Arc::new(File::open(dir.join(name(chunk)))?)),
+            _ => Ok(vec![output]),
         }
     }
 

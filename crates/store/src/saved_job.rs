@@ -65,8 +65,11 @@ impl SavedJob {
     /// # Errors
     /// Returns an error if the home's database cannot be read.
     pub fn find(home: &Home, job: JobId) -> Result<Option<SavedJob>, StoreError> {
-        let row = home.store().job(job)?.filter(|_| home.job_dir(job).exists());
-        Ok(row.map(|row| SavedJob::of_row(home, job, row)))
+        let Some(row) = home.store().job(job)? else { return Ok(None) };
+        if !home.job_dir(job).exists() {
+            return Ok(None);
+        }
+        Ok(Some(SavedJob::of_row(home, job, row)))
     }
 
     /// Returns an ended job whose outputs are still in the result cache. Its program is there only

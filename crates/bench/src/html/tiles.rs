@@ -25,11 +25,11 @@ pub fn tiles(report: &Report) -> Markup {
         workloads.iter().filter_map(|workload| Some((workload.sandbox?, workload.name.as_str())));
     let is_compared =
         workloads.iter().flat_map(|workload| &workload.runs).any(|run| run.peers < most);
-    let speedup = figures(|run| run.speedup).filter(|_| is_compared);
+    let speedup = if is_compared { figures(|run| run.speedup).collect() } else { Vec::new() };
     let running = figures(|run| run.phases.run / total(&run.phases));
     html! {
         div class="tiles" {
-            (tile(speedup.collect(), factor, &format!("as fast on {on} as on one")))
+            (tile(speedup, factor, &format!("as fast on {on} as on one")))
             (tile(native.collect(), percent, &format!("of native speed on {on}")))
             (tile(sandbox.collect(), factor, "the time of one thread, in the sandbox"))
             (tile(running.collect(), percent, &format!("of the time on {on} was work")))

@@ -240,10 +240,10 @@ impl Exec {
             StepEnd::Failed(machine, note) => {
                 let is_shown = streams.fail().map_err(plain)?;
                 let error = self.failure(machine, &note);
-                let status = note
-                    .exit_status()
-                    .filter(|_| note.kind == FailureKind::Exit)
-                    .ok_or_else(|| error.clone())?;
+                let status = match note.exit_status() {
+                    Some(status) if note.kind == FailureKind::Exit => status,
+                    _ => return Err(error),
+                };
                 if !is_shown || self.description.native.is_some() {
                     self.reporter
                         .warn(&Diagnostic::new(error.parts().0, error.parts().1), "failed");
@@ -283,8 +283,8 @@ impl StepOutput<'_> {
         };
         let (written, tree) = output.written_tree().map_err(|error| plain(unreadable(&error)))?;
         let newest = exec.listing.times().first().copied().unwrap_or(SystemTime::UNIX_EPOCH);
-        let paths =
-            written.files.iter().map(|(path, _)| path.as_str()).filter(|_| exec.returns_rest);
+        let candidates = if exec.returns_rest { &written.files[..] } else { &[] };
+        let paths = candidates.iter().map(|(path, _)| path.as_str());
         let mut targets = exec.targets.clone();
         let folder = exec.listing.folder();
         for (inner, path) in outputs::rest(paths, &folder, &exec.targets) {

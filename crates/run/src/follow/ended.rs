@@ -60,7 +60,9 @@ impl Ended {
             return Ok(view);
         }
         let failures = self.failures.error(result.is_ok());
-        if let (Err(Stop::Over(_) | Stop::NotFolded(..)), Some(failures)) = (&result, &failures) {
+        if matches!(result, Err(Stop::Over(_) | Stop::NotFolded(..)))
+            && let Some(failures) = &failures
+        {
             let fields = json!({ "message": failures.to_string() });
             reporter.report(format!("essaim: {failures}"), "failures", fields);
         }

@@ -383,7 +383,7 @@ impl State<'_> {
     fn result(&mut self, written: Result<(), OutputError>) -> Result<(), Stop> {
         let failure = self.notices.failure.take();
         let done = outcome::check(&mut self.course, written, failure, self.service);
-        let limit = self.time_limit.filter(|_| self.is_out_of_time);
+        let limit = if self.is_out_of_time { self.time_limit } else { None };
         let progress = self.course.total().progress;
         let is_fold_cut = limit.is_some() && self.folds && progress.sealed == progress.chunks;
         done.map_err(|stop| match limit.map_or(stop, |limit| Stop::Over(limit.error(&progress))) {
@@ -502,7 +502,10 @@ impl State<'_> {
                     let segment = Segment::of(&entry.job.opened);
                     self.failures.add(&segment, me, self.divider.divides(&segment));
                 }
-                combine::failure(entry.end.as_ref().filter(|_| entry.source == Source::Combine)?)
+                match &entry.end {
+                    Some(end) if entry.source == Source::Combine => combine::failure(end),
+                    _ => None,
+                }
             }),
             News::Failed(Source::Combine, error) => Some(combine::failed(&error)),
             News::Failed(_, error) => {

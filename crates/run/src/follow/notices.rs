@@ -62,8 +62,14 @@ impl ChunkName {
 impl NoticeLog {
     /// Creates an empty log. `me` is this machine's node.
     pub fn new(reporter: Reporter, me: NodeId) -> NoticeLog {
-        let (shown, summary) = Default::default();
-        NoticeLog { reporter, summary, failure: None, me, shown, hidden: 0 }
+        NoticeLog {
+            reporter,
+            summary: Summary::default(),
+            failure: None,
+            me,
+            shown: Vec::new(),
+            hidden: 0,
+        }
     }
 
     /// Records an event reported by the node about a job. `labels` describe the chunks of the job.

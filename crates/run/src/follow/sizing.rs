@@ -59,10 +59,8 @@ impl Sizing {
 
     /// Returns the throughput of the swarm in bytes per second.
     fn rate(&self) -> f64 {
-        let (Some((from, before)), Some((to, after))) = (self.samples.front(), self.samples.back())
-        else {
-            return 0.0;
-        };
+        let Some((from, before)) = self.samples.front() else { return 0.0 };
+        let Some((to, after)) = self.samples.back() else { return 0.0 };
         let seconds = (*to - *from).as_secs_f64();
         if seconds > 0.0 { (after - before) as f64 / seconds } else { 0.0 }
     }

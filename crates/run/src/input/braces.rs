@@ -142,9 +142,9 @@ pub fn check(options: &mut RunOptions, has_values: bool, reporter: &Reporter) ->
         let mut args = options.args.iter_mut().chain(variables);
         args.try_for_each(|arg| check_lone(arg, has_values, is_named, reporter))?;
         let number = options.args.iter().find_map(|arg| NUMBER.captures(arg));
-        number
-            .filter(|_| !has_values)
-            .inspect(|found| reporter.warn(&no_column(&found[1]), "placeholder"));
+        if !has_values && let Some(number) = number {
+            reporter.warn(&no_column(&number[1]), "placeholder");
+        }
     }
     Ok(())
 }

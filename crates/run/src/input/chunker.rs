@@ -85,9 +85,10 @@ impl Chunker {
 
     /// Warns of a stray quotation mark in the text that is not part of a chunk yet.
     fn check_quotes(&mut self, is_over: bool) {
-        let (Some(_), Some(at)) = (self.quotes.line_end, self.splitter.stray_quote(is_over)) else {
+        if self.quotes.line_end.is_none() {
             return;
-        };
+        }
+        let Some(at) = self.splitter.stray_quote(is_over) else { return };
         let before = &self.rest[..at.saturating_sub(self.begin) as usize];
         let line =
             1 + self.quotes.count(&self.heading) + self.quotes.lines + self.quotes.count(before);

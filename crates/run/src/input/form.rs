@@ -217,8 +217,10 @@ impl Top {
         let title = rows.get(table::title_rows(rows)).map_or(1, |row| row.line);
         let comments = self.comments + if has_names { first_row } else { 0 };
         // A row of units, for example.
-        let second =
-            rows.get(1).filter(|_| begins_with_names(&rows[1..])).map_or(1, |row| row.line);
+        let second = match rows.get(1) {
+            Some(row) if begins_with_names(&rows[1..]) => row.line,
+            _ => 1,
+        };
         let lines = if title > 1 { title.max(comments) } else { comments.max(second) };
         if lines <= 1 {
             return Ok(1);

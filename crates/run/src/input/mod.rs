@@ -75,9 +75,9 @@ pub fn cut(
 ) -> Result<Cut, Error> {
     // A detached or dry run needs all of the input before it begins.
     let may_stream = !options.detach && !options.dry_run && !options.output.is_kept;
-    let whole = files.iter().filter(|_| matches!(method, Method::PerFile)).map(Path::new);
+    let whole = if matches!(method, Method::PerFile) { files } else { &[] };
     let own = own_files.paths.iter().flatten().map(Path::new);
-    draft.prepare_names(whole.chain(own));
+    draft.prepare_names(whole.iter().map(Path::new).chain(own));
     let mut cutter = InputCutter { reporter, may_stream, trial, home, draft, own_files };
     let cut = match method {
         Method::Values(parameters) => cutter.values(parameters)?.into(),

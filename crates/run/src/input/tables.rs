@@ -235,7 +235,8 @@ impl Reader<'_> {
 
     /// Warns if the first row of values looks like names.
     fn warn_of_heading(&mut self, body: &[Row], heading: Option<&Row>) {
-        let (list, Some(first)) = (self.list, body.first()) else { return };
+        let list = self.list;
+        let Some(first) = body.first() else { return };
         let cells =
             body.iter().take(5).flat_map(|row| row.cells.iter().map(|cell| (row.line, text(cell))));
         let mut named = cells.filter(|(_, cell)| self.needs.names.used.contains(cell));
@@ -422,7 +423,8 @@ impl Reader<'_> {
 
     /// Says how a CSV file was read.
     fn report(&self, rows: &Rows, names: &[String]) {
-        let (name, Some(separator)) = (&self.list.name, self.separator) else { return };
+        let name = &self.list.name;
+        let Some(separator) = self.separator else { return };
         let between = match separator {
             _ if rows.columns() == 1 => String::new(),
             b'\t' => ", separated by TABs".to_owned(),

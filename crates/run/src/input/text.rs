@@ -159,14 +159,15 @@ impl InputCutter<'_> {
             self.cut_text(text, chunker, &mut piece)?;
             split::check_count(self.draft.chunks()).map_err(|e| split_failed(&e))?;
             let is_cut = self.draft.chunks() > before + 1;
-            let uncut = text.one_record(block).filter(|_| !is_cut);
+            let uncut = if is_cut { None } else { text.one_record(block) };
             for doubt in text.form.doubts.iter().chain(&uncut) {
                 if (is_cut || !doubt.needs_cut) && warned.insert(doubt.name) {
                     self.reporter.warn(&doubt.text, doubt.name);
                 }
             }
         }
-        let layout = forms.first().map(|form| &form.layout).filter(|_| size.is_divisible());
+        let layout =
+            if size.is_divisible() { forms.first().map(|form| &form.layout) } else { None };
         let layout = layout.filter(|first| forms.iter().all(|form| form.layout == **first));
         Ok(Cut { cutting: layout.cloned().map(Cutting::Text), size, rest: None })
     }

@@ -126,8 +126,9 @@ impl InputCutter<'_> {
             let unreadable = |error| unreadable(name, &error);
             let shown = shown(name);
             split::check_file(&shown, len, bounds::FILE_BYTES).map_err(|e| split_failed(&e))?;
-            let label = Path::new(name).file_name().filter(|_| !has_namesakes);
-            self.draft.name(&label.unwrap_or(name).to_string_lossy());
+            let label =
+                if has_namesakes { name } else { Path::new(name).file_name().unwrap_or(name) };
+            self.draft.name(&label.to_string_lossy());
             let argument = self.file_argument(name)?;
             let input = (!is_copy && name != "-").then_some(Path::new(name));
             self.own_files.add(input, self.draft, self.home.dir(), self.reporter)?;

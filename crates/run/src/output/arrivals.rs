@@ -78,19 +78,18 @@ impl Arrivals {
     /// Saves the log files of the chunks that have failed. An error is only a warning: the failures matter more.
     fn save_logs(&self, segment: &Segment, labels: &mut ChunkLabels) {
         let paths = Extras::of(&segment.manifest).unwrap_or_default().logs;
-        let Some((logs, to)) =
-            self.logs.as_ref().zip(self.out_files.as_ref()).filter(|_| !paths.is_empty())
-        else {
+        let Some(logs) = &self.logs else { return };
+        let Some(to) = &self.out_files else { return };
+        if paths.is_empty() {
             return;
-        };
+        }
         for Excerpt { run: ChunkRun { chunk, .. }, pieces, .. } in
             logs.read(&mut LogReader::new(segment.manifest.id(), None))
         {
-            for Piece { stream, at, bytes } in pieces
-                .0
-                .into_iter()
-                .filter(|_| segment.outputs.get(chunk).is_none_or(|output| output.failed))
-            {
+            for Piece { stream, at, bytes } in pieces.0 {
+                if segment.outputs.get(chunk).is_some_and(|output| !output.failed) {
+                    continue;
+                }
                 let path =
                     stream.checked_sub(FIRST_FILE).and_then(|nth| paths.get(usize::from(nth)));
                 let Some(path) = path.and_then(|path| labels.replace_in_path(chunk, path).ok())

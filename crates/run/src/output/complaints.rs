@@ -72,7 +72,8 @@ impl Complaints {
     }
 
     pub fn report(self, reporter: &Reporter) {
-        let (Some((chunk, stderr)), (chunks, alarms)) = (self.shown, self.chunks) else { return };
+        let Some((chunk, stderr)) = self.shown else { return };
+        let (chunks, alarms) = self.chunks;
         let lines: Vec<&str> =
             stderr.lines().filter(|line| alarms == 0 || is_alarming(line)).collect();
         let lines = &lines[lines.len().saturating_sub(LINES)..];

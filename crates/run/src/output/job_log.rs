@@ -90,7 +90,11 @@ impl JobLog {
         } else if let Some(before @ 1..) = continued
             && is_file
         {
-            read(path, |seq, line| kept.extend(line.iter().filter(|_| seq <= before.into())))?;
+            read(path, |seq, line| {
+                if seq <= before.into() {
+                    kept.extend(line);
+                }
+            })?;
         }
         let mut file: Box<dyn Write + Send> = if is_dash(path) {
             reporter.0.output().map_err(|error| io::Error::other(error.parts().0))?.0

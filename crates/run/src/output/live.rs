@@ -169,7 +169,8 @@ impl Live {
                 .0
                 .iter()
                 .find(|piece| piece.stream == STDOUT && !current.finished.contains(run.chunk));
-            let (Some(to), Some(piece)) = (&mut self.to, piece) else { continue };
+            let Some(to) = &mut self.to else { continue };
+            let Some(piece) = piece else { continue };
             let new = || Printed { run, hasher: blake3::Hasher::new(), rest: Vec::new() };
             let lines = current.printed.entry(run.chunk).or_insert_with(new).add(run, piece);
             // The outputs meet the same error.

@@ -209,7 +209,7 @@ impl Destination {
     /// Creates the files and folders. Blocks until a pipe has a reader.
     fn open(self) -> Result<(Target, Arrivals), OutputError> {
         let Destination { reporter, options, has_out_files, files, continued, logs, .. } = self;
-        let file = options.file.as_deref().filter(|_| !options.is_printed());
+        let file = if options.is_printed() { None } else { options.file.as_deref() };
         let target = match (&options.folder, file) {
             (Some(dir), _) => Folder::open(dir, files.clone()).map(Target::Files),
             (None, Some(file)) => Sink::file(file, &reporter).map(Target::Text),
@@ -283,7 +283,7 @@ pub fn write_outputs(
     let reporter = to.reporter.clone();
     let divider = to.divider.clone();
     let remarks = to.files.remarks.clone();
-    let logs = to.logs.clone().filter(|_| to.is_live);
+    let logs = if to.is_live { to.logs.clone() } else { None };
     let (target, arrivals) = to.open()?;
     let is_plain = options.is_printed()
         && !options.csv
@@ -296,11 +296,8 @@ pub fn write_outputs(
         .map_err(OutputError::Refused)?;
     let in_order = !options.unordered && lines.is_none();
     let live = logs.map(|logs| Live::start(logs, reporter.clone(), lines, options.tag));
-    let (live, following) = live
-        .transpose()
-        .map_err(|error| no_thread(&error))?
-        .map(|live| (live.clone(), live))
-        .unzip();
+    let live = live.transpose().map_err(|error| no_thread(&error))?;
+    let following = live.clone();
     let segments = segments.inspect(move |segment| {
         following.iter().for_each(|live| live.locked().follow(Some(segment)))
     });

@@ -79,8 +79,8 @@ impl Software {
             } else {
                 absolute(path).ok().filter(|path| path.is_file())
             };
-            match command.filter(|_| !is_environment(path)) {
-                Some(file) => match environment_of(&file) {
+            match command {
+                Some(file) if !is_environment(path) => match environment_of(&file) {
                     Some(prefix) => software.add_folder(&prefix)?,
                     None => {
                         if absolute(&options.program).is_ok_and(|program| program == file) {
@@ -89,8 +89,8 @@ impl Software {
                         software.add(Source::Command(file));
                     }
                 },
-                None if path.is_dir() => software.add_folder(path)?,
-                None => {
+                _ if path.is_dir() => software.add_folder(path)?,
+                _ => {
                     let message = format!(
                         "--with {}: there is no such folder or command here",
                         printable_line(word)
@@ -187,11 +187,14 @@ impl Software {
                 variables.push((name, value));
             }
         }
+        if self.prefixes.is_empty() {
+            return;
+        }
         let is_lost = |name: &&str| {
             std::env::var_os(name).is_some_and(|value| !value.is_empty())
                 && variables.iter().all(|(other, _)| other != name)
         };
-        for name in MODULES.into_iter().filter(is_lost).filter(|_| !self.prefixes.is_empty()) {
+        for name in MODULES.into_iter().filter(is_lost) {
             let message =
                 format!("your shell has {name}, but chunks do not, and may find other modules");
             reporter.warn(

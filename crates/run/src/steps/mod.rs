@@ -130,8 +130,14 @@ pub struct Steps<J> {
 impl<J> Default for Steps<J> {
     fn default() -> Steps<J> {
         let steps = std::array::from_fn(|_| State { asking: 0, unsettled: 0, gone: sum([]) });
-        let (jobs, grace, bound, results) = Default::default();
-        Steps { steps, jobs, orders: (Order::Run, Order::Run), grace, bound, results }
+        Steps {
+            steps,
+            jobs: Vec::new(),
+            orders: (Order::Run, Order::Run),
+            grace: None,
+            bound: Bound::default(),
+            results: BTreeMap::new(),
+        }
     }
 }
 

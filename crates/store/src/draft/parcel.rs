@@ -29,7 +29,10 @@ pub struct DraftParcel {
 
 /// Returns numbers by which two processes notice that one path leads them to different files.
 fn identity(path: &Path) -> Option<(u64, u64)> {
-    let (id, _) = identify(path).ok().filter(|_| path.is_absolute())?;
+    if !path.is_absolute() {
+        return None;
+    }
+    let (id, _) = identify(path).ok()?;
     Some((id.disk, id.number))
 }
 
