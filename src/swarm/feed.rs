@@ -101,8 +101,8 @@ impl Series {
         Ok(async move {
             let compose = move || options.compose(program, draft, false);
             let composed = tokio::task::spawn_blocking(compose).await;
-            let mut work = composed.map_err(|_| Error::Gone)??;
-            work.1.description.first_chunk = first_chunk;
+            let (program, mut work) = composed.map_err(|_| Error::Gone)??;
+            work.description.first_chunk = first_chunk;
             let (progress, mut changes) = watch::channel(Progress::default());
             let report = async {
                 while changes.changed().await.is_ok() {
@@ -110,7 +110,8 @@ impl Series {
                     let _ = events.try_send(Event::Progress(Box::new(changes.borrow().clone())));
                 }
             };
-            tokio::join!(job::run(swarm, work, read::finished, events.clone(), progress), report).0
+            let run = job::run(swarm, program, work, read::finished, events.clone(), progress);
+            tokio::join!(run, report).0
         })
     }
 }

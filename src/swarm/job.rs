@@ -22,7 +22,8 @@ use super::{Error, Program, SwarmRef};
 /// Returns an error if not all results have been sent.
 pub async fn run<T: Send + 'static>(
     mut swarm: SwarmRef,
-    (program, work): (Program, NewJob),
+    program: Program,
+    work: NewJob,
     read: Read<T>,
     results: mpsc::Sender<T>,
     progress: watch::Sender<Progress>,

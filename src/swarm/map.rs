@@ -197,8 +197,8 @@ impl<O> Map<O> {
                 let swarm = SwarmRef::new(shared.upgrade().ok_or(Error::Gone)?);
                 let composed =
                     tokio::task::spawn_blocking(move || options.compose(program, draft, reduces));
-                let work = composed.await.map_err(|_| Error::Gone)??;
-                job::run(swarm, work, read, values, progress).await
+                let (program, work) = composed.await.map_err(|_| Error::Gone)??;
+                job::run(swarm, program, work, read, values, progress).await
             };
             // The receiver is dropped if the host program does not want the results.
             let _ = end.send(run.await);

@@ -55,25 +55,26 @@ impl Report {
 
     fn varying_times(&self) -> Option<String> {
         let varying: Vec<_> = self.runs().filter(|(_, run)| varies(run)).collect();
-        let most = varying.iter().max_by(|one, two| range(one.1).total_cmp(&range(two.1)))?;
+        let (name, most) =
+            varying.iter().max_by(|(_, one), (_, two)| range(one).total_cmp(&range(two)))?;
         Some(format!(
             "the times of {} of {} measurements vary widely (the slowest round of {} took {} as \
              long as the fastest)",
             varying.len(),
             self.runs().count(),
-            on(most),
-            factor(range(most.1))
+            on(name, most),
+            factor(range(most))
         ))
     }
 
     fn impossible_figures(&self) -> Option<String> {
         let mut impossible = self.runs().filter(|(_, run)| self.leaves_out(run));
-        let first = impossible.next()?;
+        let (name, first) = impossible.next()?;
         let more = match impossible.count() as u64 {
             0 => String::new(),
             n => format!(" and {}", count(n, "other measurement")),
         };
-        Some(format!("the figures of {}{more} are impossible, and left out", on(&first)))
+        Some(format!("the figures of {}{more} are impossible, and left out", on(name, first)))
     }
 
     fn impossible_costs(&self) -> Option<String> {
@@ -97,7 +98,7 @@ impl Report {
 }
 
 /// Names a run, such as `primes on 2 peers`.
-fn on((name, run): &(&str, &Run)) -> String {
+fn on(name: &str, run: &Run) -> String {
     format!("{name} on {}", count(run.peers.into(), "peer"))
 }
 

@@ -102,15 +102,22 @@ pub fn not_utf8(file: &Path) -> Error {
 
 /// Lengths of the contents of an archive, and of the entries in its index, in bytes.
 #[derive(Default)]
-struct Filling(u64, u64);
+struct Filling {
+    contents: u64,
+    entries: u64,
+}
 
 impl Filling {
     /// Counts a file. Returns true if it begins the next archive, since this one has no room for it.
     fn begins_next(&mut self, item: &Item) -> bool {
-        let alone = Filling(item.len, item.path.len() as u64 + ENTRY_BYTES);
-        let both = Filling(self.0 + alone.0, self.1 + alone.1);
-        let index_bytes = both.1 + ENTRY_BYTES;
-        let fits = both.0 + index_bytes <= bounds::BLOB_BYTES && index_bytes <= INDEX_BYTES as u64;
+        let alone = Filling { contents: item.len, entries: item.path.len() as u64 + ENTRY_BYTES };
+        let both = Filling {
+            contents: self.contents + alone.contents,
+            entries: self.entries + alone.entries,
+        };
+        let index_bytes = both.entries + ENTRY_BYTES;
+        let fits =
+            both.contents + index_bytes <= bounds::BLOB_BYTES && index_bytes <= INDEX_BYTES as u64;
         *self = if fits { both } else { alone };
         !fits
     }

@@ -167,8 +167,8 @@ impl Data {
         let not_stored = |error| not_stored(home.dir(), &error);
         let (number, file) = copies.scratch().map_err(not_stored)?;
         self.times = listing.times();
-        let limits = (&self.times[..], most);
-        let (tree, large) = listing.pack((&file, home.dir()), limits, &mut Known::new(), copies)?;
+        let (tree, large) =
+            listing.pack(&file, home.dir(), &self.times, most, &mut Known::new(), copies)?;
         let len = file.metadata().map_err(not_stored)?.len();
         let name = |part: usize| format!("{}{part}", tree::MOUNTS);
         self.add(name(0), None, StoredInput { number, file, len, is_copy: true }, copies)?;

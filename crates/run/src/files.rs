@@ -28,8 +28,10 @@ pub const PIECE_BYTES: usize = 1 << 20;
 /// follow whenever the length has grown by the factor [`REPORT_FACTOR`].
 const FIRST_REPORT_BYTES: u64 = 64 << 20;
 const REPORT_FACTOR: u64 = 4;
-/// Number of bytes that are unpacked at a time, and number of such pieces that wait for the reader.
-const UNPACKED: (usize, usize) = (256 << 10, 4);
+/// Number of bytes that are unpacked at a time.
+const UNPACKED_PIECE_BYTES: usize = 256 << 10;
+/// Number of unpacked pieces that wait for the reader.
+const UNPACKED_PIECES: usize = 4;
 
 /// Checks that a file exists, and that it is no folder. `hint` helps if there is no such file.
 ///
@@ -113,7 +115,7 @@ impl OpenInput {
             return Ok(OpenInput { ahead: start.into(), ..self });
         };
         let rest = self.file.try_clone().map_err(|error| unreadable(&self.name, &error))?;
-        let (sender, pieces) = sync_channel(UNPACKED.1);
+        let (sender, pieces) = sync_channel(UNPACKED_PIECES);
         let unpack = move || {
             if let Err(error) = unpack(packing, Read::chain(&start[..], Waiting(rest)), &sender) {
                 // The reader may have gone.
@@ -318,7 +320,7 @@ fn unpack(
     to: &SyncSender<io::Result<Bytes>>,
 ) -> io::Result<()> {
     let mut unpacked = packing.unpack(packed)?;
-    let mut piece = vec![0; UNPACKED.0];
+    let mut piece = vec![0; UNPACKED_PIECE_BYTES];
     loop {
         let read = unpacked.read(&mut piece)?;
         if to.send(Ok(Bytes::copy_from_slice(&piece[..read]))).is_err() || read == 0 {

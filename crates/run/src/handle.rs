@@ -166,19 +166,22 @@ impl Channels {
     pub fn new() -> (Reporter, Channels) {
         let (to_events, events) = mpsc::channel(EVENTS);
         let (to_output, output) = mpsc::channel(PIECES);
-        (Reporter(Arc::new(Senders(to_events, to_output))), Channels { events, output })
+        (Reporter(Arc::new(Senders { to_events, to_output })), Channels { events, output })
     }
 }
 
-struct Senders(mpsc::Sender<Event>, mpsc::Sender<Bytes>);
+struct Senders {
+    to_events: mpsc::Sender<Event>,
+    to_output: mpsc::Sender<Bytes>,
+}
 
 impl Observer for Senders {
     fn event(&self, event: Event) {
-        let _ = self.0.try_send(event);
+        let _ = self.to_events.try_send(event);
     }
 
     fn output(&self) -> Result<(Writer, bool), Error> {
-        let to = self.1.clone();
+        let to = self.to_output.clone();
         Ok((Box::new(PieceWriter(move |piece| to.blocking_send(piece).is_ok())), false))
     }
 }

@@ -61,11 +61,20 @@ pub struct Invocation {
     pub options: RunOptions,
     pub reporter: Reporter,
     /// Times at which the run was requested, and at which its program was built.
-    pub began: (Instant, Instant),
+    pub began: StartTimes,
     /// Files and folders that the run reads. The name `-` stands for standard input.
     pub sources: Vec<(Purpose, PathBuf)>,
     /// Files that no file of a chunk may replace.
     pub used: UsedFiles,
+}
+
+/// Times from which the durations of a run count.
+#[derive(Clone, Copy, Debug)]
+pub struct StartTimes {
+    /// Time at which the run was requested.
+    pub requested: Instant,
+    /// Time at which the program was built.
+    pub built: Instant,
 }
 
 impl Invocation {
@@ -117,7 +126,7 @@ impl Invocation {
         if self.native.is_none() {
             self.program = program::find(&self.reporter, &self.program, self.options.simd).await?;
         }
-        self.began.1 = Instant::now();
+        self.began.built = Instant::now();
         Ok(self)
     }
 
@@ -218,7 +227,7 @@ impl Invocation {
             more,
             options: options.clone(),
             reporter,
-            began: (began, began),
+            began: StartTimes { requested: began, built: began },
             sources: Vec::new(),
             used: UsedFiles::default(),
         };
@@ -237,7 +246,8 @@ impl Invocation {
         let used = writes::check_run(
             &options,
             &sources,
-            (&invocation.method, &invocation.files),
+            &invocation.method,
+            &invocation.files,
             2,
             invocation.more.has_trees,
         )?;

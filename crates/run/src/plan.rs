@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::fmt;
 use std::path::{PathBuf, absolute};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use essaim_base::description::Description;
 use essaim_jobs::native::Native;
@@ -23,7 +23,7 @@ use super::combine::CombinePolicy;
 use super::data::{Common, Data};
 use super::files::not_stored;
 use super::input::{self, Cut, OwnFiles};
-use super::invocation::Invocation;
+use super::invocation::{Invocation, StartTimes};
 use super::output::folded_in_order;
 use super::program::CheckedProgram;
 use super::remembered::Remembered;
@@ -47,7 +47,7 @@ pub struct Plan {
     pub(super) used: Arc<UsedFiles>,
     pub(super) notes: Remembered,
     pub(super) reporter: Reporter,
-    pub(super) began: (Instant, Instant),
+    pub(super) began: StartTimes,
 }
 
 impl fmt::Debug for Plan {
@@ -156,8 +156,8 @@ impl Plan {
             added: Default::default(),
             has_warned,
         };
-        let cut =
-            input::cut(reporter, options, (&files, own_files), &method, &trial, home, &mut draft)?;
+        let inputs = input::InputFiles { files: &files, own_files };
+        let cut = input::cut(reporter, options, inputs, &method, &trial, home, &mut draft)?;
         let folds = folds(options, &program)?;
         let combine = combine(options, &program, folds)?;
         let has_chunk_files = options.output.folder.is_some() || !options.out_files.is_empty();
@@ -166,7 +166,8 @@ impl Plan {
             used = writes::check_run(
                 options,
                 &sources,
-                (&method, &files),
+                &method,
+                &files,
                 draft.chunks() as u32,
                 invocation.more.has_trees,
             )?;

@@ -13,8 +13,10 @@ pub struct SegmentSender {
     /// Channel to the thread that writes the outputs; `None` after the last job.
     sender: Option<threads::SyncSender<Segment>>,
     written: watch::Receiver<u64>,
-    /// Jobs that were sent and are not known to be written, and the number of those before them.
-    sent: (VecDeque<JobId>, u64),
+    /// Jobs that were sent and are not known to be written.
+    sent: VecDeque<JobId>,
+    /// Number of the jobs before those in `sent`.
+    removed: u64,
 }
 
 /// Receiving end of the queue of jobs for the thread that writes their outputs.
@@ -29,15 +31,19 @@ pub struct SegmentQueue {
 pub fn channel(capacity: usize) -> (SegmentSender, SegmentQueue) {
     let (sender, segments) = threads::sync_channel(capacity);
     let (written, receiver) = watch::channel(0);
-    let sender =
-        SegmentSender { sender: Some(sender), written: receiver, sent: Default::default() };
+    let sender = SegmentSender {
+        sender: Some(sender),
+        written: receiver,
+        sent: VecDeque::new(),
+        removed: 0,
+    };
     (sender, SegmentQueue { segments, taken: 0, written })
 }
 
 impl SegmentSender {
     /// Sends a job to the thread that writes its outputs.
     pub fn send(&mut self, job: JobId, segment: Segment) {
-        self.sent.0.push_back(job);
+        self.sent.push_back(job);
         // The queue has room for all open segments, and a writer that has stopped needs none.
         let _ = self.sender.as_ref().map(|sender| sender.try_send(segment));
     }
@@ -49,8 +55,9 @@ impl SegmentSender {
 
     /// Returns the next job whose outputs have been written.
     pub fn next_written(&mut self) -> Option<JobId> {
-        let (jobs, count) = &mut self.sent;
-        jobs.pop_front_if(|_| *count < *self.written.borrow()).inspect(|_| *count += 1)
+        let job = self.sent.pop_front_if(|_| self.removed < *self.written.borrow())?;
+        self.removed += 1;
+        Some(job)
     }
 }
 

@@ -135,18 +135,19 @@ impl Plan {
         let divider = if divides { Divider::new(&step, &reporter) } else { Divider::default() };
         let writer = to.map(|to| {
             let to = to.at(service.me()).beside(used, PathBuf::new()).dividing(divider.clone());
-            let to = to.with_logs(Logs(service.clone(), Handle::current()), options.more.is_live);
+            let logs = Logs { service: service.clone(), runtime: Handle::current() };
+            let to = to.with_logs(logs, options.more.is_live);
             let to = if job.again { to.continuing(0) } else { to };
             let compile = folds.then_some(move || program.compiled().cloned());
             to.writer(compile, job.spec(), combiner)
         });
         let time_limit = options.wall.map(|limit| TimeLimit {
-            began: began.0,
+            began: began.requested,
             limit,
             keeps_results: template.reuse,
         });
         let followed = Followed {
-            began: began.1,
+            began: began.built,
             folds: *folds && writer.is_some(),
             time_limit,
             keeps: options.output.is_kept || options.detach,

@@ -274,8 +274,10 @@ impl Listing {
     /// Returns an error if a file cannot be read or is too long, if names clash, or if the disk is full.
     pub fn pack(
         &self,
-        (to, home): (&File, &Path),
-        (common, most): (&[SystemTime], usize),
+        to: &File,
+        home: &Path,
+        common: &[SystemTime],
+        most: usize,
         known: &mut Known,
         draft: &Draft,
     ) -> Result<(Tree, Vec<Large>), Error> {

@@ -81,7 +81,7 @@ impl UsedFiles {
                             .map(|entry| entry.path()),
                     );
                 }
-                Ok(file) => self.add_existing(file, purpose),
+                Ok((id, about)) => self.add_existing(id, &about, purpose),
                 Err(_) => drop(self.named.insert(caseless(full_path(&path)), purpose)),
             }
         }
@@ -89,12 +89,12 @@ impl UsedFiles {
 
     /// Adds the file to which standard input or standard output is redirected, if there is one.
     pub fn add_stream(&mut self, stream: io::Result<File>, purpose: Purpose) {
-        if let Ok(file) = stream.and_then(|stream| identify_open(&stream)) {
-            self.add_existing(file, purpose);
+        if let Ok((id, about)) = stream.and_then(|stream| identify_open(&stream)) {
+            self.add_existing(id, &about, purpose);
         }
     }
 
-    fn add_existing(&mut self, (id, about): (FileId, Metadata), purpose: Purpose) {
+    fn add_existing(&mut self, id: FileId, about: &Metadata, purpose: Purpose) {
         if about.is_file() {
             self.existing.entry(id).or_insert(purpose);
         }
@@ -120,7 +120,7 @@ impl UsedFiles {
         self.check(path)?;
         match identify(path) {
             Ok((_, about)) if !about.is_file() => return Ok(()),
-            Ok(file) => self.add_existing(file, purpose),
+            Ok((id, about)) => self.add_existing(id, &about, purpose),
             Err(_) => {}
         }
         self.named.insert(caseless(full_path(path)), purpose);

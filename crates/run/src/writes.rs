@@ -60,7 +60,8 @@ struct Chunk {
 pub fn check_run(
     options: &RunOptions,
     sources: &[(Purpose, PathBuf)],
-    (method, files): (&Method, &[OsString]),
+    method: &Method,
+    files: &[OsString],
     chunks: u32,
     has_trees: bool,
 ) -> Result<UsedFiles, Error> {
@@ -322,7 +323,7 @@ mod tests {
         let options = RunOptions { out_files, ..RunOptions::new("program.wasm".into()) };
         let names: Vec<OsString> = names.iter().map(OsString::from).collect();
         let sources: Vec<_> = names.iter().map(|name| (Purpose::Input, name.into())).collect();
-        let checked = check_run(&options, &sources, (&Method::PerFile, &names), 0, false);
+        let checked = check_run(&options, &sources, &Method::PerFile, &names, 0, false);
         checked.map(drop).map_err(|fail| fail.to_string())
     }
 
@@ -345,7 +346,7 @@ mod tests {
         let output = OutputOptions { job_log: log, ..OutputOptions::default() };
         let out_files = vec![file("/out", "small/log")];
         let options = RunOptions { out_files, output, ..RunOptions::new("program.wasm".into()) };
-        assert!(check_run(&options, &[], (&Method::PerFile, &["a".into()]), 0, false).is_err());
+        assert!(check_run(&options, &[], &Method::PerFile, &["a".into()], 0, false).is_err());
     }
 
     #[test]
@@ -410,7 +411,7 @@ mod tests {
             let out_files = vec![file("/out", destination)];
             let options = RunOptions { out_files, ..RunOptions::new("program.wasm".into()) };
             let range = Method::Range(0..10, None);
-            check_run(&options, &[], (&range, &[]), 2, false).is_ok()
+            check_run(&options, &[], &range, &[], 2, false).is_ok()
         };
         assert!(check("part-{#}"));
         assert!(!check("part") && !check("{}") && !check("{1}"));
@@ -421,7 +422,7 @@ mod tests {
     fn a_folder_that_refuses_files_is_found_before_the_job_starts() {
         let out_files = vec![file("/out", "/dev/null/new/{#}")];
         let options = RunOptions { out_files, ..RunOptions::new("program.wasm".into()) };
-        let refused = check_run(&options, &[], (&Method::Range(0..10, None), &[]), 2, false)
+        let refused = check_run(&options, &[], &Method::Range(0..10, None), &[], 2, false)
             .unwrap_err()
             .to_string();
         assert!(refused.starts_with("cannot write into /dev/null: "), "{refused}");

@@ -125,7 +125,7 @@ async fn push(
             let latest = jobs.iter().rfind(|(its, _)| *its == kind).map(|(_, job)| *job);
             match latest.filter(|job| closed != Some(*job)) {
                 Some(job) => job,
-                None => open(host, (jobs, kind), &work, &inputs, cores).await?,
+                None => open(host, jobs, kind, &work, &inputs, cores).await?,
             }
         };
         let (end, ended) = oneshot::channel();
@@ -138,7 +138,7 @@ async fn push(
         host.node
             .push_step(NewStep { job, name, entry, retries, inputs, blobs, folder, news: to, end })
             .await;
-        match follow(host, (heard, &news), ended).await {
+        match follow(host, heard, &news, ended).await {
             Ok(Some(end)) => return Ok((end, work.draft)),
             Ok(None) => closed = Some(job),
             // Workflows name the most threads that a program can use.
@@ -160,7 +160,8 @@ async fn push(
 /// Passes on the news of a step, and returns its end, or `None` if its job takes no more steps. Fails if all machines refuse it.
 async fn follow(
     host: &Host,
-    (mut heard, news): (mpsc::Receiver<StepNews>, &mpsc::Sender<StepNews>),
+    mut heard: mpsc::Receiver<StepNews>,
+    news: &mpsc::Sender<StepNews>,
     mut ended: oneshot::Receiver<StepEnd>,
 ) -> Result<Option<StepEnd>, Error> {
     loop {
@@ -184,7 +185,8 @@ async fn follow(
 /// when the node has closed it.
 async fn open(
     host: &Arc<Host>,
-    (mut jobs, kind): (OwnedMutexGuard<Vec<(BlobId, JobId)>>, BlobId),
+    mut jobs: OwnedMutexGuard<Vec<(BlobId, JobId)>>,
+    kind: BlobId,
     work: &NewJob,
     inputs: &Inputs,
     cores: u16,

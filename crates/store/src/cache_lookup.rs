@@ -35,7 +35,8 @@ use super::{Store, StoreError};
 const COMPARED: usize = 16;
 /// Number and total size (in bytes) of reused outputs at which a batch is complete. A batch that
 /// reaches either is recorded in the database.
-const STEP: (usize, u64) = (1 << 16, 256 << 20);
+const BATCH_OUTPUTS: usize = 1 << 16;
+const BATCH_BYTES: u64 = 256 << 20;
 
 /// Number of first bytes of a native program in which a script would mention the number of its chunk.
 const SCRIPT_BYTES: u64 = 1 << 20;
@@ -194,7 +195,8 @@ impl<'a> CacheLookup<'a> {
         }
         self.hasher = ours;
         self.end = end;
-        if self.batch.outputs.len() >= STEP.0 || self.end - self.batch.offset >= STEP.1 {
+        if self.batch.outputs.len() >= BATCH_OUTPUTS || self.end - self.batch.offset >= BATCH_BYTES
+        {
             self.list()?;
         }
         Ok(true)

@@ -503,8 +503,9 @@ impl Draft {
         let table = inputs::Table { file: Arc::new(File::open(dir.join(inputs::PAGES))?), pages };
         let page =
             table.pages.first().map_or_else(|| Ok(TablePage::default()), |_| table.page(0))?;
-        let nothing = (BlobRef::of(&[]).id, Blob::Memory(Bytes::new()));
-        Ok((Inputs::of(dir, nothing, table, Files::of(dir.to_owned(), self.files.paths()))?, page))
+        let nothing = Blob::Memory(Bytes::new());
+        let files = Files::of(dir.to_owned(), self.files.paths());
+        Ok((Inputs::of(dir, BlobRef::of(&[]).id, nothing, table, files)?, page))
     }
 
     /// Declares that the files are those of a step, which an earlier one may just have written.

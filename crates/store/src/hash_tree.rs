@@ -24,15 +24,19 @@ const FRESH: Duration = Duration::from_secs(60);
 
 /// State in which a file had the bytes of a blob, and the time at which they were hashed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Hashed(pub(super) Stamp, pub(super) SystemTime);
+pub(super) struct Hashed {
+    pub(super) stamp: Stamp,
+    pub(super) at: SystemTime,
+}
 
 impl Hashed {
     /// True if the bytes were hashed a moment ago, and their file has not changed since.
     fn is_fresh(&self, data: &Blob) -> bool {
         let Blob::File { file, .. } = data else { return false };
-        let is_same =
-            |now: Stamp| self.0 == Stamp { changed: self.0.changed.and(now.changed), ..now };
-        self.1.elapsed().is_ok_and(|age| age < FRESH)
+        let is_same = |now: Stamp| {
+            self.stamp == Stamp { changed: self.stamp.changed.and(now.changed), ..now }
+        };
+        self.at.elapsed().is_ok_and(|age| age < FRESH)
             && file.metadata().is_ok_and(|about| is_same(stamp(&about)))
     }
 }
@@ -60,34 +64,46 @@ pub(super) fn compute(blob: &Blob, to: impl OutboardMut) -> io::Result<BlobRef> 
 }
 
 fn reader(blob: &Blob) -> impl Read {
-    struct Reader<'a>(&'a Blob, u64);
+    struct Reader<'a> {
+        blob: &'a Blob,
+        offset: u64,
+    }
     impl Read for Reader<'_> {
         fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-            self.0.read_at(into, self.1).inspect(|read| self.1 += *read as u64)
+            self.blob.read_at(into, self.offset).inspect(|read| self.offset += *read as u64)
         }
     }
-    BufReader::with_capacity(PIECE, Reader(blob, 0))
+    BufReader::with_capacity(PIECE, Reader { blob, offset: 0 })
 }
 
 /// Inner nodes of a tree. The latest block of them stays in memory, because those of a piece are neighbours.
-pub(super) struct Nodes(Blob, RefCell<(u64, Bytes)>);
+pub(super) struct Nodes {
+    blob: Blob,
+    latest: RefCell<Block>,
+}
+
+/// Bytes of a blob from the offset `start` on.
+struct Block {
+    start: u64,
+    bytes: Bytes,
+}
 
 impl Nodes {
     const BLOCK: u64 = 4_096;
 
     pub(super) fn of(blob: Blob) -> Nodes {
-        Nodes(blob, RefCell::new((u64::MAX, Bytes::new())))
+        Nodes { blob, latest: RefCell::new(Block { start: u64::MAX, bytes: Bytes::new() }) }
     }
 }
 
 impl ReadAt for Nodes {
     fn read_at(&self, at: u64, into: &mut [u8]) -> io::Result<usize> {
         let start = at - at % Nodes::BLOCK;
-        let mut block = self.1.borrow_mut();
-        if block.0 != start {
-            *block = (start, self.0.read(start, Nodes::BLOCK as usize)?);
+        let mut block = self.latest.borrow_mut();
+        if block.start != start {
+            *block = Block { start, bytes: self.blob.read(start, Nodes::BLOCK as usize)? };
         }
-        block.1.get((at - start) as usize..).unwrap_or_default().read(into)
+        block.bytes.get((at - start) as usize..).unwrap_or_default().read(into)
     }
 }
 
@@ -158,10 +174,12 @@ pub(super) fn decode<'a>(
         let found = match part {
             BaoChunk::Parent { node, is_root, left, right, .. } => {
                 let mut next = || Hash::from_slice(encoded.split_off(..blake3::OUT_LEN)?).ok();
-                let pair = (next()?, next()?);
-                expected.extend(right.then_some(pair.1).into_iter().chain(left.then_some(pair.0)));
-                pairs.push((node, pair));
-                parent_hash(pair, is_root)
+                let left_hash = next()?;
+                let right_hash = next()?;
+                expected.extend(right.then_some(right_hash));
+                expected.extend(left.then_some(left_hash));
+                pairs.push((node, (left_hash, right_hash)));
+                parent_hash(left_hash, right_hash, is_root)
             }
             BaoChunk::Leaf { start_chunk, size, is_root, .. } => {
                 let bytes = encoded.split_off(..size)?;
@@ -180,9 +198,12 @@ pub(super) fn is_sound(hashes: impl Outboard) -> bool {
     hashes.tree().ranges_pre_order_chunks_iter_ref(&ChunkRanges::all(), 0).all(|part| {
         let wanted = expected.pop();
         let BaoChunk::Parent { node, is_root, .. } = part else { return true };
-        let pair =
-            hashes.load(node).ok().flatten().inspect(|pair| expected.extend([pair.1, pair.0]));
-        pair.map(|pair| parent_hash(pair, is_root)) == wanted
+        let pair = hashes
+            .load(node)
+            .ok()
+            .flatten()
+            .inspect(|&(left, right)| expected.extend([right, left]));
+        pair.map(|(left, right)| parent_hash(left, right, is_root)) == wanted
     })
 }
 
@@ -199,7 +220,7 @@ pub(super) fn name_of_start(data: &Blob, hashes: impl Outboard, len: u64) -> io:
         }
     }
     let leaf = leaf_hash(start, &data.read(start, (len - start) as usize)?, before.is_empty());
-    let join = |right, (at, left): (usize, &Hash)| parent_hash((*left, right), at == 0);
+    let join = |right, (at, left): (usize, &Hash)| parent_hash(*left, right, at == 0);
     Ok(BlobRef { id: BlobId(before.iter().enumerate().rfold(leaf, join).into()), len })
 }
 
@@ -210,7 +231,7 @@ fn leaf_hash(offset: u64, bytes: &[u8], is_root: bool) -> Hash {
     if is_root { hasher.finalize() } else { hasher.finalize_non_root().into() }
 }
 
-fn parent_hash((left, right): (Hash, Hash), is_root: bool) -> Hash {
+fn parent_hash(left: Hash, right: Hash, is_root: bool) -> Hash {
     match is_root {
         true => merge_subtrees_root(left.as_bytes(), right.as_bytes(), Mode::Hash),
         false => merge_subtrees_non_root(left.as_bytes(), right.as_bytes(), Mode::Hash).into(),

@@ -23,11 +23,13 @@ use super::hash_tree::Hashed;
 use super::layout::HASHES;
 use super::{PartialBlob, hash_tree};
 
-/// Time in which a disk may give two changes of a file the same time: a tick of the system, or two
-/// seconds if its times have no fractions.
-const TICK: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+/// Time in which a disk may give two changes of a file the same time: a tick of the system.
+const TICK: Duration = Duration::from_millis(20);
+/// Tick of a disk whose times have no fractions.
+const COARSE_TICK: Duration = Duration::from_secs(2);
 /// Length and age below which reading a file again is cheaper than the sync that its record needs.
-const PASSING: (u64, Duration) = (64 << 20, Duration::from_secs(60));
+const TRANSIENT_BYTES: u64 = 64 << 20;
+const TRANSIENT_AGE: Duration = Duration::from_secs(60);
 /// Time after which a record or a tree is deleted if nothing has used it.
 const UNUSED: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// Maximum number of files that are read at a time. More would only let a disk seek.
@@ -87,14 +89,16 @@ impl Hashes {
 
     fn is_passing(&self, about: &fs::Metadata) -> bool {
         let age = || (UNIX_EPOCH + stamp(about).changed?).elapsed().ok();
-        self.is_hasty && about.len() < PASSING.0 && age().is_none_or(|age| age < PASSING.1)
+        self.is_hasty
+            && about.len() < TRANSIENT_BYTES
+            && age().is_none_or(|age| age < TRANSIENT_AGE)
     }
 
     /// Returns the state in which a whole file had the name `name`, and the time at which this was found.
     pub(super) fn hashed(&self, blob: &Blob, name: BlobRef) -> Option<Hashed> {
         let Blob::File { file, offset: 0, .. } = blob else { return None };
         let (stamp, _) = self.recorded(file).filter(|(_, known)| *known == name)?;
-        Some(Hashed(stamp, self.tree_path(name).metadata().ok()?.created().ok()?))
+        Some(Hashed { stamp, at: self.tree_path(name).metadata().ok()?.created().ok()? })
     }
 
     /// Hashes the heavy ones among some files on several cores, so that [`Hashes::name`] finds their records.
@@ -202,10 +206,10 @@ fn settled(file: &File) -> Option<Stamp> {
     let stamp = stamp(&file.metadata().ok()?);
     let changed = stamp.changed?;
     let age = (UNIX_EPOCH + changed).elapsed().ok()?;
-    if changed.subsec_nanos() == 0 && age < TICK.1 {
+    if changed.subsec_nanos() == 0 && age < COARSE_TICK {
         return None;
     }
-    std::thread::sleep(TICK.0.saturating_sub(age));
+    std::thread::sleep(TICK.saturating_sub(age));
     Some(stamp)
 }
 

@@ -191,7 +191,8 @@ impl Table {
 /// The inputs of one job, served from their original files.
 #[derive(Debug)]
 pub struct Inputs {
-    program: (BlobId, Blob),
+    program_id: BlobId,
+    program: Blob,
     table: Table,
     /// List of the positions in texts at which the chunks begin, if they are parts of texts.
     positions: Option<File>,
@@ -213,17 +214,19 @@ impl Inputs {
         }
         let file = File::open(dir.join(PROGRAM))?;
         let BlobRef { id, len } = manifest.program;
-        Inputs::of(dir, (id, Blob::File { file: Arc::new(file), offset: 0, len }), table, files)
+        Inputs::of(dir, id, Blob::File { file: Arc::new(file), offset: 0, len }, table, files)
     }
 
     pub(super) fn of(
         dir: &Path,
-        program: (BlobId, Blob),
+        program_id: BlobId,
+        program: Blob,
         table: Table,
         files: Files,
     ) -> io::Result<Inputs> {
         let locations = File::open(dir.join(LOCATIONS))?;
         Ok(Inputs {
+            program_id,
             program,
             table,
             positions: File::open(dir.join(POSITIONS)).ok(),
@@ -251,8 +254,8 @@ impl Inputs {
     /// Returns the blob with the hash `id`, if it belongs to the job and can still be read.
     #[must_use]
     pub fn find(&self, id: &BlobId) -> Option<Blob> {
-        if self.program.0 == *id {
-            return Some(self.program.1.clone());
+        if self.program_id == *id {
+            return Some(self.program.clone());
         }
         if let Some(number) = self.table.pages.iter().position(|page| page.id == *id) {
             return Some(self.table.blob(number));

@@ -329,7 +329,7 @@ impl KeptJob {
         entry: &Entry,
         blob: Option<&Blob>,
     ) -> io::Result<()> {
-        log.append((&self.cache, self.payer), entry, blob)?;
+        log.append(&self.cache, self.payer, entry, blob)?;
         if !writer.unsynced.iter().any(|other| Arc::ptr_eq(other, log)) {
             writer.unsynced.push(Arc::clone(log));
         }

@@ -137,7 +137,8 @@ impl Log {
     /// against the share of the author `payer`. After an error, the log is as before.
     pub(super) fn append(
         &self,
-        (cache, payer): (&BlobCache, AuthorId),
+        cache: &BlobCache,
+        payer: AuthorId,
         entry: &Entry,
         blob: Option<&Blob>,
     ) -> io::Result<()> {

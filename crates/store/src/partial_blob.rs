@@ -102,7 +102,7 @@ impl PartialBlob {
     /// Writes the hash tree of a blob to a file in the form that this type has, and returns the blob's
     /// name.
     pub(super) fn write_tree(blob: &Blob, file: File) -> io::Result<BlobRef> {
-        let mut new = NewHashes(file, hash_tree::of_len(blob.len()), Vec::new());
+        let mut new = NewHashes { file, tree: hash_tree::of_len(blob.len()), pending: Vec::new() };
         let name = hash_tree::compute(blob, &mut new)?;
         new.sync().map(|()| name)
     }
@@ -135,7 +135,7 @@ impl PartialBlob {
         });
         lengths
             .filter(|(here, len)| here < len)
-            .fold((0, 0), |sum, blob| (sum.0 + blob.0, sum.1 + blob.1))
+            .fold((0, 0), |(arrived, total), (here, len)| (arrived + here, total + len))
     }
 
     /// Reserves disk space for each piece that arrives from now on, as long as `space` exists.
@@ -270,7 +270,10 @@ impl Pieces for PartialBlob {
             return Err(io::ErrorKind::NotFound.into());
         }
         let (data, hashes) = self.stored()?;
-        let hashed = self.completed.get().and_then(|stamp| Some(Hashed((*stamp)?, self.hashed?)));
+        let hashed = self
+            .completed
+            .get()
+            .and_then(|stamp| Some(Hashed { stamp: (*stamp)?, at: self.hashed? }));
         hash_tree::encode(&self.layout, piece, &data, &hashes, hashed.as_ref()).map(Bytes::from)
     }
 
@@ -327,16 +330,20 @@ fn write_nodes(file: &File, tree: BaoTree, pairs: &[hash_tree::Pair]) -> io::Res
 }
 
 /// File of a tree that is being computed, and the nodes that are not in it yet.
-struct NewHashes(File, BaoTree, Vec<hash_tree::Pair>);
+struct NewHashes {
+    file: File,
+    tree: BaoTree,
+    pending: Vec<hash_tree::Pair>,
+}
 
 impl OutboardMut for NewHashes {
     fn save(&mut self, node: TreeNode, pair: &(Hash, Hash)) -> io::Result<()> {
-        self.2.push((node, *pair));
-        if self.2.len() < 1_024 { Ok(()) } else { self.sync() }
+        self.pending.push((node, *pair));
+        if self.pending.len() < 1_024 { Ok(()) } else { self.sync() }
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        write_nodes(&self.0, self.1, &std::mem::take(&mut self.2))
+        write_nodes(&self.file, self.tree, &std::mem::take(&mut self.pending))
     }
 }
 

@@ -83,7 +83,10 @@ impl Packing {
     /// Returns an error if there is no memory for unpacking.
     pub fn unpack<'a>(self, packed: impl Read + 'a) -> io::Result<impl Read + 'a> {
         let room = Rc::new(Cell::new(FREE_BYTES));
-        let mut packed = BufReader::with_capacity(PIECE_BYTES, Packed(packed, Rc::clone(&room)));
+        let mut packed = BufReader::with_capacity(
+            PIECE_BYTES,
+            Packed { reader: packed, room: Rc::clone(&room) },
+        );
         let kibibytes = 1 << (WINDOW_LOG - 10);
         let unpacked: Box<dyn Read + 'a> = match (self, packed.fill_buf()?.first().copied()) {
             (Packing::Gzip, _) => Members::boxed(packed, GzDecoder::new, GzDecoder::into_inner),
@@ -99,7 +102,7 @@ impl Packing {
             (Packing::Xz, Some(b'L')) => Box::new(LzipReader::new(packed)),
             (Packing::Xz, _) => Box::new(XzReader::new_mem_limit(packed, true, kibibytes)),
         };
-        Ok(Unpacked(unpacked, room))
+        Ok(Unpacked { reader: unpacked, room })
     }
 }
 
@@ -138,23 +141,29 @@ impl<R: BufRead, D: Read> Read for Members<R, D> {
 }
 
 /// Reader of packed bytes, each of which adds to the room for unpacked ones.
-struct Packed<R>(R, Rc<Cell<u64>>);
+struct Packed<R> {
+    reader: R,
+    room: Rc<Cell<u64>>,
+}
 
 impl<R: Read> Read for Packed<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let read = self.0.read(into)?;
-        self.1.update(|room| room.saturating_add(read as u64 * MAX_RATIO));
+        let read = self.reader.read(into)?;
+        self.room.update(|room| room.saturating_add(read as u64 * MAX_RATIO));
         Ok(read)
     }
 }
 
 /// Reader of unpacked bytes, with the room that is left for them.
-struct Unpacked<R>(R, Rc<Cell<u64>>);
+struct Unpacked<R> {
+    reader: R,
+    room: Rc<Cell<u64>>,
+}
 
 impl<R: Read> Read for Unpacked<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let read = self.0.read(into)?;
-        self.1.set(self.1.get().checked_sub(read as u64).ok_or(io::ErrorKind::FileTooLarge)?);
+        let read = self.reader.read(into)?;
+        self.room.set(self.room.get().checked_sub(read as u64).ok_or(io::ErrorKind::FileTooLarge)?);
         Ok(read)
     }
 }

@@ -10,9 +10,12 @@ use crate::format::factor;
 
 /// Width and height of the plot's inner area, which contains the lines. The next constants are the
 /// position of the area, and the size of the whole plot. Names stand to the right of the area.
-const AREA: (f64, f64) = (330.0, 300.0);
-const ORIGIN: (f64, f64) = (60.0, 14.0);
-const PLOT: (f64, f64) = (580.0, 362.0);
+const AREA_WIDTH: f64 = 330.0;
+const AREA_HEIGHT: f64 = 300.0;
+const AREA_LEFT: f64 = 60.0;
+const AREA_TOP: f64 = 14.0;
+const PLOT_WIDTH: f64 = 580.0;
+const PLOT_HEIGHT: f64 = 362.0;
 /// Minimum number of peers for logarithmic axes in the speed-up plot.
 const LOGARITHMIC_FROM: u16 = 9;
 /// Minimum start value of a logarithmic speed-up axis.
@@ -78,7 +81,7 @@ impl Scale {
                     / f64::from(self.max_peers.saturating_sub(1).max(1))
             }
         };
-        AREA.0 * share
+        AREA_WIDTH * share
     }
 
     fn y(&self, speedup: f64) -> f64 {
@@ -87,7 +90,7 @@ impl Scale {
             true => (speedup.max(low) / low).log2() / (high / low).log2(),
             false => (speedup - low) / (high - low),
         };
-        AREA.1 * (1.0 - share)
+        AREA_HEIGHT * (1.0 - share)
     }
 
     fn ticks(&self) -> Vec<f64> {
@@ -121,8 +124,8 @@ pub fn speedup(title: &str, lines: &[Line<'_>], cores: u16) -> Option<Markup> {
     let end = f64::from(scale.max_peers);
     let labels = label_heights(&scale, lines);
     Some(html! {
-        svg class="plot" viewBox={ "0 0 " (PLOT.0) " " (PLOT.1) } role="img" aria-label=(title) {
-            g transform={ "translate(" (ORIGIN.0) " " (ORIGIN.1) ")" } {
+        svg class="plot" viewBox={ "0 0 " (PLOT_WIDTH) " " (PLOT_HEIGHT) } role="img" aria-label=(title) {
+            g transform={ "translate(" (AREA_LEFT) " " (AREA_TOP) ")" } {
                 (axes(&scale, lines))
                 g class="ideal" {
                     title { "ideal: each peer counts in full" }
@@ -132,8 +135,8 @@ pub fn speedup(title: &str, lines: &[Line<'_>], cores: u16) -> Option<Markup> {
                     @let x = scale.x(cores);
                     g class="cores" {
                         title { "this machine has no more cores" }
-                        path d=(format!("M{x:.1} 0V{}", AREA.1)) {}
-                        text x=(format!("{:.1}", x + 4.0)) y=(AREA.1 - 6.0) { "cores" }
+                        path d=(format!("M{x:.1} 0V{}", AREA_HEIGHT)) {}
+                        text x=(format!("{:.1}", x + 4.0)) y=(AREA_HEIGHT - 6.0) { "cores" }
                     }
                 }
                 g class="lines" {
@@ -145,7 +148,8 @@ pub fn speedup(title: &str, lines: &[Line<'_>], cores: u16) -> Option<Markup> {
 }
 
 fn axes(scale: &Scale, lines: &[Line<'_>]) -> Markup {
-    let (right, bottom) = AREA;
+    let right = AREA_WIDTH;
+    let bottom = AREA_HEIGHT;
     let sizes: BTreeSet<u16> =
         lines.iter().flat_map(|line| &line.points).map(|point| point.0).collect();
     // Of two numbers that would touch, only the larger is written.
@@ -183,17 +187,17 @@ fn axes(scale: &Scale, lines: &[Line<'_>]) -> Markup {
 /// Returns the vertical position of each line's name in the plot. A name stands as close to the end
 /// of its line as possible, without overlapping another name.
 fn label_heights(scale: &Scale, lines: &[Line<'_>]) -> Vec<f64> {
-    let end = |at: usize| lines[at].points.last().map_or(AREA.1, |point| scale.y(point.1));
+    let end = |at: usize| lines[at].points.last().map_or(AREA_HEIGHT, |point| scale.y(point.1));
     let mut order: Vec<usize> = (0..lines.len()).collect();
     order.sort_by(|a, b| end(*a).total_cmp(&end(*b)));
-    let distance = NAME_HEIGHT.min(AREA.1 / lines.len().max(1) as f64);
+    let distance = NAME_HEIGHT.min(AREA_HEIGHT / lines.len().max(1) as f64);
     let mut heights = vec![0.0; lines.len()];
     let mut free = 0.0_f64;
     for at in &order {
         heights[*at] = end(*at).max(free);
         free = heights[*at] + distance;
     }
-    let mut free = AREA.1;
+    let mut free = AREA_HEIGHT;
     for at in order.iter().rev() {
         heights[*at] = heights[*at].min(free);
         free = heights[*at] - distance;
@@ -212,7 +216,7 @@ fn draw(scale: &Scale, line: &Line<'_>, label: f64) -> Markup {
     let end = position(last);
     let is_whole = last.0 == scale.max_peers;
     let from = end.0 + 7.0;
-    let to = AREA.0 + 26.0;
+    let to = AREA_WIDTH + 26.0;
     html! {
         g class={ "c" (line.number % COLOURS) } {
             path class="line" d={ "M" (path.join("L")) } {}
@@ -253,7 +257,7 @@ mod tests {
             heights.windows(2).all(|pair| pair[1] - pair[0] > NAME_HEIGHT - 0.01),
             "{heights:?}"
         );
-        assert!(heights[0] >= 0.0 && heights[11] <= AREA.1);
+        assert!(heights[0] >= 0.0 && heights[11] <= AREA_HEIGHT);
     }
 
     #[test]
@@ -263,7 +267,10 @@ mod tests {
             let scale = Scale::of(&[line(0, &[(1, 1.0), (most, 0.4)])]);
             let x = scale.x(most);
             let y = scale.y(most.into());
-            assert!((0.0..=AREA.1).contains(&y) && (x - AREA.0).abs() < 0.01, "{most}: {x} {y}");
+            assert!(
+                (0.0..=AREA_HEIGHT).contains(&y) && (x - AREA_WIDTH).abs() < 0.01,
+                "{most}: {x} {y}"
+            );
             assert!((2..=16).contains(&scale.ticks().len()), "{most}: {:?}", scale.ticks());
         }
     }

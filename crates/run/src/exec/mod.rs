@@ -299,7 +299,7 @@ impl StepOutput<'_> {
                 targets.push(Target::new(path, inner.to_owned(), false)?);
             }
         }
-        let saved = outputs::save(&targets, (&written.files, &tree), status == 0, newest);
+        let saved = outputs::save(&targets, &written.files, &tree, status == 0, newest);
         saved.map(|()| status).map_err(|error| exec.error(plain(error)))
     }
 }

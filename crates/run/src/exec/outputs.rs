@@ -46,7 +46,8 @@ impl Target {
     /// Writes what an output has for the target into a new folder beside its place. Returns `None` if it has nothing.
     fn stage(
         &self,
-        (files, tree): (&[(String, Blob)], &Tree),
+        files: &[(String, Blob)],
+        tree: &Tree,
         now: SystemTime,
     ) -> Result<Option<TempDir>, OutputError> {
         let Some(entry) = tree
@@ -70,7 +71,7 @@ impl Target {
             Some((_, file)) => {
                 writer.write(&staged, file).and_then(|()| writer.restore(&staged, entry, now))?;
             }
-            None => writer.write_tree(&staged, &self.inner, (files, tree), now)?,
+            None => writer.write_tree(&staged, &self.inner, files, tree, now)?,
         }
         Ok(Some(stage))
     }
@@ -115,17 +116,17 @@ pub fn rest<'a>(
 /// Saves the logs in the output of a step, and its outputs if it `has_succeeded`. They are newer than the time `newest`.
 pub fn save(
     targets: &[Target],
-    output: (&[(String, Blob)], &Tree),
+    files: &[(String, Blob)],
+    tree: &Tree,
     has_succeeded: bool,
     newest: SystemTime,
 ) -> Result<(), OutputError> {
     // Each file is at most a microsecond older than the next.
-    let now =
-        SystemTime::now().max(newest + Duration::from_micros(output.1.entries.len() as u64 + 1));
+    let now = SystemTime::now().max(newest + Duration::from_micros(tree.entries.len() as u64 + 1));
     for is_log in [true, false].into_iter().filter(|is_log| *is_log || has_succeeded) {
         let mut staged = Vec::new();
         for target in targets.iter().filter(|target| target.is_log == is_log) {
-            match target.stage(output, now)? {
+            match target.stage(files, tree, now)? {
                 Some(stage) => staged.push((target, stage)),
                 None if is_log => {}
                 None => {

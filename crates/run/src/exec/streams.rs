@@ -48,7 +48,7 @@ impl Write for Stream {
 }
 
 impl Stream {
-    fn new((to, is_terminal): (Writer, bool)) -> Stream {
+    fn new(to: Writer, is_terminal: bool) -> Stream {
         let filter = is_terminal.then(TerminalFilter::default);
         let printed = blake3::Hasher::new();
         Stream { to, filter, run: None, printed, has_gap: false }
@@ -81,9 +81,10 @@ impl Streams {
     /// Prints standard output where `reporter` says, and standard error to that of this process.
     pub fn new(reporter: &Reporter) -> Result<Streams, Error> {
         let errors: Writer = Box::new(essaim_os::stdio::Writer::stderr());
+        let (out, is_terminal) = reporter.0.output()?;
         Ok(Streams {
-            out: Stream::new(reporter.0.output()?),
-            errors: Stream::new((errors, io::stderr().is_terminal())),
+            out: Stream::new(out, is_terminal),
+            errors: Stream::new(errors, io::stderr().is_terminal()),
         })
     }
 

@@ -29,8 +29,10 @@ pub struct Course {
     pub jobs: Jobs,
     stream: Option<Stream>,
     queue: SegmentSender,
-    /// Job that was submitted last, and the number of the chunk behind its last one.
-    pub latest: (JobId, u32),
+    /// Job that was submitted last.
+    pub latest: JobId,
+    /// Number of the chunk behind the last one of the latest job.
+    next_chunk: u32,
     /// Error that occurred while reading the input.
     pub trouble: Option<Error>,
     /// Reason why a finished job has remained on the disk after the end of the input.
@@ -45,7 +47,7 @@ impl Course {
     /// jobs of the input to the reader of the outputs.
     pub fn new(jobs: Jobs, job: Opened, stream: Option<Stream>) -> (Course, SegmentQueue) {
         let (queue, segments) = queue::channel(Source::Input.room());
-        let latest = (job.id, 0);
+        let latest = job.id;
         let is_streamed = stream.is_some();
         let bytes = stream.as_ref().map_or(0, |stream| stream.bytes);
         let mut course = Course {
@@ -53,6 +55,7 @@ impl Course {
             stream,
             queue,
             latest,
+            next_chunk: 0,
             trouble: None,
             remains: None,
             is_streamed,
@@ -64,7 +67,8 @@ impl Course {
 
     fn push(&mut self, job: Opened, bytes: u64) {
         self.queue.send(job.id, Segment::of(&job));
-        self.latest = (job.id, job.manifest.first_chunk + job.manifest.chunks);
+        self.latest = job.id;
+        self.next_chunk = job.manifest.first_chunk + job.manifest.chunks;
         self.jobs.add(Source::Input, job, false).into_iter().for_each(|job| job.bytes = bytes);
         self.stream.iter_mut().for_each(|stream| stream.measure(&self.jobs.steps));
     }
@@ -111,7 +115,7 @@ impl Course {
         let bytes = draft.bytes();
         let rule =
             if stream.template.options.resume { Continuing::Always } else { Continuing::Never };
-        let work = (chunks > 0).then(|| stream.template.submission(draft, self.latest.1));
+        let work = (chunks > 0).then(|| stream.template.submission(draft, self.next_chunk));
         stream.bytes += bytes;
         self.stream.take_if(|_| is_last);
         trouble.into_iter().for_each(|trouble| self.end_input(trouble));
@@ -258,13 +262,15 @@ impl Course {
         state.failed = gone.given_up;
         state.chunks = gone.chunks;
         let mut workers = BTreeSet::new();
-        let mut combined = (combined.sealed, combined.chunks);
+        let mut combine_sealed = combined.sealed;
+        let mut combine_chunks = combined.chunks;
         for entry in steps.of(Source::Input).chain(steps.of(Source::Combine)) {
             let progress = entry.progress();
             let working = progress.live_peers(me).filter(|member| member.load.threads > 0);
             workers.extend(working.map(|member| member.node));
             if entry.source == Source::Combine {
-                combined = (combined.0 + progress.sealed, combined.1 + progress.chunks);
+                combine_sealed += progress.sealed;
+                combine_chunks += progress.chunks;
                 continue;
             }
             state.sealed += progress.sealed;
@@ -279,7 +285,7 @@ impl Course {
             }
         }
         JobView {
-            combined: Some(combined).filter(|(_, chunks)| *chunks > 0),
+            combined: (combine_chunks > 0).then_some((combine_sealed, combine_chunks)),
             workers: workers.len(),
             ..state
         }

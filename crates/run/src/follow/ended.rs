@@ -28,8 +28,10 @@ pub struct Ended {
     /// Job that was detached, with the path of its author's key.
     pub(super) detached: Option<(JobId, PathBuf)>,
     pub(super) view: JobView,
-    /// Beginning of the run, and the time from the submission to the end.
-    pub(super) times: (Instant, Duration),
+    /// Beginning of the run.
+    pub(super) began: Instant,
+    /// Time from the submission to the end.
+    pub(super) job_took: Duration,
     pub(super) me: NodeId,
     pub(super) reporter: Reporter,
     pub(super) failures: Failures,
@@ -54,7 +56,7 @@ impl Ended {
     /// # Errors
     /// Returns an error if the job is incomplete, or if its output could not be written.
     pub fn report(self) -> Result<JobView, Error> {
-        let Ended { end, result, summary, me, reporter, view, times: (began, job_took), .. } = self;
+        let Ended { end, result, summary, me, reporter, view, began, job_took, .. } = self;
         if let Some((job, key)) = self.detached {
             outcome::report_detached(&reporter, job, &end, &key);
             return Ok(view);

@@ -253,7 +253,7 @@ async fn follow(
     stop.stop();
     let divided = divider.take_divided();
     let mut end = course.total();
-    let (latest, _) = course.latest;
+    let latest = course.latest;
     failures.extend(divided.failures);
     for worker in &divided.workers {
         end.progress.given_up = end.progress.given_up.saturating_sub(1);
@@ -296,7 +296,8 @@ async fn follow(
         },
         remains,
         view: last,
-        times: (followed.began, job_took),
+        began: followed.began,
+        job_took,
         me,
         reporter,
         failures,
@@ -439,7 +440,7 @@ impl State<'_> {
         } else if *deadline < Instant::now() {
             let delays = self.course.view(service.me()).delays;
             if delays.preparing() == 0 {
-                return Err(Stop::Left(outcome::no_worker(self.course.latest.0, &delays)));
+                return Err(Stop::Left(outcome::no_worker(self.course.latest, &delays)));
             }
             // A large program or data file takes its time.
             *deadline += PEER_TIMEOUT;

@@ -57,6 +57,14 @@ impl From<SizeChoice> for Cut {
     }
 }
 
+/// Files from which the chunks of a job are made.
+pub struct InputFiles<'a> {
+    /// Names of the input files.
+    pub files: &'a [OsString],
+    /// Files that each chunk gets beside its input.
+    pub own_files: OwnFiles<'a>,
+}
+
 /// Splits the input of a run into chunks, and adds them to the job in preparation (`draft`).
 /// `files` are the names of the input files. Blocks. If a pipe or a device does not end soon, only
 /// its beginning is split.
@@ -67,12 +75,14 @@ impl From<SizeChoice> for Cut {
 pub fn cut(
     reporter: &Reporter,
     options: &RunOptions,
-    (files, own_files): (&[OsString], OwnFiles<'_>),
+    inputs: InputFiles<'_>,
     method: &Method,
     trial: &Trial<'_>,
     home: &Storage,
     draft: &mut Draft,
 ) -> Result<Cut, Error> {
+    let InputFiles { files, own_files } = inputs;
+
     // A detached or dry run needs all of the input before it begins.
     let may_stream = !options.detach && !options.dry_run && !options.output.is_kept;
     let whole = if matches!(method, Method::PerFile) { files } else { &[] };

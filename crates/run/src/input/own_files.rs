@@ -84,7 +84,7 @@ impl InPaths {
             .map(|template| without_values(template))
             .collect::<Result<_, _>>()
             .map_err(wrong)?;
-        let inputs: (u8, Box<dyn Iterator<Item = Vec<u8>>>) = match method {
+        let (values, inputs): (u8, Box<dyn Iterator<Item = Vec<u8>>>) = match method {
             _ if own.is_empty() => return Ok(InPaths { common, own: Vec::new() }),
             Method::Values(parameters) => {
                 let inputs = parameters.inputs().map_err(|error| super::split_failed(&error))?;
@@ -93,8 +93,8 @@ impl InPaths {
             _ => (1, Box::new(files.iter().map(|file| file.as_encoded_bytes().to_vec()))),
         };
         let paths =
-            |(chunk, input): (u32, Vec<u8>)| replace_placeholders(&own, inputs.0, &input, chunk);
-        let own = (0..).zip(inputs.1).map(paths).collect::<Result<_, _>>().map_err(wrong)?;
+            |(chunk, input): (u32, Vec<u8>)| replace_placeholders(&own, values, &input, chunk);
+        let own = (0..).zip(inputs).map(paths).collect::<Result<_, _>>().map_err(wrong)?;
         Ok(InPaths { common, own })
     }
 
@@ -159,7 +159,7 @@ impl OwnFiles<'_> {
         let not_stored = |error| not_stored(home, &error);
         let file = draft.begin_tree().map_err(not_stored)?;
         let (tree, large) =
-            listing.pack((&file, home), (self.common, tree::BLOBS), &mut self.known, draft)?;
+            listing.pack(&file, home, self.common, tree::BLOBS, &mut self.known, draft)?;
         for Large { blob, path } in large.into_iter().filter(|file| self.added.insert(file.blob)) {
             let number = File::open(&path).and_then(|file| draft.file(&path, Arc::new(file)));
             draft.data(blob, number.map_err(|error| unreadable(path.as_os_str(), &error))?);

@@ -155,7 +155,7 @@ impl Arrivals {
             && !sealed.failed
         {
             let (written, tree) = sealed.written_tree().map_err(|e| unreadable(&e))?;
-            to.write_out_files(segment, labels, chunk, (&written.files, &tree))?;
+            to.write_out_files(segment, labels, chunk, &written.files, &tree)?;
         }
         Ok(())
     }

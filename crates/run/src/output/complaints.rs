@@ -31,8 +31,10 @@ const ALARMS: [&str; 14] = [
 /// Standard error of the chunks so far.
 #[derive(Default)]
 pub struct Complaints {
-    /// Number of chunks with a text, and of those with an alarming line.
-    chunks: (u64, u64),
+    /// Number of chunks with a text.
+    chunks: u64,
+    /// Number of chunks with an alarming line.
+    alarms: u64,
     /// First chunk with an alarming line, or else with any text, and its text.
     shown: Option<(u32, String)>,
     /// True if a shell may have hidden the failure of a command.
@@ -63,17 +65,18 @@ fn is_alarming(line: &&str) -> bool {
 impl Complaints {
     pub fn add(&mut self, segment: &Segment, chunk: u32, stderr: &str) {
         let has_alarm = is_alarming(&stderr);
-        if !stderr.is_empty() && (self.shown.is_none() || has_alarm && self.chunks.1 == 0) {
+        if !stderr.is_empty() && (self.shown.is_none() || has_alarm && self.alarms == 0) {
             self.shown = Some((segment.number(chunk), stderr.to_owned()));
             self.may_hide_failures = may_hide_failures(&Description::of(&segment.manifest));
         }
-        self.chunks.0 += u64::from(!stderr.is_empty());
-        self.chunks.1 += u64::from(has_alarm);
+        self.chunks += u64::from(!stderr.is_empty());
+        self.alarms += u64::from(has_alarm);
     }
 
     pub fn report(self, reporter: &Reporter) {
         let Some((chunk, stderr)) = self.shown else { return };
-        let (chunks, alarms) = self.chunks;
+        let chunks = self.chunks;
+        let alarms = self.alarms;
         let lines: Vec<&str> =
             stderr.lines().filter(|line| alarms == 0 || is_alarming(line)).collect();
         let lines = &lines[lines.len().saturating_sub(LINES)..];

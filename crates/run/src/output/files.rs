@@ -82,7 +82,8 @@ impl ChunkFiles {
         segment: &Segment,
         labels: &mut ChunkLabels,
         chunk: u32,
-        (files, tree): (&[(String, Blob)], &Tree),
+        files: &[(String, Blob)],
+        tree: &Tree,
     ) -> Result<(), OutputError> {
         let now = SystemTime::now();
         for wanted @ OutFile { path, destination } in &segment.manifest.out_files {
@@ -110,15 +111,16 @@ impl ChunkFiles {
                     None => {}
                 }
             } else if is_common(wanted) {
-                check_new(&destination, (files, tree))?;
+                check_new(&destination, files, tree)?;
                 ChunkFiles { is_common: true, ..self.clone() }.write_tree(
                     &destination,
                     &inside,
-                    (files, tree),
+                    files,
+                    tree,
                     now,
                 )?;
             } else if path.ends_with('/') || tree.entries.iter().any(is_there) {
-                self.write_tree(&destination, &inside, (files, tree), now)?;
+                self.write_tree(&destination, &inside, files, tree, now)?;
             } else if tree.entries.is_empty() && !segment.manifest.needs().contains(&ability::TREES)
             {
                 return Err(unreadable(&malformed()));
@@ -133,7 +135,8 @@ impl ChunkFiles {
         &self,
         folder: &Path,
         inside: &str,
-        (files, tree): (&[(String, Blob)], &Tree),
+        files: &[(String, Blob)],
+        tree: &Tree,
         now: SystemTime,
     ) -> Result<(), OutputError> {
         fn below<'a>(path: &'a str, inside: &str) -> Option<&'a str> {
@@ -281,7 +284,7 @@ impl ChunkFiles {
 
 /// Checks that an output replaces nothing in the common folder. A program cannot see the files there, so it
 /// could neither append to one, nor refuse to replace it.
-fn check_new(folder: &Path, (files, tree): (&[(String, Blob)], &Tree)) -> Result<(), OutputError> {
+fn check_new(folder: &Path, files: &[(String, Blob)], tree: &Tree) -> Result<(), OutputError> {
     let check = |name: &str, is_same: &dyn Fn(&Path) -> bool| {
         let path = place_inside(folder, name)?;
         if fs::symlink_metadata(&path).is_err() || is_same(&path) {

@@ -110,7 +110,7 @@ impl Folder {
             // An earlier job without output files may have left a file with the name of the folder.
             files.remove(&plain)?;
             let (written, tree) = written.as_ref().map_err(unreadable)?;
-            files.write_tree(&plain, "", (&written.files, tree), std::time::SystemTime::now())?;
+            files.write_tree(&plain, "", &written.files, tree, std::time::SystemTime::now())?;
         }
         files.remove(&message)?;
         // An empty file would say nothing beside the others.

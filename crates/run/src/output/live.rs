@@ -26,11 +26,14 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// Source of logs for a thread that may block.
 #[derive(Clone, Debug)]
-pub struct Logs(pub Service, pub Handle);
+pub struct Logs {
+    pub service: Service,
+    pub runtime: Handle,
+}
 
 impl Logs {
     pub fn read(&self, reader: &mut LogReader) -> Vec<Excerpt> {
-        self.1.block_on(self.0.logs(reader))
+        self.runtime.block_on(self.service.logs(reader))
     }
 }
 
@@ -108,7 +111,7 @@ impl Live {
         self.current = next.map(|segment| Current {
             reader: LogReader::new(segment.manifest.id(), None),
             labels: ChunkLabels::new(segment.clone()),
-            only: segment.manifest.options.are_results_checked().then(|| self.logs.0.me()),
+            only: segment.manifest.options.are_results_checked().then(|| self.logs.service.me()),
             printed: HashMap::new(),
             finished: IntervalSet::new(),
         });

@@ -299,7 +299,7 @@ pub fn write_outputs(
     let live = live.transpose().map_err(|error| no_thread(&error))?;
     let following = live.clone();
     let segments = segments.inspect(move |segment| {
-        following.iter().for_each(|live| live.locked().follow(Some(segment)))
+        following.iter().for_each(|live| live.locked().follow(Some(segment)));
     });
     let (thread, sender) = arrivals.start()?.unzip();
     let segments = in_step(sender, segments);

@@ -222,7 +222,7 @@ impl Source {
                     (path.parent() == Some(real) && is_left_out(path)) || is_other(path)
                 })?;
                 if let Some(python) = Python::of(real)? {
-                    items = of_venv(&inside(real)?, &python, items, (&own, sent), libraries)?;
+                    items = of_venv(&inside(real)?, &python, items, &own, sent, libraries)?;
                 }
                 let target = format!("{ENVIRONMENT_FOLDER}{}", real.display());
                 items.extend((real != typed).then_some(Item::text(
@@ -244,7 +244,8 @@ fn of_venv(
     venv: &str,
     python: &Python,
     mut items: Vec<Item>,
-    (own, sent): (&str, &[String]),
+    own: &str,
+    sent: &[String],
     libraries: &mut Libraries,
 ) -> Result<Vec<Item>, Error> {
     let line = |(key, value): &(String, String)| match key.as_str() {

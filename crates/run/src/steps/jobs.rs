@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use coordinator_free::io::Notice;
-use essaim_jobs::{Diagnostic, JobId};
+use essaim_jobs::{Diagnostic, JobId, NodeId};
 use essaim_node::{Bound, ChunkLabels, End, Progress, Segment, own_bound};
 use essaim_service::report::format::count;
 use essaim_service::report::labels::peer_label;
@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tracing::{Instrument, Span, debug, debug_span};
 
 use super::step::{Added, Deleted, JobEnd, Request, Step};
-use super::{Action, Doubt, Entry, Hold, Source, Steps, sum};
+use super::{Action, Entry, Hold, Source, Steps, sum};
 
 /// Maximum number of queued requests of the sources.
 const REQUESTS: usize = 16;
@@ -196,7 +196,7 @@ impl Jobs {
             Event::Notice(id, notice) => {
                 if let Notice::Outvoted { workers, .. } = &notice {
                     let doubts = workers.iter().filter_map(|peer| self.steps.on_caught(id, *peer));
-                    doubts.for_each(|doubt| report_doubt(&self.reporter, doubt));
+                    doubts.for_each(|(peer, results)| report_doubt(&self.reporter, peer, results));
                 } else if matches!(
                     notice,
                     Notice::Failed { retried: false, .. } | Notice::Disagreement { .. }
@@ -218,7 +218,9 @@ impl Jobs {
             Event::Ended(id, Some(end)) => {
                 let own = own_bound(&self.steps.entry(id)?.job.opened.outputs);
                 let doubts = self.steps.on_end(id, End::clone(&end), &own);
-                doubts.into_iter().for_each(|doubt| report_doubt(&self.reporter, doubt));
+                doubts
+                    .into_iter()
+                    .for_each(|(peer, results)| report_doubt(&self.reporter, peer, results));
                 if has_unchecked(&end.progress) {
                     self.report_unchecked();
                 }
@@ -318,7 +320,7 @@ fn has_unchecked(progress: &Progress) -> bool {
 }
 
 /// Warns that a peer with a wrong result has returned `results` results in other jobs of the run.
-fn report_doubt(reporter: &Reporter, (peer, results): Doubt) {
+fn report_doubt(reporter: &Reporter, peer: NodeId, results: u32) {
     let message = format!(
         "the output so far may be wrong: peer {} has returned a wrong result, and {} in earlier \
          parts of the input",

@@ -117,8 +117,10 @@ pub struct Steps<J> {
     /// State of each step, by its source.
     steps: [State; 4],
     jobs: Vec<Entry<J>>,
-    /// Order for the transient jobs, and for the others.
-    orders: (Order, Order),
+    /// Order for the transient jobs.
+    transient_order: Order,
+    /// Order for the other jobs.
+    order: Order,
     /// Time for which a job that is left can still be cancelled; `None` unless the run is left.
     grace: Option<Duration>,
     /// Evidence about the ended jobs' results from strangers.
@@ -133,7 +135,8 @@ impl<J> Default for Steps<J> {
         Steps {
             steps,
             jobs: Vec::new(),
-            orders: (Order::Run, Order::Run),
+            transient_order: Order::Run,
+            order: Order::Run,
             grace: None,
             bound: Bound::default(),
             results: BTreeMap::new(),
@@ -206,18 +209,22 @@ impl<J> Steps<J> {
 
     /// Cancels the transient jobs, and permits no new ones.
     pub fn cancel_transient(&mut self) {
-        self.orders.0 = Order::Cancel;
+        self.transient_order = Order::Cancel;
     }
 
     /// Cancels all jobs.
     pub fn cancel(&mut self) {
-        self.orders = (Order::Cancel, Order::Cancel);
+        self.transient_order = Order::Cancel;
+        self.order = Order::Cancel;
     }
 
     /// Leaves all jobs to their peers. For the time `grace`, they can still be cancelled.
     pub fn leave(&mut self, grace: Duration) {
         self.grace.get_or_insert(grace);
-        self.orders = (Order::Cancel, if self.is_stopped() { self.orders.1 } else { Order::Leave });
+        self.transient_order = Order::Cancel;
+        if !self.is_stopped() {
+            self.order = Order::Leave;
+        }
     }
 
     /// Returns the next action.
@@ -234,8 +241,8 @@ impl<J> Steps<J> {
             let order = match (entry.hold, entry.is_transient) {
                 (Hold::Dropped, true) => Order::Cancel,
                 (Hold::Dropped, false) => Order::Leave,
-                (_, true) => self.orders.0,
-                (_, false) => self.orders.1,
+                (_, true) => self.transient_order,
+                (_, false) => self.order,
             };
             if order > entry.order {
                 entry.order = order;
@@ -243,7 +250,7 @@ impl<J> Steps<J> {
                 return Some(if order == Order::Cancel { Action::Cancel(entry.id) } else { leave });
             }
         }
-        let is_open = self.orders.0 == Order::Run;
+        let is_open = self.transient_order == Order::Run;
         let is_due = |source: &Source| {
             self.steps[*source as usize].asking > 0 && (!is_open || self.has_room(*source))
         };
@@ -290,7 +297,7 @@ impl<J> Steps<J> {
 
     /// True if the run was cancelled or left.
     pub fn is_stopped(&self) -> bool {
-        self.orders.1 != Order::Run
+        self.order != Order::Run
     }
 
     /// True if the run was left.

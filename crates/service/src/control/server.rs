@@ -25,7 +25,10 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Control socket that is being served. It closes when this value is dropped.
 #[derive(Debug)]
-pub struct Server(watch::Sender<()>, JoinHandle<()>);
+pub struct Server {
+    open: watch::Sender<()>,
+    task: JoinHandle<()>,
+}
 
 impl Server {
     /// Creates the control socket in the folder `home`, which must belong to this process. `answer` gets
@@ -75,14 +78,14 @@ impl Server {
             let _ = std::fs::remove_file(path);
             let _ = timeout(LAST_ANSWERS, connections.join_all()).await;
         };
-        Ok(Server(open, tokio::spawn(serve)))
+        Ok(Server { open, task: tokio::spawn(serve) })
     }
 
     /// Stops accepting connections, and waits for the last answers.
     pub async fn close(self) {
-        drop(self.0);
+        drop(self.open);
         // The task fails only if the runtime ends.
-        let _ = self.1.await;
+        let _ = self.task.await;
     }
 }
 

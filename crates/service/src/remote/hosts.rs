@@ -21,8 +21,10 @@ const HOSTS: usize = 256;
 /// Number of logins after which a host without a worker is given up. sshd refuses some at random
 /// while it has too many.
 const TRIES: u32 = 3;
-/// Shortest and longest time before another login to a host.
-const AGAIN: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+/// Shortest time before another login to a host.
+const MIN_BACKOFF: Duration = Duration::from_secs(2);
+/// Longest time before another login to a host.
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// State of the worker on a host.
 #[derive(Clone, Debug)]
@@ -149,7 +151,7 @@ impl Hosts {
 /// Returns the time before the second login to one of `hosts` hosts. The start of many may overload a gateway or this
 /// machine, and a host's tries must outlast that.
 fn first_pause(hosts: usize) -> Duration {
-    (AGAIN.0 * hosts.div_ceil(LOGINS) as u32).min(AGAIN.1)
+    (MIN_BACKOFF * hosts.div_ceil(LOGINS) as u32).min(MAX_BACKOFF)
 }
 
 /// Keeps a worker on a host. Returns if the worker leaves by itself, or if it has never worked.
@@ -178,7 +180,7 @@ async fn keep(
                 report(reporter, login, &error, "host-lost");
                 set(State::Lost);
                 has_worked = true;
-                wait = AGAIN.0;
+                wait = MIN_BACKOFF;
             }
             _ if has_worked => {}
             End::Unreached(error) if tried < TRIES => set(State::Starting(Some(error))),
@@ -187,7 +189,7 @@ async fn keep(
             }
         }
         sleep(wait.mul_f64(rand::random_range(0.5..1.0))).await;
-        wait = (2 * wait).min(AGAIN.1);
+        wait = (2 * wait).min(MAX_BACKOFF);
     }
 }
 
