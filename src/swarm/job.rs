@@ -28,15 +28,15 @@ pub async fn run<T: Send + 'static>(
     results: mpsc::Sender<T>,
     progress: watch::Sender<Progress>,
 ) -> Result<(), Error> {
-    let step = swarm.shared.step.clone();
+    let lane = swarm.shared.lane.clone();
     let mut spec = ProgramSpec::default();
-    check_cores(work.draft.demands().wrong_below, step.service.cores())?;
+    check_cores(work.draft.demands().wrong_below, lane.service.cores())?;
     let open = async {
         let job = swarm.shared.node.submit_or_attach(work, None::<fn(&SavedJob) -> bool>).await?;
         spec = job.spec();
-        step.service.adopt(job).ok_or(Error::Gone)
+        lane.service.adopt(job).ok_or(Error::Gone)
     };
-    let (job, ending) = step.add(false, open).await?.ok_or(Error::Gone)?;
+    let (job, ending) = lane.add(false, open).await?.ok_or(Error::Gone)?;
     let id = job.id;
     let mut changes = job.progress.clone();
     let stop = StopFlag::default();
@@ -65,7 +65,7 @@ pub async fn run<T: Send + 'static>(
     };
     if read.is_err() {
         stop.stop();
-        step.service.cancel(id).await;
+        lane.service.cancel(id).await;
     }
     let JobEnd { end, fatal, bounds } = ending.await.map_err(|_| Error::Gone)?;
     progress.send_replace(end.progress);
@@ -77,7 +77,7 @@ pub async fn run<T: Send + 'static>(
             .trouble
             .map_or(Error::Elsewhere(id), |message| Error::Full { job: id, message }));
     };
-    step.release(job).await.await.map_err(|_| Error::Gone)??;
+    lane.release(job).await.await.map_err(|_| Error::Gone)??;
     if let Err(Error::Reduce { message, hint }) = &read {
         let note = FailureNote::new(FailureKind::Worker, message, hint);
         record_fold(swarm.shared.node.home(), id, Some(&note));

@@ -58,7 +58,7 @@ use std::sync::Arc;
 
 use essaim_net::SwarmName;
 use essaim_node::{Node, StartError};
-use essaim_run::{self as run, Choices, Given, JobSpec, Jobs, Run, Settings, Step};
+use essaim_run::{self as run, Choices, Given, JobSpec, Jobs, Lane, Run, Settings};
 use essaim_service::Service;
 use essaim_service::remote::Ssh;
 use essaim_service::report::{self, Observer, Reporter};
@@ -94,7 +94,7 @@ pub struct Swarm {
     /// WebAssembly engine that checks programs and reduces their outputs.
     engine: Engine,
     runtime: Handle,
-    /// Task of the run of [`Shared::step`].
+    /// Task of the run of [`Shared::lane`].
     run: JoinHandle<()>,
 }
 
@@ -102,8 +102,8 @@ pub struct Swarm {
 #[derive(Debug)]
 struct Shared {
     node: Node,
-    /// Step of the run that all maps and feeds of the host program belong to.
-    step: Step,
+    /// Lane of the run that all maps and feeds of the host program belong to.
+    lane: Lane,
     swarm: SwarmName,
     /// The user's settings, as they were when the node started.
     settings: Settings,
@@ -162,9 +162,9 @@ impl Swarm {
         let defaults = settings.choose(JobSpec::default(), Given::default(), &swarm)?;
         let node = config.start().await?;
         let service = Service::start(node.clone(), &swarm, None)?;
-        let (step, run) = Jobs::start(&service, Reporter(Arc::new(Log)));
+        let (lane, run) = Jobs::start(&service, Reporter(Arc::new(Log)));
         let leaving = watch::Sender::default();
-        let shared = Arc::new(Shared { node, step, swarm, settings, defaults, leaving });
+        let shared = Arc::new(Shared { node, lane, swarm, settings, defaults, leaving });
         Ok(Swarm { shared, engine, runtime: Handle::current(), run })
     }
 
@@ -197,7 +197,7 @@ impl Swarm {
         let mut ssh = Ssh::default();
         ssh.logins = logins;
         ssh.command = command;
-        swarm.shared.step.service.add_hosts(ssh, Reporter(Arc::new(Log))).await?;
+        swarm.shared.lane.service.add_hosts(ssh, Reporter(Arc::new(Log))).await?;
         Ok(swarm)
     }
 
@@ -241,7 +241,7 @@ impl Swarm {
     pub async fn run(&self, spec: JobSpec) -> Result<Run, run::Error> {
         let options = self.shared.settings.choose(spec, Given::default(), &self.shared.swarm)?;
         let mut swarm = SwarmRef::new(Arc::clone(&self.shared));
-        let run = run::start_chosen(&self.shared.step.service, options).await?;
+        let run = run::start_chosen(&self.shared.lane.service, options).await?;
         let orders = run.orders().clone();
         self.runtime.spawn(async move {
             tokio::select! {
@@ -274,7 +274,7 @@ impl Swarm {
         self.shared.leaving.closed().await;
         // A job that starts at this moment still holds a reference; the job sees `leaving`, and
         // drops the node.
-        if let Some(service) = Arc::into_inner(self.shared).map(|shared| shared.step.service) {
+        if let Some(service) = Arc::into_inner(self.shared).map(|shared| shared.lane.service) {
             // The run has no job left, so its task ends without an error.
             let _ = self.run.await;
             service.shutdown().await;

@@ -103,7 +103,7 @@ impl KnownFiles {
     fn add_tree(&mut self, files: &[(String, PathBuf)], draft: &mut Draft) -> Result<(), Fail> {
         let mut tree = Tree::default();
         let packed = draft.begin_tree().map_err(unwritten)?;
-        draft.hurry();
+        draft.expect_transient_files();
         for (name, path) in files {
             let content = if tree.blobs.len() < BLOBS {
                 tree.blobs.push(self.mount(name.clone(), path, draft)?.blob);

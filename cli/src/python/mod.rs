@@ -17,7 +17,7 @@ use std::sync::Arc;
 use essaim_jobs::JobId;
 use essaim_net::SwarmName;
 use essaim_node::NewJob;
-use essaim_run::{Given, Held, JobSpec, Jobs, Settings, Step};
+use essaim_run::{Given, Held, JobSpec, Jobs, Lane, Settings};
 use essaim_service::control::Connection;
 use essaim_service::report::Reporter;
 use essaim_service::{Continuing, Opened, Service};
@@ -85,7 +85,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         "options": settings,
     });
     client.send("ready", 0, ready, &[]);
-    let (step, run) = Jobs::start(&service, Reporter(Arc::new(client.clone())));
+    let (lane, run) = Jobs::start(&service, Reporter(Arc::new(client.clone())));
     let mut server = Server {
         cores: PeerCores::start(service.clone()),
         service,
@@ -97,12 +97,12 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         visit: None,
         jobs: BTreeMap::new(),
         pushed: BTreeMap::new(),
-        step,
+        lane,
     };
     let served = server.serve(&mut requests, &mut interrupts).await;
     server.service.dismiss_hosts().await;
     // The jobs are left, or cancelled if they are not to outlive the client.
-    drop((server.jobs, server.pushed, server.step));
+    drop((server.jobs, server.pushed, server.lane));
     tokio::select! {
         _ = run => {}
         () = interrupts.insisted() => return served,
@@ -166,8 +166,8 @@ struct Server {
     /// Jobs by the tag of the request that has submitted or attached them.
     jobs: BTreeMap<u64, Held>,
     pushed: BTreeMap<u64, PushedStep>,
-    /// Step of the run that these jobs belong to.
-    step: Step,
+    /// Lane of the run that these jobs belong to.
+    lane: Lane,
 }
 
 impl Server {
@@ -189,13 +189,13 @@ impl Server {
     }
 
     async fn answer(&mut self, (request, inputs): Frame) {
-        let step = self.step.clone();
+        let lane = self.lane.clone();
         let (tag, folder, job) = match request {
             Request::Submit { tag, job, folder } => {
-                (tag, folder, step.add(!job.keep, self.submit(*job, inputs)).await)
+                (tag, folder, lane.add(!job.keep, self.submit(*job, inputs)).await)
             }
             Request::Attach { tag, job, folder } => {
-                (tag, folder, step.add(false, self.attach(&job)).await)
+                (tag, folder, lane.add(false, self.attach(&job)).await)
             }
             Request::Step { tag, job, folder } => return self.push(tag, *job, &inputs, folder),
             Request::Watch { tag } => {
@@ -210,7 +210,7 @@ impl Server {
             Request::Release { tag } => {
                 self.pushed.remove(&tag);
                 let Some(job) = self.jobs.remove(&tag) else { return };
-                return drop(step.release(job).await);
+                return drop(lane.release(job).await);
             }
             Request::Explain { tag, job } => return self.explain(tag, job).await,
             Request::Peers { tag } => return self.list_peers(tag),
@@ -230,7 +230,7 @@ impl Server {
             followed::send_all(&segment, ended, folder.as_deref(), tag, &client)
                 .unwrap_or_else(|it| client.refuse(tag, &it));
             // The run waits for this thread.
-            drop(step);
+            drop(lane);
         };
         if let Err(error) = std::thread::Builder::new().name("results".into()).spawn(send) {
             self.client.refuse(tag, &Fail::no_thread(error));

@@ -1,5 +1,5 @@
 //! Divides a chunk that has exceeded a limit of its job, if essaim has chosen its size. The parts
-//! are a step of the run, and their outputs stand for that of the chunk. A part that exceeds the
+//! are a lane of the run, and their outputs stand for that of the chunk. A part that exceeds the
 //! limit is divided again, down to one record.
 //!
 //! The reader of the outputs does this when it comes to the chunk, so the order is kept.
@@ -19,7 +19,7 @@ use serde_json::json;
 use super::cutting::{Cutting, Piece};
 use super::failures::{FailedChunk, Failures, remedy};
 use super::files::not_stored;
-use super::steps::{Source, Step};
+use super::lanes::{Lane, LaneKind};
 
 /// Divider of the chunks of one run. The default divides none. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +27,7 @@ pub struct Divider(Option<Arc<Shared>>);
 
 #[derive(Debug)]
 struct Shared {
-    step: Step,
+    lane: Lane,
     reporter: Reporter,
     divided: Mutex<Divided>,
 }
@@ -52,11 +52,11 @@ fn cutting_of(segment: &Segment) -> Option<Cutting> {
 }
 
 impl Divider {
-    /// Creates a divider for the run that `step` belongs to.
-    pub fn new(step: &Step, reporter: &Reporter) -> Divider {
-        let step = step.of(Source::Parts);
+    /// Creates a divider for the run that `lane` belongs to.
+    pub fn new(lane: &Lane, reporter: &Reporter) -> Divider {
+        let lane = lane.of(LaneKind::Parts);
         let reporter = reporter.clone();
-        Divider(Some(Arc::new(Shared { step, reporter, divided: Mutex::default() })))
+        Divider(Some(Arc::new(Shared { lane, reporter, divided: Mutex::default() })))
     }
 
     /// True if the divider takes care of the chunks of `segment` that exceed a limit.
@@ -180,7 +180,7 @@ impl Division<'_> {
             None => (self.labels.content(self.chunk).ok_or_else(changed)?.to_vec(), 0),
         };
         let is_sure = part.is_retried
-            || (note.deterministic && part.output.worker == shared.step.service.me());
+            || (note.deterministic && part.output.worker == shared.lane.service.me());
         let divided = cutting.as_ref().and_then(|cutting| cutting.divide(&input));
         let is_last_try = divided.is_none();
         let mut pieces = match (divided, cutting) {
@@ -208,7 +208,7 @@ impl Division<'_> {
             let work = self
                 .submission(first, &pieces, is_last_try)
                 .map_err(|error| shared.not_stored(&error))?;
-            Ok((shared.step.submit(work)?.ok_or(None)?, first, pieces))
+            Ok((shared.lane.submit(work)?.ok_or(None)?, first, pieces))
         };
         let started: Vec<_> = jobs.map(start).collect::<Result<_, Option<Error>>>()?;
         for ((job, ended), first, pieces) in started {
@@ -235,7 +235,7 @@ impl Division<'_> {
         let Division { shared, labels, .. } = self;
         self.is_whole = false;
         let worker = part.output.worker;
-        let me = shared.step.service.me();
+        let me = shared.lane.service.me();
         // No chunk is smaller than one record.
         let hint = remedy(note).unwrap_or(&note.hint);
         let note = &FailureNote { hint: hint.to_owned(), ..note.clone() };
@@ -270,7 +270,7 @@ impl Division<'_> {
     /// that exceeds a limit fails at once, unless it `is_retried`.
     fn submission(&self, first: u32, pieces: &[Piece], is_retried: bool) -> io::Result<NewJob> {
         let Segment { manifest, inputs, outputs } = self.segment;
-        let mut draft = self.shared.step.service.home().draft()?;
+        let mut draft = self.shared.lane.service.home().draft()?;
         let wrong_below = outputs.runs().wrong_below();
         let serves = Some(manifest.id());
         let is_unbounded = outputs.runs().is_unbounded();
@@ -326,6 +326,6 @@ impl Shared {
     }
 
     fn not_stored(&self, error: &io::Error) -> Error {
-        not_stored(self.step.service.home().dir(), error)
+        not_stored(self.lane.service.home().dir(), error)
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! The user's settings complete a [`JobSpec`]. The files are checked (`invocation`), the input is
 //! split (`plan`), and the job is submitted (`start`). `follow` then waits for the end of the run's
-//! `steps`, while a thread writes the outputs (`output`).
+//! `lanes`, while a thread writes the outputs (`output`).
 
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 
@@ -26,6 +26,7 @@ mod handle;
 mod inner_names;
 mod input;
 mod invocation;
+mod lanes;
 mod lines;
 mod native;
 mod options;
@@ -40,7 +41,6 @@ mod socket;
 mod software;
 mod spec;
 mod start;
-mod steps;
 pub mod stored;
 mod table;
 mod template;
@@ -61,6 +61,7 @@ pub use self::finished::Finished;
 pub use self::follow::{Ended, Orders, Reader};
 pub use self::handle::{News, Run};
 pub use self::invocation::Invocation;
+pub use self::lanes::{Held, JobEnd, Jobs, Lane};
 pub use self::lines::{Lines, stream_name};
 pub use self::options::{
     DataOption, InputOptions, NativeOptions, OutputOptions, ReducePlace, RunOptions,
@@ -74,7 +75,6 @@ pub use self::settings::{Settings, words};
 pub use self::socket::answer;
 pub use self::spec::{JobSpec, Options};
 pub use self::start::{follow, start, start_chosen};
-pub use self::steps::{Held, JobEnd, Jobs, Step};
 pub use self::table::TABLE;
 pub use self::used_files::{Purpose, UsedFiles, check_writable};
 pub use self::view::JobView;

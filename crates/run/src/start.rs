@@ -14,16 +14,16 @@ use serde_json::json;
 use tokio::runtime::Handle;
 
 use super::choices::Choices;
-use super::combine::{CombineStep, Combiner};
+use super::combine::{CombineLane, Combiner};
 use super::divide::Divider;
 use super::follow::{Followed, Reader, Stream, TimeLimit};
 use super::handle::{Channels, Run};
 use super::input;
 use super::invocation::Invocation;
+use super::lanes::{Jobs, LaneKind};
 use super::options::RunOptions;
 use super::output::{Destination, Logs};
 use super::plan::Plan;
-use super::steps::{Jobs, Source};
 use super::template::JobTemplate;
 use super::trial::ThreadCount;
 
@@ -119,20 +119,20 @@ impl Plan {
         }
         report_earlier_work(&reporter, &job, options.resume);
         let source = cut.rest.map(input::Reader::start).transpose().map_err(Error::no_thread)?;
-        let (jobs, step) = Jobs::new(service, reporter.clone());
+        let (jobs, lane) = Jobs::new(service, reporter.clone());
         let combiner = if to.is_some()
             && let Some(policy) = combine
         {
-            let step = step.of(Source::Combine);
+            let lane = lane.of(LaneKind::Combine);
             let template = Arc::clone(&template);
             let chunks = source.is_none().then_some(job.manifest.chunks);
-            Some(Combiner::new(chunks, policy, CombineStep { step, template, job: job.id }))
+            Some(Combiner::new(chunks, policy, CombineLane { lane, template, job: job.id }))
         } else {
             None
         };
         let combines = combiner.is_some();
         let divides = to.is_some() && template.cutting.is_some();
-        let divider = if divides { Divider::new(&step, &reporter) } else { Divider::default() };
+        let divider = if divides { Divider::new(&lane, &reporter) } else { Divider::default() };
         let writer = to.map(|to| {
             let to = to.at(service.me()).beside(used, PathBuf::new()).dividing(divider.clone());
             let logs = Logs { service: service.clone(), runtime: Handle::current() };

@@ -21,13 +21,13 @@ use super::divide::Divider;
 use super::failures::Failures;
 use super::follow::Followed;
 use super::handle::Run;
+use super::lanes::Jobs;
 use super::options::OutputOptions;
 use super::output::{
     Destination, Folding, OutputError, folded_in_order, not_folded, write_outputs,
 };
 use super::program::engine;
 use super::remembered::Remembered;
-use super::steps::Jobs;
 use super::writes::check_stored;
 
 /// Checked destination for the output of a job that is to be continued.
@@ -95,9 +95,9 @@ impl Attaching {
             counts(summary.chunks.into(), summary.sealed.into(), summary.failed.into(), "here");
         reporter.report(format!("essaim: {}: {here}", summary.name), "attached", json!(summary));
         let folds = reducer.is_some();
-        let (jobs, step) = Jobs::new(service, reporter.clone());
+        let (jobs, lane) = Jobs::new(service, reporter.clone());
         let divider = match output.can_divide() && job.manifest.out_files.is_empty() {
-            true => Divider::new(&step, &reporter),
+            true => Divider::new(&lane, &reporter),
             false => Divider::default(),
         };
         let writer = to.dividing(divider.clone()).writer(

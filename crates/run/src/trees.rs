@@ -23,7 +23,7 @@ use super::files::{check_length, hash, metadata, name_for_program, not_stored, u
 /// Maximum length of a file that travels together with others, in bytes, unless there are too many others.
 const SMALL_BYTES: u64 = 64 << 10;
 /// Difference between the ages of two files for all chunks, in milliseconds. Those of one chunk fit in between.
-const STEP: u64 = 1_000_000;
+const AGE_GAP: u64 = 1_000_000;
 /// Hint for a file that does not exist.
 const NO_FILE: &str = "--in takes a file or folder on this machine";
 
@@ -382,8 +382,9 @@ fn moved(typed: &str, inner: &str) -> (String, String) {
 fn age(time: SystemTime, own: &[SystemTime], common: &[SystemTime]) -> u64 {
     let later = |times: &[SystemTime]| times.partition_point(|other| *other > time) as u64;
     let is_common = common.get(later(common) as usize) == Some(&time);
-    let within = if is_common { STEP } else { (later(own) + 1) * STEP / (own.len() as u64 + 1) };
-    later(common) * STEP + within
+    let within =
+        if is_common { AGE_GAP } else { (later(own) + 1) * AGE_GAP / (own.len() as u64 + 1) };
+    later(common) * AGE_GAP + within
 }
 
 fn text(path: &str) -> Result<ArchivePath, Error> {

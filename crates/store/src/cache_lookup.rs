@@ -262,7 +262,7 @@ fn uses_numbers(dir: &Path, manifest: &Manifest) -> bool {
 }
 
 /// Cached job with the cache key of a new one.
-struct Alike {
+struct Candidate {
     job: JobId,
     dir: PathBuf,
     manifest: Manifest,
@@ -270,34 +270,35 @@ struct Alike {
 
 /// Returns the cached jobs from which a new one may take outputs, in the order in which it does. A job
 /// that `is_fresh` only continues the latest one with the same inputs, if its time limit has stopped that.
-fn alike(
+fn candidates(
     home: &Path,
     mut cached: Vec<(JobId, CachedJob)>,
     manifest: &Manifest,
     is_fresh: bool,
-) -> Vec<Alike> {
+) -> Vec<Candidate> {
     cached.retain(|(_, past)| past.copies >= manifest.options.assurance());
     cached.retain(|(_, past)| !is_fresh || past.pages == manifest.pages);
     cached.sort_by_key(|(_, past)| Reverse(past.used));
     let open = |(job, _)| {
-        find(home, job).map(|(dir, row)| Alike { job, dir, manifest: row.manifest.body })
+        find(home, job).map(|(dir, row)| Candidate { job, dir, manifest: row.manifest.body })
     };
-    let alike = cached.into_iter().filter_map(open);
+    let candidates = cached.into_iter().filter_map(open);
     if !manifest.is_native() {
-        let is_within =
-            |cached: &Alike| cached.manifest.options.limits.are_within(&manifest.options.limits);
-        return alike.filter(is_within).take(COMPARED).collect();
+        let is_within = |cached: &Candidate| {
+            cached.manifest.options.limits.are_within(&manifest.options.limits)
+        };
+        return candidates.filter(is_within).take(COMPARED).collect();
     }
-    let mut alike: Vec<Alike> = alike.collect();
-    alike.sort_by_key(|cached| Reverse(cached.manifest.created_ms));
-    alike.truncate(if is_fresh { 1 } else { COMPARED });
-    alike.retain(|cached| !is_fresh || runs::is_stopped(&cached.dir));
-    alike
+    let mut candidates: Vec<Candidate> = candidates.collect();
+    candidates.sort_by_key(|cached| Reverse(cached.manifest.created_ms));
+    candidates.truncate(if is_fresh { 1 } else { COMPARED });
+    candidates.retain(|cached| !is_fresh || runs::is_stopped(&cached.dir));
+    candidates
 }
 
 /// Removes the places of a cached job's chunks whose outputs may differ with the new job's limits.
 /// Returns the chunks of the new job that have met a limit if they take the other outputs.
-fn apply_limits(places: &mut Places, theirs: &Alike, ours: Limits) -> IntervalSet {
+fn apply_limits(places: &mut Places, theirs: &Candidate, ours: Limits) -> IntervalSet {
     let limits = theirs.manifest.options.limits;
     if !limits.are_within(&ours) {
         places.clear();
@@ -315,7 +316,7 @@ fn apply_limits(places: &mut Places, theirs: &Alike, ours: Limits) -> IntervalSe
 }
 
 /// Copies outputs of cached jobs into a new job, and returns the number of copied outputs. Searches
-/// the jobs with the same cache key. [`alike`] explains `is_fresh`.
+/// the jobs with the same cache key. [`candidates`] explains `is_fresh`.
 ///
 /// # Errors
 /// Returns an error if the database cannot be used. Any other fault counts as a cache miss.
@@ -331,8 +332,8 @@ pub(super) fn look_up(
     let mut cached = store.cached_jobs()?;
     let newest = cached.iter().map(|(_, past)| past.used).max().unwrap_or(0);
     cached.retain(|(_, past)| past.key == key);
-    let alike = alike(home, cached, manifest, is_fresh);
-    if alike.is_empty() {
+    let candidates = candidates(home, cached, manifest, is_fresh);
+    if candidates.is_empty() {
         return Ok(0);
     }
     let path = dir.join(OUTPUTS);
@@ -341,7 +342,7 @@ pub(super) fn look_up(
     let mut taking = CacheLookup::new(store, id, &file, manifest.chunks)?;
     let may_move = !uses_numbers(dir, manifest);
     let mut origins = Vec::new();
-    for theirs in alike {
+    for theirs in candidates {
         let job = theirs.job;
         let before = taking.count_missing();
         if before == 0 {

@@ -74,15 +74,15 @@ impl CompleteBlob {
     }
 
     /// Computes a saved tree again, once. Returns none if the bytes have changed, and not the tree.
-    fn mended_tree(&self) -> Option<&Blob> {
-        let (saved, mended) = self.saved.as_ref()?;
+    fn repaired_tree(&self) -> Option<&Blob> {
+        let (saved, repaired) = self.saved.as_ref()?;
         let is_damaged = || !hash_tree::is_sound(self.outboard(&self.hashes));
-        let mend = || {
+        let repair = || {
             is_damaged()
                 .then(|| saved.save_tree(&self.blob).ok())?
                 .filter(|name| *name == self.name)
         };
-        mended.get_or_init(|| saved.tree(mend()?)).as_ref()
+        repaired.get_or_init(|| saved.tree(repair()?)).as_ref()
     }
 }
 
@@ -110,7 +110,7 @@ impl Pieces for CompleteBlob {
             )
         };
         let encoded =
-            with(&self.hashes).or_else(|error| self.mended_tree().map_or(Err(error), with));
+            with(&self.hashes).or_else(|error| self.repaired_tree().map_or(Err(error), with));
         encoded.map(Bytes::from).inspect_err(|_| {
             self.jobs
                 .iter()

@@ -510,8 +510,8 @@ impl Draft {
 
     /// Declares that the files are those of a step, which an earlier one may just have written.
     #[doc(hidden)]
-    pub fn hurry(&mut self) {
-        self.hashes.is_hasty = true;
+    pub fn expect_transient_files(&mut self) {
+        self.hashes.skips_transient = true;
     }
 
     /// Closes the files of a draft that waits beside many others. They are opened again when they are read.

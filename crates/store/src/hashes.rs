@@ -42,14 +42,14 @@ const HOLDERS: &str = "holders";
 pub struct Hashes {
     dir: PathBuf,
     /// True if a new file of moderate size gets no record, which would mean writing the file to the disk first.
-    pub(super) is_hasty: bool,
+    pub(super) skips_transient: bool,
 }
 
 impl Hashes {
     /// Returns the hashes in the home folder `home`, which another process may be using.
     #[must_use]
     pub fn of(home: &Path) -> Hashes {
-        Hashes { dir: home.join(HASHES), is_hasty: false }
+        Hashes { dir: home.join(HASHES), skips_transient: false }
     }
 
     /// Returns the hash and the length of a blob. Reads it, unless it is a whole file that has not
@@ -72,7 +72,7 @@ impl Hashes {
             [record, self.tree_path(name)].iter().for_each(|path| touch(path));
             return Ok(name);
         }
-        if self.is_passing(&about) {
+        if self.is_transient(&about) {
             return blob.name();
         }
         let before = settled(file);
@@ -87,9 +87,9 @@ impl Hashes {
         Ok(name)
     }
 
-    fn is_passing(&self, about: &fs::Metadata) -> bool {
+    fn is_transient(&self, about: &fs::Metadata) -> bool {
         let age = || (UNIX_EPOCH + stamp(about).changed?).elapsed().ok();
-        self.is_hasty
+        self.skips_transient
             && about.len() < TRANSIENT_BYTES
             && age().is_none_or(|age| age < TRANSIENT_AGE)
     }
@@ -104,7 +104,7 @@ impl Hashes {
     /// Hashes the heavy ones among some files on several cores, so that [`Hashes::name`] finds their records.
     pub(super) fn prepare<'a>(&self, paths: impl Iterator<Item = &'a Path>) {
         let can_be_recorded = |about: fs::Metadata| {
-            about.is_file() && about.len() >= HEAVY_BYTES && !self.is_passing(&about)
+            about.is_file() && about.len() >= HEAVY_BYTES && !self.is_transient(&about)
         };
         let hash = |path: &&Path| {
             let file = Arc::new(File::open(path)?);

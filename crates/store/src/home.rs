@@ -119,7 +119,7 @@ impl Home {
     /// [`HomeError::Store`] if the home is damaged or belongs to a later version of essaim.
     pub fn open(dir: &Path) -> Result<Home, HomeError> {
         let home = Home::open_locked(dir, Home::lock(dir, Holder::Node)?)?;
-        result_cache::trim(&home.store, dir).map_err(|e| spoilt(dir, e))?;
+        result_cache::trim(&home.store, dir).map_err(|e| database_error(dir, e))?;
         Ok(home)
     }
 
@@ -131,18 +131,21 @@ impl Home {
     /// Returns the errors of [`Home::open`].
     pub fn repair(dir: &Path) -> Result<(Home, Repair), HomeError> {
         let lock = Home::lock(dir, Holder::Visitor)?;
-        let lost = repair::set_aside_if_damaged(dir).map_err(|e| spoilt(dir, e))?;
+        let lost = repair::set_aside_if_damaged(dir).map_err(|e| database_error(dir, e))?;
         let before = layout::jobs_in(&dir.join(JOBS)).len();
         let home = Home::open_locked(dir, lock)?;
         let unrestored = before.saturating_sub(layout::jobs_in(&dir.join(JOBS)).len());
         let shortened = repair::forget_missing_outputs(dir, &home.store);
-        Ok((home, Repair { lost, unrestored, shortened: shortened.map_err(|e| spoilt(dir, e))? }))
+        Ok((
+            home,
+            Repair { lost, unrestored, shortened: shortened.map_err(|e| database_error(dir, e))? },
+        ))
     }
 
     /// Creates the home folder `dir` if it does not exist, and locks it.
     fn lock(dir: &Path, holder: Holder) -> Result<Lock, HomeError> {
         let io = |path: &Path, source| HomeError::Io { path: path.to_owned(), source };
-        migration::refuse_later(dir).map_err(|e| spoilt(dir, e))?;
+        migration::refuse_later(dir).map_err(|e| database_error(dir, e))?;
         private_files::new_folder(dir).map_err(|e| io(dir, e))?;
         if let Some(foreign) = foreign(dir) {
             return Err(HomeError::Foreign(foreign));
@@ -152,27 +155,27 @@ impl Home {
         }
         if !dir.join(TURN).exists() {
             // The home of a later release must not change. The lock works without the file, too.
-            migration::refuse_later_database(dir).map_err(|e| spoilt(dir, e))?;
+            migration::refuse_later_database(dir).map_err(|e| database_error(dir, e))?;
             let _ = private_files::write(&dir.join(TURN), b"");
         }
         let lock = Lock::take(dir, holder).map_err(|e| io(dir, e))?;
         let lock = lock.ok_or_else(|| HomeError::InUse(dir.to_owned()))?;
-        migration::refuse_later_database(dir).map_err(|e| spoilt(dir, e))?;
+        migration::refuse_later_database(dir).map_err(|e| database_error(dir, e))?;
         Ok(lock)
     }
 
     fn open_locked(dir: &Path, lock: Lock) -> Result<Home, HomeError> {
-        let spoilt = |source| spoilt(dir, source);
+        let database_error = |source| database_error(dir, source);
         let jobs = dir.join(JOBS);
         private_files::folder(&jobs).map_err(|source| HomeError::Io { path: jobs, source })?;
-        repair::restore(dir).map_err(spoilt)?;
-        let store = Arc::new(Store::open(&dir.join(STORE)).map_err(spoilt)?);
+        repair::restore(dir).map_err(database_error)?;
+        let store = Arc::new(Store::open(&dir.join(STORE)).map_err(database_error)?);
         let home = Home { dir: dir.to_owned(), store, refused: None, lock: lock.into() };
         migration::run(dir, &home.store, &mut || Ok(()))
             .and_then(|()| repair::complete_backups(dir, &home.store))
             .and_then(|()| repair::sweep_jobs(dir, &home.store))
             .and_then(|()| result_cache::sweep(&home.store, dir))
-            .map_err(spoilt)?;
+            .map_err(database_error)?;
         // A server that was killed has left its address.
         super::HttpFiles::of(dir).withdraw();
         Ok(home)
@@ -417,7 +420,7 @@ pub fn author_key_file(home: &Path, job: JobId) -> PathBuf {
 }
 
 /// Returns the error for a home whose database cannot be used.
-fn spoilt(dir: &Path, source: StoreError) -> HomeError {
+fn database_error(dir: &Path, source: StoreError) -> HomeError {
     // A node that ends can release the home before its last task closes the database.
     if source.is_of_other_process() {
         return HomeError::InUse(dir.to_owned());

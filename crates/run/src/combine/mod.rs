@@ -3,15 +3,15 @@
 //!
 //! One thread per level reads outputs in order as they are sealed, and makes each group of
 //! consecutive outputs the input of one combine chunk. These chunks run in jobs of their own while
-//! more outputs arrive. The order of the outputs is kept. The combine jobs are a step of
+//! more outputs arrive. The order of the outputs is kept. The combine jobs are a lane of
 //! the run.
 //!
 //! Combining is associative, so any output may be passed on unchanged: a single one, one that is
 //! too long to share a chunk, and all outputs of a run that is too small for combining to be worth
 //! its cost.
 
+mod lane;
 mod level;
-mod step;
 #[cfg(test)]
 mod tests;
 
@@ -28,7 +28,7 @@ use essaim_store::{Draft, Outputs};
 use self::level::{GROUP, Item, Level, QUEUED_ITEMS};
 use crate::divide::Divider;
 
-pub use self::step::{CombineStep, failed, failed_at, failure};
+pub use self::lane::{CombineLane, failed, failed_at, failure};
 
 /// Maximum number of combined outputs before they are combined again.
 const FEW_OUTPUTS: u64 = (GROUP * GROUP) as u64;
@@ -79,9 +79,9 @@ pub struct Combiner {
 impl Combiner {
     /// Creates the combiner for the outputs of a run. `chunks` is the number of chunks in the run,
     /// if known.
-    pub fn new(chunks: Option<u32>, policy: CombinePolicy, step: CombineStep) -> Combiner {
-        let max_bytes = step.template.options.limits.output_bytes.min(bounds::BLOB_BYTES);
-        Combiner { levels: levels(chunks), policy, max_bytes, swarm: Arc::new(step) }
+    pub fn new(chunks: Option<u32>, policy: CombinePolicy, lane: CombineLane) -> Combiner {
+        let max_bytes = lane.template.options.limits.output_bytes.min(bounds::BLOB_BYTES);
+        Combiner { levels: levels(chunks), policy, max_bytes, swarm: Arc::new(lane) }
     }
 
     /// Combines the outputs of a run in the order of the chunks. Returns at once, and the returned

@@ -137,7 +137,7 @@ impl Exec {
         let not_stored = |error| not_stored(home.dir(), &error);
         let mut draft = home.draft().map_err(not_stored)?;
         let mut data = Data::default();
-        draft.hurry();
+        draft.expect_transient_files();
         let reporter = Reporter(Arc::new(OnlyNews(self.reporter.clone())));
         data.add_layers(self.software.pack(home.dir(), &reporter)?, &mut draft)?;
         OwnFiles::default().add_listed(&self.listing, &mut draft, home.dir())?;

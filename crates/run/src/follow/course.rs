@@ -1,4 +1,4 @@
-//! Course of a run that has an input: its steps, the rest of the input, and the queue of the jobs whose
+//! Course of a run that has an input: its lanes, the rest of the input, and the queue of the jobs whose
 //! outputs are to be read.
 
 use std::collections::BTreeSet;
@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use super::stream::Stream;
 use crate::input::FilledDraft;
+use crate::lanes::{Hold, Job, Jobs, LaneKind, Lanes, News, sum};
 use crate::queue::{self, SegmentQueue, SegmentSender};
-use crate::steps::{Hold, Job, Jobs, News, Source, Steps, sum};
 use crate::view::JobView;
 
 /// Next thing that happens in a run.
@@ -46,7 +46,7 @@ impl Course {
     /// Begins a run with its first job. `stream` is the unread rest of the input. The queue gives the
     /// jobs of the input to the reader of the outputs.
     pub fn new(jobs: Jobs, job: Opened, stream: Option<Stream>) -> (Course, SegmentQueue) {
-        let (queue, segments) = queue::channel(Source::Input.room());
+        let (queue, segments) = queue::channel(LaneKind::Input.room());
         let latest = job.id;
         let is_streamed = stream.is_some();
         let bytes = stream.as_ref().map_or(0, |stream| stream.bytes);
@@ -69,17 +69,17 @@ impl Course {
         self.queue.send(job.id, Segment::of(&job));
         self.latest = job.id;
         self.next_chunk = job.manifest.first_chunk + job.manifest.chunks;
-        self.jobs.add(Source::Input, job, false).into_iter().for_each(|job| job.bytes = bytes);
-        self.stream.iter_mut().for_each(|stream| stream.measure(&self.jobs.steps));
+        self.jobs.add(LaneKind::Input, job, false).into_iter().for_each(|job| job.bytes = bytes);
+        self.stream.iter_mut().for_each(|stream| stream.measure(&self.jobs.lanes));
     }
 
-    pub fn steps(&self) -> &Steps<Job> {
-        &self.jobs.steps
+    pub fn lanes(&self) -> &Lanes<Job> {
+        &self.jobs.lanes
     }
 
     /// Waits for the next event. No event is lost if the future is dropped.
     pub async fn next(&mut self) -> Event {
-        let mut stream = self.stream.as_mut().filter(|stream| stream.may_open(&self.jobs.steps));
+        let mut stream = self.stream.as_mut().filter(|stream| stream.may_open(&self.jobs.lanes));
         let read = std::future::poll_fn(|context| {
             stream.as_mut().map_or(Poll::Pending, |stream| stream.source.poll_next(context))
         });
@@ -89,9 +89,9 @@ impl Course {
         }
     }
 
-    /// Carries out the actions of the steps. A run that has stopped reads no more input.
+    /// Carries out the actions of the lanes. A run that has stopped reads no more input.
     pub async fn act(&mut self) {
-        self.is_cut_short |= self.stream.take_if(|_| self.jobs.steps.is_stopped()).is_some();
+        self.is_cut_short |= self.stream.take_if(|_| self.jobs.lanes.is_stopped()).is_some();
         if self.stream.is_none() {
             self.queue.close();
         }
@@ -130,7 +130,7 @@ impl Course {
 
     fn order(&mut self, home: &Storage) {
         if let Some(Err(error)) =
-            self.stream.as_mut().map(|stream| stream.order(&self.jobs.steps, home))
+            self.stream.as_mut().map(|stream| stream.order(&self.jobs.lanes, home))
         {
             self.end_input(error);
         }
@@ -151,10 +151,12 @@ impl Course {
     /// Releases the segments whose outputs have been written, and requests more input.
     pub fn tick(&mut self, home: &Storage) {
         self.release_written();
-        self.stream.iter_mut().for_each(|stream| stream.measure(&self.jobs.steps));
+        self.stream.iter_mut().for_each(|stream| stream.measure(&self.jobs.lanes));
         self.order(home);
         if let Some(stream) = &self.stream {
-            stream.source.inform(stream.may_open(self.steps()), self.steps().count(Source::Input));
+            stream
+                .source
+                .inform(stream.may_open(self.lanes()), self.lanes().count(LaneKind::Input));
         }
     }
 
@@ -163,7 +165,7 @@ impl Course {
         while let Some(job) = self.queue.next_written()
             && self.is_streamed
         {
-            self.jobs.steps.on_let_go(job, Hold::Released);
+            self.jobs.lanes.on_let_go(job, Hold::Released);
         }
     }
 
@@ -172,7 +174,7 @@ impl Course {
     pub fn end(mut self, home: &Storage, are_kept: bool) -> (Vec<Opened>, Option<Error>) {
         self.release_written();
         let mut kept = Vec::new();
-        for entry in self.jobs.steps.take_all() {
+        for entry in self.jobs.lanes.take_all() {
             let is_kept = are_kept && !entry.is_transient && !entry.is_spent();
             let job = entry.job.opened;
             job.outputs.close();
@@ -197,12 +199,12 @@ impl Course {
 
     /// Returns the jobs of the input that are still running, or whose outputs have not been written yet.
     pub fn opened(&self) -> impl Iterator<Item = &Opened> {
-        self.steps().of(Source::Input).map(|entry| &entry.job.opened)
+        self.lanes().of(LaneKind::Input).map(|entry| &entry.job.opened)
     }
 
     /// Returns those of [`Course::opened`] that have not ended for this node.
     pub fn running(&self) -> impl Iterator<Item = &Opened> {
-        self.steps().running(Source::Input).map(|job| &job.opened)
+        self.lanes().running(LaneKind::Input).map(|job| &job.opened)
     }
 
     /// True if a peer works on one of the unfinished jobs. `me` is this node.
@@ -214,8 +216,8 @@ impl Course {
     /// input was not read.
     pub fn reason(&self) -> Option<Reason> {
         let ends = || {
-            self.steps()
-                .of(Source::Input)
+            self.lanes()
+                .of(LaneKind::Input)
                 .map(|entry| entry.end.as_ref().and_then(|end| end.reason))
         };
         let early = [Reason::Failed, Reason::Cancelled];
@@ -226,14 +228,14 @@ impl Course {
     /// Returns the total chunk counts of the input's finished jobs, and the traffic of all.
     pub fn total(&self) -> End {
         let open = self.open_total();
-        let End { progress, mut traffic, .. } = sum([&open, self.steps().gone(Source::Input)]);
-        traffic.add(&self.steps().gone(Source::Combine).traffic);
+        let End { progress, mut traffic, .. } = sum([&open, self.lanes().gone(LaneKind::Input)]);
+        traffic.add(&self.lanes().gone(LaneKind::Combine).traffic);
         End { reason: self.reason(), progress, traffic, ..open }
     }
 
     /// Returns the total chunk counts and network traffic of the finished jobs still on the disk.
     pub fn open_total(&self) -> End {
-        let ends = || self.steps().of(Source::Input).filter_map(|entry| entry.end.as_ref());
+        let ends = || self.lanes().of(LaneKind::Input).filter_map(|entry| entry.end.as_ref());
         let handed =
             ends().filter(|end| end.reason.is_none()).map(|end| end.handed).reduce(|one, two| {
                 let one = one?;
@@ -253,22 +255,22 @@ impl Course {
 
     /// Returns the progress of the run. `me` is this node.
     pub fn view(&self, me: NodeId) -> JobView {
-        let steps = self.steps();
-        let gone = &steps.gone(Source::Input).progress;
-        let combined = &steps.gone(Source::Combine).progress;
+        let lanes = self.lanes();
+        let gone = &lanes.gone(LaneKind::Input).progress;
+        let combined = &lanes.gone(LaneKind::Combine).progress;
         let read = self.stream.as_ref().map(|stream| stream.source.bytes());
-        let mut state = JobView { read, bound: steps.bound, ..JobView::default() };
+        let mut state = JobView { read, bound: lanes.bound, ..JobView::default() };
         state.sealed = gone.sealed;
         state.failed = gone.given_up;
         state.chunks = gone.chunks;
         let mut workers = BTreeSet::new();
         let mut combine_sealed = combined.sealed;
         let mut combine_chunks = combined.chunks;
-        for entry in steps.of(Source::Input).chain(steps.of(Source::Combine)) {
+        for entry in lanes.of(LaneKind::Input).chain(lanes.of(LaneKind::Combine)) {
             let progress = entry.progress();
             let working = progress.live_peers(me).filter(|member| member.load.threads > 0);
             workers.extend(working.map(|member| member.node));
-            if entry.source == Source::Combine {
+            if entry.kind == LaneKind::Combine {
                 combine_sealed += progress.sealed;
                 combine_chunks += progress.chunks;
                 continue;

@@ -32,8 +32,8 @@ use self::summary::Summary;
 use super::combine;
 use super::divide::Divider;
 use super::failures::Failures;
+use super::lanes::{Job, Jobs, LaneKind, News};
 use super::output::{OutputError, note_of};
-use super::steps::{Job, Jobs, News, Source};
 use super::view::JobView;
 
 pub use self::ended::Ended;
@@ -344,7 +344,7 @@ impl State<'_> {
         let mut tick = tokio::time::interval(TICK);
         loop {
             self.course.act().await;
-            let is_over = self.course.has_ended() && self.course.steps().is_idle();
+            let is_over = self.course.has_ended() && self.course.lanes().is_idle();
             if let Some(written) = self.written.take_if(|_| is_over) {
                 self.notices.report_hidden();
                 return self.result(written);
@@ -400,10 +400,10 @@ impl State<'_> {
         match written {
             Ok(()) | Err(OutputError::JobEnded | OutputError::AllFailed) => {}
             Err(OutputError::Failed(_) | OutputError::NotFolded(_)) => {
-                self.course.jobs.steps.cancel();
+                self.course.jobs.lanes.cancel();
             }
             // The outputs can be written later.
-            Err(_) => self.course.jobs.steps.leave(Duration::ZERO),
+            Err(_) => self.course.jobs.lanes.leave(Duration::ZERO),
         }
         self.written = Some(written);
     }
@@ -412,15 +412,15 @@ impl State<'_> {
         let service = self.service;
         // Jobs that were left, for example after Ctrl-C, continue without a time limit.
         let is_over = self.time_limit.is_some_and(|limit| limit.is_over());
-        if is_over && !self.is_out_of_time && !self.course.steps().is_left() {
+        if is_over && !self.is_out_of_time && !self.course.lanes().is_left() {
             self.is_out_of_time = true;
             self.course.opened().for_each(|job| job.outputs.runs().set_stopped());
             // A running fold cannot be cancelled otherwise.
             self.stop.stop();
-            self.course.jobs.steps.cancel();
+            self.course.jobs.lanes.cancel();
         }
         if self.course.opened().any(Opened::is_cancelled) {
-            self.course.jobs.steps.cancel_transient();
+            self.course.jobs.lanes.cancel_transient();
             if self.combines {
                 self.notices.failure.get_or_insert_with(|| outcome::ended_early(Reason::Cancelled));
             }
@@ -436,7 +436,7 @@ impl State<'_> {
         let Some(deadline) = self.peer_deadline.as_mut() else { return Ok(()) };
         if self.course.has_peers(service.me()) {
             self.peer_deadline = None;
-            self.course.jobs.steps.leave(Duration::ZERO);
+            self.course.jobs.lanes.leave(Duration::ZERO);
         } else if *deadline < Instant::now() {
             let delays = self.course.view(service.me()).delays;
             if delays.preparing() == 0 {
@@ -450,13 +450,13 @@ impl State<'_> {
 
     fn obey(&mut self, order: Order) -> Result<(), Stop> {
         match order {
-            Order::Cancel => self.course.jobs.steps.cancel(),
+            Order::Cancel => self.course.jobs.lanes.cancel(),
             Order::Abandon => {
                 self.stop.stop();
                 self.written.get_or_insert(Err(OutputError::JobEnded));
                 // The user who has left a job still wants it.
-                if !self.course.steps().is_left() {
-                    self.course.jobs.steps.cancel();
+                if !self.course.lanes().is_left() {
+                    self.course.jobs.lanes.cancel();
                 }
             }
             Order::Abort => return Err(Stop::Now(outcome::cut_short(&self.course))),
@@ -470,7 +470,7 @@ impl State<'_> {
                     Some(text) => self.notices.reporter.report(text, "leaving", fields),
                     None => self.notices.reporter.record("leaving", fields),
                 }
-                self.course.jobs.steps.leave(grace);
+                self.course.jobs.lanes.leave(grace);
             }
         }
         Ok(())
@@ -481,34 +481,34 @@ impl State<'_> {
         let has_ended = self.course.has_ended();
         let failure = match news {
             News::NodeEnded => return Err(Stop::Left(outcome::node_ended(&self.course))),
-            News::Notice(id, notice) => self.course.jobs.steps.entry(id).and_then(|entry| {
+            News::Notice(id, notice) => self.course.jobs.lanes.entry(id).and_then(|entry| {
                 let Job { opened, labels, .. } = &mut entry.job;
                 let divides = |note: &FailureNote| {
                     note.kind == FailureKind::Limit && self.divider.divides(&Segment::of(opened))
                 };
-                match (entry.source, notice) {
-                    (Source::Input, Notice::GivenUp { note, .. }) if divides(&note) => {
+                match (entry.kind, notice) {
+                    (LaneKind::Input, Notice::GivenUp { note, .. }) if divides(&note) => {
                         self.dividing += 1;
                     }
-                    (Source::Input, notice) => self.notices.record(Some(labels), notice),
+                    (LaneKind::Input, notice) => self.notices.record(Some(labels), notice),
                     // While other jobs run, their notices report a lost peer.
                     (_, Notice::Lost { .. }) if !has_ended => {}
-                    (Source::Combine, notice) => return self.notices.record_combine(notice),
+                    (LaneKind::Combine, notice) => return self.notices.record_combine(notice),
                     _ => {}
                 }
                 None
             }),
-            News::Ended(id) => self.course.jobs.steps.entry(id).and_then(|entry| {
-                if entry.source == Source::Input {
+            News::Ended(id) => self.course.jobs.lanes.entry(id).and_then(|entry| {
+                if entry.kind == LaneKind::Input {
                     let segment = Segment::of(&entry.job.opened);
                     self.failures.add(&segment, me, self.divider.divides(&segment));
                 }
                 match &entry.end {
-                    Some(end) if entry.source == Source::Combine => combine::failure(end),
+                    Some(end) if entry.kind == LaneKind::Combine => combine::failure(end),
                     _ => None,
                 }
             }),
-            News::Failed(Source::Combine, error) => Some(combine::failed(&error)),
+            News::Failed(LaneKind::Combine, error) => Some(combine::failed(&error)),
             News::Failed(_, error) => {
                 self.course.on_remaining(error);
                 None
@@ -517,11 +517,11 @@ impl State<'_> {
         };
         // A run that has stopped has another reason.
         if let Some(error) = failure
-            && !self.course.steps().is_stopped()
+            && !self.course.lanes().is_stopped()
         {
             self.has_combining_failed |= self.notices.failure.is_none();
             self.notices.failure.get_or_insert(error);
-            self.course.jobs.steps.cancel();
+            self.course.jobs.lanes.cancel();
         }
         Ok(())
     }

@@ -39,7 +39,7 @@ pub fn check(
         (_, Err(OutputError::Full(message))) => Err(Stop::Left(needs_space(message, course))),
         (None, _) => Err(Stop::Left(left(course, service))),
         (Some(Reason::Done), Err(OutputError::JobEnded))
-            if failure.is_none() && course.steps().is_left() =>
+            if failure.is_none() && course.lanes().is_left() =>
         {
             Err(Stop::Left(left(course, service)))
         }

@@ -10,13 +10,13 @@ use essaim_store::is_full;
 use super::sizing::{Sample, Sizing};
 use crate::files::not_stored;
 use crate::input;
-use crate::steps::{Job, Source, Steps};
+use crate::lanes::{Job, LaneKind, Lanes};
 use crate::template::JobTemplate;
 
 /// Rest of standard input, to be processed by later jobs.
 pub struct Stream {
     /// Handle to the thread that reads standard input.
-    pub source: input::Source,
+    pub source: input::ReaderHandle,
     /// Properties shared by all jobs of the command.
     pub template: Arc<JobTemplate>,
     /// Total length of the segments so far, in bytes.
@@ -27,20 +27,20 @@ pub struct Stream {
 
 impl Stream {
     /// Describes the rest of an input whose first segment has `bytes` bytes.
-    pub fn new(source: input::Source, template: Arc<JobTemplate>, bytes: u64) -> Stream {
+    pub fn new(source: input::ReaderHandle, template: Arc<JobTemplate>, bytes: u64) -> Stream {
         Stream { source, template, bytes, sizing: Sizing::default(), began: Instant::now() }
     }
 
     /// True if another job may be started, because the running jobs are nearly finished.
-    pub fn may_open(&self, steps: &Steps<Job>) -> bool {
-        steps.has_room(Source::Input)
-            && (self.sizing.is_nearly_idle() || steps.running(Source::Input).next().is_none())
+    pub fn may_open(&self, lanes: &Lanes<Job>) -> bool {
+        lanes.has_room(LaneKind::Input)
+            && (self.sizing.is_nearly_idle() || lanes.running(LaneKind::Input).next().is_none())
     }
 
     /// Measures the current throughput of the swarm.
-    pub fn measure(&mut self, steps: &Steps<Job>) {
+    pub fn measure(&mut self, lanes: &Lanes<Job>) {
         let mut sample = Sample::default();
-        for entry in steps.of(Source::Input) {
+        for entry in lanes.of(LaneKind::Input) {
             let progress = entry.progress();
             let bytes = entry.job.bytes;
             sample.open +=
@@ -69,8 +69,8 @@ impl Stream {
     ///
     /// # Errors
     /// Returns an error if the segment cannot be stored.
-    pub fn order(&mut self, steps: &Steps<Job>, home: &Storage) -> Result<(), Error> {
-        let open = steps.count(Source::Input);
+    pub fn order(&mut self, lanes: &Lanes<Job>, home: &Storage) -> Result<(), Error> {
+        let open = lanes.count(LaneKind::Input);
         match self.source.wants_a_draft().then(|| blocking(|| self.template.draft(home))) {
             Some(Ok(draft)) => self.source.order(draft, self.sizing.size()),
             // Space becomes free when an open segment is deleted.

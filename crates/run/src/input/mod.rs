@@ -36,7 +36,7 @@ pub use braces::{SHELLS, has_value};
 pub use lists::file_names;
 pub use method::Method;
 pub use own_files::{InPaths, OwnFiles, method, warn_of_moved};
-pub use stdin::{FilledDraft, Reader, SegmentSize, Source};
+pub use stdin::{FilledDraft, Reader, ReaderHandle, SegmentSize};
 
 /// Maximum length of one chunk's input, in bytes.
 const MAX_CHUNK_BYTES: u64 = bounds::BLOB_BYTES;

@@ -255,14 +255,14 @@ impl Reader {
     ///
     /// # Errors
     /// Returns an error if the thread cannot be started.
-    pub fn start(self) -> io::Result<Source> {
+    pub fn start(self) -> io::Result<ReaderHandle> {
         let (orders, ordered) = threads::sync_channel(1);
         let (sender, filled) = mpsc::channel(1);
         let shared = Arc::clone(&self.shared);
         std::thread::Builder::new()
             .name("stdin".into())
             .spawn(move || self.run(&ordered, &sender))?;
-        Ok(Source { orders, filled, is_ordered: false, shared })
+        Ok(ReaderHandle { orders, filled, is_ordered: false, shared })
     }
 
     fn run(mut self, orders: &threads::Receiver<Order>, filled: &mpsc::Sender<FilledDraft>) {
@@ -363,14 +363,14 @@ impl Reader {
 }
 
 /// Handle to the thread that reads standard input.
-pub struct Source {
+pub struct ReaderHandle {
     orders: threads::SyncSender<Order>,
     filled: mpsc::Receiver<FilledDraft>,
     is_ordered: bool,
     shared: Arc<Shared>,
 }
 
-impl Source {
+impl ReaderHandle {
     /// True if the thread that reads standard input is waiting for a request.
     pub fn wants_a_draft(&self) -> bool {
         !self.is_ordered

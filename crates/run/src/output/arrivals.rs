@@ -178,7 +178,7 @@ impl Arrivals {
 
 /// Passes the segments of a run on, and also sends them to the thread behind `sender`. If this
 /// thread has failed, the other segments are lost: nothing would handle their outputs.
-pub fn in_step<T: Clone + Send + 'static>(
+pub fn tee<T: Clone + Send + 'static>(
     sender: Option<SyncSender<Option<T>>>,
     mut segments: impl Iterator<Item = T> + Send + 'static,
 ) -> impl Iterator<Item = Result<T, Lost>> + Send + 'static {
@@ -217,7 +217,7 @@ mod tests {
         let requested = Arc::new(AtomicU32::new(0));
         let counter = Arc::clone(&requested);
         let endless = iter::from_fn(move || Some(1 + counter.fetch_add(1, Relaxed)));
-        let passed_on: Vec<_> = in_step(Some(sender), endless).take(3).collect();
+        let passed_on: Vec<_> = tee(Some(sender), endless).take(3).collect();
         assert_eq!(passed_on, [Ok(1), Ok(2), Err(Lost)]);
         assert_eq!(requested.load(Relaxed), 2);
         assert_eq!(thread.join().unwrap(), Some(2));

@@ -13,12 +13,12 @@ use essaim_service::report::{Error, Reporter};
 use essaim_store::SealedOutput;
 use serde_json::json;
 
-use super::complaints::Complaints;
 use super::heading::Heading;
 use super::labels::{Labels, Tagger};
 use super::live::Live;
 use super::remarks::split_remarks;
 use super::sink::Sink;
+use super::stderr_summary::StderrSummary;
 use super::table::Table;
 use super::{OutputError, copy, not_written, unreadable};
 use crate::divide::Divider;
@@ -44,7 +44,7 @@ pub struct Copier {
     /// Number of the first chunk with a text on standard error, and the end of this text. `None` if
     /// `has_text`.
     complaint: Option<(u32, String)>,
-    complaints: Complaints,
+    stderr_summary: StderrSummary,
 }
 
 impl Copier {
@@ -62,7 +62,7 @@ impl Copier {
             reporter,
             has_text: false,
             complaint: None,
-            complaints: Complaints::default(),
+            stderr_summary: StderrSummary::default(),
         }
     }
 
@@ -97,7 +97,7 @@ impl Copier {
         let printed = sealed.printed().map_err(|e| unreadable(&e))?;
         if segment.manifest.is_native() {
             if !self.reporter.0.wants().stderr && live.is_none() {
-                self.complaints.add(segment, chunk, split_remarks(&sealed.stderr()).0);
+                self.stderr_summary.add(segment, chunk, split_remarks(&sealed.stderr()).0);
             }
         } else if !printed.is_empty() || !segment.manifest.out_files.is_empty() {
             self.has_text = true;
@@ -164,7 +164,7 @@ impl Copier {
             let fields = json!({ "chunk": chunk, "stderr": stderr });
             self.reporter.report(message, "nothing-printed", fields);
         }
-        self.complaints.report(&self.reporter);
+        self.stderr_summary.report(&self.reporter);
         if !self.has_any {
             return Err(OutputError::AllFailed);
         }

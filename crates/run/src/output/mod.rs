@@ -2,7 +2,6 @@
 //! order, as they arrive, or folded by the program itself.
 
 mod arrivals;
-mod complaints;
 mod copier;
 mod files;
 mod fold;
@@ -13,6 +12,7 @@ mod labels;
 mod live;
 mod remarks;
 mod sink;
+mod stderr_summary;
 mod table;
 
 use std::io::{self, ErrorKind, Write};
@@ -32,7 +32,7 @@ use essaim_service::report::{self, Error, Reporter};
 use essaim_store::{JobRow, SealedOutput};
 use essaim_worker::{Program, ProgramSpec, StopFlag};
 
-use self::arrivals::{Arrivals, in_step, no_thread};
+use self::arrivals::{Arrivals, no_thread, tee};
 use self::copier::Copier;
 use self::folder::Folder;
 use self::job_log::JobLog;
@@ -302,7 +302,7 @@ pub fn write_outputs(
         following.iter().for_each(|live| live.locked().follow(Some(segment)));
     });
     let (thread, sender) = arrivals.start()?.unzip();
-    let segments = in_step(sender, segments);
+    let segments = tee(sender, segments);
     let written = match (target, fold) {
         (Target::Text(sink), Some(Folding { fold, combiner })) if !options.unordered => {
             let stopping = stop.clone();

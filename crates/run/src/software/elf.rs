@@ -24,7 +24,7 @@ const PART_BYTES: u64 = 32 << 10;
 
 /// Paths by which a file finds libraries from its own folder (`$ORIGIN`) on. All are relative to that folder.
 #[derive(Debug, Default)]
-pub struct Nearby {
+pub struct OriginPaths {
     /// Folders in its RUNPATH, or else in its RPATH.
     pub folders: Vec<String>,
     /// Libraries that it needs by their paths.
@@ -42,9 +42,9 @@ fn behind_origin(path: &str) -> Option<String> {
     Some(rest.trim_start_matches('/').to_owned())
 }
 
-impl Nearby {
+impl OriginPaths {
     /// Reads the paths of a file. Returns `None` if it has no dynamic section, or a damaged one.
-    pub fn of(path: &Path) -> Option<Nearby> {
+    pub fn of(path: &Path) -> Option<OriginPaths> {
         let file = File::open(path).ok()?;
         let end = file.metadata().ok()?.len();
         let read = |at: u64, len: u64| {
@@ -78,7 +78,7 @@ impl Nearby {
         let runpath = position(RUNPATH);
         let searched = runpath.or(position(RPATH.into())).and_then(|nth| text(entries[nth].1));
         let needed = entries.iter().filter(|(tag, _)| *tag == NEEDED);
-        Some(Nearby {
+        Some(OriginPaths {
             folders: searched.unwrap_or_default().split(':').filter_map(behind_origin).collect(),
             libraries: needed.filter_map(|(_, at)| behind_origin(&text(*at)?)).collect(),
             runpath_at: runpath.map(|nth| start + (nth * ENTRY_BYTES) as u64),

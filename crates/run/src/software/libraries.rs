@@ -14,7 +14,7 @@ use essaim_service::report::Error;
 use rayon::prelude::*;
 use serde::{Deserialize, Serialize};
 
-use super::elf::Nearby;
+use super::elf::OriginPaths;
 use super::item::{Content, Item, hash};
 
 /// Beginnings of the names of the libraries that must fit the worker's GPU.
@@ -59,7 +59,7 @@ struct Code<'a> {
     path: &'a str,
     /// Path here.
     file: &'a Path,
-    nearby: Nearby,
+    nearby: OriginPaths,
     /// Names and paths of its libraries, in the order in which they are loaded.
     needed: Vec<(String, PathBuf)>,
 }
@@ -67,7 +67,7 @@ struct Code<'a> {
 impl Code<'_> {
     fn of(item: &Item) -> Option<Code<'_>> {
         let Content::File(file, _) = &item.content else { return None };
-        let nearby = Nearby::of(file).unwrap_or_default();
+        let nearby = OriginPaths::of(file).unwrap_or_default();
         Some(Code { path: &item.path, file, nearby, needed: Vec::new() })
     }
 

@@ -33,7 +33,7 @@ const UNUSED: [&str; 8] = [
 
 /// Something that travels.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Source {
+pub enum SoftwareSource {
     /// Folder, by its real path and by that which the user's shell has. Its commands are found if it `is_searched`.
     Folder { real: PathBuf, typed: PathBuf, is_searched: bool },
     /// Command of the system.
@@ -124,12 +124,12 @@ impl Python {
     }
 }
 
-impl Source {
+impl SoftwareSource {
     /// Returns the source of a folder, and that of the conda environment on which it rests as a venv.
     ///
     /// # Errors
     /// Returns an error if the folder cannot be read, or is one of the system.
-    pub fn of_folder(typed: &Path) -> Result<(Source, Option<Source>), Error> {
+    pub fn of_folder(typed: &Path) -> Result<(SoftwareSource, Option<SoftwareSource>), Error> {
         let real = typed.canonicalize().map_err(|error| unreadable(typed.as_os_str(), &error))?;
         if ["/", "/usr", "/home"].iter().any(|folder| real == Path::new(folder))
             || std::env::home_dir().as_ref() == Some(&real)
@@ -143,13 +143,16 @@ impl Source {
         let typed = typed.map_or_else(|| real.clone(), |path| path.components().collect());
         let base =
             Python::of(&real)?.map(|python| python.base).filter(|base| base.join(CONDA).is_dir());
-        let base =
-            base.map(|real| Source::Folder { typed: real.clone(), real, is_searched: false });
-        Ok((Source::Folder { real, typed, is_searched: true }, base))
+        let base = base.map(|real| SoftwareSource::Folder {
+            typed: real.clone(),
+            real,
+            is_searched: false,
+        });
+        Ok((SoftwareSource::Folder { real, typed, is_searched: true }, base))
     }
 
     pub fn path(&self) -> &Path {
-        let (Source::Folder { typed: path, .. } | Source::Command(path)) = self;
+        let (SoftwareSource::Folder { typed: path, .. } | SoftwareSource::Command(path)) = self;
         path
     }
 
@@ -161,8 +164,10 @@ impl Source {
     /// Returns the paths by which a folder is known.
     pub fn prefixes(&self) -> impl Iterator<Item = String> {
         let paths = match self {
-            Source::Folder { real, typed, .. } => [Some(real), (real != typed).then_some(typed)],
-            Source::Command(_) => [None, None],
+            SoftwareSource::Folder { real, typed, .. } => {
+                [Some(real), (real != typed).then_some(typed)]
+            }
+            SoftwareSource::Command(_) => [None, None],
         };
         paths.into_iter().flatten().map(|path| path.to_string_lossy().into_owned())
     }
@@ -175,12 +180,14 @@ impl Source {
     /// Returns its folders with commands in the tree, each behind the folder here that has the same commands.
     pub fn searched(&self) -> Vec<(PathBuf, String)> {
         match self {
-            Source::Folder { is_searched: false, .. } => Vec::new(),
-            Source::Folder { .. } => self
+            SoftwareSource::Folder { is_searched: false, .. } => Vec::new(),
+            SoftwareSource::Folder { .. } => self
                 .prefixes()
                 .map(|prefix| (Path::new(&prefix).join("bin"), format!("{}/bin", &prefix[1..])))
                 .collect(),
-            Source::Command(file) => vec![(file.clone(), format!("{}/bin", self.own_folder()))],
+            SoftwareSource::Command(file) => {
+                vec![(file.clone(), format!("{}/bin", self.own_folder()))]
+            }
         }
     }
 
@@ -199,7 +206,7 @@ impl Source {
         let own = self.own_folder();
         // Of two entries with one path, the first counts.
         let mut items = match self {
-            Source::Command(file) => {
+            SoftwareSource::Command(file) => {
                 let name = inside(Path::new(file.file_name().unwrap_or_default()))?;
                 let missing = || unreadable(file.as_os_str(), &std::io::ErrorKind::NotFound.into());
                 let real = Item::file(format!("{own}/real/{name}"), file).ok_or_else(missing)?;
@@ -210,7 +217,7 @@ impl Source {
                 ]);
                 items
             }
-            Source::Folder { real, typed, .. } => {
+            SoftwareSource::Folder { real, typed, .. } => {
                 let is_left_out = |path: &Path| {
                     self.is_padded() && NOT_OF_BASE.iter().any(|name| path == real.join(name))
                 };

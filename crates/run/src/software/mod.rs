@@ -23,7 +23,7 @@ use serde_json::json;
 
 use self::item::{Item, places};
 use self::libraries::Libraries;
-use self::listing::{Source, is_environment};
+use self::listing::{SoftwareSource, is_environment};
 use self::packing::Record;
 use crate::choices::More;
 use crate::files::shell_word;
@@ -43,7 +43,7 @@ const MODULES: [&str; 6] =
 /// Software of a run, before it is packed.
 #[derive(Debug, Default)]
 pub struct Software {
-    sources: Vec<Source>,
+    sources: Vec<SoftwareSource>,
     /// Paths by which the folders among the sources are known.
     prefixes: Vec<String>,
     /// Folders of this machine that stand for those with the commands, each with its path in the tree.
@@ -86,7 +86,7 @@ impl Software {
                         if absolute(&options.program).is_ok_and(|program| program == file) {
                             options.program = file.file_name().unwrap_or_default().into();
                         }
-                        software.add(Source::Command(file));
+                        software.add(SoftwareSource::Command(file));
                     }
                 },
                 _ if path.is_dir() => software.add_folder(path)?,
@@ -133,7 +133,7 @@ impl Software {
         Ok(())
     }
 
-    fn add(&mut self, source: Source) {
+    fn add(&mut self, source: SoftwareSource) {
         if !self.sources.contains(&source) {
             self.searched.extend(source.searched());
             self.sources.push(source);
@@ -141,7 +141,7 @@ impl Software {
     }
 
     fn add_folder(&mut self, typed: &Path) -> Result<(), Error> {
-        let (source, base) = Source::of_folder(typed)?;
+        let (source, base) = SoftwareSource::of_folder(typed)?;
         for source in [source].into_iter().chain(base) {
             self.prefixes.extend(
                 source
@@ -156,7 +156,7 @@ impl Software {
 
     /// True if the software has a command with this name or path.
     pub fn has(&self, command: &str) -> bool {
-        let is_file = |source: &Source| matches!(source, Source::Command(file) if file.file_name() == Some(command.as_ref()));
+        let is_file = |source: &SoftwareSource| matches!(source, SoftwareSource::Command(file) if file.file_name() == Some(command.as_ref()));
         let is_in = |(folder, _): &(PathBuf, String)| {
             Some(folder.join(command))
                 .is_some_and(|file| file.parent() == Some(folder) && file.is_file())
@@ -179,7 +179,9 @@ impl Software {
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         let mut of_shell: Vec<_> = of_shell.filter(|(name, _)| !is_local(name)).collect();
         of_shell.sort_unstable();
-        for (name, mut value) in self.sources.iter().filter_map(Source::variable).chain(of_shell) {
+        for (name, mut value) in
+            self.sources.iter().filter_map(SoftwareSource::variable).chain(of_shell)
+        {
             let places = places(value.as_bytes(), &self.prefixes);
             places.iter().rev().for_each(|at| value.insert_str(*at as usize, ENVIRONMENT_FOLDER));
             let fits = value.len() <= bounds::ARG_BYTES && variables.len() < bounds::ENV / 2;

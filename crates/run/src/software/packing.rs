@@ -27,7 +27,7 @@ use tempfile::NamedTempFile;
 use super::elf::RPATH;
 use super::item::{Content, Item, hash, places};
 use super::libraries::Libraries;
-use super::listing::Source;
+use super::listing::SoftwareSource;
 use crate::files::unreadable;
 
 /// Least size of a full layer in bytes, and the number of layers among which more is divided.
@@ -102,11 +102,11 @@ impl Record {
     ///
     /// # Errors
     /// Returns an error if there is no folder for it.
-    pub fn of(source: &Source, sent: &[String], home: &Path) -> Result<Record, Error> {
+    pub fn of(source: &SoftwareSource, sent: &[String], home: &Path) -> Result<Record, Error> {
         let cache = SoftwareCache::of_user();
         let folder = cache.dir();
         cache.serve(home).map_err(|error| not_written(folder, &error))?;
-        let sent = if matches!(source, Source::Command(_)) { &[] } else { sent };
+        let sent = if matches!(source, SoftwareSource::Command(_)) { &[] } else { sent };
         let path =
             folder.join(format!("source-{:016x}", hash((env!("CARGO_PKG_VERSION"), source, sent))));
         let stored = Record::read(&path);

@@ -138,7 +138,7 @@ impl Sessions {
         else {
             unreachable!("all three streams are pipes");
         };
-        let messages = tokio::spawn(last_words(messages));
+        let messages = tokio::spawn(stderr_tail(messages));
         let mut streams = Streams { from: BufReader::new(from), to, stage: Stage::Login };
         let _ = timeout(LOGIN_TURN, streams.from.fill_buf()).await;
         drop(turn);
@@ -333,7 +333,7 @@ fn copy_name(command: Option<&Path>) -> String {
 }
 
 /// Reads the messages of ssh and of the host, and returns the last ones as one line.
-async fn last_words(mut messages: ChildStderr) -> String {
+async fn stderr_tail(mut messages: ChildStderr) -> String {
     let mut last = Vec::new();
     let mut bytes = [0; TEXT_BYTES];
     while let Ok(len @ 1..) = messages.read(&mut bytes).await {

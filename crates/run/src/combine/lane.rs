@@ -1,4 +1,4 @@
-//! Step of a run that combines its outputs, and the errors of that step.
+//! Lane of a run that combines its outputs, and the errors of that lane.
 
 use std::io;
 use std::sync::Arc;
@@ -12,29 +12,29 @@ use essaim_store::{Draft, Outputs};
 
 use super::Swarm;
 use crate::files::not_stored;
-use crate::steps::Step;
+use crate::lanes::Lane;
 use crate::template::JobTemplate;
 
-/// Step that combines the outputs of the run whose first job is `job`.
-pub struct CombineStep {
-    pub step: Step,
+/// Lane that combines the outputs of the run whose first job is `job`.
+pub struct CombineLane {
+    pub lane: Lane,
     pub template: Arc<JobTemplate>,
     pub job: JobId,
 }
 
-impl Swarm for CombineStep {
+impl Swarm for CombineLane {
     fn draft(&self) -> io::Result<Draft> {
-        self.template.draft(&self.step.service.home())
+        self.template.draft(&self.lane.service.home())
     }
 
     fn submit(&self, draft: Draft, first: u32) -> Result<Arc<Outputs>, Lost> {
-        let added = self.step.submit(self.template.combine_submission(draft, first, self.job));
-        let (held, _) = added.map_err(|error| self.step.fail(error)).ok().flatten().ok_or(Lost)?;
+        let added = self.lane.submit(self.template.combine_submission(draft, first, self.job));
+        let (held, _) = added.map_err(|error| self.lane.fail(error)).ok().flatten().ok_or(Lost)?;
         Ok(held.segment.outputs)
     }
 
     fn fail(&self, error: &io::Error) {
-        self.step.fail(not_stored(self.step.service.home().dir(), error));
+        self.lane.fail(not_stored(self.lane.service.home().dir(), error));
     }
 }
 

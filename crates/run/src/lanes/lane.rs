@@ -1,4 +1,4 @@
-//! Entrance of a step, through which its source adds jobs to a run.
+//! Entrance of a lane, through which its source adds jobs to a run.
 
 use coordinator_free::io::Notice;
 use essaim_jobs::JobId;
@@ -8,7 +8,7 @@ use essaim_service::{Continuing, Opened, Service};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::Source;
+use super::LaneKind;
 
 /// Channel for the result of a job's deletion.
 pub(super) type Deleted = oneshot::Sender<Result<(), Error>>;
@@ -16,7 +16,7 @@ pub(super) type Deleted = oneshot::Sender<Result<(), Error>>;
 /// Message of a source to its run.
 pub(super) enum Request {
     /// The source wants to open a job. The answer is the place for it.
-    Ask(Source, oneshot::Sender<oneshot::Sender<Added>>),
+    Ask(LaneKind, oneshot::Sender<oneshot::Sender<Added>>),
     /// The source cannot go on.
     Failed(Error),
 }
@@ -49,17 +49,17 @@ pub struct Held {
     release: oneshot::Sender<Deleted>,
 }
 
-/// Entrance of a step. Any number of sources can share it.
+/// Entrance of a lane. Any number of sources can share it.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub struct Lane {
     pub service: Service,
-    pub(super) source: Source,
+    pub(super) kind: LaneKind,
     pub(super) requests: mpsc::Sender<Request>,
     pub(super) runtime: Handle,
 }
 
-impl Step {
-    /// Waits until the step has room, and adds the job that `open` opens. Returns none if the run has
+impl Lane {
+    /// Waits until the lane has room, and adds the job that `open` opens. Returns none if the run has
     /// stopped. The channel tells the end of the job, unless the node ends first.
     ///
     /// # Errors
@@ -71,7 +71,7 @@ impl Step {
     ) -> Result<Option<(Held, oneshot::Receiver<JobEnd>)>, E> {
         let (to, answer) = oneshot::channel();
         // A run that has ended drops the request.
-        let _ = self.requests.send(Request::Ask(self.source, to)).await;
+        let _ = self.requests.send(Request::Ask(self.kind, to)).await;
         let Ok(place) = answer.await else { return Ok(None) };
         let job = open.await?;
         let (ended, end) = oneshot::channel();
@@ -98,14 +98,14 @@ impl Step {
         result
     }
 
-    /// Submits a transient job, for a thread. Otherwise works as [`Step::add`] does.
+    /// Submits a transient job, for a thread. Otherwise works as [`Lane::add`] does.
     pub(crate) fn submit(
         &self,
         work: NewJob,
     ) -> Result<Option<(Held, oneshot::Receiver<JobEnd>)>, Error> {
-        let step = self.clone();
+        let lane = self.clone();
         let add =
-            async move { step.add(true, step.service.open(work, Continuing::Transient)).await };
+            async move { lane.add(true, lane.service.open(work, Continuing::Transient)).await };
         // A task is dropped when the runtime ends, while a blocked thread would panic.
         futures::executor::block_on(self.runtime.spawn(add)).unwrap_or(Ok(None))
     }
@@ -116,8 +116,8 @@ impl Step {
         let _ = self.requests.blocking_send(Request::Failed(error));
     }
 
-    /// Returns the entrance of another step of the same run.
-    pub(crate) fn of(&self, source: Source) -> Step {
-        Step { source, ..self.clone() }
+    /// Returns the entrance of another lane of the same run.
+    pub(crate) fn of(&self, kind: LaneKind) -> Lane {
+        Lane { kind, ..self.clone() }
     }
 }

@@ -1,11 +1,11 @@
-//! A run is a list of steps. A step is a source of chunks, with the jobs that are open for them.
+//! A run is a list of lanes. A lane is a source of chunks, with the jobs that are open for them.
 //!
-//! [`Steps`] decides when a source may open a job, and which jobs are cancelled, left or deleted. It
+//! [`Lanes`] decides when a source may open a job, and which jobs are cancelled, left or deleted. It
 //! also adds up their results. Like the core, it does no input or output: [`Jobs`] connects it to the
-//! node, and a source reaches it through a [`Step`], from any thread or task.
+//! node, and a source reaches it through a [`Lane`], from any thread or task.
 
 mod jobs;
-mod step;
+mod lane;
 #[cfg(test)]
 mod tests;
 
@@ -17,11 +17,11 @@ use essaim_jobs::{JobId, NodeId};
 use essaim_node::{Bound, End, Progress, Traffic};
 
 pub use self::jobs::{Job, Jobs, News};
-pub use self::step::{Held, JobEnd, Step};
+pub use self::lane::{Held, JobEnd, Lane};
 
-/// Source of the chunks of a step.
+/// Kind of a lane, by the source of its chunks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum LaneKind {
     /// The input of the run: a complete one, or the segments of a stream. If one of these jobs is
     /// incomplete, the run stops.
     Input,
@@ -33,10 +33,10 @@ pub enum Source {
     Pushed,
 }
 
-impl Source {
-    /// Returns the maximum number of the step's jobs on the disk. Programs limit their own jobs.
+impl LaneKind {
+    /// Returns the maximum number of the lane's jobs on the disk. Programs limit their own jobs.
     pub const fn room(self) -> usize {
-        if matches!(self, Source::Pushed) { usize::MAX } else { 3 }
+        if matches!(self, LaneKind::Pushed) { usize::MAX } else { 3 }
     }
 }
 
@@ -59,11 +59,11 @@ enum Order {
     Cancel,
 }
 
-/// Job of a step that is running, or still on the disk. `job` is all that only the caller knows of it.
+/// Job of a lane that is running, or still on the disk. `job` is all that only the caller knows of it.
 #[derive(Debug)]
 pub struct Entry<J> {
     pub id: JobId,
-    pub source: Source,
+    pub kind: LaneKind,
     /// True if the job is of no use without this run. It is cancelled instead of left, and never kept.
     pub is_transient: bool,
     pub end: Option<End>,
@@ -80,7 +80,7 @@ impl<J> Entry<J> {
     /// True if the job has ended, and is needed no longer. An incomplete part of the input still is.
     pub fn is_spent(&self) -> bool {
         let is_needed =
-            |end: &End| self.source == Source::Input && end.reason != Some(Reason::Done);
+            |end: &End| self.kind == LaneKind::Input && end.reason != Some(Reason::Done);
         self.hold != Hold::Held && self.end.as_ref().is_some_and(|end| !is_needed(end))
     }
 }
@@ -88,19 +88,19 @@ impl<J> Entry<J> {
 /// Peer with a wrong result, and the number of its results in other jobs, which cannot run again.
 pub type Doubt = (NodeId, u32);
 
-/// Action that [`Steps`] asks for.
+/// Action that [`Lanes`] asks for.
 #[derive(Debug)]
 pub enum Action<J> {
     /// The first source of this kind that has asked may open a job, or may not (`false`).
-    Answer(Source, bool),
+    Answer(LaneKind, bool),
     Cancel(JobId),
     /// A job is to be left. For the given time, it can still be cancelled.
     Leave(JobId, Duration),
-    /// A job is to be deleted. [`Steps::on_settled`] follows.
+    /// A job is to be deleted. [`Lanes::on_settled`] follows.
     Delete(Box<Entry<J>>),
 }
 
-/// State of one step, beside its jobs.
+/// State of one lane, beside its jobs.
 #[derive(Debug)]
 struct State {
     /// Number of requests to open a job that have no answer.
@@ -111,11 +111,11 @@ struct State {
     gone: End,
 }
 
-/// Steps of one run.
+/// Lanes of one run.
 #[derive(Debug)]
-pub struct Steps<J> {
-    /// State of each step, by its source.
-    steps: [State; 4],
+pub struct Lanes<J> {
+    /// State of each lane, by its kind.
+    lanes: [State; 4],
     jobs: Vec<Entry<J>>,
     /// Order for the transient jobs.
     transient_order: Order,
@@ -129,11 +129,11 @@ pub struct Steps<J> {
     results: BTreeMap<NodeId, u32>,
 }
 
-impl<J> Default for Steps<J> {
-    fn default() -> Steps<J> {
-        let steps = std::array::from_fn(|_| State { asking: 0, unsettled: 0, gone: sum([]) });
-        Steps {
-            steps,
+impl<J> Default for Lanes<J> {
+    fn default() -> Lanes<J> {
+        let lanes = std::array::from_fn(|_| State { asking: 0, unsettled: 0, gone: sum([]) });
+        Lanes {
+            lanes,
             jobs: Vec::new(),
             transient_order: Order::Run,
             order: Order::Run,
@@ -144,25 +144,25 @@ impl<J> Default for Steps<J> {
     }
 }
 
-impl<J> Steps<J> {
-    /// Notes that a source wants to open a job. [`Steps::on_settled`] follows a permission.
-    pub fn on_ask(&mut self, source: Source) {
-        self.steps[source as usize].asking += 1;
+impl<J> Lanes<J> {
+    /// Notes that a source wants to open a job. [`Lanes::on_settled`] follows a permission.
+    pub fn on_ask(&mut self, kind: LaneKind) {
+        self.lanes[kind as usize].asking += 1;
     }
 
     /// Notes that the attempt to open or to delete a job is over.
-    pub fn on_settled(&mut self, source: Source) {
-        self.steps[source as usize].unsettled -= 1;
+    pub fn on_settled(&mut self, kind: LaneKind) {
+        self.lanes[kind as usize].unsettled -= 1;
     }
 
     /// Adds a job that the node has opened.
-    pub fn on_open(&mut self, id: JobId, source: Source, is_transient: bool, job: J) {
+    pub fn on_open(&mut self, id: JobId, kind: LaneKind, is_transient: bool, job: J) {
         // The outputs of a deleted job can still be read.
-        let is_held = matches!(source, Source::Input | Source::Pushed);
+        let is_held = matches!(kind, LaneKind::Input | LaneKind::Pushed);
         let hold = if is_held { Hold::Held } else { Hold::Released };
         self.jobs.push(Entry {
             id,
-            source,
+            kind,
             is_transient,
             end: None,
             job,
@@ -199,9 +199,9 @@ impl<J> Steps<J> {
                 false => *self.results.entry(*peer).or_default() += count,
             }
         }
-        match (entry.source, entry.end.insert(end).reason) {
-            (Source::Input, None) => self.leave(Duration::ZERO),
-            (Source::Input, Some(Reason::Failed | Reason::Cancelled)) => self.cancel(),
+        match (entry.kind, entry.end.insert(end).reason) {
+            (LaneKind::Input, None) => self.leave(Duration::ZERO),
+            (LaneKind::Input, Some(Reason::Failed | Reason::Cancelled)) => self.cancel(),
             _ => {}
         }
         doubts
@@ -230,10 +230,10 @@ impl<J> Steps<J> {
     /// Returns the next action.
     pub fn poll(&mut self) -> Option<Action<J>> {
         while let Some(entry) = self.jobs.extract_if(.., |entry| entry.is_spent()).next() {
-            let step = &mut self.steps[entry.source as usize];
-            step.gone = sum(entry.end.iter().chain([&step.gone]));
+            let lane = &mut self.lanes[entry.kind as usize];
+            lane.gone = sum(entry.end.iter().chain([&lane.gone]));
             if entry.hold == Hold::Released || entry.is_transient {
-                step.unsettled += 1;
+                lane.unsettled += 1;
                 return Some(Action::Delete(Box::new(entry)));
             }
         }
@@ -251,13 +251,14 @@ impl<J> Steps<J> {
             }
         }
         let is_open = self.transient_order == Order::Run;
-        let is_due = |source: &Source| {
-            self.steps[*source as usize].asking > 0 && (!is_open || self.has_room(*source))
+        let is_due = |kind: &LaneKind| {
+            self.lanes[*kind as usize].asking > 0 && (!is_open || self.has_room(*kind))
         };
-        let source = [Source::Parts, Source::Combine, Source::Pushed].into_iter().find(is_due)?;
-        self.steps[source as usize].asking -= 1;
-        self.steps[source as usize].unsettled += usize::from(is_open);
-        Some(Action::Answer(source, is_open))
+        let kind =
+            [LaneKind::Parts, LaneKind::Combine, LaneKind::Pushed].into_iter().find(is_due)?;
+        self.lanes[kind as usize].asking -= 1;
+        self.lanes[kind as usize].unsettled += usize::from(is_open);
+        Some(Action::Answer(kind, is_open))
     }
 
     /// Removes all jobs, at the end of the run.
@@ -270,29 +271,29 @@ impl<J> Steps<J> {
         self.jobs.iter_mut().find(|entry| entry.id == id)
     }
 
-    /// Returns the jobs of a step that are running or still on the disk, the oldest first.
-    pub fn of(&self, source: Source) -> impl Iterator<Item = &Entry<J>> {
-        self.jobs.iter().filter(move |entry| entry.source == source)
+    /// Returns the jobs of a lane that are running or still on the disk, the oldest first.
+    pub fn of(&self, kind: LaneKind) -> impl Iterator<Item = &Entry<J>> {
+        self.jobs.iter().filter(move |entry| entry.kind == kind)
     }
 
-    /// Returns the running jobs of a step.
-    pub fn running(&self, source: Source) -> impl Iterator<Item = &J> {
-        self.of(source).filter(|entry| entry.end.is_none()).map(|entry| &entry.job)
+    /// Returns the running jobs of a lane.
+    pub fn running(&self, kind: LaneKind) -> impl Iterator<Item = &J> {
+        self.of(kind).filter(|entry| entry.end.is_none()).map(|entry| &entry.job)
     }
 
-    /// Returns the number of a step's jobs on the disk.
-    pub fn count(&self, source: Source) -> usize {
-        self.of(source).count() + self.steps[source as usize].unsettled
+    /// Returns the number of a lane's jobs on the disk.
+    pub fn count(&self, kind: LaneKind) -> usize {
+        self.of(kind).count() + self.lanes[kind as usize].unsettled
     }
 
-    /// True if a step may have another job.
-    pub fn has_room(&self, source: Source) -> bool {
-        self.count(source) < source.room()
+    /// True if a lane may have another job.
+    pub fn has_room(&self, kind: LaneKind) -> bool {
+        self.count(kind) < kind.room()
     }
 
-    /// Returns the total counts and traffic of a step's jobs that are gone.
-    pub fn gone(&self, source: Source) -> &End {
-        &self.steps[source as usize].gone
+    /// Returns the total counts and traffic of a lane's jobs that are gone.
+    pub fn gone(&self, kind: LaneKind) -> &End {
+        &self.lanes[kind as usize].gone
     }
 
     /// True if the run was cancelled or left.
@@ -308,7 +309,7 @@ impl<J> Steps<J> {
     /// True if no job is running, or being opened or deleted.
     pub fn is_idle(&self) -> bool {
         self.jobs.iter().all(|entry| entry.end.is_some())
-            && self.steps.iter().all(|step| step.unsettled == 0)
+            && self.lanes.iter().all(|lane| lane.unsettled == 0)
     }
 }
 

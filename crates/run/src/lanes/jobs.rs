@@ -1,4 +1,4 @@
-//! Jobs of a run at the node: passes their events to [`Steps`], and carries out its actions.
+//! Jobs of a run at the node: passes their events to [`Lanes`], and carries out its actions.
 
 use std::pin::Pin;
 use std::task::Poll;
@@ -18,8 +18,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tracing::{Instrument, Span, debug, debug_span};
 
-use super::step::{Added, Deleted, JobEnd, Request, Step};
-use super::{Action, Entry, Hold, Source, Steps, sum};
+use super::lane::{Added, Deleted, JobEnd, Lane, Request};
+use super::{Action, Entry, Hold, LaneKind, Lanes, sum};
 
 /// Maximum number of queued requests of the sources.
 const REQUESTS: usize = 16;
@@ -48,7 +48,7 @@ impl Entry<Job> {
 enum Event {
     Request(Request),
     /// A source has opened a job, or has failed to.
-    Opened(Source, Option<Box<Added>>),
+    Opened(LaneKind, Option<Box<Added>>),
     Notice(JobId, Notice),
     /// A job has believed a result that nobody could check.
     Unchecked,
@@ -56,64 +56,64 @@ enum Event {
     Ended(JobId, Option<Box<End>>),
     /// The holder of a job wants it deleted, or has gone.
     LetGo(JobId, Option<Deleted>),
-    Deleted(Source, Option<Error>),
+    Deleted(LaneKind, Option<Error>),
 }
 
-/// Event that the follower of a run may want to know of. Its job is still among the steps.
+/// Event that the follower of a run may want to know of. Its job is still among the lanes.
 #[derive(Debug)]
 pub enum News {
     Notice(JobId, Notice),
     Ended(JobId),
     /// The node has ended without leaving a job.
     NodeEnded,
-    /// A step cannot go on, or one of its jobs remains on the disk.
-    Failed(Source, Error),
-    /// Only the steps have changed.
+    /// A lane cannot go on, or one of its jobs remains on the disk.
+    Failed(LaneKind, Error),
+    /// Only the lanes have changed.
     Nothing,
 }
 
 /// Jobs of a run.
 pub struct Jobs {
-    pub steps: Steps<Job>,
+    pub lanes: Lanes<Job>,
     service: Service,
     reporter: Reporter,
     events: SelectAll<BoxStream<'static, Event>>,
     /// Sources that wait for the permission to open a job, the earliest first.
-    asking: Vec<(Source, oneshot::Sender<oneshot::Sender<Added>>)>,
+    asking: Vec<(LaneKind, oneshot::Sender<oneshot::Sender<Added>>)>,
     reported_unchecked: bool,
 }
 
 impl Jobs {
-    /// Creates a run without jobs, and the entrance of its step for pushed inputs.
-    pub fn new(service: &Service, reporter: Reporter) -> (Jobs, Step) {
+    /// Creates a run without jobs, and the entrance of its lane for pushed inputs.
+    pub fn new(service: &Service, reporter: Reporter) -> (Jobs, Lane) {
         let (requests, mut requested) = mpsc::channel(REQUESTS);
         let events =
             stream::poll_fn(move |context| requested.poll_recv(context)).map(Event::Request);
         let service = service.clone();
         let events = stream::select_all([events.boxed()]);
-        let step = Step {
+        let lane = Lane {
             service: service.clone(),
-            source: Source::Pushed,
+            kind: LaneKind::Pushed,
             requests,
             runtime: Handle::current(),
         };
         (
             Jobs {
-                steps: Steps::default(),
+                lanes: Lanes::default(),
                 service,
                 reporter,
                 events,
                 asking: Vec::new(),
                 reported_unchecked: false,
             },
-            step,
+            lane,
         )
     }
 
     /// Starts a run that consists of pushed jobs alone. Its task ends when the entrance is dropped, and
     /// all jobs are deleted or left. The reporter gets the warnings that concern several jobs.
-    pub fn start(service: &Service, reporter: Reporter) -> (Step, JoinHandle<()>) {
-        let (mut jobs, step) = Jobs::new(service, reporter);
+    pub fn start(service: &Service, reporter: Reporter) -> (Lane, JoinHandle<()>) {
+        let (mut jobs, lane) = Jobs::new(service, reporter);
         let run = async move {
             while !jobs.events.is_empty() {
                 if let News::Failed(_, error) = jobs.next().await {
@@ -122,18 +122,18 @@ impl Jobs {
                 jobs.act().await;
             }
         };
-        (step, tokio::spawn(run.instrument(debug_span!(parent: None, "run"))))
+        (lane, tokio::spawn(run.instrument(debug_span!(parent: None, "run"))))
     }
 
     /// Adds a job that the node has opened.
     pub fn add(
         &mut self,
-        source: Source,
+        kind: LaneKind,
         mut opened: Opened,
         is_transient: bool,
     ) -> Option<&mut Job> {
         let id = opened.id;
-        let span = debug_span!("step", ?source, job = %opened.id.short());
+        let span = debug_span!("step", source = ?kind, job = %opened.id.short());
         debug!(parent: &span, "job added");
         let mut notices = std::mem::replace(&mut opened.notices, mpsc::channel(1).1);
         let mut ended = Some(std::mem::replace(&mut opened.ended, oneshot::channel().1));
@@ -162,11 +162,11 @@ impl Jobs {
         self.events.push(events.boxed());
         let labels = ChunkLabels::new(Segment::of(&opened));
         let job = Job { opened, labels, bytes: 0, fatal: None, ended: None, deleted: None, span };
-        self.steps.on_open(id, source, is_transient, job);
-        self.steps.entry(id).map(|entry| &mut entry.job)
+        self.lanes.on_open(id, kind, is_transient, job);
+        self.lanes.entry(id).map(|entry| &mut entry.job)
     }
 
-    /// Waits for the next event, and tells the steps. [`Jobs::act`] must follow. No event is lost if the
+    /// Waits for the next event, and tells the lanes. [`Jobs::act`] must follow. No event is lost if the
     /// future is dropped.
     pub async fn next(&mut self) -> News {
         if self.events.is_empty() {
@@ -178,78 +178,78 @@ impl Jobs {
     fn handle(&mut self, event: Event) -> Option<News> {
         match event {
             Event::Request(Request::Failed(error)) => {
-                return Some(News::Failed(Source::Combine, error));
+                return Some(News::Failed(LaneKind::Combine, error));
             }
-            Event::Request(Request::Ask(source, answer)) => {
-                self.steps.on_ask(source);
-                self.asking.push((source, answer));
+            Event::Request(Request::Ask(kind, answer)) => {
+                self.lanes.on_ask(kind);
+                self.asking.push((kind, answer));
             }
-            Event::Opened(source, added) => {
-                self.steps.on_settled(source);
+            Event::Opened(kind, added) => {
+                self.lanes.on_settled(kind);
                 let Added { job, is_transient, ended, released } = *added?;
                 let id = job.id;
-                self.add(source, job, is_transient)?.ended = Some(ended);
-                if source == Source::Pushed {
+                self.add(kind, job, is_transient)?.ended = Some(ended);
+                if kind == LaneKind::Pushed {
                     self.expect(released.map(move |deleted| Event::LetGo(id, deleted.ok())));
                 }
             }
             Event::Notice(id, notice) => {
                 if let Notice::Outvoted { workers, .. } = &notice {
-                    let doubts = workers.iter().filter_map(|peer| self.steps.on_caught(id, *peer));
+                    let doubts = workers.iter().filter_map(|peer| self.lanes.on_caught(id, *peer));
                     doubts.for_each(|(peer, results)| report_doubt(&self.reporter, peer, results));
                 } else if matches!(
                     notice,
                     Notice::Failed { retried: false, .. } | Notice::Disagreement { .. }
                 ) {
-                    self.steps.entry(id)?.job.fatal.get_or_insert_with(|| notice.clone());
+                    self.lanes.entry(id)?.job.fatal.get_or_insert_with(|| notice.clone());
                 }
                 return Some(News::Notice(id, notice));
             }
             Event::Unchecked => self.report_unchecked(),
             Event::Ended(id, None) => {
-                let job = &mut self.steps.entry(id)?.job;
+                let job = &mut self.lanes.entry(id)?.job;
                 job.opened.outputs.close();
                 job.ended = None;
-                if self.steps.entry(id)?.source == Source::Pushed {
-                    self.steps.on_end(id, End { reason: None, ..sum([]) }, &Bound::default());
+                if self.lanes.entry(id)?.kind == LaneKind::Pushed {
+                    self.lanes.on_end(id, End { reason: None, ..sum([]) }, &Bound::default());
                 }
                 return Some(News::NodeEnded);
             }
             Event::Ended(id, Some(end)) => {
-                let own = own_bound(&self.steps.entry(id)?.job.opened.outputs);
-                let doubts = self.steps.on_end(id, End::clone(&end), &own);
+                let own = own_bound(&self.lanes.entry(id)?.job.opened.outputs);
+                let doubts = self.lanes.on_end(id, End::clone(&end), &own);
                 doubts
                     .into_iter()
                     .for_each(|(peer, results)| report_doubt(&self.reporter, peer, results));
                 if has_unchecked(&end.progress) {
                     self.report_unchecked();
                 }
-                let bounds = (own, self.steps.bound);
-                let job = &mut self.steps.entry(id)?.job;
+                let bounds = (own, self.lanes.bound);
+                let job = &mut self.lanes.entry(id)?.job;
                 let end = JobEnd { end: *end, fatal: job.fatal.take(), bounds };
                 // The holder may have gone.
                 job.ended.take().map(|to| to.send(end).ok());
                 return Some(News::Ended(id));
             }
             Event::LetGo(id, deleted) => {
-                self.steps
+                self.lanes
                     .on_let_go(id, if deleted.is_some() { Hold::Released } else { Hold::Dropped });
-                self.steps.entry(id)?.job.deleted = deleted;
+                self.lanes.entry(id)?.job.deleted = deleted;
             }
-            Event::Deleted(source, error) => {
-                self.steps.on_settled(source);
-                return Some(News::Failed(source, error?));
+            Event::Deleted(kind, error) => {
+                self.lanes.on_settled(kind);
+                return Some(News::Failed(kind, error?));
             }
         }
         None
     }
 
-    /// Carries out the actions of the steps.
+    /// Carries out the actions of the lanes.
     pub async fn act(&mut self) {
-        while let Some(action) = self.steps.poll() {
+        while let Some(action) = self.lanes.poll() {
             match action {
-                Action::Answer(source, is_permitted) => {
-                    let answer = self.asking.extract_if(.., |(of, _)| *of == source).next();
+                Action::Answer(kind, is_permitted) => {
+                    let answer = self.asking.extract_if(.., |(of, _)| *of == kind).next();
                     if let Some((_, answer)) = answer
                         && is_permitted
                     {
@@ -257,18 +257,18 @@ impl Jobs {
                         // A source that has gone drops the place.
                         let _ = answer.send(place);
                         self.expect(
-                            added.map(move |added| Event::Opened(source, added.ok().map(Box::new))),
+                            added.map(move |added| Event::Opened(kind, added.ok().map(Box::new))),
                         );
                     }
                 }
                 Action::Cancel(id) => self.service.cancel(id).await,
                 Action::Leave(id, grace) => {
-                    if let Some(entry) = self.steps.entry(id) {
+                    if let Some(entry) = self.lanes.entry(id) {
                         self.service.leave(&mut entry.job.opened, grace).await;
                     }
                 }
                 Action::Delete(entry) => {
-                    let Entry { id, source, job: Job { opened, deleted, span, .. }, .. } = *entry;
+                    let Entry { id, kind, job: Job { opened, deleted, span, .. }, .. } = *entry;
                     let home = self.service.home();
                     let delete = tokio::task::spawn_blocking(move || {
                         let result = home.forget(id);
@@ -282,7 +282,7 @@ impl Jobs {
                         unheard?.err()
                     });
                     self.expect(
-                        delete.map(move |deleted| Event::Deleted(source, deleted.ok().flatten())),
+                        delete.map(move |deleted| Event::Deleted(kind, deleted.ok().flatten())),
                     );
                 }
             }
@@ -304,14 +304,14 @@ impl Jobs {
 
 impl std::fmt::Debug for Jobs {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.steps.fmt(f)
+        self.lanes.fmt(f)
     }
 }
 
 impl Drop for Jobs {
     /// Wakes the readers of the outputs, also while the runtime ends.
     fn drop(&mut self) {
-        self.steps.take_all().iter().for_each(|entry| entry.job.opened.outputs.close());
+        self.lanes.take_all().iter().for_each(|entry| entry.job.opened.outputs.close());
     }
 }
 

@@ -30,7 +30,7 @@ const ALARMS: [&str; 14] = [
 
 /// Standard error of the chunks so far.
 #[derive(Default)]
-pub struct Complaints {
+pub struct StderrSummary {
     /// Number of chunks with a text.
     chunks: u64,
     /// Number of chunks with an alarming line.
@@ -62,7 +62,7 @@ fn is_alarming(line: &&str) -> bool {
     ALARMS.iter().any(|word| line.contains(word))
 }
 
-impl Complaints {
+impl StderrSummary {
     pub fn add(&mut self, segment: &Segment, chunk: u32, stderr: &str) {
         let has_alarm = is_alarming(&stderr);
         if !stderr.is_empty() && (self.shown.is_none() || has_alarm && self.alarms == 0) {
