@@ -41,7 +41,8 @@ fn build(out: &Path) -> io::Result<PathBuf> {
         copy(format!("modules/{name}"), &package.join(name).join("src"))?;
     }
     // The versions are those of the published package, or of the workspace.
-    if let Some(lock) = ["Cargo.lock", "../../Cargo.lock"].iter().find(|it| Path::new(it).exists())
+    if let Some(lock) =
+        ["Cargo.lock", "../../Cargo.lock"].iter().find(|path| Path::new(path).exists())
     {
         copy(lock, &package.join("Cargo.lock"))?;
     }

@@ -30,5 +30,7 @@ fn library() -> Option<PathBuf> {
     let mut rustc = Command::new(env::var_os("RUSTC")?);
     let printed = rustc.args(["--print", "target-libdir", "--target", TARGET]).output().ok()?;
     let mut files = fs::read_dir(String::from_utf8(printed.stdout).ok()?.trim()).ok()?.flatten();
-    files.find(|file| file.file_name().to_string_lossy().starts_with("libstd-")).map(|it| it.path())
+    files
+        .find(|file| file.file_name().to_string_lossy().starts_with("libstd-"))
+        .map(|file| file.path())
 }

@@ -45,8 +45,10 @@ impl Config {
             let known = options(of).any(|option| option.get_long() == Some(&key));
             if !known {
                 let all: Vec<&str> = options(of).filter_map(Arg::get_long).collect();
-                let has_it = |it: &Command| options(it).any(|it| it.get_long() == Some(&key));
-                let other = VERBS.iter().find(|it| command.find_subcommand(it).is_some_and(has_it));
+                let has_it =
+                    |verb: &Command| options(verb).any(|option| option.get_long() == Some(&key));
+                let other =
+                    VERBS.iter().find(|verb| command.find_subcommand(verb).is_some_and(has_it));
                 let hint = match other.filter(|_| verb.is_none()) {
                     Some(other) => format!("write it below a line such as [{other}]"),
                     None => format!("the options are {}", all.join(", ")),

@@ -74,7 +74,7 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
     }
     resident.link = crate::invite::open(console, &resident.service, join.invite.terms()).await?;
     let mut words = join.typed.words(|name| FOR_WORKERS.contains(&name));
-    words.extend(crate::native::words(options.native.as_ref().map(|it| &it.allowance)));
+    words.extend(crate::native::words(options.native.as_ref().map(|terms| &terms.allowance)));
     node::add_hosts(console, &resident.service, hosts, words.clone()).await?;
     let submitted = match slurm {
         Some(count) => {

@@ -74,10 +74,9 @@ pub async fn send(
         console.report("", name, fields);
         Ok(())
     };
-    for home in homes
-        .iter()
-        .filter(|home| request == LendingRequest::Status && nodes.iter().all(|it| it.0 != **home))
-    {
+    for home in homes.iter().filter(|home| {
+        request == LendingRequest::Status && nodes.iter().all(|node| node.0 != **home)
+    }) {
         let Some(work) = past_work(home).await.ok().filter(|work| work.chunks > 0) else {
             continue;
         };
@@ -95,7 +94,7 @@ pub async fn send(
         && !(console.is_json() && is_lending)
     {
         let left = invite::time_left(link.seconds_left);
-        let short = link.short_url.iter().map(|it| format!("\n  short: {it}"));
+        let short = link.short_url.iter().map(|url| format!("\n  short: {url}"));
         let text = format!(
             "your link for volunteers, as {}, for another {left}\n  {}{}",
             link.name,
@@ -114,12 +113,12 @@ pub async fn send(
 
 /// Formats for whom a node works, as indented lines.
 fn engagement_text(Engagement { jobs, plea }: &Engagement) -> String {
-    let request = plea.iter().filter(|it| !it.person.is_empty()).map(talk::request);
+    let request = plea.iter().filter(|plea| !plea.person.is_empty()).map(talk::request);
     let jobs = jobs.iter().flat_map(|(person, jobs)| {
         jobs.iter().map(move |job| format!("working for {person} on `{job}`"))
     });
     request
-        .chain(plea.iter().map(|it| talk::relation(it).to_owned()))
+        .chain(plea.iter().map(|plea| talk::relation(plea).to_owned()))
         .chain(jobs)
         .map(|line| format!("\n  {line}"))
         .collect()
@@ -130,11 +129,12 @@ fn work_text(work: &WorkReport, people: &[Person]) -> String {
     let cpu = |seconds: f64| running_time(Duration::from_secs_f64(seconds));
     let mut text = String::new();
     for WorkerUse { process, cpu_percent, memory_bytes, .. } in &work.workers {
-        let share = cpu_percent.map(|it| format!("{it} % of a core, ")).unwrap_or_default();
+        let share =
+            cpu_percent.map(|percent| format!("{percent} % of a core, ")).unwrap_or_default();
         text += &format!("\n  worker {process}: {share}{} of memory", size(*memory_bytes));
     }
-    let refused = people.iter().filter(|it| it.is_blocked).take(SHOWN);
-    text.extend(refused.map(|it| format!("\n  refuses {}", it.label)));
+    let refused = people.iter().filter(|person| person.is_blocked).take(SHOWN);
+    text.extend(refused.map(|person| format!("\n  refuses {}", person.label)));
     if work.chunks == 0 {
         return text;
     }
@@ -146,8 +146,8 @@ fn work_text(work: &WorkReport, people: &[Person]) -> String {
     let days: Vec<WorkShare> = work.days.iter().rev().cloned().collect();
     for (word, shares) in [("on", &days), ("for", &work.authors), ("of", &work.programs)] {
         for WorkShare { name, chunks, cpu_seconds, .. } in shares.iter().take(SHOWN) {
-            let person = people.iter().find(|it| word == "for" && it.key == *name);
-            let name = person.map_or(name, |it| &it.label);
+            let person = people.iter().find(|person| word == "for" && person.key == *name);
+            let name = person.map_or(name, |person| &person.label);
             let time = cpu(*cpu_seconds);
             let chunks = count(*chunks, "chunk");
             text += &format!("\n    {word:3} {name:20} {time:>9}, {chunks}");

@@ -162,8 +162,8 @@ pub fn report_alone(console: Console) {
 /// # Errors
 /// Returns an error if the folder cannot be created.
 pub fn kept_folder(console: Console, scratch: Option<&Path>, chunk: u32) -> Result<PathBuf, Fail> {
-    let create = |it: PathBuf| {
-        temporary_folder(it.parent().unwrap_or(&it), &format!("essaim-chunk-{chunk}-"))
+    let create = |path: PathBuf| {
+        temporary_folder(path.parent().unwrap_or(&path), &format!("essaim-chunk-{chunk}-"))
     };
     let folder = scratch_path(scratch).and_then(create).map(|folder| folder.keep());
     let folder = folder.map_err(|error| {

@@ -181,7 +181,7 @@ impl NodeOptions {
         let file = Home::occasion_file(home.dir());
         let jobs = SavedJob::all(home)?;
         let is_used =
-            |swarm: &SwarmName| jobs.iter().any(|it| it.row().manifest.body.swarm == swarm.id());
+            |swarm: &SwarmName| jobs.iter().any(|job| job.row().manifest.body.swarm == swarm.id());
         let swarm = SwarmName::read(&file).ok().filter(is_used);
         let name = OCCASION.parse::<SwarmName>().unwrap_or_default();
         let swarm = swarm.unwrap_or_else(|| name.with_new_key());
@@ -199,7 +199,7 @@ impl NodeOptions {
     /// have been made for the occasion.
     pub fn of_job(&self, home: &Home, id: [u8; 32]) -> NodeOptions {
         let swarm =
-            SwarmName::read(&Home::occasion_file(home.dir())).ok().filter(|it| it.id() == id);
+            SwarmName::read(&Home::occasion_file(home.dir())).ok().filter(|swarm| swarm.id() == id);
         NodeOptions { swarm: swarm.unwrap_or_else(|| self.swarm.clone()), ..self.clone() }
     }
 
@@ -215,8 +215,9 @@ impl NodeOptions {
         words.extend(shared.chain(self.name.iter().map(|name| format!("name {name}"))));
         words.extend(self.listen.iter().map(|address| format!("listen {address}")));
         words.extend(self.peers.iter().map(|peer| format!("peer {peer}")));
-        let real =
-            |it: &NativeTerms| it.allowance.resolved().unwrap_or_else(|_| it.allowance.clone());
+        let real = |terms: &NativeTerms| {
+            terms.allowance.resolved().unwrap_or_else(|_| terms.allowance.clone())
+        };
         words.extend(native::words(self.native.as_ref().map(real).as_ref()));
         words.extend(self.label.clone());
         words
@@ -238,7 +239,7 @@ impl NodeOptions {
     ) -> Option<Service> {
         let found = self.search(machine, memory_bytes).await;
         let mut unfit = found.as_ref().err().into_iter().flatten();
-        if let Some(About { cpus, .. }) = unfit.find(|it| it.invites && !it.lends) {
+        if let Some(About { cpus, .. }) = unfit.find(|about| about.invites && !about.lends) {
             let message = "the volunteers of your running node do not work for this command, whose \
                            options need a node of its own";
             let hint =
@@ -405,7 +406,7 @@ pub async fn add_hosts(
     let mut ssh = Ssh::default();
     let host = service.node().and_then(Node::native);
     let options = if options.is_empty() {
-        native::words(host.map(|it| &it.terms.allowance))
+        native::words(host.map(|host| &host.terms.allowance))
     } else {
         options
     };

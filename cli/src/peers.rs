@@ -37,7 +37,9 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
     let is_list = peers.forgive.is_none() && peers.mine.is_none() && peers.not_mine.is_none();
     let mut tabs = Vec::new();
     for home in options.homes()?.iter().filter(|_| is_list) {
-        tabs.extend(invite::ask(home, &Wish::Show).await?.into_iter().flat_map(|it| it.tabs));
+        tabs.extend(
+            invite::ask(home, &Wish::Show).await?.into_iter().flat_map(|answer| answer.tabs),
+        );
     }
     tabs.retain(|tab| tab.cores > 0 || tab.banned);
     let home = options.records().await?;
@@ -350,7 +352,11 @@ impl PeerReport {
             // The peer itself has chosen these texts.
             engine: printable_line(&advert.engine),
             version: printable_line(&advert.version),
-            addresses: peer.addresses.iter().map(|it| printable_line(&it.to_string())).collect(),
+            addresses: peer
+                .addresses
+                .iter()
+                .map(|address| printable_line(&address.to_string()))
+                .collect(),
             rtt_ms: peer.rtt.as_secs_f64() * 1e3,
             route: if peer.is_relayed { "relayed" } else { "direct" },
             agreed: seen.map_or(0, |seen| seen.repute.agreed),

@@ -222,8 +222,11 @@ pub fn locate(console: Console, options: &NodeOptions, program: PathBuf) -> Resu
             }
             let built_in =
                 essaim_embedded::EXAMPLES.iter().filter_map(|(name, _)| name.parse().ok());
-            let names =
-                programs.and_then(|it| it.names().ok()).into_iter().flatten().chain(built_in);
+            let names = programs
+                .and_then(|programs| programs.names().ok())
+                .into_iter()
+                .flatten()
+                .chain(built_in);
             if let Some(other) = similar(names, word)
                 && about.is_err()
             {

@@ -48,7 +48,7 @@ pub fn order(words: Vec<OsString>) -> Result<(Option<Started>, Vec<OsString>), F
         None => stdio::stdout().and_then(|to| Order::ask(io::stdin().lock(), to)),
     };
     let Order { key, options } =
-        order.map_err(|it| Fail::new(format!("no order: {it}"), NO_ORDER))?;
+        order.map_err(|error| Fail::new(format!("no order: {error}"), NO_ORDER))?;
     let swarm = key.parse().map_err(|error| Fail::of(&error, NO_ORDER))?;
     // The machine's own key file may be damaged.
     let join = ["essaim", "join", "--swarm=public"].map(String::from).into_iter().chain(options);

@@ -60,7 +60,8 @@ async fn remove_with(
             gone.push(machines.remove(find(&machines, word)?));
         }
     }
-    let staying: Vec<NodeId> = machines.iter().flat_map(|it| &it.nodes).map(|it| it.0).collect();
+    let staying: Vec<NodeId> =
+        machines.iter().flat_map(|machine| &machine.nodes).map(|node| node.0).collect();
     let gone = labels(&gone);
     let stay = labels(&machines);
     let silent: Vec<String> = silent.iter().map(|node| net.names().label(node)).collect();

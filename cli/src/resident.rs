@@ -161,11 +161,15 @@ impl Resident<'_> {
                 reason = &mut due => break Some(reason),
             }
         };
-        let because = reason.as_ref().map(|it| format!(", as {it}")).unwrap_or_default();
+        let because = reason.as_ref().map(|reason| format!(", as {reason}")).unwrap_or_default();
         let message = format!(
             "essaim: leaving{because}: running chunks are finished first, the others are handed back"
         );
-        console.report(message, "leaving", reason.map_or(json!({}), |it| json!({ "reason": it })));
+        console.report(
+            message,
+            "leaving",
+            reason.map_or(json!({}), |reason| json!({ "reason": reason })),
+        );
         let leaving = async {
             service.hand_over().await;
             // A program may have stopped reading.
@@ -195,9 +199,10 @@ fn report_start(console: Console, options: &NodeOptions, node: &Node) {
     let addresses: Vec<_> = own.iter().map(ToString::to_string).collect();
     let id = node.net().node();
     // Otherwise, a warning follows.
-    let is_protected = node.protection().is_some_and(|it| sandbox::gaps(it).is_empty());
+    let is_protected =
+        node.protection().is_some_and(|protection| sandbox::gaps(protection).is_empty());
     let protection = match is_protected
-        && node.native().is_none_or(|it| !it.terms.allowance.is_unconfined)
+        && node.native().is_none_or(|host| !host.terms.allowance.is_unconfined)
     {
         true => {
             "\n  WebAssembly, Landlock and seccomp keep programs from your files and your network"

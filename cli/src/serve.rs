@@ -28,7 +28,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         let has_invited = serve.invite.terms().is_some() && !service.invites();
         invite::open(console, &service, serve.invite.terms())
             .await?
-            .inspect(|it| invite::report(console, it));
+            .inspect(|link| invite::report(console, link));
         tokio::select! {
             _ = interrupts.next() => {}
             // The node has ended.

@@ -44,7 +44,8 @@ pub async fn report_default(console: Console, options: &NodeOptions, default: &S
     }
     // A command without options shows what the settings select.
     let selected = args::parse(["essaim", "status"].map(Into::into));
-    if let Some(other) = selected.ok().map(|it| it.global.swarm).filter(|it| it != default) {
+    if let Some(other) = selected.ok().map(|cli| cli.global.swarm).filter(|swarm| swarm != default)
+    {
         let message =
             format!("your settings select the swarm `{other}` instead of the default `{default}`");
         let hint =
@@ -56,7 +57,8 @@ pub async fn report_default(console: Console, options: &NodeOptions, default: &S
 /// Reports the running nodes whose swarm has the name of `swarm`, but not its key.
 pub async fn report_key(console: Console, options: &NodeOptions, swarm: &SwarmName) {
     let is_namesake = |node: &&Running| node.swarm.as_deref() == Some(swarm.as_str());
-    for node in running(options).await.iter().filter(is_namesake).filter(|it| !it.is_in(swarm)) {
+    for node in running(options).await.iter().filter(is_namesake).filter(|node| !node.is_in(swarm))
+    {
         node.report(console, swarm);
     }
 }
@@ -81,7 +83,9 @@ impl Running {
                 node.can_finish = true;
                 return Ok(Some((status.peer, status.name)));
             }
-            control::snapshot(home).await.map(|answer| answer.map(|it| (it.peer, it.name)))
+            control::snapshot(home)
+                .await
+                .map(|answer| answer.map(|snapshot| (snapshot.peer, snapshot.name)))
         };
         if let Ok(Ok(peer)) = timeout(ANSWER, ask).await {
             node.peer = Some(peer?);

@@ -118,7 +118,7 @@ async fn report_absence(console: Console, options: &NodeOptions, node: &Node) {
             &Diagnostic::new("the author does not answer yet, and the search goes on", hint),
             "lonely",
         );
-        if searchable.wait_for(|it| !it).await.is_ok() {
+        if searchable.wait_for(|is_searchable| !is_searchable).await.is_ok() {
             let message = "no computer of BitTorrent's DHT answers, so an author in another network is not found";
             console.warn(
                 &Diagnostic::new(
@@ -130,7 +130,7 @@ async fn report_absence(console: Console, options: &NodeOptions, node: &Node) {
         }
     };
     tokio::select! {
-        _ = engagement.wait_for(|it| it.plea.as_ref().is_some_and(|plea| plea.state != PleaState::Searching)) => {}
+        _ = engagement.wait_for(|engagement| engagement.plea.as_ref().is_some_and(|plea| plea.state != PleaState::Searching)) => {}
         () = warn => {}
     }
 }

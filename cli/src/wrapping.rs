@@ -43,7 +43,7 @@ fn cell_start(line: &str, width: usize) -> Option<usize> {
 fn words(line: &str) -> impl Iterator<Item = &str> {
     let starts = std::iter::once(0).chain(line.match_indices(": ").map(|(at, _)| at + 2));
     let is_command =
-        |at: &usize| ["essaim ", "cd ", "sudo "].iter().any(|it| line[*at..].starts_with(it));
+        |at: &usize| ["essaim ", "cd ", "sudo "].iter().any(|start| line[*at..].starts_with(start));
     let command = { starts }.find(is_command).unwrap_or(line.len());
     let mut at = 0;
     let mut is_code = false;

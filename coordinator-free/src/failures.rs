@@ -57,7 +57,7 @@ pub(crate) enum Blame {
 
 impl Blame {
     pub(crate) fn of(note: &FailureNote, is_native: bool) -> Blame {
-        let is_by_system = note.exit_status().is_some_and(|it| BY_THE_SYSTEM.contains(&it));
+        let is_by_system = note.exit_status().is_some_and(|status| BY_THE_SYSTEM.contains(&status));
         match note.kind {
             FailureKind::DiskFull | FailureKind::PeerMemory => Blame::Machine,
             FailureKind::Worker | FailureKind::InputMissing => Blame::Either,

@@ -223,7 +223,8 @@ impl Placer {
         }
         // The author's line first serves the threads that are idle.
         let new = self.steps.values().filter(|step| step.is_new());
-        let is_busy = new.flat_map(|it| it.stages(seats)).any(|(.., it)| it == Stage::Fetching);
+        let is_busy =
+            new.flat_map(|step| step.stages(seats)).any(|(.., stage)| stage == Stage::Fetching);
         let may_queue =
             |step: &Step| !(step.has_seat(seats) || step.is_alone || is_busy && step.is_new());
         self.fill(seats, (loads, true), now, may_queue, &mut moves);
@@ -297,7 +298,7 @@ impl Placer {
         let pairs = waiting.filter_map(best).take(LOOKAHEAD);
         pairs
             .min_by(|one, other| one.0.cmp(&other.0).then(one.1.total_cmp(&other.1)))
-            .map(|it| it.2)
+            .map(|pair| pair.2)
     }
 
     /// Notes that a step has all its inputs at a node, and runs there.
@@ -341,7 +342,7 @@ impl Placer {
         seats: &Seats,
     ) -> bool {
         let is_crowded =
-            self.steps.iter().any(|(at, it)| *at != number && it.runs.contains_key(&node));
+            self.steps.iter().any(|(at, other)| *at != number && other.runs.contains_key(&node));
         let Some(step) = self.steps.get_mut(&number) else { return false };
         step.runs.remove(&node);
         let Some(counts) = step.after(note) else { return false };

@@ -66,14 +66,20 @@ impl Typed {
         }
         let mut typed = Vec::new();
         for option in
-            command.get_arguments().filter(|it| !matches!(it.get_action(), ArgAction::Help))
+            command.get_arguments().filter(|option| !matches!(option.get_action(), ArgAction::Help))
         {
             let id = option.get_id().as_str();
-            let source = matches.value_source(id).filter(|it| *it != ValueSource::DefaultValue);
+            let source =
+                matches.value_source(id).filter(|source| *source != ValueSource::DefaultValue);
             if let Some(name) = source.and(option.get_long()) {
-                let value = |it: &OsStr| option.get_action().takes_values().then(|| it.to_owned());
+                let value =
+                    |word: &OsStr| option.get_action().takes_values().then(|| word.to_owned());
                 typed.extend(
-                    matches.get_raw(id).into_iter().flatten().map(|it| (name.into(), value(it))),
+                    matches
+                        .get_raw(id)
+                        .into_iter()
+                        .flatten()
+                        .map(|word| (name.into(), value(word))),
                 );
             }
         }
@@ -102,17 +108,19 @@ impl Join {
     /// Returns an error for a label that fits no person in the user's homes, or several.
     pub fn identify_people(&mut self, options: &NodeOptions) -> Result<(), Fail> {
         let homes = LazyCell::new(|| {
-            Vec::from_iter(options.homes().unwrap_or_default().iter().map(|it| People::read(it)))
+            Vec::from_iter(
+                options.homes().unwrap_or_default().iter().map(|home| People::read(home)),
+            )
         });
         for label in self.only_authors.iter_mut().chain(&mut self.never_authors) {
             let key = People::find(&homes, label)
-                .map_err(|it| Fail::new(it.message, it.hint).wrong_use())?;
+                .map_err(|error| Fail::new(error.message, error.hint).wrong_use())?;
             let typed = self
                 .typed
                 .0
                 .iter_mut()
                 .filter(|(name, _)| name.ends_with("-authors"))
-                .flat_map(|it| &mut it.1);
+                .flat_map(|option| &mut option.1);
             typed.filter(|word| **word == **label).for_each(|word| *word = key.to_string().into());
             *label = key.to_string();
         }
@@ -185,7 +193,8 @@ impl Run {
     fn given(&self) -> Result<Given, Fail> {
         let mut given = self.given.0.clone();
         let native = self.machine.native.native.then(|| ("native", "true".to_owned()));
-        for (name, word) in native.into_iter().chain(self.cores.map(|it| ("cores", it.to_string())))
+        for (name, word) in
+            native.into_iter().chain(self.cores.map(|cores| ("cores", cores.to_string())))
         {
             given.parse(name, &word.into())?;
         }
@@ -196,7 +205,8 @@ impl Run {
     /// that it reads itself.
     pub fn prefer_typed(&mut self, matches: &ArgMatches) {
         let typed = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
-        let yields = |id: &str, rivals: &[&str]| !typed(id) && rivals.iter().any(|it| typed(it));
+        let yields =
+            |id: &str, rivals: &[&str]| !typed(id) && rivals.iter().any(|rival| typed(rival));
         self.cores.take_if(|_| !typed("cores"));
         if !self.machine.native.native && typed("cores") && !typed("cpus") {
             self.machine.cpus = self.cores.take();

@@ -158,7 +158,8 @@ impl Exec {
     /// True unless the command is WebAssembly.
     pub fn is_native(&self) -> bool {
         let extension = self.command.first().and_then(|program| Path::new(program).extension());
-        self.node.unwrap_or(extension.is_none_or(|it| it != "wasm" && it != "wat"))
+        self.node
+            .unwrap_or(extension.is_none_or(|extension| extension != "wasm" && extension != "wat"))
     }
 
     /// Returns the options of the step in a swarm.
@@ -193,7 +194,7 @@ impl Exec {
         if let Some(name) = program.file_name().and_then(|name| name.to_str())
             && program
                 .parent()
-                .is_some_and(|folder| SYSTEM.iter().any(|it| folder == Path::new(it)))
+                .is_some_and(|folder| SYSTEM.iter().any(|system| folder == Path::new(system)))
             && in_path_of(&choices.env, name)
                 .is_some_and(|found| found.canonicalize().ok() == program.canonicalize().ok())
         {

@@ -96,10 +96,10 @@ impl InviteArgs {
 #[command(mut_args(shown))]
 pub struct Invite {
     /// End the link at once, and send all volunteers away
-    #[arg(long, conflicts_with_all = OF_LINK.map(|it| it.0))]
+    #[arg(long, conflicts_with_all = OF_LINK.map(|(id, _)| id))]
     revoke: bool,
     /// Save a web page to FILE that says who has given how much through your latest link
-    #[arg(long, value_name = "FILE", conflicts_with = "revoke", conflicts_with_all = OF_LINK.map(|it| it.0))]
+    #[arg(long, value_name = "FILE", conflicts_with = "revoke", conflicts_with_all = OF_LINK.map(|(id, _)| id))]
     pub thanks: Option<PathBuf>,
     #[command(flatten)]
     link: LinkArgs,
@@ -114,7 +114,7 @@ impl Invite {
 
 /// Returns an option as `essaim invite` has it.
 fn shown(option: Arg) -> Arg {
-    let alias = OF_LINK.iter().find(|(id, _)| option.get_id() == id).and_then(|it| it.1);
+    let alias = OF_LINK.iter().find(|(id, _)| option.get_id() == id).and_then(|(_, alias)| *alias);
     option.hide_short_help(false).aliases(alias)
 }
 
@@ -134,8 +134,8 @@ fn url(text: &str) -> Result<String, String> {
     let text = text.trim_end_matches('/');
     let rest = text.strip_prefix("https://").or(text.strip_prefix("http://"));
     let fits = |c: char| c.is_ascii_alphanumeric() || "-._~:/[]%".contains(c);
-    let is_url =
-        rest.is_some_and(|it| it.len() <= 200 && !it.starts_with('/') && it.chars().all(fits));
+    let is_url = rest
+        .is_some_and(|rest| rest.len() <= 200 && !rest.starts_with('/') && rest.chars().all(fits));
     let hint = "write it as in a browser, without ? and #, such as https://example.org/essaim";
     is_url.then(|| text.to_owned()).ok_or_else(|| hint.to_owned())
 }

@@ -13,10 +13,10 @@ impl Args for JobOptions {
     /// Adds each row behind the option that it follows in the help.
     fn augment_args(mut verb: Command) -> Command {
         let own: Vec<Arg> =
-            verb.get_arguments().filter(|it| !it.is_positional()).cloned().collect();
+            verb.get_arguments().filter(|option| !option.is_positional()).cloned().collect();
         let mut places = 0..;
         for option in own {
-            verb = verb.mut_arg(option.get_id(), |it| it.display_order(places.next()));
+            verb = verb.mut_arg(option.get_id(), |option| option.display_order(places.next()));
             let mut heading = option.get_help_heading().unwrap_or_default().to_owned();
             let follows = |row: &&Row| Some(row.after) == option.get_long();
             let rows = TABLE.iter().skip_while(|row| !follows(row));
@@ -50,7 +50,7 @@ impl JobOptions {
     pub(super) fn of(matches: &ArgMatches, rows: impl Iterator<Item = &'static Row>) -> JobOptions {
         let typed = |row: &Row| {
             let id = id(row.name);
-            matches.value_source(&id).filter(|it| *it == ValueSource::CommandLine)?;
+            matches.value_source(&id).filter(|source| *source == ValueSource::CommandLine)?;
             let changes = match row.kind {
                 OptionKind::Switch => vec![(row.parse)("true").ok()?],
                 _ => matches.get_many::<Change>(&id)?.cloned().collect(),
@@ -85,8 +85,9 @@ pub(super) fn argument(row: &'static Row) -> Arg {
         OptionKind::Texts => argument.action(ArgAction::Append),
         _ => argument,
     };
-    let argument =
-        argument.value_name(row.value).default_value(Some(row.default).filter(|it| !it.is_empty()));
+    let argument = argument
+        .value_name(row.value)
+        .default_value(Some(row.default).filter(|default| !default.is_empty()));
     if row.choices.is_empty() {
         return argument.value_parser(row.parse);
     }

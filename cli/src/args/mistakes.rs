@@ -118,7 +118,7 @@ fn better(words: &[OsString], has_values: bool, error: &clap::Error) -> Option<D
         let message = text.trim_start_matches("error: ").split("\n\n").next()?;
         Some(Diagnostic::new(message, hint))
     };
-    let is_of_peers = has("bench") && [&option, &other].iter().any(|it| it.contains("--peers"));
+    let is_of_peers = has("bench") && [&option, &other].iter().any(|name| name.contains("--peers"));
     match error.kind() {
         ErrorKind::ArgumentConflict if option == other => with("give the option only once"),
         ErrorKind::ArgumentConflict if is_of_peers => with(
@@ -228,7 +228,7 @@ pub fn contradiction(command: &Command) -> Option<Diagnostic> {
                 .typed
                 .0
                 .iter()
-                .find(|(name, _)| others.iter().any(|it| name.starts_with(it)))?;
+                .find(|(name, _)| others.iter().any(|other| name.starts_with(other)))?;
             let message =
                 "with a link, this machine runs only the WebAssembly jobs of the link's author";
             return Some(Diagnostic::new(message, format!("leave out --{option}")));

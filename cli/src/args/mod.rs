@@ -198,7 +198,7 @@ pub struct Setup {
 /// read your files, use the network or start other programs, and their memory and running time are
 /// limited.
 #[derive(Debug, Args)]
-#[command(mut_arg("native", |it| it.help(JOIN_NATIVE.0).long_help(JOIN_NATIVE.1)))]
+#[command(mut_arg("native", |option| option.help(JOIN_NATIVE.0).long_help(JOIN_NATIVE.1)))]
 pub struct Join {
     /// Work only for the person who has made this link
     ///

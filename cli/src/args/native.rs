@@ -81,7 +81,7 @@ impl NativeArgs {
     /// Returns an error for the first one that is missing.
     pub fn check_paths(&self) -> Result<(), Fail> {
         let resolved = self.terms().allowance.resolved();
-        resolved.map(drop).map_err(|it| Fail::new(it.message, it.hint).wrong_use())
+        resolved.map(drop).map_err(|error| Fail::new(error.message, error.hint).wrong_use())
     }
 
     /// Returns the conditions for native programs, if the option `--native` allows any.

@@ -39,7 +39,9 @@ const BAR: &str = "{wide_bar:.cyan/black.bright} {pos}/{len} · {elapsed} · {ms
 /// an error if a signal stops the command.
 pub async fn bench(console: Console, node: &NodeOptions, bench: Bench) -> Result<(), Fail> {
     if bench.list {
-        let lines = workloads::ALL.iter().map(|it| format!("{:<12} {}\n", it.name, it.about));
+        let lines = workloads::ALL
+            .iter()
+            .map(|workload| format!("{:<12} {}\n", workload.name, workload.about));
         return print(&lines.collect::<String>());
     }
     if cfg!(debug_assertions) {

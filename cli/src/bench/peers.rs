@@ -112,7 +112,9 @@ impl Trial<'_> {
             let name = essaim_run::compile::name(&run.program);
             workloads.push(self.workload(name, (run, Answer::Joined), &machines, &counts).await?);
         }
-        for workload in ALL.iter().filter(|it| own.is_none() && names.contains(&it.name)) {
+        for workload in
+            ALL.iter().filter(|workload| own.is_none() && names.contains(&workload.name))
+        {
             let times = TIMES * self.bench.scale;
             let prepared = block_in_place(|| Prepared::workload(workload, times, self.scratch))
                 .map_err(super::failed)?;
@@ -192,7 +194,9 @@ impl Trial<'_> {
     /// Warns of each machine that is no longer connected.
     async fn warn_of_lost(&self, machines: &[Machine]) {
         let connected = self.node.net().peers().await;
-        for lost in machines.iter().filter(|it| connected.iter().all(|peer| peer.node != it.node)) {
+        for lost in
+            machines.iter().filter(|machine| connected.iter().all(|peer| peer.node != machine.node))
+        {
             let message =
                 format!("peer {} has left, so its figures are too low", peer_label(&lost.node));
             (self.progress)(Progress::Warning(&message, "measure again when it is back"));
@@ -215,7 +219,8 @@ impl Trial<'_> {
             self.node.only_with(chosen.iter().map(|machine| machine.node)).await;
             let case = format!("{name} with {}", count(peers.into(), "peer"));
             (self.progress)(Progress::Case(&case));
-            let cores = chosen.iter().fold(self.cores, |sum, it| sum.saturating_add(it.cores));
+            let cores =
+                chosen.iter().fold(self.cores, |sum, machine| sum.saturating_add(machine.cores));
             // Not counted: the machines fetch and compile the program.
             observe(self.service, cores, job, answer).await?;
             let mut rounds = Vec::new();

@@ -167,7 +167,7 @@ impl Workload {
         let time = |seconds| running_time(Duration::from_secs_f64(seconds));
         let mut text = "  peers  working       time  speed-up  limit\n".to_owned();
         for Run { peers, working, seconds, speedup, bottleneck } in &self.runs {
-            let limit = bottleneck.map(|it| it.cause()).unwrap_or_default();
+            let limit = bottleneck.map(|bottleneck| bottleneck.cause()).unwrap_or_default();
             text +=
                 format!("  {peers:5} {working:8} {:>10} {speedup:8.2}×  {limit}", time(*seconds))
                     .trim_end();

@@ -89,9 +89,9 @@ async fn search(node: &Node, here: &HashSet<NodeId>) -> (usize, usize) {
     let until = Instant::now() + SEARCH_TIMEOUT;
     loop {
         let lending =
-            node.net().find_spare().await.iter().filter(|it| !here.contains(&it.node)).count();
+            node.net().find_spare().await.iter().filter(|peer| !here.contains(&peer.node)).count();
         let connected =
-            node.net().peers().await.iter().filter(|it| !here.contains(&it.node)).count();
+            node.net().peers().await.iter().filter(|peer| !here.contains(&peer.node)).count();
         if lending > 0 || Instant::now() >= until {
             return (connected.max(lending), lending);
         }
@@ -151,7 +151,7 @@ fn ports(addresses: &[Multiaddr], wanted: &[Multiaddr], names_all: bool) -> Chec
     if missing.is_empty() {
         Check::ok("ports", message)
     } else if wanted.is_empty()
-        || wanted.iter().flatten().any(|it| it == Protocol::QuicV1) && !kinds[1].1
+        || wanted.iter().flatten().any(|protocol| protocol == Protocol::QuicV1) && !kinds[1].1
     {
         let message = format!("{message}; QUIC does not start on this system, so TCP serves");
         let hint = "a local network needs no more; behind two routers, machines then need a relay";

@@ -61,7 +61,7 @@ impl<'a> StepNode<'a> {
         let is_native = args.is_native() || !hosts.is_empty() || options.swarm.is_private();
         let options = options.with_native(is_native.then(|| args.machine.native.terms_for(true)));
         let logins: Vec<_> = hosts.iter().map(|host| format!("{host:?}")).collect();
-        let scratch = args.machine.native.scratch.as_ref().map(|it| it.as_os_str());
+        let scratch = args.machine.native.scratch.as_ref().map(|path| path.as_os_str());
         let all = (
             env!("CARGO_PKG_VERSION"),
             options.swarm.id(),
@@ -132,7 +132,7 @@ impl<'a> StepNode<'a> {
                 .create(true)
                 .truncate(false)
                 .open(path)
-                .map_err(|it| unwritable(path, &it))
+                .map_err(|error| unwritable(path, &error))
         };
         let lock = open(&lock)?;
         if try_lock(&lock).is_err() {

@@ -139,7 +139,7 @@ impl Report {
         let progress = counts(job.chunks.into(), job.sealed.into(), job.failed.into(), "here");
         let name = printable_line(&job.name);
         let progress = format!("{progress}, {}", state.name());
-        let command = record.outcome.as_ref().and_then(|it| it.command.as_deref());
+        let command = record.outcome.as_ref().and_then(|outcome| outcome.command.as_deref());
         Report {
             job: job.job.to_string(),
             name,

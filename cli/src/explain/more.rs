@@ -25,8 +25,10 @@ impl More {
         findings: &[Finding],
     ) -> Option<More> {
         let causes = [Cause::ChunkFails, Cause::LimitReached, Cause::PeerMemory];
-        let chunk =
-            findings.iter().filter(|it| causes.contains(&it.cause)).find_map(|it| it.chunk)?;
+        let chunk = findings
+            .iter()
+            .filter(|finding| causes.contains(&finding.cause))
+            .find_map(|finding| finding.chunk)?;
         let has_logs = !LogReader::new(job, None).read_stored(home).is_empty();
         let saved = Home::visit(home).ok().and_then(|home| {
             SavedJob::find(&home, job).ok()?.or_else(|| SavedJob::ended(&home, job))
@@ -36,14 +38,14 @@ impl More {
             .map(|block| format!(" --block {block}"));
         let added = format!(" --native --repeat {chunk}{} ", block.unwrap_or_default());
         // The end of a long command is not stored.
-        let is_usable = |it: &&str| {
-            it.contains(" --native ")
-                && !it.contains(" --repeat ")
-                && (!it.ends_with('…') || it.ends_with(" < …"))
+        let is_usable = |command: &&str| {
+            command.contains(" --native ")
+                && !command.contains(" --repeat ")
+                && (!command.ends_with('…') || command.ends_with(" < …"))
         };
         let repeat = command
             .filter(is_usable)
-            .map(|it| in_this_folder(it).replacen(" --native ", &added, 1));
+            .map(|command| in_this_folder(command).replacen(" --native ", &added, 1));
         Some(More {
             chunk,
             logs: has_logs.then(|| format!("essaim logs {} {chunk}", job.short())),
@@ -53,11 +55,11 @@ impl More {
 
     /// Returns the commands as further lines of a report.
     pub fn text(&self) -> String {
-        let logs = self.logs.iter().map(|it| {
-            format!("\n  to see more of what chunk {} has written:\n    {it}", self.chunk)
+        let logs = self.logs.iter().map(|command| {
+            format!("\n  to see more of what chunk {} has written:\n    {command}", self.chunk)
         });
-        logs.chain(self.repeat.iter().map(|it| {
-            format!("\n  to repeat chunk {} here, and keep its folder:\n    {it}", self.chunk)
+        logs.chain(self.repeat.iter().map(|command| {
+            format!("\n  to repeat chunk {} here, and keep its folder:\n    {command}", self.chunk)
         }))
         .collect()
     }

@@ -24,20 +24,20 @@ pub fn of(start: &[u8]) -> &'static str {
     {
         return ending;
     }
-    let text = start.utf8_chunks().next().map_or("", |it| it.valid());
+    let text = start.utf8_chunks().next().map_or("", |part| part.valid());
     // The last character may be cut.
     if text.is_empty() || text.len() + 3 < start.len() || text.contains('\0') {
         return "out";
     }
     let outside_quotes: String = text.split('"').step_by(2).collect();
     let is_table = |text: &str, sign| {
-        let lines = text.split_inclusive('\n').filter(|it| it.ends_with('\n')).take(LINES);
+        let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n')).take(LINES);
         let signs: Vec<_> = lines.map(|line| line.matches(sign).count()).collect();
-        signs.len() > 1 && signs[0] > 0 && signs.iter().all(|it| *it == signs[0])
+        signs.len() > 1 && signs[0] > 0 && signs.iter().all(|count| *count == signs[0])
     };
     let is_json = |text: &str| {
         text.starts_with(['{', '['])
-            && serde_json::from_str::<IgnoredAny>(text).err().is_none_or(|it| it.is_eof())
+            && serde_json::from_str::<IgnoredAny>(text).err().is_none_or(|error| error.is_eof())
     };
     match () {
         () if is_json(text) => "json",

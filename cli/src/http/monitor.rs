@@ -85,7 +85,7 @@ impl Record {
         self.segment
             .iter()
             .filter(|_| self.tally.given_up > 0)
-            .for_each(|it| it.outputs.look_for_parts());
+            .for_each(|segment| segment.outputs.look_for_parts());
         let is_new = self.tally.sealed == self.manifest.chunks && self.bound.results() == 0;
         if let Some(segment) = self.segment.as_ref()
             && is_new
@@ -103,8 +103,11 @@ impl Record {
         let rate = &self.tally.rate;
         let left = self.manifest.chunks - sealed;
         let machines = working(self.snapshot.as_ref()?).count() as u32;
-        let divided =
-            self.segment.as_ref().filter(|_| given_up > 0).map(|it| it.outputs.divided().len());
+        let divided = self
+            .segment
+            .as_ref()
+            .filter(|_| given_up > 0)
+            .map(|segment| segment.outputs.divided().len());
         let given_up = given_up.saturating_sub(divided.unwrap_or(0) as u32);
         let progress = Progress { sealed, given_up, ..Progress::default() };
         let summary = JobSummary::new(job, &self.manifest, &progress, true);
@@ -272,8 +275,10 @@ impl Monitor {
         let mut record = self.record(job).await?;
         // The parts of a divided chunk move with the job's folder.
         let has_moved = record.snapshot.is_none() && record.tally.given_up > 0;
-        let segment =
-            record.segment.take().filter(|it| !has_moved || it.inputs.cutting().is_none());
+        let segment = record
+            .segment
+            .take()
+            .filter(|segment| !has_moved || segment.inputs.cutting().is_none());
         let segment = segment.map_or_else(|| self.read(job), Ok)?;
         Ok(record.segment.insert(segment).clone())
     }

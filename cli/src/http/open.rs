@@ -45,7 +45,9 @@ pub async fn open(console: Console, options: &NodeOptions, open: &Open) -> Resul
     // The node of `essaim exec` serves a page while somebody wants it.
     let mut visit = None;
     for home in options.homes()?.into_iter().filter(|_| found.is_empty()) {
-        if let Some(service) = Service::connect(&home).await.filter(|it| has_label(it.about())) {
+        if let Some(service) =
+            Service::connect(&home).await.filter(|service| has_label(service.about()))
+        {
             visit = Some((super::visit(&service, &HttpArgs::default()).await?.1, home));
             break;
         }

@@ -25,7 +25,7 @@ impl Tile {
         };
         let tile = Tile { size: pair(size, 'x')?, at: pair(at, '+')?, whole: pair(whole, 'x')? };
         (0..2)
-            .all(|it| tile.size[it] > 0 && tile.at[it] + tile.size[it] <= tile.whole[it])
+            .all(|axis| tile.size[axis] > 0 && tile.at[axis] + tile.size[axis] <= tile.whole[axis])
             .then_some(tile)
     }
 }
@@ -58,8 +58,9 @@ impl Preview {
         let step = whole[0].max(whole[1]).div_ceil(SIDE);
         let [width, height] = whole.map(|side| side.div_ceil(step));
         self.bytes.resize(4 + 4 * (width * height) as usize, 0);
-        self.bytes[..4]
-            .copy_from_slice([width, height].map(|it| (it as u16).to_be_bytes()).as_flattened());
+        self.bytes[..4].copy_from_slice(
+            [width, height].map(|side| (side as u16).to_be_bytes()).as_flattened(),
+        );
         let shown = |axis: usize| at[axis].div_ceil(step)..(at[axis] + size[axis]).div_ceil(step);
         for y in shown(1) {
             let row =

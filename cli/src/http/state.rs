@@ -173,7 +173,7 @@ impl State {
         }
         let old = self.jobs.iter().zip(&self.job_versions);
         let mut old: std::collections::HashMap<_, _> =
-            old.map(|it| (it.0.summary.job, it)).collect();
+            old.map(|entry| (entry.0.summary.job, entry)).collect();
         let version = |job: &JobInfo| match old.remove(&job.summary.job) {
             Some((same, version)) if same == job => *version,
             _ => next(),

@@ -72,7 +72,7 @@ pub fn start(console: Console, service: &Service, mut gate: GateConfig, is_dht_w
     let net = node.net().clone();
     let home = node.home();
     let peers_dir = Some(home.peers_dir());
-    gate.internet = gate.internet.map(|it| Internet { peers_dir, ..it });
+    gate.internet = gate.internet.map(|internet| Internet { peers_dir, ..internet });
     let author = home.keypair("author").ok().filter(|_| node.engagement().borrow().plea.is_none());
     let files = PeopleFiles::of(home.dir());
     let mut inviter = Inviter {
@@ -236,7 +236,8 @@ impl Inviter {
         let author = self.author.as_ref().ok_or_else(busy)?;
         let lock = self.files.lock().ok().flatten();
         let before = if lock.is_some() { Record::read(&self.files)? } else { None };
-        let valid = before.clone().filter(|it| it.is_valid() && it.author == author.public());
+        let valid =
+            before.clone().filter(|record| record.is_valid() && record.author == author.public());
         before.iter().filter(|_| valid.is_none()).try_for_each(|ended| self.keep_thanks(ended))?;
         let mut record = valid.clone().unwrap_or_else(|| Record::new(author.public(), before));
         for terms in [&self.place, terms] {
@@ -256,7 +257,7 @@ impl Inviter {
                 ),
                 "other-link",
             );
-        } else if valid.is_some_and(|it| it.url() != record.url()) {
+        } else if valid.is_some_and(|valid| valid.url() != record.url()) {
             let hint = "browsers must open it again; `essaim join` finds it with the earlier one";
             self.console.warn(&Diagnostic::new("your link has a new address", hint), "link-moved");
         }

@@ -92,9 +92,9 @@ pub struct Link {
 impl Link {
     pub(super) fn new(url: String) -> Link {
         let (qr_size, squares) =
-            qr(&url).map(|it| (it.width(), it.to_colors())).unwrap_or_default();
+            qr(&url).map(|code| (code.width(), code.to_colors())).unwrap_or_default();
         let mut qr_path = String::new();
-        for (at, _) in squares.iter().enumerate().filter(|(_, it)| **it == Color::Dark) {
+        for (at, _) in squares.iter().enumerate().filter(|(_, color)| **color == Color::Dark) {
             let _ = write!(qr_path, "M{} {}h1v1h-1z", at % qr_size, at / qr_size);
         }
         Link { url, qr_size, qr_path, ..Link::default() }

@@ -76,7 +76,7 @@ pub fn saved(homes: &[PathBuf]) -> Option<Link> {
     homes
         .iter()
         .find_map(|home| Record::read(&PeopleFiles::of(home)).ok()?.filter(Record::is_valid))
-        .map(|it| it.link())
+        .map(|record| record.link())
 }
 
 /// Runs `essaim invite` for the first node in `homes` that serves a link, or else for the first one that runs, or
@@ -87,7 +87,7 @@ pub fn saved(homes: &[PathBuf]) -> Option<Link> {
 pub async fn invite(console: Console, homes: &[PathBuf], terms: Option<Terms>) -> Result<(), Fail> {
     let mut nodes = Vec::new();
     for home in homes {
-        nodes.extend(ask(home, &Wish::Show).await?.map(|it| (home, it.link.is_some())));
+        nodes.extend(ask(home, &Wish::Show).await?.map(|answer| (home, answer.link.is_some())));
     }
     let none = || {
         let hint = "start `essaim serve --invite`, or add --invite to `essaim run`; if a node runs \
@@ -171,7 +171,9 @@ pub async fn page_of_thanks(homes: &[PathBuf]) -> Result<String, Fail> {
 /// # Errors
 /// Returns an error if there is no link, or if the file cannot be written.
 pub async fn thank(console: Console, homes: &[PathBuf], file: &Path) -> Result<(), Fail> {
-    if file.is_file() && !file.extension().is_some_and(|it| it == "html" || it == "htm") {
+    if file.is_file()
+        && !file.extension().is_some_and(|extension| extension == "html" || extension == "htm")
+    {
         let message = format!("{} exists, and is no web page", file.display());
         return Err(Fail::new(message, "name a file such as thanks.html").wrong_use());
     }

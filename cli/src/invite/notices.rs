@@ -41,14 +41,14 @@ pub fn report(console: Console, link: &Link) {
         ),
         link.short_url
             .as_ref()
-            .map(|it| format!("short, for browsers in this network: {it}"))
+            .map(|url| format!("short, for browsers in this network: {url}"))
             .unwrap_or_default(),
         format!("computers can also run `essaim join LINK`{reach}"),
         format!(
             "whoever has it can read the programs and the inputs of your jobs{trust}; `essaim invite --revoke` ends it"
         ),
     ];
-    let facts: Vec<_> = facts.into_iter().filter(|it| !it.is_empty()).collect();
+    let facts: Vec<_> = facts.into_iter().filter(|fact| !fact.is_empty()).collect();
     match terminal::size()
         .filter(|_| console.shows_bar())
         .and_then(|size| with_code(link, &facts, size))
@@ -70,7 +70,7 @@ fn with_code(link: &Link, facts: &[String], (rows, columns): (usize, usize)) -> 
     let width = code.first()?.chars().count();
     let room = columns.checked_sub(width + 3).filter(|room| *room >= BESIDE)?;
     let facts =
-        facts.iter().map(|it| wrapping::wrap(it, room, "")).collect::<Vec<_>>().join("\n\n");
+        facts.iter().map(|fact| wrapping::wrap(fact, room, "")).collect::<Vec<_>>().join("\n\n");
     let mut facts = facts.lines();
     let mut lines: Vec<_> =
         code.iter().map(|row| format!(" {row}  {}", facts.next().unwrap_or_default())).collect();

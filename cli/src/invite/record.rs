@@ -44,8 +44,9 @@ impl Record {
         let seed = rand::random();
         let code = [(); 2].map(|()| format!("{:04}", rand::random_range(0..10_000))).join("-");
         let mut card = Card::new(&seed);
-        let address = before.as_ref().map_or((Ipv4Addr::LOCALHOST, 0).into(), |it| it.address);
-        card.name = before.map(|it| it.card.name).unwrap_or_default();
+        let address =
+            before.as_ref().map_or((Ipv4Addr::LOCALHOST, 0).into(), |record| record.address);
+        card.name = before.map(|record| record.card.name).unwrap_or_default();
         card.last(LIFETIME);
         Record {
             seed,
@@ -107,11 +108,11 @@ impl Record {
 
     /// Returns the volunteers as others may see them. A hidden name is empty.
     pub fn shown(&self, givers: &Givers) -> Vec<Giver> {
-        let hide = |it: Giver| Giver { name: String::new(), is_named: false, ..it };
+        let hide = |giver: Giver| Giver { name: String::new(), is_named: false, ..giver };
         givers
             .ranked()
             .into_iter()
-            .map(|it| if self.hidden.contains(&it.number) { hide(it) } else { it })
+            .map(|giver| if self.hidden.contains(&giver.number) { hide(giver) } else { giver })
             .collect()
     }
 

@@ -69,9 +69,9 @@ impl Host {
     fn takes_code(&self, given: &str, from: IpAddr) -> bool {
         let digits = given.replace('-', "").replace("%20", "");
         let mut guesses = self.guesses.locked();
-        let own = guesses.iter().filter(|it| **it == link_of(from)).count();
+        let own = guesses.iter().filter(|link| **link == link_of(from)).count();
         let is_guess =
-            digits.len() == self.code.len() && digits.bytes().all(|it| it.is_ascii_digit());
+            digits.len() == self.code.len() && digits.bytes().all(|byte| byte.is_ascii_digit());
         if !is_guess
             || self.is_behind_proxy
             || is_public(from)
@@ -181,10 +181,11 @@ async fn work(host: &Host, hello: TabHello, address: IpAddr, socket: WebSocket) 
     let (mut to, from) = socket.split();
     let orders = (&mut to).with(|bytes| future::ok::<_, axum::Error>(Message::Binary(bytes)));
     let is_open = |message: &Result<_, _>| !matches!(message, Err(_) | Ok(Message::Close(_)));
-    let replies = from.take_while(|it| future::ready(is_open(it))).map(|message| match message {
-        Ok(Message::Binary(bytes)) => Some(bytes),
-        _ => None,
-    });
+    let replies =
+        from.take_while(|message| future::ready(is_open(message))).map(|message| match message {
+            Ok(Message::Binary(bytes)) => Some(bytes),
+            _ => None,
+        });
     let farewell = host.reception.attend(hello, address, orders, replies).await;
     let reason = json!(farewell).as_str().unwrap_or_default().into();
     let close = Message::Close(Some(CloseFrame { code: close_code::NORMAL, reason }));

@@ -15,12 +15,12 @@ const STYLE: &str = "main { max-width: 760px; margin: 0 auto; padding: 32px 16px
 
 /// Returns the page for the volunteers of a link, unless none has helped.
 pub fn page(link: &Link, givers: &[Giver]) -> Option<String> {
-    let all: Vec<_> = givers.iter().filter(|it| it.chunks > 0).collect();
-    let (named, others): (Vec<&Giver>, Vec<&Giver>) = all.iter().partition(|it| it.is_named);
-    let pieces = |some: &[&Giver]| count(some.iter().map(|it| it.chunks).sum(), "piece");
+    let all: Vec<_> = givers.iter().filter(|giver| giver.chunks > 0).collect();
+    let (named, others): (Vec<&Giver>, Vec<&Giver>) = all.iter().partition(|giver| giver.is_named);
+    let pieces = |some: &[&Giver]| count(some.iter().map(|giver| giver.chunks).sum(), "piece");
     let time = |some: &[&Giver]| {
         running_time(
-            Duration::try_from_secs_f64(some.iter().map(|it| it.cpu_seconds).sum())
+            Duration::try_from_secs_f64(some.iter().map(|giver| giver.cpu_seconds).sum())
                 .unwrap_or_default(),
         )
     };

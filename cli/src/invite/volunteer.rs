@@ -39,7 +39,7 @@ impl Held {
         let path = Path::new(word);
         let hint = "copy the whole link, which ends with 32 digits and letters";
         let text = if path.is_file() {
-            read_short(path, BYTES).map_err(|it| cannot("read", path, it, hint))?
+            read_short(path, BYTES).map_err(|error| cannot("read", path, error, hint))?
         } else {
             word.to_owned()
         };
@@ -49,7 +49,7 @@ impl Held {
             (Some(secret), _) => Ok(Held { secret, address }),
             (_, Some(at))
                 if (8..=9).contains(&last.len())
-                    && last.bytes().all(|it| it == b'-' || it.is_ascii_digit()) =>
+                    && last.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit()) =>
             {
                 Ok(Held { secret: ask(at, last).await?, address })
             }
@@ -71,7 +71,7 @@ impl Held {
     pub fn text(&self) -> String {
         format!(
             "{}/{:032x}\n",
-            self.address.map(|it| it.to_string()).unwrap_or_default(),
+            self.address.map(|address| address.to_string()).unwrap_or_default(),
             self.secret
         )
     }
@@ -104,7 +104,8 @@ async fn ask(at: SocketAddr, code: &str) -> Result<u128, Fail> {
         server.write_all(format!("GET /{code} HTTP/1.0\r\n\r\n").as_bytes()).await?;
         server.take(BYTES).read_to_string(&mut answer).await
     };
-    let has_answered = tokio::time::timeout(ANSWER, exchange).await.is_ok_and(|it| it.is_ok());
+    let has_answered =
+        tokio::time::timeout(ANSWER, exchange).await.is_ok_and(|result| result.is_ok());
     let message = format!(
         "{at} {}",
         if has_answered { "has no link with these digits" } else { "does not answer" }

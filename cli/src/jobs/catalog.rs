@@ -72,7 +72,9 @@ impl JobRecord {
         match &self.summary {
             _ if !self.is_stored => State::Ended,
             job if job.followed => State::Followed,
-            _ if self.outcome.as_ref().is_some_and(|it| it.is_handed_over) => State::Detached,
+            _ if self.outcome.as_ref().is_some_and(|outcome| outcome.is_handed_over) => {
+                State::Detached
+            }
             job if job.sealed == job.chunks || self.end().is_some() => State::Uncollected,
             _ => State::Interrupted,
         }
@@ -99,7 +101,7 @@ impl Catalog {
             let ask = async || Ok(control::jobs(dir).await?.zip(control::outcomes(dir).await?));
             match reach(dir, Home::visit, ask).await? {
                 Reached::Free(home) => {
-                    all.jobs.extend(of_home(&home, |it| JobRecord::of_saved(it, dir))?);
+                    all.jobs.extend(of_home(&home, |saved| JobRecord::of_saved(saved, dir))?);
                 }
                 Reached::Node((jobs, outcomes)) => {
                     let stored = jobs.into_iter().map(|job| JobRecord::stored(job, dir));
@@ -142,7 +144,7 @@ fn with_outcomes(
 ) -> Vec<JobRecord> {
     for outcome in outcomes {
         let Some(job) = JobId::parse(&outcome.job) else { continue };
-        if let Some(stored) = jobs.iter_mut().find(|it| it.summary.job == job) {
+        if let Some(stored) = jobs.iter_mut().find(|record| record.summary.job == job) {
             stored.outcome = Some(outcome);
         } else if outcome.is_over() {
             let JobOutcome { chunks, first_chunk, sealed, failed, ended_ms: created_ms, .. } =

@@ -50,7 +50,7 @@ pub fn failed_fold(outcome: &JobOutcome) -> Option<&Finding> {
 /// command line that submitted the job, if it is known.
 pub fn remedy(cause: Cause, command: Option<&str>) -> String {
     let has = |command: &str, option| {
-        command.split(' ').take_while(|it| *it != "--").any(|it| it == option)
+        command.split(' ').take_while(|word| *word != "--").any(|word| word == option)
     };
     let command = match command {
         Some(command) if has(command, "--no-cache") => {

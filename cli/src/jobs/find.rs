@@ -116,7 +116,9 @@ pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Access, JobFil
         }
     };
     let files = match &access {
-        Access::Free(home) => SavedJob::find(home, id).map_err(Fail::from)?.map(|it| it.files()),
+        Access::Free(home) => {
+            SavedJob::find(home, id).map_err(Fail::from)?.map(|saved| saved.files())
+        }
         Access::Node(service) => service.home().job(id)?,
     };
     Ok((access, files.ok_or_else(|| finished(id))?))

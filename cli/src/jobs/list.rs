@@ -28,10 +28,11 @@ struct Listed {
 /// Asks the peers how far the jobs are that no command follows.
 async fn add_progress(options: &NodeOptions, jobs: &mut [Listed]) {
     let may_be_there =
-        |it: &&mut Listed| matches!(it.job.state(), State::Detached | State::Interrupted);
+        |listed: &&mut Listed| matches!(listed.job.state(), State::Detached | State::Interrupted);
     let asked: Vec<&mut Listed> = jobs.iter_mut().filter(may_be_there).collect();
-    let prepare =
-        |it: &JobRecord| SurveyedJob::new(it.home.clone(), it.summary.job, it.summary.chunks);
+    let prepare = |record: &JobRecord| {
+        SurveyedJob::new(record.home.clone(), record.summary.job, record.summary.chunks)
+    };
     let mut surveyed: Vec<_> = asked.iter().map(|listed| prepare(&listed.job)).collect();
     ask(options, SurveyPurpose::Listing, &mut surveyed).await;
     for (listed, found) in asked.into_iter().zip(surveyed) {
@@ -56,11 +57,16 @@ pub async fn list(console: Console, options: &NodeOptions) -> Result<(), Fail> {
     } else if jobs.is_empty() && silences.is_empty() {
         console.report("essaim: no jobs", "jobs", json!({}));
     }
-    jobs.truncate(jobs.partition_point(|it| it.job.is_stored) + MAX_ENDED);
+    jobs.truncate(jobs.partition_point(|listed| listed.job.is_stored) + MAX_ENDED);
     let name = |listed: &Listed| printable_line(&listed.job.summary.name);
     let width = jobs.iter().map(|listed| name(listed).chars().count()).max().unwrap_or(0);
-    jobs.iter().try_for_each(|it| {
-        print_text(format!("{}  {:width$}  {}", it.job.summary.job.short(), name(it), it.as_text()))
+    jobs.iter().try_for_each(|listed| {
+        print_text(format!(
+            "{}  {:width$}  {}",
+            listed.job.summary.job.short(),
+            name(listed),
+            listed.as_text()
+        ))
     })
 }
 

@@ -58,7 +58,7 @@ impl KnownFiles {
             trees.next().map_or(Ok(()), |files| self.add_tree(files, &mut draft))?;
             draft.push_copy(input).map_err(unwritten)?;
         }
-        let gpus = job.native.as_ref().map_or(0, |it| it.gpus);
+        let gpus = job.native.as_ref().map_or(0, |native| native.gpus);
         let mut files = job.data;
         let mut env = Vec::new();
         let native = job.native.as_ref().map(NativeRequest::described);
@@ -151,7 +151,8 @@ impl KnownFiles {
         if self.data.len() == REMEMBERED {
             self.data.clear();
         }
-        let known = self.data.get(path).filter(|(then, _)| *then == stamp(&about)).map(|it| it.1);
+        let known =
+            self.data.get(path).filter(|(then, _)| *then == stamp(&about)).map(|entry| entry.1);
         let hashed = || match name.starts_with(VALUES) {
             true => Blob::File { file: Arc::clone(&file), offset: 0, len: about.len() }.name(),
             false => draft.name_of(&file, about.len()),

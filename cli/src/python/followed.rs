@@ -59,8 +59,9 @@ pub fn send_all(
     let mut ended = Some(ended);
     let mut end = || ended.take()?.blocking_recv().ok();
     for nth in 0..chunks {
-        let (chunk, output) =
-            outputs.wait_nth(nth).ok_or_else(|| early_end(end().map(|it| it.end), outputs))?;
+        let (chunk, output) = outputs
+            .wait_nth(nth)
+            .ok_or_else(|| early_end(end().map(|ended| ended.end), outputs))?;
         // A client that has all results knows their bound.
         if nth + 1 == chunks
             && own_bound(outputs) != Bound::default()
@@ -76,7 +77,9 @@ pub fn send_all(
         let seconds = output.cpu.map(|cpu| cpu.as_secs_f64());
         let fields = json!({ "chunk": chunk, "peer": peer_label(&output.worker), "cpu": seconds });
         let is_sent = match output.failure() {
-            None => send_output(client, tag, fields, &output, |it| save_output(it, folder?).ok())?,
+            None => send_output(client, tag, fields, &output, |output| {
+                save_output(output, folder?).ok()
+            })?,
             Some(note) => send_failure(client, tag, fields, &note),
         };
         if !is_sent {

@@ -28,9 +28,11 @@ pub async fn install(name: &str) -> Result<(), Fail> {
     let command = env::current_exe().unwrap_or_else(|_| "essaim".into());
     // In a virtual environment, the wheel's command is beside the interpreter.
     // On Windows, it is otherwise one folder above, and `python3` only opens a store.
-    let places = ["python3", "python.exe", "../python.exe"].map(|it| command.with_file_name(it));
+    let places =
+        ["python3", "python.exe", "../python.exe"].map(|name| command.with_file_name(name));
     let usual = if EXE_SUFFIX.is_empty() { "python3" } else { "python" };
-    let python = places.into_iter().find(|it| it.is_file()).unwrap_or_else(|| PathBuf::from(usual));
+    let python =
+        places.into_iter().find(|path| path.is_file()).unwrap_or_else(|| PathBuf::from(usual));
     let ended = Command::new(&python).args(["-c", SCRIPT, name]).env("ESSAIM", command).status();
     match ended.await.map(|status| status.code()) {
         Ok(Some(0)) => Ok(()),

@@ -70,7 +70,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let page = http::show(console, listener, &service, options, Owner::Command).await?;
     crate::invite::open(console, &service, serve.invite.terms())
         .await?
-        .inspect(|it| crate::invite::report(console, it));
+        .inspect(|link| crate::invite::report(console, link));
     let mut requests = read_requests()?;
     let mut interrupts = Interrupts::listen();
     let ready = json!({
@@ -199,7 +199,7 @@ impl Server {
             }
             Request::Step { tag, job, folder } => return self.push(tag, *job, &inputs, folder),
             Request::Watch { tag } => {
-                let Some(job) = self.jobs.get(&tag).map(|it| it.segment.clone()) else { return };
+                let Some(job) = self.jobs.get(&tag).map(|job| job.segment.clone()) else { return };
                 return drop(tokio::spawn(followed::send_lines(
                     self.service.clone(),
                     job,
@@ -228,7 +228,7 @@ impl Server {
         self.jobs.insert(tag, job);
         let send = move || {
             followed::send_all(&segment, ended, folder.as_deref(), tag, &client)
-                .unwrap_or_else(|it| client.refuse(tag, &it));
+                .unwrap_or_else(|error| client.refuse(tag, &error));
             // The run waits for this thread.
             drop(lane);
         };

@@ -56,7 +56,10 @@ impl PushedStep {
                 }
             };
             let run = service.run_step(work, order, to, |end| send(end, &folder, tag, &client));
-            tokio::join!(run, follow).0.flatten().unwrap_or_else(|it| client.refuse(tag, &it));
+            tokio::join!(run, follow)
+                .0
+                .flatten()
+                .unwrap_or_else(|error| client.refuse(tag, &error));
         });
         PushedStep { _task: task, waiting }
     }

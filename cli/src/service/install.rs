@@ -61,7 +61,8 @@ pub async fn install(
     }
     let link = check_swarm(options, join).await?;
     let own = std::env::current_exe().map_err(|error| Fail::of(&error, "install essaim again"))?;
-    let is_copied = is_system && !COMMANDS.iter().any(|it| own.parent() == Some(Path::new(it)));
+    let is_copied =
+        is_system && !COMMANDS.iter().any(|folder| own.parent() == Some(Path::new(folder)));
     let command = if is_copied { Path::new(COPY) } else { &own };
     let unit_with = |home: &Path| {
         let (words, variables) = command_line(options, scope, join, command, home)?;
@@ -210,8 +211,8 @@ pub fn command_line(
 /// node has another working folder, so relative folders are left out.
 fn search_path() -> Option<String> {
     let path = std::env::var_os("PATH")?;
-    let folders =
-        std::env::split_paths(&path).filter(|it| it.is_absolute() && it.to_str().is_some());
+    let folders = std::env::split_paths(&path)
+        .filter(|folder| folder.is_absolute() && folder.to_str().is_some());
     std::env::join_paths(folders).ok()?.into_string().ok().filter(|path| !path.is_empty())
 }
 
@@ -240,7 +241,7 @@ pub fn write_key(options: &NodeOptions, link: Option<Held>, scope: Scope) -> Res
         write(&file, || {
             link.map_or_else(
                 || swarm.write(&file),
-                |it| private_files::replace(&file, it.text().as_bytes()),
+                |link| private_files::replace(&file, link.text().as_bytes()),
             )
         })?;
         if scope == Scope::System {
@@ -298,7 +299,8 @@ fn report(console: Console, options: &NodeOptions, scope: Scope, file: &Path, wh
     let mut message =
         format!("essaim: the service lends this machine's cores to {whom} ({})", file.display());
     let linger = || run("loginctl", &["show-user", &user, "--property=Linger"]);
-    let at_boot = scope == Scope::System || linger().is_ok_and(|it| it.trim() == "Linger=yes");
+    let at_boot =
+        scope == Scope::System || linger().is_ok_and(|answer| answer.trim() == "Linger=yes");
     message += match at_boot {
         true => "\n  it starts at each boot; `essaim service uninstall` removes it",
         false => {

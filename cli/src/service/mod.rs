@@ -59,7 +59,7 @@ pub async fn manage(
 /// Prints the state of the unit, and the status of its node.
 async fn status(console: Console, options: &NodeOptions, scope: Scope) -> Result<(), Fail> {
     let [state, boot, restarts] =
-        ["ActiveState", "UnitFileState", "NRestarts"].map(|it| scope.property(it));
+        ["ActiveState", "UnitFileState", "NRestarts"].map(|name| scope.property(name));
     let state = state?;
     let boot = boot?;
     let restarts = restarts?;

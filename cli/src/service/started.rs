@@ -60,7 +60,8 @@ impl Started {
             let hint = "leave out --system: the service then starts when you log in";
             return Err(Fail::new("macOS has no service of the system", hint).wrong_use());
         }
-        let own = std::env::current_exe().map_err(|it| Fail::of(&it, "install essaim again"))?;
+        let own =
+            std::env::current_exe().map_err(|error| Fail::of(&error, "install essaim again"))?;
         let entry =
             self.starter.text(&text(own.as_os_str())?, &text(self.file.as_os_str())?, at_boot);
         if only_print {

@@ -47,8 +47,8 @@ impl Scope {
         let folder = match self {
             Scope::System => "/etc/systemd/system".into(),
             Scope::User => {
-                let base =
-                    etcetera::choose_base_strategy().map_err(|it| Fail::of(&it, "set HOME"))?;
+                let base = etcetera::choose_base_strategy()
+                    .map_err(|error| Fail::of(&error, "set HOME"))?;
                 base.config_dir().join("systemd/user")
             }
         };

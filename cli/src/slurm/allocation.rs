@@ -43,15 +43,15 @@ impl Allocation {
     /// A job inherits the variables of the job in which it was submitted. So the share follows from
     /// those that Slurm sets again for each task and each batch script; others can only lower it.
     fn of_variables(text: impl Fn(&str) -> Option<String>, now: Duration) -> Allocation {
-        let number = |name: &str| text(name)?.parse::<u64>().ok().filter(|it| *it > 0);
-        let node = text("NODEID").and_then(|it| it.parse().ok()).unwrap_or(0);
+        let number = |name: &str| text(name)?.parse::<u64>().ok().filter(|number| *number > 0);
+        let node = text("NODEID").and_then(|id| id.parse().ok()).unwrap_or(0);
         let of_node = |name: &str| count_of_node(&text(name)?, node);
         // Some sites remove the list of this machine's tasks, because it disturbs other programs.
         let listed = text("GTIDS").map(|tasks| tasks.split(',').count() as u64);
         let tasks = listed.or_else(|| of_node("STEP_TASKS_PER_NODE")).unwrap_or(1).max(1);
         let of_step = number("CPUS_ON_NODE");
         let asked =
-            number("CPUS_PER_TASK").filter(|_| tasks > 1).map(|it| it.saturating_mul(tasks));
+            number("CPUS_PER_TASK").filter(|_| tasks > 1).map(|cpus| cpus.saturating_mul(tasks));
         let used = of_step.map(|all| all.min(asked.unwrap_or(all)));
         let of_job = of_node("JOB_CPUS_PER_NODE").max(of_step);
         let by_node = number("MEM_PER_NODE").map(|all| match used.zip(of_job) {

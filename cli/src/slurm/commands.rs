@@ -32,7 +32,7 @@ pub fn sbatch() -> Command {
     let is_in_job = std::env::var_os("SLURM_JOB_ID").is_some();
     without("sbatch", |name| {
         let is_of_slurm = name.starts_with("SLURM_") || name.starts_with("SRUN_");
-        is_in_job && is_of_slurm && !OF_USER.iter().any(|it| name.starts_with(it))
+        is_in_job && is_of_slurm && !OF_USER.iter().any(|prefix| name.starts_with(prefix))
     })
 }
 

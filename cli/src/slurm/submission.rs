@@ -156,7 +156,7 @@ impl Submitted {
 /// Returns the user's options for sbatch, except those with which it would not name its job. Warns of
 /// an array, which essaim's own replaces.
 fn passed(console: Console, words: &[OsString]) -> impl Iterator<Item = &OsString> {
-    let begins = |start: &str| words.iter().any(|it| it.to_string_lossy().starts_with(start));
+    let begins = |start: &str| words.iter().any(|word| word.to_string_lossy().starts_with(start));
     if begins("-a") || begins("--array") {
         let hint = "leave it out: --slurm N submits an array of N jobs";
         console.warn(&Diagnostic::new("sbatch's option --array has no effect here", hint), "slurm");

@@ -52,9 +52,16 @@ pub fn draw(frame: &mut Frame<'_>, view: &View) {
     frame.render_widget(title_line(&view.model), nodes);
     frame.render_widget(Line::from("? help").style(QUIET), help);
     let has_own_job = view.model.jobs.iter().any(|job| job.snapshot.own);
-    let steps =
-        view.model.nodes.iter().filter_map(|node| node.steps.as_ref()).max_by_key(|it| it.is_open);
-    match (steps.filter(|it| !has_own_job && (it.is_open || view.job().is_none())), view.job()) {
+    let steps = view
+        .model
+        .nodes
+        .iter()
+        .filter_map(|node| node.steps.as_ref())
+        .max_by_key(|steps| steps.is_open);
+    match (
+        steps.filter(|steps| !has_own_job && (steps.is_open || view.job().is_none())),
+        view.job(),
+    ) {
         (Some(steps), _) => {
             let area = list.union(lower);
             let lines = timeline::lines(steps, area.width.into()).into_iter().map(Line::from);

@@ -141,7 +141,7 @@ async fn ask(home: PathBuf) -> Option<Observation> {
         Ok(Ok(Some(snapshot))) => {
             let steps = essaim_service::timeline(&home)
                 .await
-                .filter(|it| it.waiting > 0 || !it.runs.is_empty());
+                .filter(|steps| steps.waiting > 0 || !steps.runs.is_empty());
             let lends = lends(&home).await;
             Some(Observation::Node(Box::new(Node { home, snapshot, lends, steps })))
         }

@@ -19,8 +19,11 @@ const MAP: (usize, usize) = (64, 4);
 pub fn of(model: &Model) -> String {
     let silent = |home: &PathBuf| format!("the node in {} does not answer", home.display());
     let nodes = model.nodes.iter().map(of_node).chain(model.no_answer.iter().map(silent));
-    let steps =
-        model.nodes.iter().flat_map(|node| &node.steps).flat_map(|it| timeline::lines(it, WIDTH));
+    let steps = model
+        .nodes
+        .iter()
+        .flat_map(|node| &node.steps)
+        .flat_map(|steps| timeline::lines(steps, WIDTH));
     let lines = nodes.chain(steps).chain(model.jobs.iter().flat_map(of_job));
     lines.map(|line| line.trim_end().to_owned() + "\n").collect()
 }
@@ -51,8 +54,9 @@ fn of_job(job: &Job) -> Vec<String> {
     let id = short(&snapshot.job);
     let name = &snapshot.name;
     let mut lines = vec![format!("job  {id}  {name}  {}: {progress}", state(job))];
-    lines
-        .extend(chunk_map::lines(&snapshot.cells, MAP.0, MAP.1).iter().map(|it| format!("  {it}")));
+    lines.extend(
+        chunk_map::lines(&snapshot.cells, MAP.0, MAP.1).iter().map(|line| format!("  {line}")),
+    );
     for member in &snapshot.members {
         let peer = label_of(&member.peer, &member.name);
         lines.push(format!("  machine {peer}  {}", of_member(member)));

@@ -48,8 +48,11 @@ pub fn lines(timeline: &Timeline, width: usize) -> Vec<String> {
             let (until, row) = &mut rows[at];
             *until = end(run);
             // A name that does not fit between two marks is left out.
-            let name: Vec<char> =
-                run.name.chars().map(|it| if it.is_ascii() { it } else { '?' }).collect();
+            let name: Vec<char> = run
+                .name
+                .chars()
+                .map(|character| if character.is_ascii() { character } else { '?' })
+                .collect();
             let mut name = name
                 .iter()
                 .copied()

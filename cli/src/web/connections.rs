@@ -67,11 +67,17 @@ pub async fn serve(listener: TcpListener, router: Router, mut closing: watch::Re
         };
         open.retain(|(_, task)| !task.is_finished());
         if open.len() >= CONNECTIONS {
-            let all = open.iter().map(|(it, _)| it).enumerate();
-            let strangers = all.filter(|(_, it)| !it.is_authorized.load(Ordering::Relaxed));
+            let all = open.iter().map(|(connection, _)| connection).enumerate();
+            let strangers =
+                all.filter(|(_, connection)| !connection.is_authorized.load(Ordering::Relaxed));
             let mut counts = HashMap::<IpAddr, usize>::new();
-            strangers.clone().for_each(|(_, it)| *counts.entry(it.remote).or_default() += 1);
-            let stranger = strangers.rev().max_by_key(|(_, it)| counts[&it.remote]).map(|it| it.0);
+            strangers
+                .clone()
+                .for_each(|(_, connection)| *counts.entry(connection.remote).or_default() += 1);
+            let stranger = strangers
+                .rev()
+                .max_by_key(|(_, connection)| counts[&connection.remote])
+                .map(|entry| entry.0);
             let Some((_, task)) = stranger.and_then(|at| open.remove(at)) else { continue };
             task.abort();
         }

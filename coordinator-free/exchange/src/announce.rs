@@ -107,7 +107,8 @@ impl Exchange {
                 !self.second_copy && self.offered.get(piece).copied().is_some_and(fresh)
             };
             let others = self.have.without(&session.theirs).filter(is_news);
-            candidates.extend(others.filter(|it| !is_fetched(it)).take(CHOICE).map(with_cost));
+            candidates
+                .extend(others.filter(|piece| !is_fetched(piece)).take(CHOICE).map(with_cost));
         }
         // Several sources that offered in order would all offer the same pieces.
         let is_sole_source =

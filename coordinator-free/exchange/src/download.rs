@@ -160,8 +160,10 @@ impl Exchange {
     /// Chooses a piece for measuring a new source, if all its pieces are stuck at others. A source counts as slow
     /// only beside a faster one.
     fn probe(&self, peer: NodeId) -> Option<u32> {
-        let is_new = |it: &&Session| {
-            it.meter.rate(self.now).is_none() && it.failures == 0 && it.requested.is_empty()
+        let is_new = |session: &&Session| {
+            session.meter.rate(self.now).is_none()
+                && session.failures == 0
+                && session.requested.is_empty()
         };
         self.sessions.get(&peer).filter(is_new)?;
         self.requested_at.keys().copied().find(|piece| {

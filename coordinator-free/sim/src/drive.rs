@@ -311,7 +311,7 @@ impl World {
                 // Until honest members work again, a liar may be the only one that answers.
                 let is_early = self.now < self.scenario.heal + self.scenario.rest + AGREED_WITHIN;
                 let author = self.nodes[0].member.as_ref().filter(|_| is_early);
-                let unchecked = || author.is_some_and(|it| it.view().checks.unchecked > 0);
+                let unchecked = || author.is_some_and(|author| author.view().checks.unchecked > 0);
                 self.checks.notice(&notice, worker, honest, unchecked);
             }
             Output::Invite => self.announce(),

@@ -215,12 +215,14 @@ impl World {
             let chunks = (0..self.scenario.chunks).map(ChunkIndex);
             config.bears = chunks.filter(|chunk| self.scenario.is_doomed(*chunk)).count() as u32;
         }
-        let hints = self.transfers.iter().flat_map(|it| &it.hints);
+        let hints = self.transfers.iter().flat_map(|transfers| &transfers.hints);
         let hints: Vec<_> =
             hints.map(|(node, chunks)| (self.nodes[*node].id, chunks.clone())).collect();
         let node = &mut self.nodes[number];
         let member = node.member.insert(Member::new(config, node.clock.local(self.now)));
-        member.set_input_bytes(self.transfers.as_ref().map_or(0, |it| it.lines.input as u64));
+        member.set_input_bytes(
+            self.transfers.as_ref().map_or(0, |transfers| transfers.lines.input as u64),
+        );
         hints.into_iter().for_each(|(holder, chunks)| member.add_holder(holder, chunks));
         node.ended = None;
         node.leaving = false;

@@ -43,7 +43,7 @@ impl Tabs {
 
     /// Drops a chunk that needs no result any more.
     pub(crate) fn stop(&mut self, chunk: ChunkIndex) {
-        self.all.iter_mut().for_each(|tab| tab.queue.retain(|it| *it != chunk));
+        self.all.iter_mut().for_each(|tab| tab.queue.retain(|queued| *queued != chunk));
         self.answers.remove(&chunk);
         self.auditor.forget(chunk);
     }
@@ -68,24 +68,24 @@ impl World {
         let is_free =
             |tab: &u32| tabs.has_room(*tab) && tabs.all[*tab as usize].queue.len() < QUEUE;
         let Some(tab) = (0..tabs.all.len() as u32).find(is_free) else { return false };
-        let it = &mut tabs.all[tab as usize];
+        let state = &mut tabs.all[tab as usize];
         // A liar answers at once.
         let is_honest = self.scenario.tabs[tab as usize].lies == 0.0;
-        it.free_at = it.free_at.max(self.now) + if is_honest { cost } else { Duration::ZERO };
-        it.queue.push(chunk);
-        self.queue.at(it.free_at, Event::Tab { tab, chunk, life: self.nodes[0].starts });
+        state.free_at = state.free_at.max(self.now) + if is_honest { cost } else { Duration::ZERO };
+        state.queue.push(chunk);
+        self.queue.at(state.free_at, Event::Tab { tab, chunk, life: self.nodes[0].starts });
         true
     }
 
     /// Handles the end of a tab's run.
     pub(crate) fn tab_answers(&mut self, tab: u32, chunk: ChunkIndex) {
-        let it = &mut self.tabs.all[tab as usize];
-        if it.queue.extract_if(.., |it| *it == chunk).count() == 0 {
+        let state = &mut self.tabs.all[tab as usize];
+        if state.queue.extract_if(.., |queued| *queued == chunk).count() == 0 {
             return;
         }
-        it.answers += 1;
+        state.answers += 1;
         let plot = self.scenario.tabs[tab as usize];
-        let lies = it.answers > plot.after && Rng::of(chunk.0.into(), "tab").chance(plot.lies);
+        let lies = state.answers > plot.after && Rng::of(chunk.0.into(), "tab").chance(plot.lies);
         self.count(if lies { "lie of a tab" } else { "result of a tab" });
         if self.scenario.is_doomed(chunk) && !lies {
             return self.run_here(chunk);
@@ -151,7 +151,7 @@ impl World {
     }
 
     fn is_deciding(&self, chunk: ChunkIndex) -> bool {
-        self.nodes[0].member.as_ref().is_none_or(|it| Member::is_deciding(it, chunk))
+        self.nodes[0].member.as_ref().is_none_or(|author| Member::is_deciding(author, chunk))
     }
 
     fn run_here(&mut self, chunk: ChunkIndex) {

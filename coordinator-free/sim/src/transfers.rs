@@ -162,20 +162,25 @@ impl World {
             speed: 0.0,
             then: None,
         };
-        let new: Vec<Transfer> = chunks.iter().map(fetch).filter(|it| it.from != to).collect();
+        let new: Vec<Transfer> =
+            chunks.iter().map(fetch).filter(|transfer| transfer.from != to).collect();
         self.change_transfers(|open| open.extend(new));
     }
 
     /// True if a node is still fetching the input of a chunk.
     pub(crate) fn lacks_input(&self, node: usize, chunk: ChunkIndex) -> bool {
         let mut open = self.transfers.iter().flat_map(|transfers| &transfers.open);
-        open.any(|it| it.to == node && it.chunk == chunk && it.then.is_none())
+        open.any(|transfer| {
+            transfer.to == node && transfer.chunk == chunk && transfer.then.is_none()
+        })
     }
 
     /// Stops fetching the input of a chunk.
     pub(crate) fn abandon_input(&mut self, node: usize, chunk: ChunkIndex) {
         self.change_transfers(|open| {
-            open.retain(|it| it.to != node || it.chunk != chunk || it.then.is_some());
+            open.retain(|transfer| {
+                transfer.to != node || transfer.chunk != chunk || transfer.then.is_some()
+            });
         });
     }
 
@@ -203,11 +208,18 @@ impl World {
 
     /// Ends the transfers whose bytes have all arrived.
     pub(crate) fn transfers_arrive(&mut self) {
-        if self.transfers.as_mut().and_then(|it| it.due.take_if(|due| *due <= self.now)).is_none() {
+        if self
+            .transfers
+            .as_mut()
+            .and_then(|transfers| transfers.due.take_if(|due| *due <= self.now))
+            .is_none()
+        {
             return;
         }
         let mut arrived = Vec::new();
-        self.change_transfers(|open| arrived.extend(open.extract_if(.., |it| it.left == 0.0)));
+        self.change_transfers(|open| {
+            arrived.extend(open.extract_if(.., |transfer| transfer.left == 0.0))
+        });
         for Transfer { to, chunk, then, .. } in arrived {
             match then {
                 Some(event) => self.queue.at(self.now, event),

@@ -189,7 +189,7 @@ impl Member {
                 self.author
                     .iter_mut()
                     .filter(|_| is_own)
-                    .for_each(|it| it.verification.exempt(peer));
+                    .for_each(|author| author.verification.exempt(peer));
             }
             Input::Threads(threads) => {
                 self.set_threads(threads, self.helpers);
@@ -206,7 +206,7 @@ impl Member {
             }
             Input::Helped { helper, chunk, digest } => self.on_helped(helper, chunk, digest),
             Input::Accepted { helper, chunk } => {
-                self.author.iter_mut().for_each(|it| it.verification.accept(chunk, helper));
+                self.author.iter_mut().for_each(|author| author.verification.accept(chunk, helper));
             }
             Input::Caught(helper) => {
                 let helper = Stranger::Helper(helper);
@@ -412,7 +412,9 @@ impl Member {
             }
             let Some(leaf) = self.on_run_again(chunk, leaf) else { continue };
             if self.ctx.ledger.sealed().contains(chunk) {
-                self.author.iter_mut().for_each(|it| _ = it.verification.take_accepted(chunk));
+                if let Some(author) = &mut self.author {
+                    _ = author.verification.take_accepted(chunk);
+                }
                 self.chunks.drop_flight(chunk);
                 continue;
             }

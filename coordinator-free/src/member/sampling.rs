@@ -115,7 +115,8 @@ impl Member {
     /// Handles a failure of this machine to run a chunk. The job fails if it needs the run for the
     /// bound that its user has asked for.
     pub(super) fn cannot_check(&mut self, chunk: ChunkIndex, note: &FailureNote) {
-        if self.author.as_mut().is_some_and(|it| it.verification.skip(chunk)) && !self.ended {
+        if self.author.as_mut().is_some_and(|author| author.verification.skip(chunk)) && !self.ended
+        {
             let hint = format!("--wrong-below needs this machine's own run of it\n{}", note.hint);
             let hint = hint.trim_end();
             let note = FailureNote::new(note.kind, note.message.as_str(), hint);

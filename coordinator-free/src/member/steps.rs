@@ -27,7 +27,7 @@ impl Member {
         let chunks = &self.chunks;
         let is_known = [chunks.held(), chunks.done(), self.ctx.ledger.sealed()]
             .iter()
-            .any(|it| it.contains(chunk));
+            .any(|set| set.contains(chunk));
         // Chunks that the author has stopped may still be here.
         let has_room = chunks.queued() <= 2 * u32::from(chunks.threads());
         config.tuning.is_open

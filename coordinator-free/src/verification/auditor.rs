@@ -116,17 +116,17 @@ impl<W: Copy + Ord> Auditor<W> {
 
     /// Returns the results of all checks of a stranger that have counted so far.
     pub(super) fn standing(&self, stranger: &W) -> Standing {
-        self.strangers.get(stranger).map(|it| it.standing).unwrap_or_default()
+        self.strangers.get(stranger).map(|credibility| credibility.standing).unwrap_or_default()
     }
 
     /// Returns the number of results that a stranger has returned.
     pub(super) fn answers(&self, stranger: &W) -> u32 {
-        self.strangers.get(stranger).map_or(0, |it| it.serial)
+        self.strangers.get(stranger).map_or(0, |credibility| credibility.serial)
     }
 
     /// Returns the chunks of a stranger's undecided results, oldest first.
     pub fn undecided(&self, stranger: &W) -> impl ExactSizeIterator<Item = ChunkIndex> {
-        let open = self.strangers.get(stranger).map(|it| it.open.values());
+        let open = self.strangers.get(stranger).map(|credibility| credibility.open.values());
         open.unwrap_or_default().copied()
     }
 
@@ -153,21 +153,21 @@ impl<W: Copy + Ord> Auditor<W> {
     /// `is_doubted`. Otherwise a [`Verdict`] follows later.
     pub fn on_result(&mut self, stranger: W, chunk: ChunkIndex, is_doubted: bool) -> bool {
         self.forget(chunk);
-        let it = self.strangers.entry(stranger).or_default();
-        it.serial += 1;
-        it.open.insert(it.serial, chunk);
-        self.results.insert(chunk, (stranger, it.serial));
-        let batch = match it.checks() {
-            _ if it.serial == 1 || it.standing.is_suspected() => 1,
+        let credibility = self.strangers.entry(stranger).or_default();
+        credibility.serial += 1;
+        credibility.open.insert(credibility.serial, chunk);
+        self.results.insert(chunk, (stranger, credibility.serial));
+        let batch = match credibility.checks() {
+            _ if credibility.serial == 1 || credibility.standing.is_suspected() => 1,
             ..PROVEN => 1,
             PROVEN..KNOWN => NEW_BATCH.min(self.level.batch),
             KNOWN.. => self.level.batch,
         };
-        let is_alone = batch == 1 && it.cut + 1 == it.serial;
+        let is_alone = batch == 1 && credibility.cut + 1 == credibility.serial;
         if is_doubted || is_alone {
-            it.checking.insert(it.serial, it.serial);
+            credibility.checking.insert(credibility.serial, credibility.serial);
         }
-        if it.serial - it.cut >= batch {
+        if credibility.serial - credibility.cut >= batch {
             self.cut(stranger);
         }
         is_doubted || is_alone
@@ -176,10 +176,11 @@ impl<W: Copy + Ord> Auditor<W> {
     /// Records that a result is being checked for another reason. If it `is_sampled`, no stranger
     /// has influenced that, and its batch needs no other check.
     pub fn on_check(&mut self, chunk: ChunkIndex, is_sampled: bool) {
-        let Some((it, serial)) = self.result(chunk) else { return };
-        let covers = it.passes.remove(&serial).unwrap_or(serial);
-        it.checking.entry(serial).or_insert(covers);
-        it.sampled = it.sampled.or((is_sampled && serial > it.cut).then_some(serial));
+        let Some((credibility, serial)) = self.result(chunk) else { return };
+        let covers = credibility.passes.remove(&serial).unwrap_or(serial);
+        credibility.checking.entry(serial).or_insert(covers);
+        credibility.sampled =
+            credibility.sampled.or((is_sampled && serial > credibility.cut).then_some(serial));
     }
 
     /// True if the check of a result is awaited.
@@ -190,78 +191,84 @@ impl<W: Copy + Ord> Auditor<W> {
     /// Returns the chunks whose checks are awaited.
     pub(super) fn checks(&self) -> impl Iterator<Item = ChunkIndex> {
         let strangers = self.strangers.values();
-        strangers
-            .flat_map(|it| it.checking.keys().filter_map(|serial| it.open.get(serial).copied()))
+        strangers.flat_map(|credibility| {
+            credibility.checking.keys().filter_map(|serial| credibility.open.get(serial).copied())
+        })
     }
 
     /// True if the check of a result decides about other results, so that only a vouched node will
     /// do.
     pub(super) fn is_decisive(&self, chunk: ChunkIndex) -> bool {
-        self.check_of(chunk).is_some_and(|(it, serial, covers)| {
-            Some(covers) == it.closed || (covers > serial && it.standing.streak >= KNOWN)
+        self.check_of(chunk).is_some_and(|(credibility, serial, covers)| {
+            Some(covers) == credibility.closed
+                || (covers > serial && credibility.standing.streak >= KNOWN)
         })
     }
 
     /// Records that a check has confirmed a result. Unless the checker `is_vouched`, this only
     /// improves the stranger's standing.
     pub fn passed(&mut self, chunk: ChunkIndex, is_vouched: bool) {
-        let Some((it, serial)) = self.result(chunk) else { return };
-        let covers = it.checking.remove(&serial);
-        if covers.is_none() && it.passes.contains_key(&serial) {
+        let Some((credibility, serial)) = self.result(chunk) else { return };
+        let covers = credibility.checking.remove(&serial);
+        if covers.is_none() && credibility.passes.contains_key(&serial) {
             return;
         }
-        it.passes.extend(is_vouched.then_some((serial, covers.unwrap_or(serial))));
-        it.unsettled.insert(serial);
-        self.right += u64::from(it.settle());
+        credibility.passes.extend(is_vouched.then_some((serial, covers.unwrap_or(serial))));
+        credibility.unsettled.insert(serial);
+        self.right += u64::from(credibility.settle());
     }
 
     /// Drops the undecided result of a chunk, which needs no verdict any more.
     pub fn forget(&mut self, chunk: ChunkIndex) {
-        let Some((it, serial)) = self.result(chunk) else { return };
-        it.open.remove(&serial);
-        it.checking.remove(&serial);
-        self.right += u64::from(it.settle());
+        let Some((credibility, serial)) = self.result(chunk) else { return };
+        credibility.open.remove(&serial);
+        credibility.checking.remove(&serial);
+        self.right += u64::from(credibility.settle());
         self.results.remove(&chunk);
     }
 
     /// Records that a stranger has returned a wrong result, in any job, and now has `standing`. All
     /// its undecided and further results are checked, until it has passed enough checks again.
     pub fn distrust(&mut self, stranger: W, standing: Standing) {
-        let it = self.strangers.entry(stranger).or_default();
-        it.standing = standing;
-        it.cut = it.serial;
-        it.sampled = None;
-        it.closed = None;
-        it.earned = 0;
-        it.waiting = None;
-        it.unsettled.clear();
-        it.passes.values_mut().for_each(|covers| *covers = 0);
-        for serial in it.unchecked(0, it.serial) {
-            it.checking.insert(serial, serial);
-            self.verdicts.push_back(Verdict::Check(it.open[&serial]));
+        let credibility = self.strangers.entry(stranger).or_default();
+        credibility.standing = standing;
+        credibility.cut = credibility.serial;
+        credibility.sampled = None;
+        credibility.closed = None;
+        credibility.earned = 0;
+        credibility.waiting = None;
+        credibility.unsettled.clear();
+        credibility.passes.values_mut().for_each(|covers| *covers = 0);
+        for serial in credibility.unchecked(0, credibility.serial) {
+            credibility.checking.insert(serial, serial);
+            self.verdicts.push_back(Verdict::Check(credibility.open[&serial]));
         }
         self.bans += u32::from(standing.is_banned());
-        self.lies += u64::from(it.was_proven);
+        self.lies += u64::from(credibility.was_proven);
         let is_attacked = self.lies >= 2 && self.lies * RIGHT_PER_ERROR > self.right;
         if is_attacked && self.level == Level::CALM {
             self.level = Level::CAREFUL;
-            self.strangers.values_mut().for_each(|it| (it.earned, it.waiting) = (0, None));
+            self.strangers
+                .values_mut()
+                .for_each(|credibility| (credibility.earned, credibility.waiting) = (0, None));
         }
     }
 
     /// Begins the final checks of a stranger's undecided results, because no further ones are to be
     /// expected now. Some of them are checked, and then all are believed.
     pub fn close(&mut self, stranger: W) {
-        let is_new = |it: &&mut Credibility| it.closed.unwrap_or(it.earned) < it.serial;
-        if let Some(it) = self.strangers.get_mut(&stranger).filter(is_new) {
-            it.closed = Some(it.serial);
+        let is_new = |credibility: &&mut Credibility| {
+            credibility.closed.unwrap_or(credibility.earned) < credibility.serial
+        };
+        if let Some(credibility) = self.strangers.get_mut(&stranger).filter(is_new) {
+            credibility.closed = Some(credibility.serial);
             self.cut(stranger);
         }
     }
 
     /// True if a result of the stranger is being checked.
     pub(super) fn is_busy_with(&self, stranger: &W) -> bool {
-        self.strangers.get(stranger).is_some_and(|it| !it.checking.is_empty())
+        self.strangers.get(stranger).is_some_and(|credibility| !credibility.checking.is_empty())
     }
 
     /// Records that the author's sample has drawn `made` results, of which the first `ended` have
@@ -294,18 +301,20 @@ impl<W: Copy + Ord> Auditor<W> {
     /// result that the check covers.
     fn check_of(&self, chunk: ChunkIndex) -> Option<(&Credibility, u32, u32)> {
         let (stranger, serial) = self.results.get(&chunk)?;
-        let it = self.strangers.get(stranger)?;
-        Some((it, *serial, *it.checking.get(serial)?))
+        let credibility = self.strangers.get(stranger)?;
+        Some((credibility, *serial, *credibility.checking.get(serial)?))
     }
 
     /// Completes the open batch of a stranger, and draws its check.
     fn cut(&mut self, stranger: W) {
-        let Some(it) = self.strangers.get_mut(&stranger) else { return };
+        let Some(credibility) = self.strangers.get_mut(&stranger) else { return };
         self.changed.insert(stranger);
-        let first = std::mem::replace(&mut it.cut, it.serial) + 1;
-        let sampled = it.sampled.take().unwrap_or_default();
-        if let Some(covers) = it.checking.get_mut(&sampled).or(it.passes.get_mut(&sampled)) {
-            *covers = it.serial;
+        let first = std::mem::replace(&mut credibility.cut, credibility.serial) + 1;
+        let sampled = credibility.sampled.take().unwrap_or_default();
+        if let Some(covers) =
+            credibility.checking.get_mut(&sampled).or(credibility.passes.get_mut(&sampled))
+        {
+            *covers = credibility.serial;
         } else {
             self.draw(stranger, first, 1);
         }
@@ -314,53 +323,56 @@ impl<W: Copy + Ord> Auditor<W> {
     /// Draws up to `count` checks among a stranger's unchecked results, from `first` to the latest
     /// complete batch.
     fn draw(&mut self, stranger: W, first: u32, count: usize) {
-        let Some(it) = self.strangers.get_mut(&stranger) else { return };
-        let last = it.closed.filter(|_| first == 0).unwrap_or(it.cut);
-        let mut unchecked = it.unchecked(first, last);
+        let Some(credibility) = self.strangers.get_mut(&stranger) else { return };
+        let last = credibility.closed.filter(|_| first == 0).unwrap_or(credibility.cut);
+        let mut unchecked = credibility.unchecked(first, last);
         for _ in 0..count.min(unchecked.len()) {
             let serial = unchecked.swap_remove(self.rng.next_u32() as usize % unchecked.len());
-            it.checking.insert(serial, last);
-            self.verdicts.push_back(Verdict::Check(it.open[&serial]));
+            credibility.checking.insert(serial, last);
+            self.verdicts.push_back(Verdict::Check(credibility.open[&serial]));
         }
     }
 
     /// Draws the final checks that are missing, and notes when all have been passed.
     fn check_last(&mut self, stranger: W) {
-        let Some(it) = self.strangers.get(&stranger) else { return };
-        let Some(last) = it.closed else { return };
-        let checks = it.passes.values().chain(it.checking.values());
-        let missing = self.level.last.saturating_sub(checks.filter(|it| **it >= last).count());
+        let Some(credibility) = self.strangers.get(&stranger) else { return };
+        let Some(last) = credibility.closed else { return };
+        let checks = credibility.passes.values().chain(credibility.checking.values());
+        let missing =
+            self.level.last.saturating_sub(checks.filter(|covers| **covers >= last).count());
         if missing > 0 {
             self.draw(stranger, 0, missing);
         }
-        let Some(it) = self.strangers.get_mut(&stranger) else { return };
-        if it.checking.iter().all(|(serial, _)| *serial > last) {
-            it.closed = None;
-            it.earned = it.earned.max(last);
+        let Some(credibility) = self.strangers.get_mut(&stranger) else { return };
+        if credibility.checking.iter().all(|(serial, _)| *serial > last) {
+            credibility.closed = None;
+            credibility.earned = credibility.earned.max(last);
         }
     }
 
     /// Believes the results of a stranger for which enough checks were passed.
     fn believe(&mut self, stranger: W) {
-        let Some(it) = self.strangers.get_mut(&stranger) else { return };
-        if it.standing.streak >= KNOWN {
-            it.earned = it.earned.max(it.covered(self.level.lag));
+        let Some(credibility) = self.strangers.get_mut(&stranger) else { return };
+        if credibility.standing.streak >= KNOWN {
+            credibility.earned = credibility.earned.max(credibility.covered(self.level.lag));
         }
         let (made, ended) = self.draws;
-        let ready = it.waiting.take_if(|(_, draws)| *draws <= ended).map_or(0, |(last, _)| last);
-        let last = if made == ended { it.earned } else { ready };
-        let is_sure = self.level == Level::CALM && it.standing.streak >= SURE && made == ended;
+        let ready =
+            credibility.waiting.take_if(|(_, draws)| *draws <= ended).map_or(0, |(last, _)| last);
+        let last = if made == ended { credibility.earned } else { ready };
+        let is_sure =
+            self.level == Level::CALM && credibility.standing.streak >= SURE && made == ended;
         // Nothing is believed before the checks of earlier results have ended.
-        while let Some(first) = it.open.first_entry()
-            && (*first.key() <= last || (is_sure && it.passes.contains_key(first.key())))
-            && !it.checking.contains_key(first.key())
+        while let Some(first) = credibility.open.first_entry()
+            && (*first.key() <= last || (is_sure && credibility.passes.contains_key(first.key())))
+            && !credibility.checking.contains_key(first.key())
         {
             self.results.remove(first.get());
             self.verdicts.push_back(Verdict::Believe(first.remove()));
         }
-        it.prune();
-        if made > ended && it.open.range(..=it.earned).next().is_some() {
-            it.waiting.get_or_insert((it.earned, made + LATER_DRAWS));
+        credibility.prune();
+        if made > ended && credibility.open.range(..=credibility.earned).next().is_some() {
+            credibility.waiting.get_or_insert((credibility.earned, made + LATER_DRAWS));
             self.waiting.insert(stranger);
         }
     }

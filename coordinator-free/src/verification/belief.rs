@@ -121,7 +121,8 @@ impl Verification {
     /// Begins the final checks of a member's results if the job is near its end, and the member has
     /// run all its chunks.
     pub(crate) fn close(&mut self, node: NodeId) {
-        if self.is_closing && self.members.get(&node).is_none_or(|it| it.leased.is_empty()) {
+        if self.is_closing && self.members.get(&node).is_none_or(|member| member.leased.is_empty())
+        {
             self.auditor.close(node);
         }
     }

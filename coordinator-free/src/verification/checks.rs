@@ -32,7 +32,8 @@ impl Verification {
     /// Requests another run of a chunk to check its result. The author's own node runs it if it has
     /// time, else a member that is drawn now.
     pub(super) fn check(&mut self, ctx: &mut Context, chunk: ChunkIndex) {
-        let Some(ballot) = self.ballots.get(&chunk).filter(|it| it.decided.is_none()) else {
+        let Some(ballot) = self.ballots.get(&chunk).filter(|ballot| ballot.decided.is_none())
+        else {
             return;
         };
         if ballot.is_passed && !self.auditor.is_checking(chunk) {
@@ -104,7 +105,8 @@ impl Verification {
     fn is_refuted(&self, chunk: ChunkIndex) -> bool {
         let Some(ballot) = self.ballots.get(&chunk) else { return false };
         let weight = |node: &NodeId| 1 + u64::from(self.auditor.standing(node).streak);
-        let is_member = |node: &&NodeId| self.members.get(node).is_some_and(|it| !it.is_banned);
+        let is_member =
+            |node: &&NodeId| self.members.get(node).is_some_and(|member| !member.is_banned);
         let failed = ballot.refuted_by.iter().filter(is_member);
         let is_suspected = |node: &NodeId| self.auditor.standing(node).is_suspected();
         let agreeing = ballot.weigh(|node| if is_suspected(node) { 0.0 } else { 1.0 });
@@ -114,7 +116,8 @@ impl Verification {
         }
         let votes = ballot.votes.iter().filter(|vote| vote.is_own_run);
         // A suspect's result is never believed alone, so its credibility must not keep it standing.
-        let voters = votes.map(|it| if is_suspected(&it.worker) { 1 } else { weight(&it.worker) });
+        let voters =
+            votes.map(|vote| if is_suspected(&vote.worker) { 1 } else { weight(&vote.worker) });
         failed.map(weight).sum::<u64>() > voters.sum()
     }
 
@@ -375,7 +378,9 @@ impl Verification {
         }
         // A checker's answer may have been no vote, such as a result that it had only kept.
         let is_idle = |ballot: &Ballot| !ballot.is_pending() && !ballot.is_disputed;
-        for chunk in self.auditor.checks().filter(|it| self.ballots.get(it).is_some_and(is_idle)) {
+        for chunk in
+            self.auditor.checks().filter(|chunk| self.ballots.get(chunk).is_some_and(is_idle))
+        {
             self.alone.entry(chunk).or_insert(ctx.now);
         }
         self.find_lone(ctx);

@@ -91,8 +91,12 @@ pub(super) struct Credibility {
 impl Credibility {
     /// Returns the open results in `from..=to` that have neither a running nor a passed check.
     pub(super) fn unchecked(&self, from: u32, to: u32) -> Vec<u32> {
-        let open = self.open.range(from..).map(|(serial, _)| *serial).take_while(|it| *it <= to);
-        open.filter(|it| !self.checking.contains_key(it) && !self.passes.contains_key(it)).collect()
+        let open =
+            self.open.range(from..).map(|(serial, _)| *serial).take_while(|serial| *serial <= to);
+        open.filter(|serial| {
+            !self.checking.contains_key(serial) && !self.passes.contains_key(serial)
+        })
+        .collect()
     }
 
     /// Returns the number of checks that have been passed or are running since the last wrong result.

@@ -140,7 +140,7 @@ impl Sample {
     /// [`Sample::give_ticket`] or [`Sample::draw_rest`] is called.
     pub(super) fn put(&mut self, chunk: ChunkIndex, stranger: Stranger, digest: BlobId) {
         self.has_members |= matches!(stranger, Stranger::Member(_));
-        if let Some((source, _)) = self.open.get_mut(&chunk).filter(|(_, it)| *it == digest) {
+        if let Some((source, _)) = self.open.get_mut(&chunk).filter(|(_, known)| *known == digest) {
             *source = stranger;
             return;
         }
@@ -215,7 +215,10 @@ impl Sample {
     /// Has the final results of a stranger run again, because the stranger was caught. `accepted`
     /// returns true for a result that is being stored.
     pub(super) fn suspect(&mut self, stranger: Stranger, accepted: impl Fn(ChunkIndex) -> bool) {
-        let open = self.open.iter().filter(|(chunk, (it, _))| *it == stranger && accepted(**chunk));
+        let open = self
+            .open
+            .iter()
+            .filter(|(chunk, (source, _))| *source == stranger && accepted(**chunk));
         self.suspects.union(&open.map(|(chunk, _)| *chunk).collect());
         if let Some(sealed) = self.sealed.get(&stranger) {
             self.suspects.union(&sealed.intersection(&self.unproven));
@@ -225,7 +228,10 @@ impl Sample {
     /// Returns the source of an unproven result.
     pub(super) fn source(&self, chunk: ChunkIndex) -> Option<Stranger> {
         let sealed = || self.sealed.iter().find(|(_, chunks)| chunks.contains(chunk));
-        self.open.get(&chunk).map(|(it, _)| *it).or_else(|| sealed().map(|(it, _)| *it))
+        self.open
+            .get(&chunk)
+            .map(|(source, _)| *source)
+            .or_else(|| sealed().map(|(source, _)| *source))
     }
 
     /// Draws the results that are due while the job runs.
@@ -316,7 +322,7 @@ impl Sample {
     }
 
     fn draw_below(&mut self, rate: f64) {
-        while self.undrawn.first().is_some_and(|(it, _)| f64::from(*it) < rate * TICKETS) {
+        while self.undrawn.first().is_some_and(|(ticket, _)| f64::from(*ticket) < rate * TICKETS) {
             self.draw_next();
         }
     }

@@ -21,7 +21,7 @@ impl Verification {
     /// once it has passed a vouched check: a clumsy liar must not end the sample's round.
     pub(crate) fn add_to_sample(&mut self, chunk: ChunkIndex, stranger: Stranger, digest: BlobId) {
         self.sample.put(chunk, stranger, digest);
-        let is_new = |node| self.members.get(&node).is_none_or(|it| !it.is_sampled);
+        let is_new = |node| self.members.get(&node).is_none_or(|member| !member.is_sampled);
         if !matches!(stranger, Stranger::Member(node) if is_new(node)) {
             self.sample.give_ticket(chunk);
         }
@@ -50,9 +50,12 @@ impl Verification {
     /// Compares a run on one of the author's machines with the results of strangers. Those that agree
     /// are vouched for.
     pub(super) fn on_own_run(&mut self, chunk: ChunkIndex, digest: BlobId) {
-        let agreeing = self.ballots.get(&chunk).map(|it| it.runners(|vote| vote.digest == digest));
+        let agreeing =
+            self.ballots.get(&chunk).map(|ballot| ballot.runners(|vote| vote.digest == digest));
         for node in agreeing.unwrap_or_default() {
-            self.members.entry(node).and_modify(|it| it.credit = it.credit.saturating_add(CREDIT));
+            self.members
+                .entry(node)
+                .and_modify(|member| member.credit = member.credit.saturating_add(CREDIT));
         }
         if let Some(Stranger::Helper(helper)) = self.sample.on_own_run(chunk, digest) {
             self.suspect(Stranger::Helper(helper));
@@ -76,7 +79,8 @@ impl Verification {
 
     /// Has the accepted results of a stranger that was caught run again.
     pub(crate) fn suspect(&mut self, stranger: Stranger) {
-        let is_decided = |chunk| self.ballots.get(&chunk).is_some_and(|it| it.decided.is_some());
+        let is_decided =
+            |chunk| self.ballots.get(&chunk).is_some_and(|ballot| ballot.decided.is_some());
         self.sample.suspect(stranger, is_decided);
     }
 

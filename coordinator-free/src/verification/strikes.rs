@@ -85,7 +85,8 @@ impl Verification {
 
     /// Withdraws an unreliable member's confirmation of another member's result.
     fn withdraw_confirmation(&mut self, ctx: &mut Context, chunk: ChunkIndex, node: NodeId) {
-        let is_confirmer = |it: &Ballot| it.owner != Some(node) && it.vote_of(&node).is_some();
+        let is_confirmer =
+            |ballot: &Ballot| ballot.owner != Some(node) && ballot.vote_of(&node).is_some();
         if self.ballots.get(&chunk).is_some_and(is_confirmer) {
             self.remove_vote(ctx, chunk, node);
         }

@@ -47,7 +47,7 @@ impl Verification {
             self.dispute(chunk);
         }
         self.check_if_drawn(chunk);
-        let asked = self.ballots.get(&chunk).map_or(0, |it| usize::from(it.is_for_author));
+        let asked = self.ballots.get(&chunk).map_or(0, |ballot| usize::from(ballot.is_for_author));
         if is_checked {
             (1 + asked..self.voices()).for_each(|_| self.check(ctx, chunk));
         }

@@ -247,7 +247,9 @@ impl WorkStealing {
         let now = ctx.now;
         let skip = ctx.config.tuning.skip;
         let author = ctx.peers.get_mut(&from).filter(|_| from == ctx.config.author_node);
-        if let Some(author) = author.filter(|it| it.load.queued > 0 && it.load.threads > 0) {
+        if let Some(author) =
+            author.filter(|author| author.load.queued > 0 && author.load.threads > 0)
+        {
             let requests = &mut author.requests;
             requests.skip_until = now + skip * (1 << requests.refusals);
             requests.refusals = MOST_DOUBLINGS.min(requests.refusals + 1);

@@ -43,8 +43,8 @@ impl Words {
         // The command of a step is only text.
         let is_step = options
             .iter()
-            .find(|word| ["exec", "run", "submit", "--"].iter().any(|it| word == it))
-            .is_some_and(|it| it == "exec");
+            .find(|word| ["exec", "run", "submit", "--"].iter().any(|verb| word == verb))
+            .is_some_and(|verb| verb == "exec");
         let first_list =
             options.iter().position(|word| !is_step && split::begins_list(word.as_encoded_bytes()));
         let mut lists = first_list.map(|at| options.split_off(at));

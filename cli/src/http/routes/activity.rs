@@ -44,7 +44,7 @@ impl Machine {
     fn of(Worker { node, tab, .. }: &Worker, tabs: &[TabReport]) -> Machine {
         let peer = node.to_string();
         let tab =
-            tab.clone().or_else(|| tabs.iter().find(|it| it.tab == peer).map(TabReport::label));
+            tab.clone().or_else(|| tabs.iter().find(|tab| tab.tab == peer).map(TabReport::label));
         let name = tab.clone().or_else(|| peer_name(node)).unwrap_or_default();
         Machine { peer, name, tab: tab.is_some() }
     }
@@ -214,8 +214,11 @@ pub async fn show_activity(State(api): Shared, Path(path): Path<JobPath>) -> Rep
     let tabs = api.monitor.node.tabs().status().tabs;
     let member = |worker: &Worker| {
         let machine = Machine::of(worker, &tabs);
-        let now =
-            record.snapshot.iter().flat_map(|job| &job.members).find(|it| it.peer == machine.peer);
+        let now = record
+            .snapshot
+            .iter()
+            .flat_map(|job| &job.members)
+            .find(|member| member.peer == machine.peer);
         let MemberSnapshot { alive, cores, running, held, rate, delay, .. } =
             now.cloned().unwrap_or_default();
         let here = worker.node == me;

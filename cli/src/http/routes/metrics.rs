@@ -48,8 +48,9 @@ fn text(state: &state::State) -> String {
         text += &format!("{}essaim_{name} {value}\n", heading(name, help));
     }
     text += &heading("jobs", "Number of the user's jobs in each state.");
-    for it in [Running, Detached, Done, Failed, Cancelled] {
-        text += &format!("essaim_jobs{{state=\"{}\"}} {}\n", it.name(), in_state(it).count());
+    for wanted in [Running, Detached, Done, Failed, Cancelled] {
+        text +=
+            &format!("essaim_jobs{{state=\"{}\"}} {}\n", wanted.name(), in_state(wanted).count());
     }
     for (name, help, of) in OF_JOB {
         text += &heading(name, help);

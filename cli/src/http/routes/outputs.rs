@@ -128,7 +128,9 @@ pub async fn read_chunk_output(
     let found = found.ok_or_else(|| {
         Problem::not_found(message, "the description of the chunk lists its files")
     })?;
-    let plain = |it: char| if it.is_ascii_alphanumeric() || it == '.' { it } else { '_' };
+    let plain = |character: char| {
+        if character.is_ascii_alphanumeric() || character == '.' { character } else { '_' }
+    };
     let own: String = file.rsplit('/').take(1).flat_map(str::chars).map(plain).collect();
     download(&format!("{name}-{own}"), Reader::of(segment, found)).await
 }
@@ -152,8 +154,10 @@ pub async fn read_preview(
     let job = api.monitor.find(&path.job).await?.summary.job;
     let segment = api.monitor.segment(job).await;
     let mut all = api.previews.lock().await;
-    let mut preview =
-        all.extract_if(.., |it| it.job == job).next().unwrap_or_else(|| Preview::new(job));
+    let mut preview = all
+        .extract_if(.., |preview| preview.job == job)
+        .next()
+        .unwrap_or_else(|| Preview::new(job));
     // The picture stays when the files of the job are gone.
     if let Ok(Segment { outputs, .. }) = segment {
         let new = outputs.sealed().difference(&preview.seen);
@@ -180,7 +184,10 @@ fn check(segment: &Segment, mut chunks: Range<u32>, is_partial: bool) -> Result<
     let is_closed = segment.outputs.is_closed();
     let divided = segment.outputs.divided();
     let is_lost = |chunk: &u32| {
-        segment.outputs.get(*chunk).map_or(is_closed, |it| it.failed && !divided.contains(*chunk))
+        segment
+            .outputs
+            .get(*chunk)
+            .map_or(is_closed, |output| output.failed && !divided.contains(*chunk))
     };
     match tokio::task::block_in_place(|| if is_partial { None } else { chunks.find(is_lost) }) {
         Some(chunk) => Err(no_output(segment.number(chunk))),

@@ -57,7 +57,7 @@ async fn set(api: &Api, label: &str, is_blocked: bool) -> Reply<Askers> {
     // The node saves the names when it lists them.
     node.people().await;
     let person = People::find(&[People::read(node.home().dir())], label)
-        .map_err(|it| Problem::not_found(it.message, &it.hint))?;
+        .map_err(|error| Problem::not_found(error.message, &error.hint))?;
     node.block(person, is_blocked).await.map_err(|error| Problem::of_disk(&error))?;
     Ok(askers(api).await)
 }

@@ -30,8 +30,8 @@ pub fn plants() -> Vec<Plant> {
             what: "the first results of a newcomer are not checked more often than others",
             edits: &[Edit {
                 file: "coordinator-free/src/verification/auditor.rs",
-                old: "let batch = match it.checks() {",
-                new: "let batch = match it.checks() + KNOWN {",
+                old: "let batch = match credibility.checks() {",
+                new: "let batch = match credibility.checks() + KNOWN {",
             }],
             sim: "attacks",
         },
@@ -40,7 +40,7 @@ pub fn plants() -> Vec<Plant> {
             what: "results are believed while earlier ones are being checked",
             edits: &[Edit {
                 file: "coordinator-free/src/verification/auditor.rs",
-                old: "&& !it.checking.contains_key(first.key())",
+                old: "&& !credibility.checking.contains_key(first.key())",
                 new: "",
             }],
             sim: "--seeds 1000 --with attack",
@@ -60,8 +60,8 @@ pub fn plants() -> Vec<Plant> {
             what: "nothing is drawn for the runs of the author",
             edits: &[Edit {
                 file: "coordinator-free/src/verification/sample.rs",
-                old: "f64::from(*it) < rate * TICKETS",
-                new: "f64::from(*it) < rate * 0.0",
+                old: "f64::from(*ticket) < rate * TICKETS",
+                new: "f64::from(*ticket) < rate * 0.0",
             }],
             sim: "attacks keys",
         },
@@ -110,8 +110,8 @@ pub fn plants() -> Vec<Plant> {
             what: "the other results of a member that was caught are not checked again",
             edits: &[Edit {
                 file: "coordinator-free/src/verification/auditor.rs",
-                old: "for serial in it.unchecked(0, it.serial) {",
-                new: "for serial in it.unchecked(0, 0) {",
+                old: "for serial in credibility.unchecked(0, credibility.serial) {",
+                new: "for serial in credibility.unchecked(0, 0) {",
             }],
             sim: "--seeds 400 --only attack",
         },
