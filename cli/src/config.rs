@@ -49,9 +49,11 @@ impl Config {
                     |verb: &Command| options(verb).any(|option| option.get_long() == Some(&key));
                 let other =
                     VERBS.iter().find(|verb| command.find_subcommand(verb).is_some_and(has_it));
-                let hint = match other.filter(|_| verb.is_none()) {
-                    Some(other) => format!("write it below a line such as [{other}]"),
-                    None => format!("the options are {}", all.join(", ")),
+                let hint = match other {
+                    Some(other) if verb.is_none() => {
+                        format!("write it below a line such as [{other}]")
+                    }
+                    _ => format!("the options are {}", all.join(", ")),
                 };
                 let message = format!("{}: {place}{key} is no option", path.display());
                 return Err(Diagnostic::new(message, hint).to_string());
@@ -120,9 +122,10 @@ impl Config {
         let is_cause = |((_, name), words): (&(_, String), &Vec<String>)| {
             option.starts_with(&format!("--{name}")) && words.contains(&value)
         };
-        let Some(path) = self.path.as_ref().filter(|_| self.values.iter().any(is_cause)) else {
+        let Some(path) = &self.path else { return error };
+        if !self.values.iter().any(is_cause) {
             return error;
-        };
+        }
         let reason = std::error::Error::source(&error)
             .map_or_else(String::new, |reason| format!(": {reason}"));
         let message = format!("invalid value '{value}' for '{option}'{reason}");

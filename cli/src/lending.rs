@@ -45,7 +45,7 @@ pub async fn send(
         let service = Service::connect(&home).await;
         nodes.push((home, status, service));
     }
-    let link = invite::saved(&homes).filter(|_| request == LendingRequest::Status);
+    let link = if request == LendingRequest::Status { invite::saved(&homes) } else { None };
     let is_lending = !nodes.is_empty();
     for (_, status, service) in &nodes {
         let lends = service.as_ref().is_none_or(|service| service.about().lends);

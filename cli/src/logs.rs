@@ -86,10 +86,11 @@ pub async fn logs(console: Console, options: &NodeOptions, wanted: &Logs) -> Res
             let excerpts =
                 essaim_service::logs(home, if wanted.follow { &mut reader } else { &mut passing })
                     .await;
-            excerpts
-                .iter()
-                .filter(|_| wanted.follow)
-                .try_for_each(|excerpt| printer.print(excerpt, false))?;
+            if wanted.follow {
+                for excerpt in &excerpts {
+                    printer.print(excerpt, false)?;
+                }
+            }
             goes_on &= wanted.chunk.is_none()
                 || excerpts.iter().all(|excerpt| excerpt.state != RunState::Done);
             sleep(LOOK).await;

@@ -228,8 +228,7 @@ async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) ->
     let invite = run.invite.terms();
     let hosts = run.machine.ssh.hosts()?;
     let rights = run.machine.native.clone();
-    let arguments =
-        Some(run.args.iter().map(Into::into).collect()).filter(|_| !run.args.is_empty());
+    let arguments = (!run.args.is_empty()).then(|| run.args.iter().map(Into::into).collect());
     let typed = args::correction::Words {
         options: run.typed.clone(),
         lists: run.parameters.clone(),
@@ -243,10 +242,12 @@ async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) ->
     let mut terms = rights.terms_for(run.more.gpus > 0);
     // Whoever lets chunks read an environment has it on each machine.
     run.more.installed.extend(terms.allowance.read.iter().cloned());
-    let kept = repeated
-        .filter(|_| run.is_native)
-        .map(|chunk| native::kept_folder(console, terms.scratch.as_deref(), chunk));
-    terms.kept = kept.transpose()?;
+    terms.kept = match repeated {
+        Some(chunk) if run.is_native => {
+            Some(native::kept_folder(console, terms.scratch.as_deref(), chunk)?)
+        }
+        _ => None,
+    };
     let options = &options.with_native(run.is_native.then_some(terms));
     let program = run.program.clone();
     if !run.is_native {

@@ -40,8 +40,11 @@ pub fn words(allowance: Option<&Allowance>) -> Vec<String> {
 
 /// Warns of rights that no program gets. A machine `works` if it, or a host that it starts, offers cores.
 pub fn check_rights(console: Console, allowance: &Allowance, is_native: bool, works: bool) {
+    if is_native && works {
+        return;
+    }
     let given = words(Some(allowance));
-    let (Some(option), false) = (given.get(1), is_native && works) else { return };
+    let Some(option) = given.get(1) else { return };
     let hint = match is_native {
         true => "each machine decides for itself: give the option to `essaim join --native` there",
         false => "add --native",
@@ -52,7 +55,10 @@ pub fn check_rights(console: Console, allowance: &Allowance, is_native: bool, wo
 
 /// Says what the holders of the swarm's key can do on this machine, and which protection it lacks.
 pub fn report_consent(console: Console, node: &Node) {
-    let Some(host) = node.native().filter(|_| node.terms().cpus > 0) else { return };
+    let Some(host) = node.native() else { return };
+    if node.terms().cpus == 0 {
+        return;
+    }
     let support @ Support { has_namespaces, has_deputy, landlock } = match host.protection() {
         Ok(protection) => protection,
         Err(Diagnostic { message, hint }) => {

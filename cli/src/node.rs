@@ -256,8 +256,11 @@ impl NodeOptions {
             homes::settle(home).await;
         }
         let mut unfit = Vec::new();
-        let homes = self.homes().ok().filter(|_| machine.sandbox == sandbox::Kind::Process);
-        for home in homes.into_iter().flatten() {
+        let homes = match self.homes() {
+            Ok(homes) if machine.sandbox == sandbox::Kind::Process => homes,
+            _ => Vec::new(),
+        };
+        for home in homes {
             let Some(service) = Service::connect(&home).await else { continue };
             if self.fits(service.about(), machine, memory_bytes) {
                 return Ok(service.with_cores(machine.cpus));
@@ -305,7 +308,10 @@ impl NodeOptions {
     /// # Errors
     /// Returns an error for the first peer without an address.
     pub async fn check_peers(&self) -> Result<(), Fail> {
-        for peer in self.peers.iter().filter(|_| self.are_peers_typed) {
+        if !self.are_peers_typed {
+            return Ok(());
+        }
+        for peer in &self.peers {
             peer.check().await.map_err(with_hint)?;
         }
         Ok(())

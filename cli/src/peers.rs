@@ -36,10 +36,13 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(300);
 pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Result<(), Fail> {
     let is_list = peers.forgive.is_none() && peers.mine.is_none() && peers.not_mine.is_none();
     let mut tabs = Vec::new();
-    for home in options.homes()?.iter().filter(|_| is_list) {
-        tabs.extend(
-            invite::ask(home, &Wish::Show).await?.into_iter().flat_map(|answer| answer.tabs),
-        );
+    let homes = options.homes()?;
+    if is_list {
+        for home in &homes {
+            tabs.extend(
+                invite::ask(home, &Wish::Show).await?.into_iter().flat_map(|answer| answer.tabs),
+            );
+        }
     }
     tabs.retain(|tab| tab.cores > 0 || tab.banned);
     let home = options.records().await?;
@@ -250,12 +253,13 @@ fn report_distrusted(console: Console, known: &[PeerReputation]) {
 
 /// Describes how much a peer's results are trusted, and explains why.
 fn trust(is_own: bool, seen: Option<&PeerReputation>) -> (String, String) {
-    let Some(PeerReputation { repute, distrusted_for, .. }) = seen.filter(|_| !is_own) else {
-        let (word, why) = match is_own {
-            true => ("yours", "This machine is your own, so its results are not checked."),
-            false => ("new", "No result of this machine has been checked yet."),
-        };
-        return (word.to_owned(), why.to_owned());
+    if is_own {
+        let why = "This machine is your own, so its results are not checked.";
+        return ("yours".to_owned(), why.to_owned());
+    }
+    let Some(PeerReputation { repute, distrusted_for, .. }) = seen else {
+        let why = "No result of this machine has been checked yet.";
+        return ("new".to_owned(), why.to_owned());
     };
     let right = repute.agreed;
     let wrong = repute.outvoted;

@@ -41,9 +41,10 @@ pub async fn install(
     options: &NodeOptions,
     install: &Install,
 ) -> Result<(), Fail> {
-    let (Some(given), reporter) = (&install.program, console.reporter()) else {
+    let Some(given) = &install.program else {
         return python::install(install.python.as_deref().unwrap_or_default()).await;
     };
+    let reporter = console.reporter();
     let path = while_building(given, find_program(&reporter, given, true)).await?;
     let name = match &install.name {
         Some(name) => name.clone(),
@@ -70,9 +71,9 @@ pub fn uninstall(console: Console, options: &NodeOptions, name: &ProgramName) ->
     let programs = installed(options)?;
     programs.remove(name).map_err(|error| {
         let is_missing = matches!(error, ProgramsError::Missing(_));
-        match similar(programs.names().unwrap_or_default(), name.as_str()).filter(|_| is_missing) {
-            Some(other) => Fail::of(&error, suggestion(&other)),
-            None => with_hint(error),
+        match similar(programs.names().unwrap_or_default(), name.as_str()) {
+            Some(other) if is_missing => Fail::of(&error, suggestion(&other)),
+            _ => with_hint(error),
         }
     })?;
     let message = format!("essaim: removed the program {name}");

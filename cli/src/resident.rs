@@ -149,8 +149,8 @@ impl Resident<'_> {
                 }
                 (request, client) = service.guest() => match request.get("run").cloned() {
                     Some(spec) => {
-                        let (service, swarm) = (service.clone().with_cores(all_cpus()), &options.swarm);
-                        runs.spawn(essaim_run::answer(service, swarm.clone(), spec, client));
+                        let service = service.clone().with_cores(all_cpus());
+                        runs.spawn(essaim_run::answer(service, options.swarm.clone(), spec, client));
                     }
                     None => visits.admit(&service, options, request["page"].clone(), client).await,
                 },

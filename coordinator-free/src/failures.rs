@@ -195,7 +195,7 @@ impl Failures {
             let may_wake = |_: &NodeId, peer: &Peer| peer.alive() && peer.load.threads > 0;
             let is_decided = !waits && !is_judged && !self.is_untried(ctx, chunks, chunk, may_wake);
             let Some(failure) = self.failures.get_mut(&chunk) else { continue };
-            failure.alone = failure.alone.or(Some(ctx.now)).filter(|_| !waits);
+            failure.alone = if waits { None } else { failure.alone.or(Some(ctx.now)) };
             let recurs = |note: &FailureNote| note.deterministic || note.kind == FailureKind::Limit;
             let is_sure = is_decided && failure.reports.iter().all(|(_, note)| recurs(note));
             let patience = if is_sure { SURE } else { ctx.config.tuning.lone_failure };

@@ -288,7 +288,7 @@ impl Gossip {
         let version = |node: &NodeId| known.get(&initials(node)).copied();
         let me = ctx.config.me;
         let fellow = ctx.is_fellow(&from);
-        let group = ctx.record_of(&from).map(|record| record.group).filter(|_| !fellow);
+        let group = if fellow { None } else { ctx.record_of(&from).map(|record| record.group) };
         // Members of another group tell one another; the author only sees to it that they have met.
         let there = group.into_iter().flat_map(|group| ctx.directory.records_of(group));
         let unmet = there.filter(move |(node, _)| **node != from && version(node).is_none());

@@ -162,11 +162,18 @@ impl Step {
 impl Placer {
     /// Adds a step of a job.
     pub fn add(&mut self, number: u64, job: JobId, inputs: Inputs, since: Duration) {
-        let (runs, barred, tries, is_alone) = Default::default();
-        self.steps.insert(
-            number,
-            Step { job, since, sent: since, inputs, runs, barred, tries, retries: None, is_alone },
-        );
+        let step = Step {
+            job,
+            since,
+            sent: since,
+            inputs,
+            runs: BTreeMap::new(),
+            barred: Vec::new(),
+            tries: 0,
+            retries: None,
+            is_alone: false,
+        };
+        self.steps.insert(number, step);
     }
 
     /// Sets the number of the further runs of a step after failures that may be its own fault.

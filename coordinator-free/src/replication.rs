@@ -40,9 +40,10 @@ impl Replication {
         let elsewhere = intervals::union(living.map(|(_, signed)| &signed.body.done));
         let known = intervals::union([&elsewhere, &self.given]);
         let only_here = chunks.done().difference(&known);
-        let Some(keeper) = takeover::next_heir(ctx).filter(|_| !only_here.is_empty()) else {
+        let Some(keeper) = takeover::next_heir(ctx) else { return };
+        if only_here.is_empty() {
             return;
-        };
+        }
         for results in outbox.copies(&only_here, &ctx.config.keypair) {
             self.given.union(&results.receipt.body.chunks);
             ctx.send(keeper, Message::Deposit(results));

@@ -142,9 +142,10 @@ impl Takeover {
     /// Returns the adopted chunks that a member of another group turns out to hold. They were moving
     /// between groups while these reported.
     pub(crate) fn found_again(&mut self, ctx: &Context, node: NodeId) -> ChunkSet {
-        let Some(record) = ctx.record_of(&node).filter(|_| !self.adopted.is_empty()) else {
+        if self.adopted.is_empty() {
             return ChunkSet::new();
-        };
+        }
+        let Some(record) = ctx.record_of(&node) else { return ChunkSet::new() };
         let found = self.adopted.intersection(&valid_leases(ctx, &node, record));
         self.adopted = self.adopted.difference(&found);
         found
@@ -161,7 +162,10 @@ pub(crate) fn inherit_from_leaver(
 ) -> ChunkSet {
     let handed_back = ctx.ledger.record(&node).and_then(|record| record.leaving.as_ref());
     // A member that has just joined does not know what others have taken over since.
-    let Some(handed_back) = handed_back.filter(|_| old.seq > 0) else { return ChunkSet::new() };
+    if old.seq == 0 {
+        return ChunkSet::new();
+    }
+    let Some(handed_back) = handed_back else { return ChunkSet::new() };
     let held = held_by_the_living(ctx, chunks);
     let gone = intervals::union(old.leaving.iter().chain([ctx.ledger.sealed(), &held]));
     let freed = handed_back.difference(&gone);

@@ -168,7 +168,8 @@ fn unknown_option(
         let hint = if is_run { "the program's own arguments go after `--`" } else { "" };
         return Some(Diagnostic::new(message, hint));
     }
-    let mut hints = FOR_TEXT.iter().filter(|_| !has_values).chain(OF_PARALLEL);
+    let for_text = if has_values { &[] } else { FOR_TEXT };
+    let mut hints = for_text.iter().chain(OF_PARALLEL);
     let (_, hint) = hints.find(|(names, _)| is_run && names.contains(&option))?;
     let message = format!("GNU parallel has the option `{option}`, but essaim does not");
     Some(Diagnostic::new(message, hint))

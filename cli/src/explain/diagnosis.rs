@@ -194,7 +194,9 @@ fn peers(found: &Finding) -> String {
     let name = |at: usize| found.names.get(at).map_or("", String::as_str);
     let label = |(at, peer): (usize, &String)| format!("peer {}", label_of(peer, name(at)));
     let mut names: Vec<String> = found.peers.iter().enumerate().map(label).collect();
-    if let (true, Some(first)) = (found.here, names.first_mut()) {
+    if found.here
+        && let Some(first) = names.first_mut()
+    {
         *first = "this machine".to_owned();
     }
     if names.len() > NAMED_PEERS {

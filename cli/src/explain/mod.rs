@@ -43,7 +43,7 @@ impl Explanation {
     /// Puts a finding into words, and completes its hint. `job` is the short identifier of the job.
     pub fn new(finding: Finding, job: &str) -> Explanation {
         // The sentence includes the words about the speed.
-        let words = finding.words.clone().filter(|_| !finding.is_of_speed());
+        let words = if finding.is_of_speed() { None } else { finding.words.clone() };
         Explanation {
             line: sentence(&finding),
             finding: Finding { hint: Some(hint(&finding, job)), words, ..finding },
@@ -200,8 +200,10 @@ fn of_ended(home: &Path, outcome: &JobOutcome, chunk: Option<u32>) -> Result<Rep
     // The outcome does not contain what programs have written to standard error.
     let stored = |chunk| of_stored(home, JobId::parse(&outcome.job)?, chunk);
     let complete = |finding: Finding| {
-        let done = finding.chunk.filter(|_| finding.cause == Cause::Done);
-        let finding = done.and_then(stored).unwrap_or(finding);
+        let finding = match finding.chunk {
+            Some(chunk) if finding.cause == Cause::Done => stored(chunk).unwrap_or(finding),
+            _ => finding,
+        };
         let ends = [Cause::Done, Cause::Cancelled, Cause::SomeFailed];
         let hint = if finding.chunk.is_none() && ends.contains(&finding.cause) {
             Some(remedy(finding.cause, outcome.command.as_deref()))

@@ -82,10 +82,11 @@ impl Record {
     fn observe(&mut self, snapshot: Option<JobSnapshot>) {
         self.used = Instant::now();
         self.segment.iter().for_each(|segment| self.tally.count(&segment.outputs));
-        self.segment
-            .iter()
-            .filter(|_| self.tally.given_up > 0)
-            .for_each(|segment| segment.outputs.look_for_parts());
+        if self.tally.given_up > 0
+            && let Some(segment) = &self.segment
+        {
+            segment.outputs.look_for_parts();
+        }
         let is_new = self.tally.sealed == self.manifest.chunks && self.bound.results() == 0;
         if let Some(segment) = self.segment.as_ref()
             && is_new
@@ -103,12 +104,11 @@ impl Record {
         let rate = &self.tally.rate;
         let left = self.manifest.chunks - sealed;
         let machines = working(self.snapshot.as_ref()?).count() as u32;
-        let divided = self
-            .segment
-            .as_ref()
-            .filter(|_| given_up > 0)
-            .map(|segment| segment.outputs.divided().len());
-        let given_up = given_up.saturating_sub(divided.unwrap_or(0) as u32);
+        let divided = match &self.segment {
+            Some(segment) if given_up > 0 => segment.outputs.divided().len(),
+            _ => 0,
+        };
+        let given_up = given_up.saturating_sub(divided as u32);
         let progress = Progress { sealed, given_up, ..Progress::default() };
         let summary = JobSummary::new(job, &self.manifest, &progress, true);
         Some(JobInfo {

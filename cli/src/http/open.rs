@@ -44,12 +44,14 @@ pub async fn open(console: Console, options: &NodeOptions, open: &Open) -> Resul
     }
     // The node of `essaim exec` serves a page while somebody wants it.
     let mut visit = None;
-    for home in options.homes()?.into_iter().filter(|_| found.is_empty()) {
-        if let Some(service) =
-            Service::connect(&home).await.filter(|service| has_label(service.about()))
-        {
-            visit = Some((super::visit(&service, &HttpArgs::default()).await?.1, home));
-            break;
+    if found.is_empty() {
+        for home in options.homes()? {
+            if let Some(service) =
+                Service::connect(&home).await.filter(|service| has_label(service.about()))
+            {
+                visit = Some((super::visit(&service, &HttpArgs::default()).await?.1, home));
+                break;
+            }
         }
     }
     if let Some((mut visit, home)) = visit {
@@ -68,7 +70,10 @@ pub async fn open(console: Console, options: &NodeOptions, open: &Open) -> Resul
                     command has --home DIR, give the same option here";
         return Err(Fail::new("none of your nodes serves a page", hint));
     }
-    found.iter().filter(|_| !open.print).try_for_each(opener::open_browser).map_err(|error| {
+    if open.print {
+        return Ok(());
+    }
+    found.iter().try_for_each(opener::open_browser).map_err(|error| {
         Fail::of(&error, "copy the address above into a browser")
             .in_context("cannot start a browser")
     })

@@ -51,10 +51,10 @@ impl Preview {
         let Tile { size, at, whole } = output.stderr().lines().rev().find_map(Tile::parse)?;
         let printed = output.printed().ok()?;
         let row_bytes = 3 * size[0];
-        let start = printed
-            .len()
-            .checked_sub(row_bytes * size[1])
-            .filter(|_| *self.whole.get_or_insert(whole) == whole)?;
+        let start = printed.len().checked_sub(row_bytes * size[1])?;
+        if *self.whole.get_or_insert(whole) != whole {
+            return None;
+        }
         let step = whole[0].max(whole[1]).div_ceil(SIDE);
         let [width, height] = whole.map(|side| side.div_ceil(step));
         self.bytes.resize(4 + 4 * (width * height) as usize, 0);

@@ -63,7 +63,10 @@ impl Stored {
 /// Describes a job that does not run, as the API does.
 fn info(job: &JobRecord) -> JobInfo {
     let mut summary = JobSummary { followed: false, ..job.summary.clone() };
-    job.end().inspect(|end| (summary.sealed, summary.failed) = (end.sealed, end.failed));
+    if let Some(end) = job.end() {
+        summary.sealed = end.sealed;
+        summary.failed = end.failed;
+    }
     let state = match job.end().map(result) {
         Some("done") => JobState::Done,
         Some("cancelled") => JobState::Cancelled,

@@ -102,7 +102,8 @@ impl Tally {
     fn add(&mut self, sealed: SealedChunk<'_>, tab: Option<(NodeId, String)>) {
         let SealedChunk { chunk, worker, failed, cpu_micros } = sealed;
         let (tab, name) = tab.unzip();
-        let worker = tab.as_ref().or(worker).filter(|_| !failed).and_then(|node| self.index(node));
+        let worker =
+            if failed { None } else { tab.as_ref().or(worker).and_then(|node| self.index(node)) };
         let range = &mut self.ranges[(chunk / self.width) as usize];
         range.sealed += 1;
         range.given_up += u32::from(failed);

@@ -73,7 +73,10 @@ pub fn start(console: Console, service: &Service, mut gate: GateConfig, is_dht_w
     let home = node.home();
     let peers_dir = Some(home.peers_dir());
     gate.internet = gate.internet.map(|internet| Internet { peers_dir, ..internet });
-    let author = home.keypair("author").ok().filter(|_| node.engagement().borrow().plea.is_none());
+    let author = match home.keypair("author") {
+        Ok(author) if node.engagement().borrow().plea.is_none() => Some(author),
+        _ => None,
+    };
     let files = PeopleFiles::of(home.dir());
     let mut inviter = Inviter {
         console,
@@ -238,7 +241,11 @@ impl Inviter {
         let before = if lock.is_some() { Record::read(&self.files)? } else { None };
         let valid =
             before.clone().filter(|record| record.is_valid() && record.author == author.public());
-        before.iter().filter(|_| valid.is_none()).try_for_each(|ended| self.keep_thanks(ended))?;
+        if valid.is_none()
+            && let Some(ended) = &before
+        {
+            self.keep_thanks(ended)?;
+        }
         let mut record = valid.clone().unwrap_or_else(|| Record::new(author.public(), before));
         for terms in [&self.place, terms] {
             record.apply(terms);

@@ -49,10 +49,11 @@ pub fn report(console: Console, link: &Link) {
         ),
     ];
     let facts: Vec<_> = facts.into_iter().filter(|fact| !fact.is_empty()).collect();
-    match terminal::size()
-        .filter(|_| console.shows_bar())
-        .and_then(|size| with_code(link, &facts, size))
-    {
+    let picture = match terminal::size() {
+        Some(size) if console.shows_bar() => with_code(link, &facts, size),
+        _ => None,
+    };
+    match picture {
         Some(picture) => terminal::keep_in_view(&picture),
         None => {
             let message =

@@ -170,7 +170,10 @@ async fn socket(
     // A proxy appends the address that it sees. The client can have written the earlier ones.
     let last = headers.get_all("x-forwarded-for").iter().next_back();
     let last = last.and_then(|list| list.to_str().ok()?.rsplit(',').next()?.trim().parse().ok());
-    let address: IpAddr = last.filter(|_| host.is_behind_proxy).unwrap_or(connection.remote);
+    let address: IpAddr = match last {
+        Some(forwarded) if host.is_behind_proxy => forwarded,
+        _ => connection.remote,
+    };
     let upgrade = upgrade.read_buffer_size(BUFFER_BYTES).write_buffer_size(0);
     let upgrade = upgrade.max_frame_size(TAB_MESSAGE_BYTES).max_message_size(TAB_MESSAGE_BYTES);
     upgrade.on_upgrade(async move |socket| work(&host, hello, address.to_canonical(), socket).await)

@@ -93,7 +93,10 @@ fn parts(link: &str) -> (Option<SocketAddr>, &str) {
 }
 
 fn secret_in(word: &str) -> Option<u128> {
-    u128::from_str_radix(word, 16).ok().filter(|_| word.len() == 32)
+    if word.len() != 32 {
+        return None;
+    }
+    u128::from_str_radix(word, 16).ok()
 }
 
 /// Asks the server of a link for the secret behind its short address.

@@ -82,12 +82,12 @@ impl Listed {
             home,
             ..
         } = &self.job;
-        let mut fields = match self.job.end().filter(|_| !self.job.is_stored) {
-            Some(end) => json!({
+        let mut fields = match self.job.end() {
+            Some(end) if !self.job.is_stored => json!({
                 "name": name, "ended_ms": end.ended_ms, "cause": end.cause(), "result": result(end),
                 "command": end.command,
             }),
-            None => json!({
+            _ => json!({
                 "name": printable_line(name), "done": self.done(), "peers": self.peers,
                 "created_ms": created_ms,
             }),

@@ -46,11 +46,14 @@ pub async fn print_ended(
         failed_fold(outcome).is_some() && output.can_fold() && outcome.sealed < outcome.chunks;
     let job = JobId::parse(&outcome.job).map(|job| home.job(job)).transpose()?.flatten();
     let gone = if is_unfolded { "" } else { "; its outputs are not on this machine" };
-    let job = job.filter(|_| !is_unfolded).ok_or_else(|| {
-        let over = is_over(outcome);
-        let (message, hint) = over.parts();
-        Fail::new(format!("{message}{gone}"), hint)
-    })?;
+    let job = match job {
+        Some(job) if !is_unfolded => job,
+        _ => {
+            let over = is_over(outcome);
+            let (message, hint) = over.parts();
+            return Err(Fail::new(format!("{message}{gone}"), hint));
+        }
+    };
     let rest = remedy(outcome.cause(), outcome.command.as_deref());
     block_in_place(|| stored::write(&home, &job, output, &console.reporter(), &rest))
 }

@@ -238,7 +238,9 @@ impl Server {
     }
 
     fn work(&mut self, job: JobRequest, inputs: &[Vec<u8>]) -> Result<NewJob, Fail> {
-        if let (true, Some(node), Some(native)) = (self.is_alone, self.service.node(), &job.native)
+        if self.is_alone
+            && let Some(node) = self.service.node()
+            && let Some(native) = &job.native
         {
             crate::native::check_alone(node, &native.described(), &[], native.gpus)?;
         }

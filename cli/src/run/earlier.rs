@@ -14,8 +14,10 @@ use crate::node::NodeOptions;
 
 /// Opens a default home that has an unfinished job of a command, and that no other process uses.
 pub fn home(options: &NodeOptions, command: &str) -> Option<Home> {
-    let mut earlier = submitted_by(options, command).filter(|_| options.home.is_none());
-    earlier.find_map(|(home, _)| Home::open(&home).ok())
+    if options.home.is_some() {
+        return None;
+    }
+    submitted_by(options, command).find_map(|(home, _)| Home::open(&home).ok())
 }
 
 /// Asks the peers what they have kept of the latest unfinished job of a command in `home`.

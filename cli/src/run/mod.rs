@@ -81,7 +81,9 @@ pub async fn run(
                 false => None,
             };
             let service = options.embed(console, home, machine).await?;
-            if let (true, Some(node), Some(native)) = (is_alone, service.node(), &invocation.native)
+            if is_alone
+                && let Some(node) = service.node()
+                && let Some(native) = &invocation.native
             {
                 crate::native::check_alone(node, native, &invocation.options.env, gpus)?;
                 if !is_repeated {
@@ -138,7 +140,8 @@ pub async fn watch(
     mut interrupts: Interrupts,
     shown: Option<(u8, u32)>,
 ) -> Result<(), Fail> {
-    let (here, lends) = (run.view().borrow().sealed, service.cores() > 0);
+    let here = run.view().borrow().sealed;
+    let lends = service.cores() > 0;
     let mut shown =
         shown.map(|(copies, kept)| ProgressView::new(console, lends, copies, here + kept));
     let mut view = run.view();

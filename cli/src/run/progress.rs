@@ -106,7 +106,7 @@ impl ProgressView {
         self.bar.set_position(u64::from(state.sealed));
         self.rate.observe(self.began.elapsed(), state.sealed.max(self.earlier).into());
         let parts = [
-            self.speed(state).filter(|_| template == BAR),
+            if template == BAR { self.speed(state) } else { None },
             state.read.map(|bytes| self.read_speed(bytes)),
             (state.failed > 0).then(|| format!("{} failed", state.failed)),
             state.combined.map(|(done, of)| format!("combined {done} of {of}")),

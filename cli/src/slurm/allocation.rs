@@ -50,8 +50,11 @@ impl Allocation {
         let listed = text("GTIDS").map(|tasks| tasks.split(',').count() as u64);
         let tasks = listed.or_else(|| of_node("STEP_TASKS_PER_NODE")).unwrap_or(1).max(1);
         let of_step = number("CPUS_ON_NODE");
-        let asked =
-            number("CPUS_PER_TASK").filter(|_| tasks > 1).map(|cpus| cpus.saturating_mul(tasks));
+        let asked = if tasks > 1 {
+            number("CPUS_PER_TASK").map(|cpus| cpus.saturating_mul(tasks))
+        } else {
+            None
+        };
         let used = of_step.map(|all| all.min(asked.unwrap_or(all)));
         let of_job = of_node("JOB_CPUS_PER_NODE").max(of_step);
         let by_node = number("MEM_PER_NODE").map(|all| match used.zip(of_job) {

@@ -162,9 +162,9 @@ impl History {
             // The measured rate replaces the rate that the member reports.
             member.rate = if is_known { meter.per_second().unwrap_or(0.0) } else { member.rate };
         }
-        let rate = chunks.per_second().filter(|_| is_known).unwrap_or(0.0);
-        let eta_seconds =
-            chunks.seconds_for(snapshot.chunks.saturating_sub(sealed).into()).filter(|_| is_known);
+        let rate = if is_known { chunks.per_second().unwrap_or(0.0) } else { 0.0 };
+        let left = snapshot.chunks.saturating_sub(sealed);
+        let eta_seconds = if is_known { chunks.seconds_for(left.into()) } else { None };
         let bytes_rate = bytes.per_second().unwrap_or(0.0);
         let rates = history.clone().into();
         Job { snapshot, rate, bytes_rate, eta_seconds, rates }

@@ -81,8 +81,10 @@ impl Exchange {
         if session.failures > 0 {
             return 1;
         }
-        let rate = session.meter.rate(self.now).filter(|_| session.is_proven);
-        let Some(rate) = rate else { return least as usize };
+        if !session.is_proven {
+            return least as usize;
+        }
+        let Some(rate) = session.meter.rate(self.now) else { return least as usize };
         let during = |time: Duration| rate * time.as_secs_f64() / self.layout.bytes(0) as f64;
         // The answers that are not on the line wait in this node's memory if its disk is slower.
         let most = most / self.layout.bytes(0).div_ceil(PIECE_BYTES).max(1) as u32;

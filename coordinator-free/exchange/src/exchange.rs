@@ -130,9 +130,8 @@ impl Exchange {
             .sessions
             .values()
             .any(|session| !session.requested.is_empty() || !self.is_full(&session.theirs));
-        let check = (busy || !self.is_complete() || !self.downloading)
-            .then_some(self.next_check)
-            .filter(|_| !self.sessions.is_empty());
+        let needs_check = busy || !self.is_complete() || !self.downloading;
+        let check = (needs_check && !self.sessions.is_empty()).then_some(self.next_check);
         [announced, check].into_iter().flatten().min()
     }
 

@@ -47,8 +47,9 @@ impl Exchange {
                 .filter(ready)
                 .min_by_key(|peer| self.sessions[*peer].credit)
                 .copied();
-            let Some(session) = next.and_then(|peer| self.sessions.get_mut(&peer)) else { return };
-            let (Some(to), Some(piece)) = (next, session.upload_queue.pop_front()) else { return };
+            let Some(to) = next else { return };
+            let Some(session) = self.sessions.get_mut(&to) else { return };
+            let Some(piece) = session.upload_queue.pop_front() else { return };
             self.last_credit = session.credit;
             session.credit += self.layout.bytes(piece);
             session.uploading.push((piece, self.now));

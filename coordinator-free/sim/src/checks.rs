@@ -167,11 +167,9 @@ impl Checks {
                     return self.seal(*chunk);
                 }
                 let ran = self.ran.get(chunk.index()).map_or(&[][..], Vec::as_slice);
-                let (enough, really) = (
-                    // The author's own run decides.
-                    ran.contains(&0) || ran.len() >= usize::from(self.copies),
-                    worker.is_some_and(|worker| ran.contains(&worker)),
-                );
+                // The author's own run decides.
+                let enough = ran.contains(&0) || ran.len() >= usize::from(self.copies);
+                let really = worker.is_some_and(|worker| ran.contains(&worker));
                 if !really {
                     self.fail(format!("chunk {chunk} is sealed for a worker that never ran it"));
                 }

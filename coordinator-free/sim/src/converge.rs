@@ -86,9 +86,10 @@ impl World {
     ///
     /// Chunks of further copies are excluded: no member holds them before their chunk has run once.
     pub(crate) fn look(&mut self) {
-        let Some(author) = self.nodes[0].member.as_ref().filter(|_| self.makespan.is_none()) else {
+        if self.makespan.is_some() {
             return;
-        };
+        }
+        let Some(author) = &self.nodes[0].member else { return };
         let mut nobodys = ChunkSet::from(0..self.scenario.chunks).difference(author.sealed());
         for (_, member) in self.honest() {
             nobodys = nobodys.difference(member.held());
@@ -141,7 +142,7 @@ impl World {
         let compared = members.len() as u64;
         *self.faults.entry("replicas compared").or_default() += compared;
         let late = self.thaw.is_none_or(|at| self.now >= at + AGREED_WITHIN);
-        if let (Some(violation), true) = (&found, late) {
+        if late && let Some(violation) = &found {
             self.checks.fail(violation.clone());
         }
         found.is_none() || late

@@ -125,8 +125,9 @@ impl World {
 
     /// Tells the sender of a late message that the job has ended.
     fn answer_late(&mut self, node: usize, to: usize, message: &Message) {
-        let word = self.nodes[node].word.clone().filter(|_| !matches!(message, Message::Close(_)));
-        if let Some(word) = word {
+        if !matches!(message, Message::Close(_))
+            && let Some(word) = self.nodes[node].word.clone()
+        {
             let word = Message::Close(word);
             self.transmit(node, to, &word, encode(&word).into());
         }
@@ -293,7 +294,9 @@ impl World {
                     Notice::Sealed { worker, .. } => self.number(worker),
                     _ => None,
                 };
-                if let (Notice::Sealed { chunk, .. }, Some(worker)) = (&notice, worker) {
+                if let Notice::Sealed { chunk, .. } = &notice
+                    && let Some(worker) = worker
+                {
                     self.diary.sealed.insert(*chunk, worker);
                     self.diary.sealed_at.push((self.now, *chunk));
                 }
@@ -310,8 +313,9 @@ impl World {
                 let honest = || self.nodes.iter().all(|node| !lies(node.nature));
                 // Until honest members work again, a liar may be the only one that answers.
                 let is_early = self.now < self.scenario.heal + self.scenario.rest + AGREED_WITHIN;
-                let author = self.nodes[0].member.as_ref().filter(|_| is_early);
-                let unchecked = || author.is_some_and(|author| author.view().checks.unchecked > 0);
+                let author = self.nodes[0].member.as_ref();
+                let unchecked =
+                    || is_early && author.is_some_and(|author| author.view().checks.unchecked > 0);
                 self.checks.notice(&notice, worker, honest, unchecked);
             }
             Output::Invite => self.announce(),

@@ -120,10 +120,10 @@ impl World {
 
     /// Begins the final checks of tabs that get no further chunks, and carries out all verdicts.
     pub(crate) fn audit_tabs(&mut self) {
-        let Some(member) = self.nodes[0].member.as_ref().filter(|_| !self.tabs.all.is_empty())
-        else {
+        if self.tabs.all.is_empty() {
             return;
-        };
+        }
+        let Some(member) = &self.nodes[0].member else { return };
         let is_dry = !member.has_more_for_worker();
         for tab in 0..self.tabs.all.len() as u32 {
             let is_idle = self.tabs.all[tab as usize].queue.is_empty();

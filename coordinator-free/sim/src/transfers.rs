@@ -193,8 +193,9 @@ impl World {
         begins: Duration,
         then: Event,
     ) {
-        let Some(transfers) = self.transfers.as_ref().filter(|_| self.scenario.blobs) else {
-            return self.queue.at(begins, then);
+        let transfers = match &self.transfers {
+            Some(transfers) if self.scenario.blobs => transfers,
+            _ => return self.queue.at(begins, then),
         };
         if self.nodes[to].kept.contains_key(&chunk) {
             return self.queue.at(self.now, then);

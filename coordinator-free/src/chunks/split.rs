@@ -49,9 +49,8 @@ impl Chunks {
             let rest = free.take_back(wanted - given.len());
             given = intervals::union([&given, &rest]);
         }
-        let given = intervals::last_spans(&given, GRANT_SPANS);
+        let mut given = intervals::last_spans(&given, GRANT_SPANS);
         self.queue = self.queue.difference(&given);
-        let mut given = given;
         let mut stop = Vec::new();
         // The worker may be just starting a chunk, and would finish a short one before it is stopped.
         let may_recall = self.may_copy || !(1..SHORT_MICROS).contains(&self.chunk_micros());
@@ -96,7 +95,10 @@ impl Chunks {
             Duration::from_secs(5) + 4 * Duration::from_micros(u64::from(self.chunk_micros()));
         let mut running: Vec<(Duration, ChunkIndex)> = Vec::new();
         for (chunk, flight) in &mut self.flight {
-            let Some(started) = flight.started.filter(|_| flight.owned) else { continue };
+            if !flight.owned {
+                continue;
+            }
+            let Some(started) = flight.started else { continue };
             if flight.duplicates.1 + stale < now {
                 flight.duplicates.0 = 0;
             }

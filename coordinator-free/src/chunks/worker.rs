@@ -155,8 +155,10 @@ impl Chunks {
     /// Returns the estimated time at which the next thread becomes free; `None` if a thread is free
     /// now. Linear in the chunks in flight.
     pub(crate) fn free_at(&self, now: Duration) -> Option<Duration> {
-        let micros =
-            Some(self.chunk_micros()).filter(|_| self.running >= u32::from(self.threads))?;
+        if self.running < u32::from(self.threads) {
+            return None;
+        }
+        let micros = self.chunk_micros();
         let first = self.flight.values().filter_map(|flight| flight.started).min()?;
         Some((first + Duration::from_micros(micros.into())).max(now))
     }

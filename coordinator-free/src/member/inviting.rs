@@ -57,7 +57,11 @@ impl Member {
         let mine = self.chunks.load();
         let living = || self.ctx.peers.values().filter(|peer| peer.alive());
         // If results are checked, only the author gives chunks away.
-        let elsewhere = living().filter(|_| !self.ctx.is_supervised()).map(|peer| peer.queued(now));
+        let waiting = if self.ctx.is_supervised() {
+            mine.queued
+        } else {
+            living().map(|peer| peer.queued(now)).fold(mine.queued, u32::saturating_add)
+        };
         let is_loading = config.will_run && mine.chunk_micros == 0 && open < LOADING;
         let runs_chunks = mine.threads > 0 || is_loading;
         let micros = |micros: u32| Duration::from_micros(micros.into());
@@ -86,7 +90,7 @@ impl Member {
             _ => (needed / 2).max(config.copies.into()),
         };
         Progress {
-            waiting: elsewhere.fold(mine.queued, u32::saturating_add),
+            waiting,
             sealed: self.ctx.ledger.sealed().len(),
             chunk,
             needed,

@@ -157,7 +157,10 @@ impl Member {
         }
         // An author that checks results must not take kept copies for runs of its own.
         let is_checked = self.ctx.is_author() && self.ctx.config.are_results_checked();
-        for (chunk, leaf) in results.into_iter().filter(|_| !is_checked) {
+        if is_checked {
+            return;
+        }
+        for (chunk, leaf) in results {
             if chunk.0 < chunks && self.chunks.finished(chunk, matches!(leaf, Leaf::Failed(_))) {
                 self.outbox.add_foreign(chunk, leaf);
             }
@@ -186,10 +189,9 @@ impl Member {
             Input::Down(peer) => self.ctx.disconnected(peer),
             Input::Origin { peer, place, is_own } => {
                 self.ctx.note_origin(peer, place, is_own);
-                self.author
-                    .iter_mut()
-                    .filter(|_| is_own)
-                    .for_each(|author| author.verification.exempt(peer));
+                if is_own && let Some(author) = &mut self.author {
+                    author.verification.exempt(peer);
+                }
             }
             Input::Threads(threads) => {
                 self.set_threads(threads, self.helpers);

@@ -17,7 +17,10 @@ impl Member {
     /// Returns the time from which on this member overtakes others, if it is waiting for that.
     pub(super) fn overtake_at(&self) -> Option<Duration> {
         let chunk = Duration::from_micros(self.chunks.chunk_micros().into());
-        let since = self.idle_since.filter(|_| !chunk.is_zero())?;
+        if chunk.is_zero() {
+            return None;
+        }
+        let since = self.idle_since?;
         let has_begun = |peer: &Peer| peer.load.running > 0 || peer.load.chunk_micros > 0;
         Some(if self.ctx.peers.values().any(has_begun) { since + chunk } else { since })
     }
@@ -31,7 +34,9 @@ impl Member {
         }
         let has_waited = self.overtake_at().is_some_and(|at| at <= self.ctx.now);
         if self.chunks.has_own_work() {
-            self.idle_since = self.idle_since.filter(|_| has_waited);
+            if !has_waited {
+                self.idle_since = None;
+            }
         } else if is_idle && has_waited {
             let open =
                 ChunkSet::from(0..self.ctx.config.chunks).difference(self.ctx.ledger.sealed());

@@ -55,9 +55,10 @@ impl Member {
     fn copy_late_chunks(&mut self) {
         let is_needed = !self.ctx.is_supervised() && !self.ctx.directory.records().is_empty();
         let is_needed = is_needed && self.ctx.config.tuning.duplicators > 0;
-        let Some(author) = self.author.as_mut().filter(|_| is_needed && !self.ended) else {
+        if !is_needed || self.ended {
             return;
-        };
+        }
+        let Some(author) = &mut self.author else { return };
         let Author { endgame, verification, failures, .. } = author;
         let is_wanted = |chunk| !verification.has_vote(chunk) && !failures.gives_up(chunk);
         for (node, chunks) in endgame.copies(&self.ctx, is_wanted) {

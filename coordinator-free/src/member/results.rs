@@ -89,10 +89,10 @@ impl Member {
     /// Returns the chunks in `chunks` that were never assigned to the member `from`. Its results
     /// for them are to be ignored.
     fn unasked(&self, from: NodeId, chunks: &ChunkSet, is_own_run: bool) -> ChunkSet {
-        let Some(author) = self.author.as_ref().filter(|_| self.ctx.config.are_results_checked())
-        else {
+        let Some(author) = &self.author else { return ChunkSet::new() };
+        if !self.ctx.config.are_results_checked() {
             return ChunkSet::new();
-        };
+        }
         let open = chunks.difference(self.ctx.ledger.sealed());
         open.iter()
             .filter(|chunk| !author.verification.may_answer(&self.ctx, &from, *chunk, is_own_run))

@@ -54,7 +54,8 @@ impl Member {
 
     /// Seals the run of a step, so that its worker stops it, or drops its result.
     pub(super) fn on_settled(&mut self, chunk: ChunkIndex, worker: NodeId, is_running: bool) {
-        let (Some(author), chunks) = (&mut self.author, ChunkSet::of(chunk)) else { return };
+        let Some(author) = &mut self.author else { return };
+        let chunks = ChunkSet::of(chunk);
         author.seals.add(&chunks);
         let is_peer = worker != self.ctx.config.me;
         if is_peer && is_running {

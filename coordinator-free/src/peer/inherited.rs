@@ -23,6 +23,6 @@ impl Inherited {
 
     /// Returns the chunks taken over from the peer if that was less than `age` ago.
     pub(crate) fn within(&self, now: Duration, age: Duration) -> Option<&ChunkSet> {
-        Some(&self.chunks).filter(|_| now < self.at + age)
+        (now < self.at + age).then_some(&self.chunks)
     }
 }

@@ -248,9 +248,10 @@ impl<W: Copy + Ord> Auditor<W> {
         let is_attacked = self.lies >= 2 && self.lies * RIGHT_PER_ERROR > self.right;
         if is_attacked && self.level == Level::CALM {
             self.level = Level::CAREFUL;
-            self.strangers
-                .values_mut()
-                .for_each(|credibility| (credibility.earned, credibility.waiting) = (0, None));
+            for credibility in self.strangers.values_mut() {
+                credibility.earned = 0;
+                credibility.waiting = None;
+            }
         }
     }
 
@@ -324,7 +325,10 @@ impl<W: Copy + Ord> Auditor<W> {
     /// complete batch.
     fn draw(&mut self, stranger: W, first: u32, count: usize) {
         let Some(credibility) = self.strangers.get_mut(&stranger) else { return };
-        let last = credibility.closed.filter(|_| first == 0).unwrap_or(credibility.cut);
+        let last = match credibility.closed {
+            Some(closed) if first == 0 => closed,
+            _ => credibility.cut,
+        };
         let mut unchecked = credibility.unchecked(first, last);
         for _ in 0..count.min(unchecked.len()) {
             let serial = unchecked.swap_remove(self.rng.next_u32() as usize % unchecked.len());

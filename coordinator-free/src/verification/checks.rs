@@ -87,9 +87,7 @@ impl Verification {
     fn settle_by_majority(&mut self, ctx: &mut Context, chunk: ChunkIndex) -> bool {
         let Some(ballot) = self.ballots.get(&chunk) else { return false };
         let votes = ballot.weigh(|_| 1.0);
-        let (Some((first, most)), Some((_, next))) = (votes.first(), votes.get(1)) else {
-            return false;
-        };
+        let [(first, most), (_, next), ..] = &votes[..] else { return false };
         let is_enough = !self.is_copies() || self.are_copies(*most);
         let digest = *first;
         let is_clear = *most > *next && is_enough;
@@ -406,9 +404,10 @@ impl Verification {
             let is_tie = first.zip(sums.get(1)).is_some_and(|(one, other)| one.1 <= other.1);
             let first = first.map(|(digest, _)| *digest);
             // A result that another one contradicts is wrong half of the time.
-            let disputed_at = ballot.disputed_at.filter(|_| ballot.is_disputed);
-            let is_due =
-                disputed_at.is_none_or(|at| ctx.now >= at + ctx.config.tuning.lone_failure);
+            let is_due = !ballot.is_disputed
+                || ballot
+                    .disputed_at
+                    .is_none_or(|at| ctx.now >= at + ctx.config.tuning.lone_failure);
             if ballot.is_pending() {
                 self.alone.remove(&chunk);
                 continue;

@@ -115,8 +115,11 @@ impl Credibility {
 
     /// Returns the last result that `lag` passed checks cover.
     pub(super) fn covered(&self, lag: usize) -> u32 {
+        if self.passes.len() < lag {
+            return 0;
+        }
         let newest = self.passes.values().rev().take(lag).copied().min();
-        newest.filter(|_| self.passes.len() >= lag).map_or(0, |last| last.min(self.cut))
+        newest.map_or(0, |last| last.min(self.cut))
     }
 
     /// Forgets the passed checks that cover no open result.

@@ -270,9 +270,10 @@ impl Verification {
                 continue;
             }
             let recent = std::mem::replace(&mut member.recent, (ctx.now, ChunkSet::new())).1;
-            let Some(record) = ctx.record_of(node).filter(|_| !member.leased.is_empty()) else {
+            if member.leased.is_empty() {
                 continue;
-            };
+            }
+            let Some(record) = ctx.record_of(node) else { continue };
             let known = intervals::union([&record.held, &record.done, &recent]);
             let unknown = member.leased.difference(&known);
             member.leased = member.leased.difference(&unknown);
@@ -287,9 +288,10 @@ impl Verification {
         let limit = 1 + usize::from(ctx.config.tuning.duplicators);
         let mut best: Option<(f64, ChunkSet)> = None;
         for (node, member) in self.members.iter().filter(|(node, _)| **node != thief) {
-            let Some(peer) = ctx.peers.get(node).filter(|_| !member.leased.is_empty()) else {
+            if member.leased.is_empty() {
                 continue;
-            };
+            }
+            let Some(peer) = ctx.peers.get(node) else { continue };
             let open = |chunk: &ChunkIndex| {
                 self.ballots.get(chunk).is_some_and(|ballot| {
                     ballot.votes.is_empty()

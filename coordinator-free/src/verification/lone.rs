@@ -55,8 +55,9 @@ impl Verification {
     fn believe_lone(&mut self, ctx: &Context) {
         let Some(node) = self.lone_after(ctx, ANNOUNCED) else { return };
         let is_plain = |chunk: &ChunkIndex| {
-            let ballot = self.ballots.get(chunk).filter(|_| !self.doubted.contains(*chunk));
-            ballot.is_some_and(|ballot| ballot.is_single() && ballot.own_runs() == 1)
+            let ballot = self.ballots.get(chunk);
+            !self.doubted.contains(*chunk)
+                && ballot.is_some_and(|ballot| ballot.is_single() && ballot.own_runs() == 1)
         };
         let chunks: Vec<ChunkIndex> = self.auditor.undecided(&node).filter(is_plain).collect();
         self.checks.unchecked += chunks.len() as u64;

@@ -251,7 +251,9 @@ impl Sample {
     /// nothing, and all drawn results have run.
     pub(super) fn is_complete(&mut self) -> bool {
         self.draw_rest();
-        if let (Aim::Asked(share), true) = (self.aim, self.backlog() == 0) {
+        if let Aim::Asked(share) = self.aim
+            && self.backlog() == 0
+        {
             let bound = self.bound();
             let missing = (PER_RUN / share - bound.runs as f64).max(1.0).ceil() as usize;
             if bound.share().unwrap_or(1.0) > share {

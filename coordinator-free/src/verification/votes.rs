@@ -55,9 +55,10 @@ impl Verification {
 
     /// Adds a result to the sample, unless one of the author's machines has computed it.
     fn add_unless_proven(&mut self, ctx: &Context, chunk: ChunkIndex, digest: BlobId) {
-        let Some(ballot) = self.ballots.get(&chunk).filter(|_| self.rule != Rule::Own) else {
+        if self.rule == Rule::Own {
             return;
-        };
+        }
+        let Some(ballot) = self.ballots.get(&chunk) else { return };
         let mut votes = ballot.votes.iter().filter(|vote| vote.digest == digest);
         if !votes.clone().any(|vote| vote.is_own_run && ctx.is_own(&vote.worker))
             && let Some(vote) = votes.next()

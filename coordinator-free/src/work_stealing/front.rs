@@ -29,7 +29,10 @@ pub(crate) fn from_front(ctx: &Context, own: &Chunks, thief: NodeId, load: &Load
     let is_one_group = ctx.peers.len() < ctx.config.tuning.group.full;
     // Chunks that have failed here are shared among all idle members at once.
     let applies = ctx.is_author() && is_one_group && mine.blocked == 0;
-    let Some(peer) = ctx.peers.get(&thief).filter(|_| applies) else { return (u64::MAX, false) };
+    let peer = match ctx.peers.get(&thief) {
+        Some(peer) if applies => peer,
+        _ => return (u64::MAX, false),
+    };
     let known = [mine.chunk_micros, load.chunk_micros].into_iter().find(|micros| *micros > 0);
     let rate = |load: &Load| rate(load, known.unwrap_or(UNKNOWN_MICROS));
     let peers = ctx.peers.values().filter(|peer| peer.holds()).map(|peer| rate(&peer.load));

@@ -127,8 +127,11 @@ impl WorkStealing {
         groups: &mut Groups,
     ) -> Option<(NodeId, bool)> {
         if ctx.is_supervised() {
+            if ctx.is_author() {
+                return None;
+            }
             let author = ctx.config.author_node;
-            let peer = ctx.peers.get(&author).filter(|_| !ctx.is_author())?;
+            let peer = ctx.peers.get(&author)?;
             return (peer.requests.skip_until <= ctx.now).then_some((author, false));
         }
         let mine = chunks.load();
@@ -246,9 +249,10 @@ impl WorkStealing {
         self.skip(ctx, from);
         let now = ctx.now;
         let skip = ctx.config.tuning.skip;
-        let author = ctx.peers.get_mut(&from).filter(|_| from == ctx.config.author_node);
-        if let Some(author) =
-            author.filter(|author| author.load.queued > 0 && author.load.threads > 0)
+        if from == ctx.config.author_node
+            && let Some(author) = ctx.peers.get_mut(&from)
+            && author.load.queued > 0
+            && author.load.threads > 0
         {
             let requests = &mut author.requests;
             requests.skip_until = now + skip * (1 << requests.refusals);

@@ -81,9 +81,10 @@ pub(crate) fn duplicates(
     let there = load.chunk_micros;
     let any = here > 0 && there > 0 && f64::from(here) >= FASTER * f64::from(there);
     let overdue = Duration::from_micros(u64::from(here)) * OVERDUE;
-    let Some(since) = ctx.now.checked_sub(overdue).filter(|_| here > 0) else {
+    if here == 0 {
         return ChunkSet::new();
-    };
+    }
+    let Some(since) = ctx.now.checked_sub(overdue) else { return ChunkSet::new() };
     let stragglers = Stragglers { any, since, duplicators: ctx.config.tuning.duplicators };
     chunks.duplicate(ctx.now, u64::from(idle), barred, &stragglers)
 }

@@ -173,7 +173,10 @@ impl Chunks {
     fn describe(&mut self, index: u32, output: Option<&SealedOutput>) -> Chunk {
         let outputs = &self.segment.outputs;
         let parts = outputs.get(index).and_then(|output| outputs.standing_for(index, output).ok());
-        let len = |part: &SealedOutput| Some(part.printed().ok().filter(|_| !part.failed)?.len());
+        let len = |part: &SealedOutput| match part.printed() {
+            Ok(printed) if !part.failed => Some(printed.len()),
+            _ => None,
+        };
         let tab = outputs.runs().tab(index).map(|(_, name)| name);
         Chunk {
             chunk: self.segment.number(index),
@@ -254,11 +257,11 @@ pub async fn show_chunk(State(api): Shared, Path(path): Path<ChunkPath>) -> Repl
         let files =
             files.into_iter().map(|(path, file)| OutputFile { path, bytes: file.len() }).collect();
         let chunk = chunks.describe(index, output.as_ref());
-        let logs = excerpts
-            .iter()
-            .filter(|_| chunk.state != ChunkState::Done)
-            .flat_map(ChunkLog::of)
-            .collect();
+        let logs = if chunk.state == ChunkState::Done {
+            Vec::new()
+        } else {
+            excerpts.iter().flat_map(ChunkLog::of).collect()
+        };
         ChunkStory { chunk, stderr: printable(&stderr), files, findings, logs }
     };
     Ok(Json(tokio::task::spawn_blocking(story).await?))
@@ -300,7 +303,9 @@ async fn explain(
     let id = job.summary.job;
     let index = chunk.map(|chunk| index_of(&job.summary, chunk)).transpose()?;
     let mut findings = node.diagnose(id, chunk).await;
-    if let (None, Some(index)) = (&findings, index) {
+    if findings.is_none()
+        && let Some(index) = index
+    {
         findings = of_output(api, &job.summary, index).await;
     }
     if findings.is_none() && job.state == JobState::Running {

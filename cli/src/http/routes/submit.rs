@@ -142,8 +142,9 @@ struct Warnings(Mutex<Option<Vec<String>>>);
 
 impl Observer for Warnings {
     fn event(&self, Event { text, fields, .. }: Event) {
-        if let Some(all) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
-            let text = text.as_deref().filter(|_| fields.get("hint").is_some());
+        if let Some(all) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+            && fields.get("hint").is_some()
+        {
             all.extend(text.map(|text| text.trim_start_matches("essaim: ").to_owned()));
         }
     }

@@ -10,8 +10,8 @@ pub fn plants() -> Vec<Plant> {
             what: "a member that grants chunks runs them too",
             edits: &[Edit {
                 file: "coordinator-free/src/chunks/split.rs",
-                old: "let given = intervals::last_spans(&given, GRANT_SPANS); self.queue = self.queue.difference(&given);",
-                new: "let given = intervals::last_spans(&given, GRANT_SPANS);",
+                old: "let mut given = intervals::last_spans(&given, GRANT_SPANS); self.queue = self.queue.difference(&given);",
+                new: "let mut given = intervals::last_spans(&given, GRANT_SPANS);",
             }],
             sim: SIM,
         },
@@ -20,8 +20,8 @@ pub fn plants() -> Vec<Plant> {
             what: "the last chunk of a share leaves the queue and is not given",
             edits: &[Edit {
                 file: "coordinator-free/src/chunks/split.rs",
-                old: "let (mut given, mut stop) = (given, Vec::new());",
-                new: "let (mut given, mut stop) = (given, Vec::new()); if given.len() > 1 { given.take_back(1); }",
+                old: "let mut stop = Vec::new();",
+                new: "let mut stop = Vec::new(); if given.len() > 1 { given.take_back(1); }",
             }],
             sim: SIM,
         },
