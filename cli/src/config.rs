@@ -18,8 +18,10 @@ use toml::Value;
 
 /// Commands that can have their own section (TOML table) in the settings file.
 pub const VERBS: [&str; 3] = ["join", "run", "peers"];
-/// Earlier and present name of an option of `essaim run`. The settings file may contain both.
-const RENAMED: (&str, &str) = ("output", "max-output");
+/// Present name of a renamed option of `essaim run`.
+const MAX_OUTPUT: &str = "max-output";
+/// Earlier name of [`MAX_OUTPUT`]. The settings file may contain both.
+const OLD_MAX_OUTPUT: &str = "output";
 
 /// Contents of the settings file.
 #[derive(Debug, Default)]
@@ -41,7 +43,8 @@ impl Config {
         let mut values = BTreeMap::new();
         let mut insert = |verb: Option<&'static str>, of: &Command, key: String, value: Value| {
             let place = verb.map_or_else(String::new, |verb| format!("[{verb}] "));
-            let key = if key == RENAMED.0 && verb == Some("run") { RENAMED.1.into() } else { key };
+            let key =
+                if key == OLD_MAX_OUTPUT && verb == Some("run") { MAX_OUTPUT.into() } else { key };
             let known = options(of).any(|option| option.get_long() == Some(&key));
             if !known {
                 let all: Vec<&str> = options(of).filter_map(Arg::get_long).collect();
@@ -66,9 +69,11 @@ impl Config {
                 )
             })?;
             if values.insert((verb, key), words.clone()).is_some_and(|other| other != words) {
-                let (old, new) = RENAMED;
-                let message = format!("{}: {place}{old} and {new} differ", path.display());
-                let hint = format!("{old} is the earlier name of {new}: delete its line");
+                let message =
+                    format!("{}: {place}{OLD_MAX_OUTPUT} and {MAX_OUTPUT} differ", path.display());
+                let hint = format!(
+                    "{OLD_MAX_OUTPUT} is the earlier name of {MAX_OUTPUT}: delete its line"
+                );
                 return Err(Diagnostic::new(message, hint).to_string());
             }
             Ok(())
@@ -178,9 +183,9 @@ impl Config {
                 continue;
             };
             let _ = writeln!(text, "{name} = {value} # {origin}");
-            if name == RENAMED.1 {
+            if name == MAX_OUTPUT {
                 text += "# The same under its earlier name:\n";
-                let _ = writeln!(text, "{} = {value} # {origin}", RENAMED.0);
+                let _ = writeln!(text, "{OLD_MAX_OUTPUT} = {value} # {origin}");
             }
         }
         text

@@ -264,8 +264,8 @@ async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) ->
     let done = run::run(
         console,
         options,
-        (machine, hosts),
-        (run, invite),
+        run::Workers { machine, hosts, invite },
+        run,
         &typed,
         has_page.then_some(show),
     )

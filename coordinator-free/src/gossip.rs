@@ -58,9 +58,10 @@ pub(crate) struct Gossip {
     compare_at: Duration,
     /// Earliest time of the next answer that holds the bans.
     bans_at: Duration,
-    /// Rate limit for introductions to unknown members: start of the period, and introductions
-    /// since then.
-    strangers: (Duration, u32),
+    /// Start of the current period of the rate limit for introductions to unknown members.
+    introductions_since: Duration,
+    /// Number of introductions to unknown members in the current period.
+    introductions: u32,
 }
 
 impl Gossip {
@@ -72,7 +73,8 @@ impl Gossip {
             announced: None,
             compare_at: now,
             bans_at: now,
-            strangers: (now, 0),
+            introductions_since: now,
+            introductions: 0,
         }
     }
 
@@ -142,11 +144,12 @@ impl Gossip {
     /// member, too, it answers with its own record. The number of such messages is limited, because
     /// there may be no such member.
     pub(crate) fn introduce_stranger(&mut self, ctx: &mut Context, chunks: &Chunks, to: NodeId) {
-        if ctx.now >= self.strangers.0 + STRANGERS_GAP {
-            self.strangers = (ctx.now, 0);
+        if ctx.now >= self.introductions_since + STRANGERS_GAP {
+            self.introductions_since = ctx.now;
+            self.introductions = 0;
         }
-        if !ctx.is_author() && self.strangers.1 < STRANGERS {
-            self.strangers.1 += 1;
+        if !ctx.is_author() && self.introductions < STRANGERS {
+            self.introductions += 1;
             self.introduce(ctx, chunks, to);
         }
     }
@@ -243,7 +246,8 @@ impl Gossip {
         ctx: &mut Context,
         chunks: &Chunks,
         from: NodeId,
-        (banned, known): (u16, &[(Initials, u64)]),
+        banned: u16,
+        known: &[(Initials, u64)],
         seals: Vec<Signed<Seal>>,
     ) {
         let known: BTreeMap<Initials, u64> = known.iter().copied().collect();

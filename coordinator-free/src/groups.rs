@@ -20,9 +20,10 @@ use crate::directory::{BELIEVED, FIRST_GROUP};
 use crate::load::{left_ms, left_of};
 use crate::message::{CONTACTS, Contact, Message};
 
-/// Minimum and maximum interval between a member's contacts with other groups. The minimum is for
-/// idle members.
-const LOOK: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(3));
+/// Minimum interval between a member's contacts with other groups, which is for idle members.
+const MIN_LOOK_GAP: Duration = Duration::from_millis(250);
+/// Maximum interval between a member's contacts with other groups.
+const MAX_LOOK_GAP: Duration = Duration::from_secs(3);
 /// Minimum interval between a member's reports to the author.
 const REPORT_GAP_LEAST: Duration = Duration::from_secs(1);
 
@@ -47,7 +48,7 @@ impl Groups {
     pub(crate) fn new(now: Duration) -> Groups {
         Groups {
             contacts: Contacts::default(),
-            look_at: now + LOOK.1,
+            look_at: now + MAX_LOOK_GAP,
             looked: now,
             lone_look_at: now,
             reported: now,
@@ -71,16 +72,16 @@ impl Groups {
 
     /// Schedules an early contact with other groups, because this group has no chunks left to take.
     pub(crate) fn look_soon(&mut self) {
-        self.look_at = self.look_at.min(self.looked + LOOK.0);
+        self.look_at = self.look_at.min(self.looked + MIN_LOOK_GAP);
     }
 
     /// Begins this member's periodic contact with other groups. Returns true if it comes early
     /// because this member is `hungry`. The nearer the end of this member's work, the more often it
     /// looks: what is uneven then can be evened out no later.
     pub(crate) fn begin_look(&mut self, now: Duration, hungry: bool, own_time: Duration) -> bool {
-        let early = hungry && self.look_at < self.looked + LOOK.1;
+        let early = hungry && self.look_at < self.looked + MAX_LOOK_GAP;
         self.looked = now;
-        self.look_at = now + (own_time / 8).clamp(LOOK.0, LOOK.1);
+        self.look_at = now + (own_time / 8).clamp(MIN_LOOK_GAP, MAX_LOOK_GAP);
         early
     }
 
@@ -109,7 +110,7 @@ impl Groups {
         }
         if idle && !ctx.author_was_here() && !self.contacts.contains(&author) {
             known.push(author);
-            self.lone_look_at = ctx.now + LOOK.1;
+            self.lone_look_at = ctx.now + MAX_LOOK_GAP;
         }
         if !known.is_empty() {
             let chosen = known[(ctx.chance() * known.len() as f64) as usize];

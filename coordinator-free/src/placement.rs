@@ -39,8 +39,10 @@ pub type Seats = BTreeMap<JobId, BTreeMap<NodeId, u16>>;
 #[derive(Debug, Default)]
 pub struct Placer {
     steps: BTreeMap<u64, Step>,
-    /// Bytes and seconds of the latest transfers.
-    line: (f64, f64),
+    /// Size of the latest transfers.
+    line_bytes: f64,
+    /// Duration of the latest transfers.
+    line_seconds: f64,
 }
 
 /// Input files of a step.
@@ -188,7 +190,8 @@ impl Placer {
 
     /// Notes the time that some bytes have taken from one machine to another.
     pub fn measure(&mut self, bytes: u64, time: Duration) {
-        self.line = (self.line.0 / 2.0 + bytes as f64, self.line.1 / 2.0 + time.as_secs_f64());
+        self.line_bytes = self.line_bytes / 2.0 + bytes as f64;
+        self.line_seconds = self.line_seconds / 2.0 + time.as_secs_f64();
     }
 
     /// Returns the number of the steps that wait for a member.
@@ -221,7 +224,7 @@ impl Placer {
         }
         let may_move =
             |step: &Step| !step.has_seat(seats) || step.waits(seats) && now >= step.sent + QUEUED;
-        self.fill(seats, (loads, false), now, may_move, &mut moves);
+        self.fill(seats, loads, false, now, may_move, &mut moves);
 
         let running = self.loads(seats, |step, stage| stage == Stage::Running && !step.is_alone);
         let mut loads = self.loads(seats, |_, stage| stage == Stage::Queued);
@@ -234,7 +237,7 @@ impl Placer {
             new.flat_map(|step| step.stages(seats)).any(|(.., stage)| stage == Stage::Fetching);
         let may_queue =
             |step: &Step| !(step.has_seat(seats) || step.is_alone || is_busy && step.is_new());
-        self.fill(seats, (loads, true), now, may_queue, &mut moves);
+        self.fill(seats, loads, true, now, may_queue, &mut moves);
         moves
     }
 
@@ -242,7 +245,8 @@ impl Placer {
     fn fill(
         &mut self,
         seats: &Seats,
-        (mut loads, is_queued): (Loads, bool),
+        mut loads: Loads,
+        is_queued: bool,
         now: Duration,
         wanted: impl Fn(&Step) -> bool,
         moves: &mut Vec<Move>,
@@ -283,7 +287,7 @@ impl Placer {
         let fits = |step: &Step, (node, threads): &(NodeId, u16)| {
             load(node) + step.share(*threads) <= FULL
         };
-        let rate = if self.line.1 > 0.0 { self.line.0 / self.line.1 } else { LINE };
+        let rate = if self.line_seconds > 0.0 { self.line_bytes / self.line_seconds } else { LINE };
         let mut queues = BTreeMap::<NodeId, u16>::new();
         let best = |(number, step): (&u64, &Step)| {
             let rank = |(node, threads): &(NodeId, u16)| {

@@ -47,12 +47,12 @@ pub use self::hosts::{ClusterArgs, SshArgs};
 pub use self::parsing::parse;
 pub use self::run::{Reduce, Run};
 
-/// Short and long help of the option `--native` of `essaim join`.
-const JOIN_NATIVE: (&str, &str) = (
-    "Let everybody with the swarm's key run any program here, not only WebAssembly",
-    "Let everybody with the swarm's key run any program here, not only WebAssembly\n\nThe swarm must \
-     be private. The programs are confined, but less safely than WebAssembly: see docs/sandbox.md.",
-);
+/// Short help of the option `--native` of `essaim join`.
+const JOIN_NATIVE_HELP: &str =
+    "Let everybody with the swarm's key run any program here, not only WebAssembly";
+/// Long help of the option `--native` of `essaim join`.
+const JOIN_NATIVE_LONG_HELP: &str = "Let everybody with the swarm's key run any program here, not only WebAssembly\n\nThe swarm must \
+     be private. The programs are confined, but less safely than WebAssembly: see docs/sandbox.md.";
 /// Heading of the conditions for jobs of other people.
 const GUESTS: &str = "Jobs of other people";
 
@@ -198,7 +198,7 @@ pub struct Setup {
 /// read your files, use the network or start other programs, and their memory and running time are
 /// limited.
 #[derive(Debug, Args)]
-#[command(mut_arg("native", |option| option.help(JOIN_NATIVE.0).long_help(JOIN_NATIVE.1)))]
+#[command(mut_arg("native", |option| option.help(JOIN_NATIVE_HELP).long_help(JOIN_NATIVE_LONG_HELP)))]
 pub struct Join {
     /// Work only for the person who has made this link
     ///

@@ -119,8 +119,9 @@ impl Trial<'_> {
             let prepared = block_in_place(|| Prepared::workload(workload, times, self.scratch))
                 .map_err(super::failed)?;
             let trust = if self.options.swarm.is_private() { Trust::Own } else { Trust::default() };
-            let job = (&options_of(&prepared, trust), prepared.answer);
-            workloads.push(self.workload(workload.name.to_owned(), job, &machines, &counts).await?);
+            let job = options_of(&prepared, trust);
+            let name = workload.name.to_owned();
+            workloads.push(self.workload(name, &job, prepared.answer, &machines, &counts).await?);
         }
         Ok(Report { cores: self.cores, rounds: self.bench.rounds, machines, workloads })
     }
@@ -207,7 +208,8 @@ impl Trial<'_> {
     async fn workload(
         &self,
         name: String,
-        (job, answer): (&RunOptions, Answer),
+        job: &RunOptions,
+        answer: Answer,
         machines: &[Machine],
         counts: &[u16],
     ) -> Result<Workload, Fail> {

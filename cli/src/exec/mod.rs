@@ -52,14 +52,15 @@ async fn run(console: Console, options: &NodeOptions, args: &args::Exec) -> Resu
     survive_long_files();
     let mut node = StepNode::of(console, options, args)?;
     let choices = args.choices(&node.swarm())?;
-    let needs = (choices.limits.memory_bytes, choices.more.gpus > 0);
+    let memory_bytes = choices.limits.memory_bytes;
+    let has_gpus = choices.more.gpus > 0;
     let step = Exec::new(choices, &args.files()?, args.step.clone(), console.reporter())?;
     let mut stdin: Box<dyn Read> = match args.no_stdin || io::stdin().is_terminal() {
         true => Box::new(io::empty()),
         false => Box::new(Watched(Some(console))),
     };
     loop {
-        let service = node.connect(needs).await?;
+        let service = node.connect(memory_bytes, has_gpus).await?;
         let ended = tokio::select! {
             ended = step.run(&service, &mut stdin) => ended,
             never = node.relay() => match never {},

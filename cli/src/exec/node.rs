@@ -32,8 +32,10 @@ use crate::terminal::print_message;
 const IDLE: Duration = Duration::from_secs(10);
 /// Time in which a node must start, or end to make room for the next.
 const START: Duration = Duration::from_secs(120);
-/// Shortest and longest interval between two looks for the node, or for its messages.
-const POLL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(250));
+/// Shortest interval between two looks for the node.
+const MIN_POLL: Duration = Duration::from_millis(5);
+/// Longest interval between two looks for the node, or for its messages.
+const MAX_POLL: Duration = Duration::from_millis(250);
 /// Maximum length of the node's messages that are passed on at once, in bytes.
 const MESSAGES: u64 = 8 << 10;
 
@@ -86,15 +88,12 @@ impl<'a> StepNode<'a> {
     }
 
     /// Connects to the node for a step with this much memory, and perhaps with GPUs. Starts one if none runs.
-    pub async fn connect(
-        &mut self,
-        (memory_bytes, has_gpus): (u64, bool),
-    ) -> Result<Service, Fail> {
+    pub async fn connect(&mut self, memory_bytes: u64, has_gpus: bool) -> Result<Service, Fail> {
         let wanted = self.options.with_native(
             self.args.is_native().then(|| self.args.machine.native.terms_for(has_gpus)),
         );
         let began = Instant::now();
-        let mut pause = POLL.0;
+        let mut pause = MIN_POLL;
         loop {
             for home in self.options.homes()? {
                 let Some(service) = Service::connect(&home).await else { continue };
@@ -119,7 +118,7 @@ impl<'a> StepNode<'a> {
                 self.start()?;
             }
             sleep(pause).await;
-            pause = (pause + pause / 4).min(POLL.1);
+            pause = (pause + pause / 4).min(MAX_POLL);
         }
     }
 
@@ -160,7 +159,7 @@ impl<'a> StepNode<'a> {
     /// Passes the messages of the node on for as long as the step runs, if this process has started it.
     pub async fn relay(&mut self) -> Infallible {
         while self.started.is_some() {
-            sleep(POLL.1).await;
+            sleep(MAX_POLL).await;
             self.pass_on();
         }
         std::future::pending().await

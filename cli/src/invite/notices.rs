@@ -50,7 +50,7 @@ pub fn report(console: Console, link: &Link) {
     ];
     let facts: Vec<_> = facts.into_iter().filter(|fact| !fact.is_empty()).collect();
     let picture = match terminal::size() {
-        Some(size) if console.shows_bar() => with_code(link, &facts, size),
+        Some((rows, columns)) if console.shows_bar() => with_code(link, &facts, rows, columns),
         _ => None,
     };
     match picture {
@@ -66,7 +66,7 @@ pub fn report(console: Console, link: &Link) {
 }
 
 /// Draws the QR code of a link with facts beside it, unless a terminal of this size could not show it whole.
-fn with_code(link: &Link, facts: &[String], (rows, columns): (usize, usize)) -> Option<String> {
+fn with_code(link: &Link, facts: &[String], rows: usize, columns: usize) -> Option<String> {
     let code = link.qr_lines();
     let width = code.first()?.chars().count();
     let room = columns.checked_sub(width + 3).filter(|room| *room >= BESIDE)?;

@@ -50,8 +50,10 @@ const UNKNOWN: &str = "This link is mistyped, or has ended. Check it, or scan it
 const BUFFER_BYTES: usize = 16 << 10;
 /// Time for which the server tries to tell a tab why its connection ends.
 const FAREWELL: Duration = Duration::from_millis(500);
-/// Maximum number of wrong short addresses, from one address and in all. Afterwards, only the long one works.
-const GUESSES: (usize, usize) = (20, 1_000);
+/// Maximum number of wrong short addresses from one address. Afterwards, only the long one works.
+const GUESSES_PER_ADDRESS: usize = 20;
+/// Maximum number of wrong short addresses from all addresses together.
+const GUESSES_IN_ALL: usize = 1_000;
 
 /// Node that invites, as far as the holders of a link may know it.
 struct Host {
@@ -75,8 +77,8 @@ impl Host {
         if !is_guess
             || self.is_behind_proxy
             || is_public(from)
-            || own >= GUESSES.0
-            || guesses.len() >= GUESSES.1
+            || own >= GUESSES_PER_ADDRESS
+            || guesses.len() >= GUESSES_IN_ALL
         {
             return false;
         }

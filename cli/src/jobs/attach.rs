@@ -16,7 +16,7 @@ use crate::console::Console;
 use crate::fail::Fail;
 use crate::interrupts::Interrupts;
 use crate::node::{self, NodeOptions};
-use crate::run::watch;
+use crate::run::{Shown, watch};
 
 /// Resumes a stored job, waits until it ends, and prints its complete output. The output of an
 /// ended job is printed again.
@@ -79,7 +79,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
     let copies = job.row().manifest.body.options.copies;
     let interrupts = Interrupts::listen();
     let run = to.start(&service, job, began).await?;
-    watch(console, service, run, interrupts, Some((copies, at_peers))).await
+    watch(console, service, run, interrupts, Some(Shown { copies, kept: at_peers })).await
 }
 
 /// Fetches a job that is stored on peers, but not on this machine.

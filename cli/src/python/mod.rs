@@ -255,7 +255,7 @@ impl Server {
                 client.send("started", tag, json!({ "cores": self.cores.known() }), &[]);
                 self.pushed.insert(
                     tag,
-                    PushedStep::start(self.service.clone(), (work, order), folder, tag, client),
+                    PushedStep::start(self.service.clone(), work, order, folder, tag, client),
                 );
             }
             Err(fail) => client.refuse(tag, &fail),

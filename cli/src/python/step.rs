@@ -39,7 +39,8 @@ impl PushedStep {
     /// Starts the step of the request `tag`. A long output becomes a file in `folder`.
     pub fn start(
         service: Service,
-        (mut work, order): (NewJob, StepOrder),
+        mut work: NewJob,
+        order: StepOrder,
         folder: PathBuf,
         tag: u64,
         client: Client,

@@ -25,6 +25,16 @@ use crate::node::{self, Machine, NodeOptions};
 /// Time after a job was left in which a second Ctrl-C still cancels it.
 const CANCEL_WITHIN: Duration = Duration::from_secs(3);
 
+/// Machines that the command line names as workers of a job.
+pub struct Workers {
+    /// Share of this machine.
+    pub machine: Machine,
+    /// Hosts on which workers are started.
+    pub hosts: Vec<Login>,
+    /// Terms of the link that invites volunteers.
+    pub invite: Option<Terms>,
+}
+
 /// Runs a program on the machines of the swarm, and prints its output. With `on_start`, the command
 /// has a node of its own in any case, and calls the function when that has started. With `invite`, it uses
 /// a running node only if that has a link already. Hints offer a correction of the `typed` words.
@@ -35,8 +45,8 @@ const CANCEL_WITHIN: Duration = Duration::from_secs(3);
 pub async fn run(
     console: Console,
     options: &NodeOptions,
-    (machine, hosts): (Machine, Vec<Login>),
-    (run, invite): (Choices, Option<Terms>),
+    Workers { machine, hosts, invite }: Workers,
+    run: Choices,
     typed: &Words,
     on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
@@ -115,7 +125,8 @@ pub async fn run(
     link.inspect(|link| invite::report(console, link));
     if !detach {
         let tabs = service.node().map(|node| node.tabs().clone());
-        let ended = watch(console, service, run, interrupts, Some((copies, at_peers))).await;
+        let ended =
+            watch(console, service, run, interrupts, Some(Shown { copies, kept: at_peers })).await;
         tabs.inspect(|tabs| invite::report_work(console, &tabs.status().tabs));
         return ended;
     }
@@ -124,8 +135,15 @@ pub async fn run(
     ended.and(print(job))
 }
 
-/// Shows the progress of a run until it ends, and stops the node if it is this command's. `shown`
-/// has the number of machines that run each chunk, and of the results that peers have kept. It is
+/// Figures that the progress of a run starts with.
+pub struct Shown {
+    /// Number of machines that run each chunk.
+    pub copies: u8,
+    /// Number of results that peers have kept.
+    pub kept: u32,
+}
+
+/// Shows the progress of a run until it ends, and stops the node if it is this command's. `shown` is
 /// `None` for a job that is only handed over.
 ///
 /// The first signal leaves the job. Later, Ctrl-C cancels it, and SIGTERM ends the command without
@@ -138,12 +156,12 @@ pub async fn watch(
     service: Service,
     mut run: Run,
     mut interrupts: Interrupts,
-    shown: Option<(u8, u32)>,
+    shown: Option<Shown>,
 ) -> Result<(), Fail> {
     let here = run.view().borrow().sealed;
     let lends = service.cores() > 0;
     let mut shown =
-        shown.map(|(copies, kept)| ProgressView::new(console, lends, copies, here + kept));
+        shown.map(|Shown { copies, kept }| ProgressView::new(console, lends, copies, here + kept));
     let mut view = run.view();
     let orders = run.orders().clone();
     let mut is_leaving = shown.is_none();

@@ -12,8 +12,10 @@ use crate::peer_label::label_of;
 
 /// Width of a timeline, in characters.
 const WIDTH: usize = 100;
-/// Width and height of a chunk map, in characters.
-const MAP: (usize, usize) = (64, 4);
+/// Width of a chunk map, in characters.
+const MAP_WIDTH: usize = 64;
+/// Height of a chunk map, in lines.
+const MAP_HEIGHT: usize = 4;
 
 /// Formats all nodes and jobs as plain text. The text ends with a line break.
 pub fn of(model: &Model) -> String {
@@ -55,7 +57,9 @@ fn of_job(job: &Job) -> Vec<String> {
     let name = &snapshot.name;
     let mut lines = vec![format!("job  {id}  {name}  {}: {progress}", state(job))];
     lines.extend(
-        chunk_map::lines(&snapshot.cells, MAP.0, MAP.1).iter().map(|line| format!("  {line}")),
+        chunk_map::lines(&snapshot.cells, MAP_WIDTH, MAP_HEIGHT)
+            .iter()
+            .map(|line| format!("  {line}")),
     );
     for member in &snapshot.members {
         let peer = label_of(&member.peer, &member.name);

@@ -26,8 +26,8 @@ impl Exchange {
                 Duration::ZERO
             }
             () if self.super_seeds => self.tuning.offer_interval,
-            () if needless => self.tuning.announce_interval.1,
-            () => self.tuning.announce_interval.0,
+            () if needless => self.tuning.needless_announce_interval,
+            () => self.tuning.announce_interval,
         };
         session.announced_at.map_or(Duration::ZERO, |at| at + gap)
     }

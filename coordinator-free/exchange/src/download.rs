@@ -77,7 +77,8 @@ impl Exchange {
     /// A peer that was degraded before gets one. A peer that has sent no valid piece gets the
     /// least: its bytes may be wrong, however fast they arrive.
     fn window(&self, session: &Session) -> usize {
-        let (least, most) = self.tuning.window;
+        let least = self.tuning.min_window;
+        let most = self.tuning.max_window;
         if session.failures > 0 {
             return 1;
         }
@@ -257,7 +258,7 @@ impl Exchange {
                 continue;
             };
             session.requested.remove(at);
-            session.cancelled = (session.cancelled + 1).min(self.tuning.window.1);
+            session.cancelled = (session.cancelled + 1).min(self.tuning.max_window);
             if session.requested.is_empty() {
                 session.meter.stop(now, fade);
                 session.first_requested_at = None;
@@ -334,7 +335,8 @@ impl Exchange {
     }
 
     fn is_silent(&self, session: &Session) -> bool {
-        let (least, times) = self.tuning.silence;
+        let least = self.tuning.min_silence;
+        let times = self.tuning.silence_factor;
         let patience =
             least.max(self.download_time * times) + 2 * session.latency.unwrap_or_default();
         self.now.saturating_sub(session.silent_since) > patience
@@ -365,7 +367,8 @@ impl Exchange {
 
     fn set_degraded(&mut self, peer: NodeId, degraded: bool) {
         let now = self.now;
-        let (first, most) = self.tuning.retry;
+        let first = self.tuning.min_retry;
+        let most = self.tuning.max_retry;
         let Some(session) =
             self.sessions.get_mut(&peer).filter(|session| session.degraded != degraded)
         else {

@@ -51,7 +51,7 @@ fn grab(world: &mut World, node: usize) {
     } else {
         ChunkSet::new()
     };
-    let record = record(world, node, (held, done), load);
+    let record = record(world, node, held, done, load);
     say_to_all(world, node, &record);
 }
 
@@ -67,7 +67,7 @@ fn flood(world: &mut World, node: usize) {
         0 => Message::Results(lies(world, node, false)),
         1 => Message::Results(lies(world, node, true)),
         2 => Message::Deposit(lies(world, node, false)),
-        3 => record(world, node, (all.clone(), all), boast),
+        3 => record(world, node, all.clone(), all, boast),
         4 => {
             // Members that do not exist.
             let load = Load { queued: u32::MAX, ..boast };
@@ -130,7 +130,7 @@ fn spam(world: &mut World, node: usize) {
     let ask = world.now.as_nanos() as u64;
     match world.rng.below(4) {
         0 => {
-            let record = record(world, node, Default::default(), Load::default());
+            let record = record(world, node, ChunkSet::new(), ChunkSet::new(), Load::default());
             say_to_all(world, node, &record);
         }
         1 => say(
@@ -149,7 +149,7 @@ fn spam(world: &mut World, node: usize) {
     }
 }
 
-fn record(world: &World, node: usize, (held, done): (ChunkSet, ChunkSet), load: Load) -> Message {
+fn record(world: &World, node: usize, held: ChunkSet, done: ChunkSet, load: Load) -> Message {
     let seq = world.now.as_nanos() as u64;
     let record = Record { job: world.job, seq, group: 0, held, done, load, leaving: None };
     Message::Record(Signed::sign(record, &world.nodes[node].key))

@@ -8,6 +8,7 @@ use std::time::Duration;
 use essaim_jobs::{ChunkIndex, ChunkSet};
 
 use crate::diary::Run;
+use crate::traffic::Volume;
 use crate::world::World;
 
 /// Damage done by simulated faults, which raises the limit on wasted work.
@@ -76,7 +77,7 @@ pub fn judge(world: &mut World, needed: f64, longest: f64) {
         if world.nodes[number].nature.is_hostile() {
             continue;
         }
-        let (messages, bytes) = world.nodes[number].meter.most;
+        let Volume { messages, bytes } = world.nodes[number].meter.most;
         if messages > most || bytes > most_bytes {
             world.checks.fail(format!(
                 "node {number} sent {messages} messages and {bytes} bytes in one second beyond those that it received, but at most \

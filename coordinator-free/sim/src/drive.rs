@@ -231,7 +231,8 @@ impl World {
                 let id = self.nodes[worker].id;
                 let life = self.nodes[0].starts;
                 self.fetch_output(
-                    (worker, 0),
+                    worker,
+                    0,
                     chunk,
                     at,
                     Event::Collected { chunk, worker, id, leaf, life },
@@ -252,7 +253,7 @@ impl World {
                     worker,
                     leaf,
                 };
-                self.fetch_output((worker, number), chunk, at, kept);
+                self.fetch_output(worker, number, chunk, at, kept);
             }
             Output::Release(chunks) => {
                 for chunk in chunks.iter() {
@@ -374,7 +375,7 @@ impl World {
             self.nodes[to].spoken.insert(from);
         }
         let cut = self.links.blocked(from, to);
-        let arrivals = self.links.send(&mut self.rng, self.now, (from, to), message, bytes.len());
+        let arrivals = self.links.send(&mut self.rng, self.now, from, to, message, bytes.len());
         if let Some(cut) = cut
             && !arrivals.is_empty()
         {

@@ -33,13 +33,16 @@ pub const MOST_EVENTS: u64 = 20_000_000;
 /// Maximum number of crashed peers replaced in one forecast.
 const MOST_REPLACED: usize = 16 * MOST_PEERS;
 
-/// Variation of simulated latency: between links, and between messages on the same link. Both
-/// distributions are log-normal.
-const SPREAD: (f64, f64) = (0.4, 0.1);
+/// Variation of simulated latency between links (log-normal).
+const LINK_SPREAD: f64 = 0.4;
+/// Variation of simulated latency between messages on the same link (log-normal).
+const MESSAGE_SPREAD: f64 = 0.1;
 /// Factors for computing a job's deadline. The deadline is a multiple of the ideal duration, plus a
 /// multiple of the longest chunk, plus a number of seconds. A job that takes longer will never be
 /// done.
-const PATIENCE: (f64, f64, f64) = (10.0, 20.0, 60.0);
+const DEADLINE_PER_IDEAL: f64 = 10.0;
+const DEADLINE_PER_LONGEST: f64 = 20.0;
+const DEADLINE_SECONDS: f64 = 60.0;
 
 /// Description of a job and its peers, used as input for a forecast.
 #[derive(Clone, Debug)]
@@ -153,7 +156,8 @@ impl Error {
             Error::Peers(_) => format!("use 1 to {MOST_PEERS} peers"),
             Error::Threads => "give at least one peer a thread".to_owned(),
             Error::Speed { .. } => {
-                format!("use {} to {}, where 1 is the speed of this machine", SPEEDS.0, SPEEDS.1)
+                let (slowest, fastest) = SPEEDS;
+                format!("use {slowest} to {fastest}, where 1 is the speed of this machine")
             }
             Error::Latency(_) => format!("use at most {MOST_LATENCY:?}"),
             Error::Bandwidth(_) => format!("use at least {LEAST_BANDWIDTH}"),
@@ -184,7 +188,8 @@ struct Life {
 pub fn simulate(profile: &Profile) -> Result<Forecast, Error> {
     profile.check()?;
     let ideal = profile.ideal();
-    let limit = PATIENCE.0 * ideal + PATIENCE.1 * profile.longest() + PATIENCE.2;
+    let limit =
+        DEADLINE_PER_IDEAL * ideal + DEADLINE_PER_LONGEST * profile.longest() + DEADLINE_SECONDS;
     let lives = profile.lives(limit)?;
     let world = World::new(profile.seed, profile.scenario(&lives, limit), false);
     let outcome = world.run_within(MOST_EVENTS).map_err(|halt| match halt {
@@ -313,7 +318,7 @@ impl Profile {
             }
         }
         faults.sort_by_key(|(at, _)| *at);
-        let mut weather = Weather::fair(self.latency, SPREAD.0, SPREAD.1);
+        let mut weather = Weather::fair(self.latency, LINK_SPREAD, MESSAGE_SPREAD);
         weather.bandwidth = self.bandwidth;
         Scenario {
             kinds: Vec::new(),

@@ -143,7 +143,8 @@ impl Links {
         &mut self,
         rng: &mut Rng,
         now: Duration,
-        ends: (usize, usize),
+        from: usize,
+        to: usize,
         message: &Message,
         len: usize,
     ) -> Vec<Duration> {
@@ -151,7 +152,6 @@ impl Links {
         self.bytes += len as u64;
         *self.kinds.entry(kind(message)).or_default() += 1;
         *self.sizes.entry(kind(message)).or_default() += len as u64;
-        let (from, to) = ends;
         if let Some(name) = self.blocked(from, to) {
             self.count(name);
             return Vec::new();

@@ -126,15 +126,23 @@ pub struct Peer {
     pub slowness: f64,
     /// Behaviour of the node: honest, faulty or malicious.
     pub nature: Nature,
-    /// Initial time of the node's clock, and the clock's speed relative to simulation time.
-    pub clock: (Duration, f64),
+    /// Initial time of the node's clock.
+    pub clock_start: Duration,
+    /// Speed of the node's clock, relative to simulation time.
+    pub clock_speed: f64,
 }
 
 impl Peer {
     /// Creates an honest node with a correct clock.
     #[must_use]
     pub fn new(threads: u16, slowness: f64) -> Peer {
-        Peer { threads, slowness, nature: Nature::Honest, clock: (Duration::ZERO, 1.0) }
+        Peer {
+            threads,
+            slowness,
+            nature: Nature::Honest,
+            clock_start: Duration::ZERO,
+            clock_speed: 1.0,
+        }
     }
 }
 

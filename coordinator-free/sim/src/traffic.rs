@@ -3,13 +3,22 @@
 
 use std::time::Duration;
 
+/// Amount of traffic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Volume {
+    /// Number of messages.
+    pub messages: u64,
+    /// Total size of the messages.
+    pub bytes: u64,
+}
+
 /// Number of messages and bytes sent and received by a node in one second.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Second {
     pub number: u64,
     /// Number of messages sent, and their total size in bytes.
-    pub sent: (u64, u64),
-    pub heard: (u64, u64),
+    pub sent: Volume,
+    pub heard: Volume,
 }
 
 /// Traffic meter of one simulated node.
@@ -19,7 +28,7 @@ pub struct Meter {
     before: Second,
     /// Largest excess of sent over received messages, and of sent over received bytes, in one
     /// second. Messages that were received in the second before are subtracted, too.
-    pub most: (u64, u64),
+    pub most: Volume,
 }
 
 impl Meter {
@@ -40,15 +49,16 @@ impl Meter {
             let heard = self.now.heard;
             let before = self.before.heard;
             let beyond = |sent: u64, heard: u64| sent.saturating_sub(heard);
-            self.most.0 = self.most.0.max(beyond(sent.0, heard.0 + before.0));
-            self.most.1 = self.most.1.max(beyond(sent.1, heard.1 + before.1));
+            self.most.messages =
+                self.most.messages.max(beyond(sent.messages, heard.messages + before.messages));
+            self.most.bytes = self.most.bytes.max(beyond(sent.bytes, heard.bytes + before.bytes));
             self.before = if self.now.number + 1 == number { self.now } else { Second::default() };
             self.now = Second { number, ..Second::default() };
         }
     }
 }
 
-fn add(sum: &mut (u64, u64), bytes: usize) {
-    sum.0 += 1;
-    sum.1 += bytes as u64;
+fn add(sum: &mut Volume, bytes: usize) {
+    sum.messages += 1;
+    sum.bytes += bytes as u64;
 }

@@ -188,7 +188,8 @@ impl World {
     /// `begins`. An output that the receiver has is there at once.
     pub(crate) fn fetch_output(
         &mut self,
-        (from, to): (usize, usize),
+        from: usize,
+        to: usize,
         chunk: ChunkIndex,
         begins: Duration,
         then: Event,

@@ -23,7 +23,7 @@ use crate::newcomers::Idle;
 use crate::scenario::{Nature, Scenario};
 use crate::schemer::Schemers;
 use crate::tabs::Tabs;
-use crate::traffic::Meter;
+use crate::traffic::{Meter, Volume};
 use crate::transfers::Transfers;
 
 /// Number of simulated events between two checks of a member's state.
@@ -119,7 +119,7 @@ pub struct Outcome {
     /// Number of messages rejected by members as invalid.
     pub rejected: u64,
     /// Largest excess of sent over received messages, and of bytes, by any node in any second.
-    pub most_sent: (u64, u64),
+    pub most_sent: Volume,
     /// Longest time in seconds that a chunk remained unassigned after the last fault.
     pub nobodys: usize,
     /// Names of the kinds of planned faults.
@@ -227,7 +227,7 @@ impl World {
                 nature: peer.nature,
                 threads: peer.threads,
                 slowness: peer.slowness,
-                clock: Clock::new(peer.clock.0, peer.clock.1),
+                clock: Clock::new(peer.clock_start, peer.clock_speed),
                 leaving: false,
                 disk: false,
                 meter: Meter::default(),
@@ -388,7 +388,10 @@ impl World {
             diary: self.diary,
             faults: self.faults,
             rejected,
-            most_sent: (most(|meter| meter.most.0), most(|meter| meter.most.1)),
+            most_sent: Volume {
+                messages: most(|meter| meter.most.messages),
+                bytes: most(|meter| meter.most.bytes),
+            },
             nobodys: self.orphans.longest,
             drawn: self.scenario.kinds.clone(),
             chunks: self.scenario.chunks.into(),

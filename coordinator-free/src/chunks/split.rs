@@ -99,11 +99,11 @@ impl Chunks {
                 continue;
             }
             let Some(started) = flight.started else { continue };
-            if flight.duplicates.1 + stale < now {
-                flight.duplicates.0 = 0;
+            if flight.duplicated_at + stale < now {
+                flight.duplicates = 0;
             }
             let slow = stragglers.any || started <= stragglers.since;
-            let invited = flight.duplicates.0 >= stragglers.duplicators;
+            let invited = flight.duplicates >= stragglers.duplicators;
             if slow && !invited && !forbidden.contains(*chunk) && !self.urgent.contains(*chunk) {
                 running.push((started, *chunk));
             }
@@ -112,7 +112,8 @@ impl Chunks {
         let mut out = ChunkSet::new();
         for (_, chunk) in running.into_iter().take(usize::try_from(wanted).unwrap_or(usize::MAX)) {
             if let Some(flight) = self.flight.get_mut(&chunk) {
-                flight.duplicates = (flight.duplicates.0 + 1, now);
+                flight.duplicates += 1;
+                flight.duplicated_at = now;
             }
             out.add(chunk);
         }

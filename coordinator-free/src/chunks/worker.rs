@@ -40,14 +40,22 @@ pub(super) struct InFlight {
     pub(super) started: Option<Duration>,
     /// True if this member holds the chunk; false if it only runs a copy for another member.
     pub(super) owned: bool,
-    /// Number of other members asked to run copies of the chunk, and the time of the latest
-    /// request.
-    pub(super) duplicates: (u8, Duration),
+    /// Number of other members asked to run copies of the chunk.
+    pub(super) duplicates: u8,
+    /// Time of the latest request to run a copy of the chunk.
+    pub(super) duplicated_at: Duration,
 }
 
 impl InFlight {
     fn new(now: Duration, owned: bool, had_thread: bool) -> InFlight {
-        InFlight { handed: now, had_thread, started: None, owned, duplicates: (0, Duration::ZERO) }
+        InFlight {
+            handed: now,
+            had_thread,
+            started: None,
+            owned,
+            duplicates: 0,
+            duplicated_at: Duration::ZERO,
+        }
     }
 
     /// True if the chunk has not started and can still be given to another member.

@@ -35,7 +35,7 @@ impl Member {
             Message::Close(close) => self.on_close(&close),
             Message::Ban(ban) => self.on_ban(&ban),
             Message::Digest { term, sealed, banned, records } => {
-                self.on_digest(from, (term, sealed), (banned, &records));
+                self.on_digest(from, term, sealed, banned, &records);
                 Ok(())
             }
             Message::Ledger { seals, bans, records } => {
@@ -266,25 +266,33 @@ impl Member {
 
     /// Sends a peer its missing updates, subject to a rate limit. The updates may be far larger
     /// than the digest with which the peer asks for them.
-    fn on_digest(&mut self, from: NodeId, sealed: (u64, u64), known: (u16, &[(Initials, u64)])) {
+    fn on_digest(
+        &mut self,
+        from: NodeId,
+        term: u64,
+        sealed: u64,
+        banned: u16,
+        known: &[(Initials, u64)],
+    ) {
         let now = self.ctx.now;
         let gap = self.ctx.config.tuning.answer_gap;
         let peer = self.ctx.peers.get_mut(&from);
         if peer.is_some_and(|peer: &mut Peer| !peer.may_compare(now, gap)) {
             return;
         }
-        let seals = self.seals_for(from, sealed);
-        self.gossip.answer_digest(&mut self.ctx, &self.chunks, from, known, seals);
+        let seals = self.seals_for(from, term, sealed);
+        self.gossip.answer_digest(&mut self.ctx, &self.chunks, from, banned, known, seals);
     }
 
     /// Returns the seals (the author's notices of final outputs) that the member `from` lacks. They
     /// follow from the author's term and the number of sealed chunks that `from` knows. A fellow in
     /// the author's group lacks all seals; from the author, a member elsewhere lacks those of the
     /// chunks that it holds. A member of an earlier term always gets a seal, which tells the term.
-    fn seals_for(&mut self, from: NodeId, sealed: (u64, u64)) -> Vec<Signed<Seal>> {
-        let known = (self.ctx.ledger.term(), self.ctx.ledger.sealed().len());
+    fn seals_for(&mut self, from: NodeId, term: u64, sealed: u64) -> Vec<Signed<Seal>> {
+        let known_term = self.ctx.ledger.term();
+        let is_behind = (term, sealed) < (known_term, self.ctx.ledger.sealed().len());
         if self.ctx.is_fellow(&from) {
-            let lacks = sealed.0 < known.0 || (self.ctx.group == FIRST_GROUP && sealed < known);
+            let lacks = term < known_term || (self.ctx.group == FIRST_GROUP && is_behind);
             return if lacks { self.all_seals() } else { Vec::new() };
         }
         if !self.ctx.is_author() {
@@ -294,7 +302,7 @@ impl Member {
         let record = self.ctx.record_of(&from);
         let held = intervals::union(record.iter().flat_map(|record| [&record.held, &record.done]));
         let held = held.intersection(self.ctx.ledger.sealed());
-        if held.is_empty() && sealed.0 == known.0 {
+        if held.is_empty() && term == known_term {
             Vec::new()
         } else {
             seals::sign(&self.ctx, &held)

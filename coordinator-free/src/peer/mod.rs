@@ -28,9 +28,10 @@ pub(crate) struct Peer {
     /// Workload last reported by the peer, and the time of that report.
     pub(crate) load: Load,
     pub(crate) load_at: Duration,
-    /// Number of messages that the peer may still send (token bucket), and the time of the last
-    /// refill.
-    tokens: (f64, Duration),
+    /// Number of messages that the peer may still send (token bucket).
+    tokens: f64,
+    /// Time of the last refill of `tokens`.
+    refilled_at: Duration,
     /// Time at which this node last sent missing updates to the peer (anti-entropy).
     compared: Option<Duration>,
 }
@@ -44,7 +45,8 @@ impl Peer {
             requests: Requests::default(),
             load: Load::default(),
             load_at: now,
-            tokens: (BURST, now),
+            tokens: BURST,
+            refilled_at: now,
             compared: None,
         }
     }
@@ -75,10 +77,11 @@ impl Peer {
     /// Counts one message from the peer against its rate limit (token bucket). Returns false if the
     /// limit is exceeded. A flood must cost its sender more than anyone else.
     pub(crate) fn may_send(&mut self, now: Duration) -> bool {
-        let (left, at) = self.tokens;
-        let left = (left + now.saturating_sub(at).as_secs_f64() * MESSAGES_PER_SECOND).min(BURST);
+        let refill = now.saturating_sub(self.refilled_at).as_secs_f64() * MESSAGES_PER_SECOND;
+        let left = (self.tokens + refill).min(BURST);
         let may = left >= 1.0;
-        self.tokens = (left - f64::from(u8::from(may)), now);
+        self.tokens = left - f64::from(u8::from(may));
+        self.refilled_at = now;
         may
     }
 

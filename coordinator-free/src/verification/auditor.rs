@@ -69,8 +69,10 @@ pub struct Auditor<W> {
     changed: BTreeSet<W>,
     /// Strangers with results that wait for the author's draws.
     waiting: BTreeSet<W>,
-    /// Number of the author's draws so far, and number of the first ones that have all ended.
-    draws: (u64, u64),
+    /// Number of the author's draws so far.
+    draws_made: u64,
+    /// Number of the author's first draws that have all ended.
+    draws_ended: u64,
     /// Number of passed checks, and of wrong results from strangers that have been proven.
     right: u64,
     lies: u64,
@@ -93,7 +95,8 @@ impl<W: Copy + Ord> Auditor<W> {
             results: BTreeMap::new(),
             changed: BTreeSet::new(),
             waiting: BTreeSet::new(),
-            draws: (0, 0),
+            draws_made: 0,
+            draws_ended: 0,
             right: 0,
             lies: 0,
             bans: 0,
@@ -275,10 +278,11 @@ impl<W: Copy + Ord> Auditor<W> {
     /// Records that the author's sample has drawn `made` results, of which the first `ended` have
     /// run. Results that have earned belief wait until the sample has caught up.
     pub(super) fn set_draws(&mut self, made: u64, ended: u64) {
-        if ended > self.draws.1 || made == ended {
+        if ended > self.draws_ended || made == ended {
             self.changed.append(&mut self.waiting);
         }
-        self.draws = (made, ended);
+        self.draws_made = made;
+        self.draws_ended = ended;
     }
 
     /// Returns the next decision.
@@ -360,7 +364,8 @@ impl<W: Copy + Ord> Auditor<W> {
         if credibility.standing.streak >= KNOWN {
             credibility.earned = credibility.earned.max(credibility.covered(self.level.lag));
         }
-        let (made, ended) = self.draws;
+        let made = self.draws_made;
+        let ended = self.draws_ended;
         let ready =
             credibility.waiting.take_if(|(_, draws)| *draws <= ended).map_or(0, |(last, _)| last);
         let last = if made == ended { credibility.earned } else { ready };

@@ -39,9 +39,10 @@ pub(super) struct Conduct {
     pub(super) progress: Duration,
     /// Measured running time of the member's chunks.
     pub(super) pace: Pace,
-    /// Chunks leased to the member in the current period, and the start of that period. The
-    /// member's record need not show them yet.
-    pub(super) recent: (Duration, ChunkSet),
+    /// Chunks leased to the member in the current period. The member's record need not show them yet.
+    pub(super) recent: ChunkSet,
+    /// Start of the period of `recent`.
+    pub(super) recent_since: Duration,
     /// Chunks that the member still has to check.
     pub(super) checking: ChunkSet,
     /// Time at which the member last returned a requested result.

@@ -118,7 +118,7 @@ impl Verification {
             member.progress = now;
         }
         member.leased = intervals::union([&member.leased, chunks]);
-        member.recent.1 = intervals::union([&member.recent.1, chunks]);
+        member.recent = intervals::union([&member.recent, chunks]);
     }
 
     /// Records that a member should no longer run `chunks`. If it answers all the same, the answer
@@ -266,10 +266,11 @@ impl Verification {
             let tuning = &ctx.config.tuning;
             let reported_by =
                 if ctx.is_fellow(node) { Duration::ZERO } else { 2 * tuning.tell_gap };
-            if ctx.now < member.recent.0 + tuning.fresh + reported_by {
+            if ctx.now < member.recent_since + tuning.fresh + reported_by {
                 continue;
             }
-            let recent = std::mem::replace(&mut member.recent, (ctx.now, ChunkSet::new())).1;
+            let recent = std::mem::take(&mut member.recent);
+            member.recent_since = ctx.now;
             if member.leased.is_empty() {
                 continue;
             }

@@ -42,8 +42,10 @@ pub(crate) use sample::Stranger;
 use sample::{Aim, Sample};
 
 /// Share of a large job's results that the wrong ones are to stay below, unless the user asks for
-/// another one. The second share is for jobs in which every result is checked.
-const USUAL: (f64, f64) = (0.05, 0.01);
+/// another one.
+const USUAL: f64 = 0.05;
+/// Share that replaces [`USUAL`] for jobs in which every result is checked.
+const USUAL_IF_ALL_CHECKED: f64 = 0.01;
 /// Maximum number of disputed results queued at the author's node, per thread.
 const DISPUTES: usize = 4;
 /// Number of members among which the keys of one liar have too much weight. Up to this number, the
@@ -161,7 +163,7 @@ impl Verification {
             (_, Trust::Quorum) => Rule::Quorum,
         };
         let checks_all = matches!(rule, Rule::Quorum | Rule::Copies(_));
-        let usual = Aim::Usual(if checks_all { USUAL.1 } else { USUAL.0 });
+        let usual = Aim::Usual(if checks_all { USUAL_IF_ALL_CHECKED } else { USUAL });
         let seed = |purpose: &str| BlobId::of(&[purpose.as_bytes(), &config.seed].concat()).0;
         let level = if checks_all { Level::ALL } else { Level::CALM };
         let aim = config.wrong_below.map_or(usual, Aim::Asked);

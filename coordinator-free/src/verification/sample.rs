@@ -19,8 +19,10 @@ use rand_chacha::rand_core::{Rng, SeedableRng};
 use super::auditor::Level;
 use super::bound::{Bound, PER_RUN};
 
-/// Risk of a false bound in the first round, and in all later rounds together.
-const RISK: (f64, f64) = (0.009, 0.001);
+/// Risk of a false bound in the first round.
+const FIRST_RISK: f64 = 0.009;
+/// Risk of a false bound in all later rounds together.
+const LATER_RISK: f64 = 0.001;
 /// Number of chunks below which a job is sampled at the same rate, and so earns a weaker bound.
 const LARGE: u32 = 2_000;
 /// Part of its runs that the author's node gives to the sample even if no bound requires it.
@@ -349,7 +351,7 @@ impl Sample {
 /// Returns the negative logarithm of the risk that a round may take.
 fn risk(round: u32) -> f64 {
     let round = f64::from(round);
-    -(if round == 0.0 { RISK.0 } else { RISK.1 / (round * (round + 1.0)) }).ln()
+    -(if round == 0.0 { FIRST_RISK } else { LATER_RISK / (round * (round + 1.0)) }).ln()
 }
 
 #[cfg(test)]

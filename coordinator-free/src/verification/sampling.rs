@@ -11,8 +11,10 @@ use crate::context::Context;
 /// Running time of the drawn chunks that each of the author's threads gets at once. The author's
 /// results count in batches, and its threads must not run out of draws in between.
 const AHEAD: Duration = Duration::from_millis(400);
-/// Range for the number of these chunks.
-const AHEAD_CHUNKS: (u128, u128) = (1, 64);
+/// Minimum number of these chunks.
+const MIN_AHEAD_CHUNKS: u128 = 1;
+/// Maximum number of these chunks.
+const MAX_AHEAD_CHUNKS: u128 = 64;
 /// Time after which a job no longer waits for an author's node that was to run chunks, but runs none.
 const PREPARING: Duration = Duration::from_secs(10);
 
@@ -101,7 +103,7 @@ impl Verification {
             self.sample.draw_rest();
         }
         let ahead = AHEAD.as_micros().checked_div(chunk_micros.into()).unwrap_or_default();
-        self.ahead = ahead.clamp(AHEAD_CHUNKS.0, AHEAD_CHUNKS.1) as usize + 1;
+        self.ahead = ahead.clamp(MIN_AHEAD_CHUNKS, MAX_AHEAD_CHUNKS) as usize + 1;
         self.sample.due().take(self.ahead * usize::from(self.threads)).collect()
     }
 

@@ -154,7 +154,7 @@ fn requests_to_a_silent_peer_go_to_others_and_it_gets_no_more() {
     downloader.handle(Duration::ZERO, Input::Connected(silent));
     downloader.handle(Duration::ZERO, has(silent, 0..2));
     assert_eq!(wants(&mut downloader, silent).len(), 2);
-    let patience = Tuning::default().silence.0;
+    let patience = Tuning::default().min_silence;
     downloader.handle(patience / 2, Input::Connected(other));
     downloader.handle(patience / 2, has(other, 0..2));
     assert_eq!(wants(&mut downloader, other), [], "the piece may still arrive");
@@ -173,7 +173,7 @@ fn a_degraded_source_is_asked_at_once_for_pieces_that_only_it_has() {
         downloader.handle(Duration::ZERO, Input::Connected(peer));
         downloader.handle(Duration::ZERO, has(peer, 0..2));
     }
-    let now = Tuning::default().silence.0 * 2;
+    let now = Tuning::default().min_silence * 2;
     downloader.handle(now, Input::Tick);
     assert_eq!(wants(&mut downloader, other).len(), 2);
     downloader.handle(now, has(poor, 2..4));
@@ -192,9 +192,9 @@ fn a_degraded_source_is_tried_again() {
     downloader.handle(Duration::ZERO, Input::Connected(silent));
     downloader.handle(Duration::ZERO, has(silent, 0..4));
     let tuning = Tuning::default();
-    downloader.handle(tuning.silence.0 * 2, Input::Tick);
+    downloader.handle(tuning.min_silence * 2, Input::Tick);
     assert!(downloader.sources()[0].degraded);
-    downloader.handle(tuning.silence.0 * 2 + tuning.retry.0, Input::Tick);
+    downloader.handle(tuning.min_silence * 2 + tuning.min_retry, Input::Tick);
     assert!(!downloader.sources()[0].degraded);
 }
 

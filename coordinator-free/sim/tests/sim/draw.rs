@@ -31,7 +31,7 @@ pub fn draw(seed: u64, menu: &Menu) -> Scenario {
         peers.push(Peer::new(threads, rng.log_normal(0.4).clamp(0.3, 8.0)));
     }
     for peer in &mut peers {
-        peer.clock.0 = Duration::from_secs_f64(1e6 * rng.unit());
+        peer.clock_start = Duration::from_secs_f64(1e6 * rng.unit());
     }
     let trivial = rng.chance(0.15);
     let seconds = if trivial { 0.03 } else { 1.0 + 9.0 * rng.unit() * rng.unit() };

@@ -262,7 +262,7 @@ fn slowdown(world: &mut Scenario, rng: &mut Rng) -> bool {
 fn skew(world: &mut Scenario, rng: &mut Rng) -> bool {
     for peer in &mut world.peers {
         if rng.chance(0.5) {
-            peer.clock.1 = 2_f64.powf(rng.between(-1.0, 1.0));
+            peer.clock_speed = 2_f64.powf(rng.between(-1.0, 1.0));
         }
     }
     true

@@ -106,8 +106,8 @@ impl Totals {
         self.wastes.push(outcome.waste);
         self.longest = self.longest.max((outcome.makespan, seed));
         self.nobodys = self.nobodys.max((outcome.nobodys, seed));
-        self.most_sent[0] = self.most_sent[0].max((outcome.most_sent.0, seed));
-        self.most_sent[1] = self.most_sent[1].max((outcome.most_sent.1, seed));
+        self.most_sent[0] = self.most_sent[0].max((outcome.most_sent.messages, seed));
+        self.most_sent[1] = self.most_sent[1].max((outcome.most_sent.bytes, seed));
     }
 
     fn add_attacked(&mut self, seed: u64, outcome: &Outcome) {

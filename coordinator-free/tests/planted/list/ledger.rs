@@ -100,8 +100,8 @@ pub fn plants() -> Vec<Plant> {
             what: "the answer to a digest lacks the seals",
             edits: &[Edit {
                 file: "coordinator-free/src/member/messages.rs",
-                old: "(self.ctx.group == FIRST_GROUP && sealed < known);",
-                new: "sealed.0 > u64::MAX - 1;",
+                old: "(self.ctx.group == FIRST_GROUP && is_behind);",
+                new: "(is_behind && false);",
             }],
             sim: SIM,
         },
