@@ -13,10 +13,10 @@ use crate::console::Console;
 use crate::fail::{Fail, with_hint};
 use crate::http::Listener;
 use crate::invite::volunteer::Held;
+use crate::join_messages;
 use crate::node::{self, NodeOptions};
 use crate::resident::{Resident, Until};
 use crate::slurm::{Allocation, Submitted};
-use crate::talk;
 
 /// Options that apply to the workers on other machines, if they are typed.
 const FOR_WORKERS: [&str; 16] = [
@@ -82,9 +82,13 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
         }
         None => None,
     };
-    let stayed =
-        talk::during(console, options, resident.service.clone(), resident.stay(listener, until))
-            .await;
+    let stayed = join_messages::during(
+        console,
+        options,
+        resident.service.clone(),
+        resident.stay(listener, until),
+    )
+    .await;
     if let Some(submitted) = submitted {
         submitted.cancel().await;
     }
@@ -104,7 +108,13 @@ async fn help(
     let home = options.open_home()?;
     let options = &options.for_link(home.dir(), link, join.thank_me_as.clone());
     let resident = Resident::start(console, options, home, Kind::Process, terms).await?;
-    talk::during(console, options, resident.service.clone(), resident.stay(listener, until)).await
+    join_messages::during(
+        console,
+        options,
+        resident.service.clone(),
+        resident.stay(listener, until),
+    )
+    .await
 }
 
 /// Returns the conditions for lending, and for leaving. An allocation of Slurm limits both.

@@ -17,7 +17,7 @@ use super::format::{coarse_duration, count, running_time, size};
 use super::homes::{no_answer, settle};
 use super::node::NodeOptions;
 use super::peer_label::label_of;
-use super::{invite, reachability, talk};
+use super::{invite, join_messages, reachability};
 
 /// Number of days, of people and of programs that the status shows as text.
 const SHOWN: usize = 5;
@@ -113,12 +113,12 @@ pub async fn send(
 
 /// Formats for whom a node works, as indented lines.
 fn engagement_text(Engagement { jobs, plea }: &Engagement) -> String {
-    let request = plea.iter().filter(|plea| !plea.person.is_empty()).map(talk::request);
+    let request = plea.iter().filter(|plea| !plea.person.is_empty()).map(join_messages::request);
     let jobs = jobs.iter().flat_map(|(person, jobs)| {
         jobs.iter().map(move |job| format!("working for {person} on `{job}`"))
     });
     request
-        .chain(plea.iter().map(|plea| talk::relation(plea).to_owned()))
+        .chain(plea.iter().map(|plea| join_messages::relation(plea).to_owned()))
         .chain(jobs)
         .map(|line| format!("\n  {line}"))
         .collect()

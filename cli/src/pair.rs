@@ -11,7 +11,7 @@ use serde_json::json;
 use super::console::Console;
 use super::fail::{Fail, with_hint};
 use super::node::{self, NodeOptions};
-use super::staying;
+use super::swarm_change;
 
 /// Name of the private swarm that the first pairing creates.
 const NAME: &str = "own";
@@ -60,7 +60,7 @@ pub async fn pair(
     }
     // The key may be saved although the other machine has not confirmed it.
     if let Ok(default) = SwarmName::read(&file) {
-        staying::report_default(console, options, &default).await;
+        swarm_change::report_default(console, options, &default).await;
     }
     paired.map(drop)
 }

@@ -24,7 +24,7 @@ use super::node::{self, NodeOptions};
 use super::peer_label::{peer_label, peer_name};
 
 /// Time for which a leaving node tells programs on its control socket how their jobs have ended.
-const FAREWELL: Duration = Duration::from_secs(1);
+const CLOSE_GRACE: Duration = Duration::from_secs(1);
 /// Interval between checks for changes in the node's status.
 const STATUS_EVERY: Duration = Duration::from_secs(10);
 
@@ -173,7 +173,7 @@ impl Resident<'_> {
         let leaving = async {
             service.hand_over().await;
             // A program may have stopped reading.
-            let _ = tokio::time::timeout(FAREWELL, runs.join_all()).await;
+            let _ = tokio::time::timeout(CLOSE_GRACE, runs.join_all()).await;
             visits.close().await;
         };
         tokio::select! {

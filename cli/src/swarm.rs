@@ -15,7 +15,7 @@ use super::console::{Console, print};
 use super::fail::{Fail, cannot, with_hint};
 use super::format::count;
 use super::node::NodeOptions;
-use super::{removal, staying};
+use super::{removal, swarm_change};
 
 /// Runs one subcommand of `essaim swarm`, and names the running nodes that it leaves behind.
 ///
@@ -33,11 +33,11 @@ pub async fn manage(
         SwarmAction::Remove(remove) => return removal::remove(console, options, remove).await,
         SwarmAction::Leave => {
             leave(console)?;
-            staying::report_default(console, options, &SwarmName::default()).await;
+            swarm_change::report_default(console, options, &SwarmName::default()).await;
             return Ok(());
         }
     };
-    staying::report_key(console, options, &swarm).await;
+    swarm_change::report_key(console, options, &swarm).await;
     Ok(())
 }
 

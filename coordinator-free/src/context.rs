@@ -28,7 +28,7 @@ const ROSTER: usize = 65_536;
 const TO_THE_DEAD: f64 = 0.5;
 /// Period after the takeover of a dead member's chunks in which the member still receives messages,
 /// in case it is alive.
-const MOURNING: Duration = Duration::from_secs(60);
+const DEAD_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Number of bytes of input for which a member gets one more second to show progress.
 const SLOW_LINE: u64 = 4 << 20;
@@ -202,7 +202,7 @@ impl Context {
                 receivers.push(node);
             }
         }
-        let lately = self.now.saturating_sub(MOURNING);
+        let lately = self.now.saturating_sub(DEAD_GRACE_PERIOD);
         let buried: Vec<NodeId> = self.ledger.buried_since(lately).copied().collect();
         for node in buried {
             if self.chance() < TO_THE_DEAD {

@@ -25,7 +25,7 @@ const SMALL_SWARM: usize = 10;
 pub(crate) const HANDFUL: u32 = 8;
 /// Number of peers that join at any cost if they check all of one another's results, because the
 /// author's node runs nothing. Liars join without an invitation, and must not outnumber honest peers.
-pub(crate) const WITNESSES: u32 = 32;
+pub(crate) const VOTERS: u32 = 32;
 /// Number of peers that are invited for each waiting chunk. Some of them come too late.
 const PER_CHUNK: u32 = 2;
 /// Fraction of a job's work that peers may spend on joining.
@@ -97,7 +97,7 @@ impl Invitation {
         let is_useful = advanced < f64::from(most) && joining < seconds(self.left_ms);
         let is_worth_it = advanced * joining <= seconds(self.budget_ms);
         // An attacker can make the swarm seem huge, but cannot choose the author's neighbours.
-        let line = if peer.is_neighbour { peer.swarm.min(WITNESSES as usize) } else { peer.swarm };
+        let line = if peer.is_neighbour { peer.swarm.min(VOTERS as usize) } else { peer.swarm };
         let is_needed = peer.lot * (line as f64) < f64::from(self.needed);
         is_needed || is_useful && is_worth_it
     }

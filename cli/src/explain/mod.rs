@@ -1,7 +1,7 @@
 //! `essaim explain`: prints why a job is waiting or has failed, and what to do.
 
+mod debug_commands;
 mod diagnosis;
-mod more;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;
 
-use self::more::More;
+use self::debug_commands::DebugCommands;
 use super::args::Explain;
 use super::console::{Console, print, print_text};
 use super::fail::Fail;
@@ -65,7 +65,7 @@ struct Report {
     /// Reasons why the job is waiting or has failed, starting with the most direct one.
     findings: Vec<Finding>,
     /// Commands that show more of a failed chunk.
-    more: Option<More>,
+    more: Option<DebugCommands>,
 }
 
 /// Prints why a job is waiting or has failed. Without the name of a job, reports on each unfinished
@@ -146,7 +146,7 @@ impl Report {
             state,
             result: None,
             progress,
-            more: More::of(&record.home, job.job, command, &findings),
+            more: DebugCommands::of(&record.home, job.job, command, &findings),
             findings,
         }
     }
@@ -167,7 +167,7 @@ impl Report {
             text = Diagnostic::new(text, new).indented(4);
             hints.push(hint);
         }
-        text + &self.more.as_ref().map(More::text).unwrap_or_default()
+        text + &self.more.as_ref().map(DebugCommands::text).unwrap_or_default()
     }
 
     /// Formats the report as lines of JSON, one per reason.
@@ -219,7 +219,7 @@ fn of_ended(home: &Path, outcome: &JobOutcome, chunk: Option<u32>) -> Result<Rep
         result: Some(result(outcome)),
         progress: ending(outcome),
         more: JobId::parse(&outcome.job)
-            .and_then(|job| More::of(home, job, outcome.command.as_deref(), &findings)),
+            .and_then(|job| DebugCommands::of(home, job, outcome.command.as_deref(), &findings)),
         findings: findings.into_iter().map(complete).collect(),
     })
 }

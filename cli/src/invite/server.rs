@@ -49,7 +49,7 @@ const UNKNOWN: &str = "This link is mistyped, or has ended. Check it, or scan it
 /// Size of the buffer for reading from a WebSocket, in bytes.
 const BUFFER_BYTES: usize = 16 << 10;
 /// Time for which the server tries to tell a tab why its connection ends.
-const FAREWELL: Duration = Duration::from_millis(500);
+const CLOSE_GRACE: Duration = Duration::from_millis(500);
 /// Maximum number of wrong short addresses from one address. Afterwards, only the long one works.
 const GUESSES_PER_ADDRESS: usize = 20;
 /// Maximum number of wrong short addresses from all addresses together.
@@ -195,5 +195,5 @@ async fn work(host: &Host, hello: TabHello, address: IpAddr, socket: WebSocket) 
     let reason = json!(farewell).as_str().unwrap_or_default().into();
     let close = Message::Close(Some(CloseFrame { code: close_code::NORMAL, reason }));
     // The tab may be gone.
-    let _ = tokio::time::timeout(FAREWELL, to.send(close)).await;
+    let _ = tokio::time::timeout(CLOSE_GRACE, to.send(close)).await;
 }

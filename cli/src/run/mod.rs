@@ -2,7 +2,7 @@
 
 mod commands;
 mod earlier;
-mod meant;
+mod lints;
 mod progress;
 
 use std::io::{self, IsTerminal};
@@ -54,9 +54,9 @@ pub async fn run(
     let is_repeated = run.more.repeated.is_some();
     let corrected = |fail| correction::corrected(typed, fail);
     let invocation =
-        Invocation::of(run, meant::reporter(console, typed.clone())).map_err(corrected)?;
+        Invocation::of(run, lints::reporter(console, typed.clone())).map_err(corrected)?;
     if invocation.native.is_some() {
-        meant::report_taken_option(console, typed);
+        lints::report_taken_option(console, typed);
     }
     let built = while_building(&invocation.program.clone(), invocation.build()).await;
     let invocation = built.map_err(corrected)?;

@@ -20,7 +20,7 @@ use crate::console::Console;
 use crate::fail::{Fail, cannot, with_hint};
 use crate::invite::volunteer::Held;
 use crate::node::NodeOptions;
-use crate::{stdio, talk};
+use crate::{join_messages, stdio};
 
 /// Folders from which the system's service runs the command. Its account may not reach others, and
 /// SELinux keeps a command from most others in systemd's own domain, without a network.
@@ -137,8 +137,8 @@ pub async fn whom(options: &NodeOptions, home: &Path) -> String {
         && let Some(plea) = service.people().await.1.plea
     {
         if !plea.person.is_empty() {
-            return format!("one person: {}", talk::request(&plea));
-        } else if began.elapsed() > talk::SEARCH {
+            return format!("one person: {}", join_messages::request(&plea));
+        } else if began.elapsed() > join_messages::SEARCH {
             return "the author of the link, whom `essaim service status` names once it is found"
                 .to_owned();
         }

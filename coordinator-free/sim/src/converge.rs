@@ -18,12 +18,12 @@ const LOOK: Duration = Duration::from_secs(1);
 /// A failure is detected in 6 s, then a successor is chosen and adopts the orphans (5 checks of 1 s
 /// each), all by a clock that may run at half speed. The successor may fail, too, which doubles the
 /// time.
-const NOBODYS: usize = 40;
+const UNASSIGNED_SECONDS: usize = 40;
 /// Additional time in seconds that a chunk may remain unassigned if a member hoards chunks.
 ///
 /// Other members pass over such a member after 10 s, and two chunk durations of 5 s each if the
 /// duration is unknown; then its other chunks are adopted (14 s), again at half speed.
-const HOGGED: usize = 68;
+const HOARDED_SECONDS: usize = 68;
 /// Maximum time until every member knows of a change published by another member.
 const KNOWN_AFTER: Duration = Duration::from_secs(5);
 /// Maximum extra time for members to reach the same replicated state during a pause of all work.
@@ -102,7 +102,7 @@ impl World {
         let claims =
             |nature: Nature| matches!(nature, Nature::Hog | Nature::Grabber) || nature.is_hostile();
         let hogged = self.nodes.iter().any(|node| claims(node.nature));
-        let most = NOBODYS + if hogged { HOGGED } else { 0 };
+        let most = UNASSIGNED_SECONDS + if hogged { HOARDED_SECONDS } else { 0 };
         if self.orphans.longest > most {
             let lost =
                 self.orphans.ages.last().map(|chunks| format!("{chunks:?}")).unwrap_or_default();

@@ -13,10 +13,10 @@ use crate::attack;
 use crate::converge::{AGAIN, AGREED_WITHIN};
 use crate::diary::End;
 use crate::event::{Event, Fault};
+use crate::faults::MESH;
 use crate::net::Rng;
 use crate::scenario::{Lie, Nature, Plot};
 use crate::schemer;
-use crate::suffer::MESH;
 use crate::world::{World, leaf_of};
 
 /// Interval between attempts to connect two nodes.

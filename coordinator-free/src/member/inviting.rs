@@ -6,7 +6,7 @@ use essaim_jobs::Trust;
 
 use super::Member;
 use crate::author::Author;
-use crate::invitation::{HANDFUL, Invitation, Progress, WITNESSES};
+use crate::invitation::{HANDFUL, Invitation, Progress, VOTERS};
 use crate::io::Output;
 
 /// Time in which the author's node can usually load the program. If it needs longer, peers begin
@@ -77,7 +77,7 @@ impl Member {
             // Nobody knows how many steps will come.
             u16::MAX.into()
         } else if !runs_chunks && (config.trust == Trust::Quorum || config.copies > 1) {
-            WITNESSES
+            VOTERS
         } else if !runs_chunks || config.copies > 1 || mine.blocked > 0 || is_leaving {
             HANDFUL
         } else {

@@ -61,11 +61,11 @@ pub struct Member {
     replication: Replication,
     /// State kept only by the author's node; `None` at every other node.
     author: Option<Author>,
-    /// Author's orders for each member, collected during the current step.
+    /// Author's orders for each member, collected during the current call.
     orders: BTreeMap<NodeId, Orders>,
     /// Members with unfulfilled requests for work, each with its latest request number.
     waiting: BTreeMap<NodeId, u64>,
-    /// True if the author still had chunks to give away at the previous step.
+    /// True if the author still had chunks to give away after the previous input.
     had_chunks: bool,
     /// Time of the author's latest search for chunks to run on its idle threads.
     helped: Duration,
@@ -331,7 +331,7 @@ impl Member {
     }
 
     /// Performs the actions that follow every input, such as requesting work and sending results.
-    /// These also hand chunks to the worker and send announcements. Each step is cheap if there is
+    /// These also hand chunks to the worker and send announcements. Each one is cheap if there is
     /// nothing to do.
     fn settle(&mut self) {
         if self.ended {

@@ -11,14 +11,14 @@ use crate::io::{Notice, Output};
 use crate::ledger::Rejection;
 use crate::message::{Ban, Close, DISTRUSTED, Message, Reason, Seal};
 use crate::replication;
-use crate::verification::{Sealed, Step};
+use crate::verification::{Action, Sealed};
 
 /// Number of untrusted nodes at which a chunk may fail before its failure is permanent. Used if the
 /// author's own node runs nothing. If fewer are here, all of them.
-const WITNESSES: u32 = 7;
+const FAILURE_QUORUM: u32 = 7;
 /// Fraction of a large job's members at which a chunk may fail before its failure is permanent, as
 /// a divisor. It must exceed the fraction of the keys that one liar may have.
-const WITNESSES_OF: u32 = 4;
+const FAILURE_QUORUM_DIVISOR: u32 = 4;
 
 impl Member {
     pub(super) fn on_results(&mut self, from: NodeId, results: &Results) -> Result<(), Rejection> {
@@ -186,7 +186,10 @@ impl Member {
         let is_last = !author.failures.may_be_retried(&self.ctx, &self.chunks, chunk);
         let hopeless = (note.deterministic || nobody) && !is_doubtful && is_last;
         let most = if is_doubtful {
-            config.retries.max(WITNESSES).max(self.ctx.peers.len() as u32 / WITNESSES_OF)
+            config
+                .retries
+                .max(FAILURE_QUORUM)
+                .max(self.ctx.peers.len() as u32 / FAILURE_QUORUM_DIVISOR)
         } else {
             config.retries
         };
@@ -280,28 +283,28 @@ impl Member {
 
     /// Carries out the actions required by the results received so far.
     pub(super) fn follow_votes(&mut self) {
-        while let Some(step) =
-            self.author.as_mut().and_then(|author| author.verification.next_step(&mut self.ctx))
+        while let Some(action) =
+            self.author.as_mut().and_then(|author| author.verification.next_action(&mut self.ctx))
         {
             if self.ended {
                 return;
             }
-            match step {
-                Step::Check(node, chunk) => self.orders.entry(node).or_default().run.add(chunk),
-                Step::Stop(node, chunk) => self.orders.entry(node).or_default().stop.add(chunk),
-                Step::Decide(chunk) | Step::Reopen(chunk) if self.is_final(chunk) => {}
-                Step::Decide(chunk) => self.chunks.run_first(chunk),
-                Step::Reopen(chunk) => self.reopen(chunk),
-                Step::Keep(worker, chunk, leaf) => {
+            match action {
+                Action::Check(node, chunk) => self.orders.entry(node).or_default().run.add(chunk),
+                Action::Stop(node, chunk) => self.orders.entry(node).or_default().stop.add(chunk),
+                Action::Decide(chunk) | Action::Reopen(chunk) if self.is_final(chunk) => {}
+                Action::Decide(chunk) => self.chunks.run_first(chunk),
+                Action::Reopen(chunk) => self.reopen(chunk),
+                Action::Keep(worker, chunk, leaf) => {
                     self.ctx.emit(Output::Keep { chunk, worker, leaf });
                 }
-                Step::Collect(worker, chunk, leaf) => self.collect(chunk, worker, leaf),
-                Step::Outvoted(chunk, workers) => {
+                Action::Collect(worker, chunk, leaf) => self.collect(chunk, worker, leaf),
+                Action::Outvoted(chunk, workers) => {
                     self.ctx.notify(Notice::Outvoted { chunk, workers });
                 }
-                Step::Ban(node) => self.ban(node),
-                Step::Accuse(peer) => self.ctx.notify(Notice::Banned { peer }),
-                Step::Disagree(chunk, workers) => self.disagree(chunk, workers),
+                Action::Ban(node) => self.ban(node),
+                Action::Accuse(peer) => self.ctx.notify(Notice::Banned { peer }),
+                Action::Disagree(chunk, workers) => self.disagree(chunk, workers),
             }
         }
     }

@@ -6,7 +6,7 @@ use essaim_jobs::{ChunkIndex, NodeId};
 
 use super::ballot::{Ballot, Check};
 use super::conduct::Conduct;
-use super::{DISPUTES, FEW, Rule, Step, Verification, members_here};
+use super::{Action, DISPUTES, FEW, Rule, Verification, members_here};
 use crate::context::Context;
 use crate::peer::Peer;
 
@@ -79,7 +79,7 @@ impl Verification {
             member.pace.begin(ctx.now);
         }
         member.checking.add(chunk);
-        self.steps.push_back(Step::Check(checker, chunk));
+        self.actions.push_back(Action::Check(checker, chunk));
     }
 
     /// Accepts the majority result, because no member is left to check the chunk. Returns false if
@@ -185,7 +185,7 @@ impl Verification {
             if let Some(member) = self.members.get_mut(&check.checker) {
                 member.checking.discard(chunk);
             }
-            self.steps.push_back(Step::Stop(check.checker, chunk));
+            self.actions.push_back(Action::Stop(check.checker, chunk));
         }
     }
 
@@ -281,7 +281,7 @@ impl Verification {
             self.check(ctx, chunk);
         } else if !ballot.is_pending() {
             // The vote that was to be checked has been removed meanwhile.
-            self.steps.push_back(Step::Reopen(chunk));
+            self.actions.push_back(Action::Reopen(chunk));
         }
     }
 
@@ -430,7 +430,7 @@ impl Verification {
             {
                 self.alone.remove(&chunk);
                 if is_tie {
-                    self.steps.push_back(Step::Disagree(chunk, self.voters(chunk)));
+                    self.actions.push_back(Action::Disagree(chunk, self.voters(chunk)));
                     continue;
                 }
                 // Nobody is blamed, because there is no judge.

@@ -65,7 +65,7 @@ enum Rule {
 
 /// Action that the author's node must take after a result has arrived.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum Action {
     /// Ask the given peer to run the chunk at once, to check an earlier result.
     Check(NodeId, ChunkIndex),
     /// Tell the given peer that its run of the chunk is no longer needed.
@@ -148,7 +148,7 @@ pub(crate) struct Verification {
     lost: ChunkSet,
     /// Estimated running time of a chunk in seconds; 0 while unknown.
     pace: f64,
-    steps: VecDeque<Step>,
+    actions: VecDeque<Action>,
     /// Members that may now receive more chunks than before.
     grown: BTreeSet<NodeId>,
     checks: Checks,
@@ -198,7 +198,7 @@ impl Verification {
             doubted: ChunkSet::new(),
             lost: ChunkSet::new(),
             pace: 0.0,
-            steps: VecDeque::new(),
+            actions: VecDeque::new(),
             grown: BTreeSet::new(),
             checks: Checks::default(),
         };
@@ -234,7 +234,7 @@ impl Verification {
         self.deciding = 0;
         for (chunk, is_empty) in left {
             match is_empty {
-                true => self.steps.push_back(Step::Reopen(chunk)),
+                true => self.actions.push_back(Action::Reopen(chunk)),
                 false => self.count(ctx, chunk),
             }
         }
@@ -256,9 +256,9 @@ impl Verification {
     }
 
     /// Returns the next action required by the results received so far.
-    pub(crate) fn next_step(&mut self, ctx: &mut Context) -> Option<Step> {
-        while self.steps.is_empty() && self.follow_verdict(ctx) {}
-        self.steps.pop_front()
+    pub(crate) fn next_action(&mut self, ctx: &mut Context) -> Option<Action> {
+        while self.actions.is_empty() && self.follow_verdict(ctx) {}
+        self.actions.pop_front()
     }
 
     /// Returns the number of chunks without a final output that were given away or have results.
@@ -389,7 +389,7 @@ impl Verification {
             return self.decide_next(ctx);
         }
         if let Leaf::Blob(_) = leaf {
-            self.steps.push_back(Step::Keep(worker, chunk, leaf.clone()));
+            self.actions.push_back(Action::Keep(worker, chunk, leaf.clone()));
         }
         if is_owner {
             self.first_vote(ctx, chunk, worker, is_own_run);
@@ -461,7 +461,7 @@ impl Verification {
         ballot.is_for_author = true;
         self.auditor.on_check(chunk, false);
         self.deciding += 1;
-        self.steps.push_back(Step::Decide(chunk));
+        self.actions.push_back(Action::Decide(chunk));
         true
     }
 

@@ -8,7 +8,7 @@ use crate::context::Context;
 /// Number of later chunks per thread after which a running-time measurement has half its weight.
 const HALF_LIFE: f64 = 4.0;
 /// Time in seconds after which a speed measurement has half its weight.
-const LATELY: f64 = 10.0;
+const SPEED_HALF_LIFE_SECONDS: f64 = 10.0;
 /// Maximum fraction of members faster than the estimate, written as a divisor (3 means one third).
 /// Liars answer at once, and must not make honest members late. Members that never answer must not
 /// keep the estimate growing.
@@ -53,7 +53,7 @@ impl Pace {
         self.seconds = self.seconds * keep + elapsed.as_secs_f64() * parallel as f64;
         self.chunks = self.chunks * keep + answered as f64;
         // Held-back results that come all at once must not look like a high speed.
-        let keep = 0.5_f64.powf(elapsed.as_secs_f64() / LATELY);
+        let keep = 0.5_f64.powf(elapsed.as_secs_f64() / SPEED_HALF_LIFE_SECONDS);
         self.recent_chunks = self.recent_chunks * keep + answered as f64;
         self.recent_seconds = self.recent_seconds * keep + elapsed.as_secs_f64();
     }

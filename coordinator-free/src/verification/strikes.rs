@@ -8,7 +8,7 @@
 use essaim_jobs::{ChunkIndex, NodeId};
 
 use super::ballot::Ballot;
-use super::{Standing, Step, Stranger, Verification};
+use super::{Action, Standing, Stranger, Verification};
 use crate::context::Context;
 
 impl Verification {
@@ -34,8 +34,8 @@ impl Verification {
         self.auditor.distrust(node, standing);
         self.suspect(Stranger::Member(node));
         if standing.is_banned() {
-            self.steps.extend(is_accused.then_some(Step::Accuse(node)));
-            self.steps.push_back(Step::Ban(node));
+            self.actions.extend(is_accused.then_some(Action::Accuse(node)));
+            self.actions.push_back(Action::Ban(node));
             self.withdraw_checks(ctx, node);
             self.voted(node).into_iter().for_each(|chunk| self.remove_vote(ctx, chunk, node));
         }
@@ -122,7 +122,7 @@ impl Verification {
                 self.deciding -= usize::from(std::mem::take(&mut ballot.is_for_author));
                 self.checks.held -= 1;
                 self.checks.again += 1;
-                self.steps.push_back(Step::Reopen(chunk));
+                self.actions.push_back(Action::Reopen(chunk));
             }
         }
     }

@@ -3,7 +3,7 @@
 use essaim_jobs::{BlobId, ChunkIndex, Leaf, NodeId};
 
 use super::ballot::{Ballot, Vote};
-use super::{Rule, Sealed, Step, Stranger, Verification, members_here};
+use super::{Action, Rule, Sealed, Stranger, Verification, members_here};
 use crate::context::Context;
 
 /// Minimum lead of a result over the next best one to be accepted, in weighted votes.
@@ -120,7 +120,7 @@ impl Verification {
         let agrees = |vote: &&Vote| vote.digest == first && vote.is_own_run;
         if votes >= LAST_VOTE && ballot.votes.iter().filter(agrees).count() < 2 {
             let voters = self.voters(chunk);
-            self.steps.push_back(Step::Disagree(chunk, voters));
+            self.actions.push_back(Action::Disagree(chunk, voters));
         } else if most >= next + LEAD || votes >= LAST_VOTE || self.are_copies(most) {
             self.settle(ctx, chunk, first);
         } else if ballot.checks.is_empty() {
@@ -151,7 +151,7 @@ impl Verification {
         self.believe(ctx, chunk, digest);
         self.checks.again += u64::from(owner.is_some_and(|owner| wrong.contains(&owner)));
         if !at_fault.is_empty() {
-            self.steps.push_back(Step::Outvoted(chunk, at_fault.clone()));
+            self.actions.push_back(Action::Outvoted(chunk, at_fault.clone()));
         }
         let me = self.me;
         for node in blamed.into_iter().filter(|node| *node != me) {
@@ -186,7 +186,7 @@ impl Verification {
             return false;
         };
         ballot.collecting.push(worker);
-        self.steps.push_back(Step::Collect(worker, chunk, leaf));
+        self.actions.push_back(Action::Collect(worker, chunk, leaf));
         true
     }
 
@@ -224,7 +224,7 @@ impl Verification {
         let gone = ballot.votes.iter().filter(|vote| Some(vote.digest) == ballot.decided);
         let gone = gone.map(|vote| vote.worker).collect();
         self.checks.again += 1;
-        self.steps.push_back(Step::Reopen(chunk));
+        self.actions.push_back(Action::Reopen(chunk));
         Some(Err(gone))
     }
 

@@ -10,20 +10,20 @@ use essaim_store::{Home, SavedJob};
 use crate::command_line::in_this_folder;
 
 /// Commands for the first chunk that has failed.
-pub struct More {
+pub struct DebugCommands {
     pub chunk: u32,
     logs: Option<String>,
     pub repeat: Option<String>,
 }
 
-impl More {
+impl DebugCommands {
     /// Returns the commands for a job in `home` that `command` has started, if a chunk has failed.
     pub fn of(
         home: &Path,
         job: JobId,
         command: Option<&str>,
         findings: &[Finding],
-    ) -> Option<More> {
+    ) -> Option<DebugCommands> {
         let causes = [Cause::ChunkFails, Cause::LimitReached, Cause::PeerMemory];
         let chunk = findings
             .iter()
@@ -46,7 +46,7 @@ impl More {
         let repeat = command
             .filter(is_usable)
             .map(|command| in_this_folder(command).replacen(" --native ", &added, 1));
-        Some(More {
+        Some(DebugCommands {
             chunk,
             logs: has_logs.then(|| format!("essaim logs {} {chunk}", job.short())),
             repeat,
