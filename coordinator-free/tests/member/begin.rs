@@ -3,50 +3,24 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator_free::{Config, Input, Member, Output, Resume, Tuning};
-use essaim_jobs::{AuthorId, JobId, Keypair, NodeId, Trust};
+use coordinator_free::{Input, Member, Output};
+use essaim_jobs::NodeId;
+
+use crate::support::{config, node};
 
 /// Simulated latency of a message.
 const WAY: Duration = Duration::from_millis(1);
 
-fn key(number: u8) -> Keypair {
-    Keypair::from_seed(&[number; 32])
-}
-
 /// Returns the member of the job that runs on node `number`. Node 0 is the author's, which lends
 /// nothing; all others lend one thread.
 fn member(number: u8, now: Duration) -> Member {
-    let config = Config {
-        job: JobId([7; 32]),
-        chunks: 400,
-        me: NodeId(key(number).public()),
-        keypair: key(number),
-        author_node: NodeId(key(0).public()),
-        author: AuthorId(key(100).public()),
-        author_key: (number == 0).then(|| key(100)),
-        engine: "test".into(),
-        trust: Trust::Own,
-        copies: 1,
-        wrong_below: None,
-        threads: u16::from(number > 0),
-        will_run: false,
-        seed: [number; 32],
-        incarnation: 1_000,
-        retries: 1,
-        bears: 0,
-        resume: Resume::default(),
-        distrusted: Vec::new(),
-        credible: Vec::new(),
-        tuning: Tuning::default(),
-    };
-    Member::new(config, now)
+    Member::new(config(number, u16::from(number > 0), 400), now)
 }
 
 /// Returns the time at which each of `workers` is first given a chunk to run. The workers join at
 /// these times, and no chunk ends before `until`.
 fn begin(workers: &[Duration], until: Duration) -> Vec<Option<Duration>> {
-    let nodes: Vec<NodeId> =
-        (0..=workers.len() as u8).map(|number| NodeId(key(number).public())).collect();
+    let nodes: Vec<NodeId> = (0..=workers.len() as u8).map(node).collect();
     let mut members: Vec<Option<Member>> = vec![Some(member(0, Duration::ZERO))];
     members.resize_with(nodes.len(), || None);
     let mut begun = vec![None; workers.len()];

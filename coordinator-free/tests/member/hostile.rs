@@ -5,56 +5,17 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use coordinator_free::message::{Ban, Close, MEMBERS, MESSAGE_BYTES, Record, Seal};
-use coordinator_free::{Config, Input, Load, Member, Message, Output, Reason, Resume, Tuning};
+use coordinator_free::{Load, Member, Message, Output, Reason};
 use essaim_jobs::{
-    AuthorId, ChunkSet, FailureKind, FailureNote, JobId, Keypair, Leaf, Manifest, NodeId, Receipt,
-    Results, Signable, Signed, Trust, bounds, decode, encode,
+    ChunkSet, FailureKind, FailureNote, JobId, Keypair, Leaf, Manifest, Receipt, Results, Signable,
+    Signed, bounds, decode, encode,
 };
 
-const JOB: JobId = JobId([7; 32]);
-const MS: Duration = Duration::from_millis(1);
-const CHUNKS: u32 = 100;
+use crate::support::{self, CHUNKS, JOB, MS, key, node, say};
 
-fn key(number: u8) -> Keypair {
-    Keypair::from_seed(&[number; 32])
-}
-
-fn node(number: u8) -> NodeId {
-    NodeId(key(number).public())
-}
-
-/// Returns the member of the job that runs on node `number`. Node 0 is the author's, whose key is
-/// number 100.
+/// Returns the member on node `number`, which lends one thread.
 fn member(number: u8) -> Member {
-    let config = Config {
-        job: JOB,
-        chunks: CHUNKS,
-        me: node(number),
-        keypair: key(number),
-        author_node: node(0),
-        author: AuthorId(key(100).public()),
-        author_key: (number == 0).then(|| key(100)),
-        engine: "test".into(),
-        trust: Trust::Own,
-        copies: 1,
-        wrong_below: None,
-        threads: 1,
-        will_run: false,
-        seed: [number; 32],
-        incarnation: 1_000,
-        retries: 1,
-        bears: 0,
-        resume: Resume::default(),
-        distrusted: Vec::new(),
-        credible: Vec::new(),
-        tuning: Tuning::default(),
-    };
-    Member::new(config, Duration::ZERO)
-}
-
-fn say(member: &mut Member, now: Duration, from: u8, message: Message) -> Vec<Output> {
-    member.handle(now, Input::Message { from: node(from), message });
-    std::iter::from_fn(|| member.poll()).collect()
+    support::member(number, 1, CHUNKS)
 }
 
 fn record(seq: u64) -> Record {

@@ -3,62 +3,22 @@
 use std::time::Duration;
 
 use coordinator_free::message::{Contact, Record, Seal};
-use coordinator_free::{Config, Input, Load, Member, Message, Output, Resume, Tuning};
-use essaim_jobs::{AuthorId, ChunkIndex, ChunkSet, JobId, Keypair, Leaf, NodeId, Signed, Trust};
+use coordinator_free::{Config, Input, Load, Member, Message, Output, Tuning};
+use essaim_jobs::{ChunkIndex, ChunkSet, Leaf, Signed};
 
-const JOB: JobId = JobId([7; 32]);
-const MS: Duration = Duration::from_millis(1);
+use crate::support::{JOB, MS, config, drain, key, node, say};
+
 const CHUNKS: u32 = 1_000;
 /// Numbers of the workers under test. Node 0 is the author's, and other nodes are known by their
 /// records only.
 const WORKERS: std::ops::Range<u8> = 1..5;
-
-fn key(number: u8) -> Keypair {
-    Keypair::from_seed(&[number; 32])
-}
-
-fn node(number: u8) -> NodeId {
-    NodeId(key(number).public())
-}
 
 fn member(number: u8) -> Member {
     tuned(number, Tuning::default())
 }
 
 fn tuned(number: u8, tuning: Tuning) -> Member {
-    let config = Config {
-        job: JOB,
-        chunks: CHUNKS,
-        me: node(number),
-        keypair: key(number),
-        author_node: node(0),
-        author: AuthorId(key(100).public()),
-        author_key: None,
-        engine: "test".into(),
-        trust: Trust::Own,
-        copies: 1,
-        wrong_below: None,
-        threads: 1,
-        will_run: false,
-        seed: [number; 32],
-        incarnation: 1_000,
-        retries: 1,
-        bears: 0,
-        resume: Resume::default(),
-        distrusted: Vec::new(),
-        credible: Vec::new(),
-        tuning,
-    };
-    Member::new(config, Duration::ZERO)
-}
-
-fn drain(member: &mut Member) -> Vec<Output> {
-    std::iter::from_fn(|| member.poll()).collect()
-}
-
-fn say(member: &mut Member, now: Duration, from: u8, message: Message) -> Vec<Output> {
-    member.handle(now, Input::Message { from: node(from), message });
-    drain(member)
+    Member::new(Config { tuning, ..config(number, 1, CHUNKS) }, Duration::ZERO)
 }
 
 fn record(number: u8, seq: u64, held: ChunkSet) -> Message {
