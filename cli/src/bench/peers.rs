@@ -110,7 +110,7 @@ impl Trial<'_> {
         let mut workloads = Vec::new();
         if let Some(run) = own {
             let name = essaim_run::compile::name(&run.program);
-            workloads.push(self.workload(name, (run, Answer::Joined), &machines, &counts).await?);
+            workloads.push(self.workload(name, run, Answer::Joined, &machines, &counts).await?);
         }
         for workload in
             ALL.iter().filter(|workload| own.is_none() && names.contains(&workload.name))

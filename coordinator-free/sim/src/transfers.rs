@@ -220,7 +220,7 @@ impl World {
         }
         let mut arrived = Vec::new();
         self.change_transfers(|open| {
-            arrived.extend(open.extract_if(.., |transfer| transfer.left == 0.0))
+            arrived.extend(open.extract_if(.., |transfer| transfer.left == 0.0));
         });
         for Transfer { to, chunk, then, .. } in arrived {
             match then {

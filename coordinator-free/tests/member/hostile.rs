@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
-use std::time::Duration;
 
 use coordinator_free::message::{Ban, Close, MEMBERS, MESSAGE_BYTES, Record, Seal};
 use coordinator_free::{Load, Member, Message, Output, Reason};
