@@ -58,9 +58,12 @@ pub async fn send(
         {
             let (people, engagement) = service.people().await;
             text += &(engagement_text(&engagement) + &work_text(&work, &people));
-            for (name, value) in
-                [("work", json!(work)), ("engagement", json!(engagement)), ("link", json!(link))]
-            {
+            for (name, value) in [
+                ("work", json!(work)),
+                ("engagement", json!(engagement)),
+                ("link", json!(link)),
+                ("traffic", json!(service.traffic().await)),
+            ] {
                 fields[name] = value;
             }
         }

@@ -14,6 +14,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
 use crate::config::Config;
+use crate::decisions::Decisions;
 use crate::directory::{Directory, FIRST_GROUP};
 use crate::exclusions::Exclusions;
 use crate::io::{Notice, Output};
@@ -54,6 +55,7 @@ pub(crate) struct Context {
     pub(crate) directory: Directory,
     pub(crate) exclusions: Exclusions,
     pub(crate) run_reports: RunReports,
+    pub(crate) decisions: Decisions,
     /// Connected peers that are not yet known to be members of the job; at most `MEMBERS`.
     strangers: BTreeSet<NodeId>,
     /// Other nodes of the job's author, identified by their connections. Empty except at the
@@ -78,6 +80,7 @@ impl Context {
             directory: Directory::default(),
             exclusions: Exclusions::default(),
             run_reports: RunReports::default(),
+            decisions: Decisions::default(),
             strangers: BTreeSet::new(),
             own: BTreeSet::new(),
             places: BTreeMap::new(),
@@ -266,6 +269,8 @@ impl Context {
             peer.liveness.ban();
         }
         self.peers.insert(node, peer);
+        self.decisions
+            .of_peer(node, "a member has joined: this node hears of it for the first time");
         true
     }
 
@@ -283,7 +288,11 @@ impl Context {
     pub(crate) fn heard(&mut self, node: NodeId) {
         let now = self.now;
         if let Some(peer) = self.peers.get_mut(&node) {
+            let was_alive = peer.alive();
             peer.heard(now);
+            if !was_alive && peer.alive() {
+                self.decisions.of_peer(node, "a member is back: it has given a sign of life");
+            }
         }
     }
 

@@ -108,6 +108,11 @@ impl FailureDetector {
         if let Some(Peer { liveness, .. }) = ctx.peers.get_mut(&node) {
             liveness.die(now);
             met = liveness.is_met();
+            let text = match liveness.is_down() {
+                true => "a member is given up: there is no connection to it",
+                false => "a member is given up: it has been silent for too long",
+            };
+            ctx.decisions.of_peer(node, text);
         }
         // A fellow known by hearsay only may have been dead for any time.
         if met && ctx.is_fellow(&node) {
@@ -173,7 +178,7 @@ impl FailureDetector {
         let known = |micros: u64| if micros == 0 { u64::from(UNKNOWN_MICROS) } else { micros };
         let mine = u64::from(chunks.chunk_micros());
         let stall = ctx.stall();
-        let Context { peers, ledger, directory, config, .. } = ctx;
+        let Context { peers, ledger, directory, config, decisions, .. } = ctx;
         if own >= stall + 2 * Duration::from_micros(known(mine)) {
             // This member makes no progress itself, so it judges nobody: all workers may rest.
             peers.values_mut().for_each(|peer| peer.liveness.expect_progress(now));
@@ -203,6 +208,10 @@ impl FailureDetector {
             if record.is_some_and(open) && !(is_running && config.tuning.duplicators == 0) {
                 liveness.set_stalled(true);
                 found = true;
+                decisions.of_peer(
+                    *node,
+                    "a member counts as stalled: it answers, but finishes no chunk",
+                );
             } else {
                 liveness.expect_progress(now);
             }

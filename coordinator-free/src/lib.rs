@@ -30,6 +30,7 @@ mod chunks;
 mod config;
 mod contacts;
 mod context;
+mod decisions;
 mod directory;
 mod endgame;
 mod exclusions;
@@ -57,6 +58,7 @@ mod verification;
 mod work_stealing;
 
 pub use config::{Config, GroupSize, Resume, Tuning};
+pub use decisions::Decision;
 pub use invitation::Invitation;
 pub use io::{Checks, ChunkView, Holder, Input, MemberView, Notice, Output, RunReport, View};
 pub use ledger::{Ledger, Rejection};

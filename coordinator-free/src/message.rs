@@ -253,6 +253,32 @@ pub enum Message {
 }
 
 impl Message {
+    /// Returns the name under which the message is counted.
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Message::Record(_) => "record",
+            Message::Seal(_) => "seal",
+            Message::Ban(_) => "ban",
+            Message::Close(_) => "close",
+            Message::Digest { .. } => "digest",
+            Message::Ledger { .. } => "ledger",
+            Message::Split { .. } => "split",
+            Message::Grant { .. } => "grant",
+            Message::Assign { .. } => "assign",
+            Message::Taken { .. } => "taken",
+            Message::Duplicate { .. } => "duplicate",
+            Message::Nothing { .. } => "nothing",
+            Message::Look => "look",
+            Message::Contacts { .. } => "contacts",
+            Message::Place { .. } => "place",
+            Message::Results(_) => "results",
+            Message::Deposit(_) => "deposit",
+            Message::Counted { .. } => "counted",
+            Message::Refused { .. } => "refused",
+        }
+    }
+
     /// Returns the unvalidated chunk numbers in a message, if there are any. Those in records and
     /// seals are validated with the signature.
     pub(crate) fn chunks(&self) -> Option<&ChunkSet> {

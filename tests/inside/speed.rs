@@ -61,7 +61,7 @@ fn an_author_tells_a_new_member_where_the_others_are() {
     let (_author, events) = spawn(command.args([":::", "1", "x"]).stdout(Stdio::null()));
     let job = JobId::parse(&submitted(&events)).unwrap();
     let author = newcomer.hears(|from, told| matches!(told, Direct::Announce(_)).then_some(from));
-    worker.logs(&["ran"]);
+    worker.logs(&["ran number="]);
     newcomer.says(author, encode(&Direct::Member { job, message: Box::new(Message::Look) }));
     let fellows = newcomer.until(|event| match event {
         Event::Direct { message, .. } => match Added::read(&message)? {

@@ -150,8 +150,8 @@ impl Links {
     ) -> Vec<Duration> {
         self.messages += 1;
         self.bytes += len as u64;
-        *self.kinds.entry(kind(message)).or_default() += 1;
-        *self.sizes.entry(kind(message)).or_default() += len as u64;
+        *self.kinds.entry(message.kind()).or_default() += 1;
+        *self.sizes.entry(message.kind()).or_default() += len as u64;
         if let Some(name) = self.blocked(from, to) {
             self.count(name);
             return Vec::new();
@@ -209,29 +209,5 @@ impl Links {
         let link = ((from.min(to) << 20) + from.max(to)) as u64;
         let of_link = Rng::new(link).log_normal(self.weather.sigma);
         self.weather.median.mul_f64(of_link * rng.log_normal(self.weather.jitter))
-    }
-}
-
-fn kind(message: &Message) -> &'static str {
-    match message {
-        Message::Record(_) => "record",
-        Message::Seal(_) => "seal",
-        Message::Ban(_) => "ban",
-        Message::Close(_) => "close",
-        Message::Digest { .. } => "digest",
-        Message::Ledger { .. } => "ledger",
-        Message::Split { .. } => "split",
-        Message::Grant { .. } => "grant",
-        Message::Assign { .. } => "assign",
-        Message::Taken { .. } => "taken",
-        Message::Duplicate { .. } => "duplicate",
-        Message::Nothing { .. } => "nothing",
-        Message::Look => "look",
-        Message::Contacts { .. } => "contacts",
-        Message::Place { .. } => "place",
-        Message::Results(_) => "results",
-        Message::Deposit(_) => "deposit",
-        Message::Counted { .. } => "counted",
-        Message::Refused { .. } => "refused",
     }
 }

@@ -144,6 +144,11 @@ impl Member {
         if chunks.is_empty() {
             author.verification.take_over_checks(idle);
         }
+        self.ctx.decisions.of_chunks(
+            None,
+            &chunks,
+            "chunks also run here: a core is idle, and they are late",
+        );
         chunks.iter().for_each(|chunk| self.chunks.reopen(chunk));
         self.follow_votes();
     }
@@ -239,6 +244,11 @@ impl Member {
     pub(super) fn end_leases(&mut self, node: NodeId) -> u64 {
         let Some(author) = &mut self.author else { return 0 };
         let chunks = author.verification.gone(&mut self.ctx, node);
+        self.ctx.decisions.of_chunks(
+            Some(node),
+            &chunks,
+            "chunks wait for another member: the peer is gone",
+        );
         self.requeue(&chunks);
         self.follow_votes();
         chunks.len()
@@ -248,6 +258,11 @@ impl Member {
     pub(super) fn end_answers(&mut self, chunks: &ChunkSet) {
         let Some(author) = &self.author else { return };
         let open = author.verification.unanswered(chunks);
+        self.ctx.decisions.of_chunks(
+            None,
+            &open,
+            "chunks are to run again: they have no valid result",
+        );
         self.requeue(&open);
     }
 
@@ -258,6 +273,11 @@ impl Member {
         self.grant_failed(node);
         let Some(author) = &mut self.author else { return };
         let chunks = author.verification.handed_back(&mut self.ctx, node, &chunks);
+        self.ctx.decisions.of_chunks(
+            Some(node),
+            &chunks,
+            "chunks wait for another member: the peer leaves",
+        );
         self.requeue(&chunks);
         self.follow_votes();
     }
@@ -279,6 +299,16 @@ impl Member {
         author.verification.look_after_checks(&mut self.ctx);
         let ended = author.verification.end_overdue_leases(&self.ctx);
         let lost = author.verification.end_lost_leases(&self.ctx);
+        self.ctx.decisions.of_chunks(
+            None,
+            &ended,
+            "chunks are taken back: their results are overdue",
+        );
+        self.ctx.decisions.of_chunks(
+            None,
+            &lost,
+            "chunks are taken back: their member does not hold them any more",
+        );
         self.requeue(&intervals::union([&ended, &lost]));
         self.follow_votes();
     }

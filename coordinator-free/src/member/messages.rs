@@ -255,6 +255,9 @@ impl Member {
 
     /// Treats a banned member as dead, even if it still sends messages.
     pub(super) fn expel(&mut self, node: NodeId) {
+        self.ctx
+            .decisions
+            .of_peer(node, "a member is banned: the author does not believe its results");
         if let Some(peer) = self.ctx.peers.get_mut(&node) {
             peer.liveness.ban();
         }

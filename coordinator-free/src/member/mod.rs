@@ -281,6 +281,16 @@ impl Member {
         self.author.as_ref().is_some_and(|author| author.holders.has_work(&self.chunks))
     }
 
+    /// Lets the member record its decisions from now on, for [`Member::take_decisions`].
+    pub fn record_decisions(&mut self) {
+        self.ctx.decisions.enable();
+    }
+
+    /// Returns the decisions that were recorded since the last call.
+    pub fn take_decisions(&mut self) -> Vec<crate::Decision> {
+        self.ctx.decisions.take()
+    }
+
     /// Returns the next action for the node to carry out. Outputs are to be carried out in order.
     pub fn poll(&mut self) -> Option<Output> {
         self.ctx.next_output()

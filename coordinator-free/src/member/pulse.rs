@@ -26,6 +26,10 @@ impl Member {
             self.chunks.check();
         }
         if self.detector.author_is_gone(&self.ctx) {
+            let author = self.ctx.config.author_node;
+            self.ctx
+                .decisions
+                .of_peer(author, "the job is dropped: its author has been away for too long");
             return self.end(Reason::Cancelled, None);
         }
         let dead = self.detector.find_dead(&self.ctx, self.stealing.patience(&self.ctx));
@@ -62,6 +66,11 @@ impl Member {
         let Author { endgame, verification, failures, .. } = author;
         let is_wanted = |chunk| !verification.has_vote(chunk) && !failures.gives_up(chunk);
         for (node, chunks) in endgame.copies(&self.ctx, is_wanted) {
+            self.ctx.decisions.of_chunks(
+                Some(node),
+                &chunks,
+                "chunks also run at the peer: it is idle, and they are late",
+            );
             self.orders.entry(node).or_default().run.union(&chunks);
         }
     }
@@ -87,6 +96,11 @@ impl Member {
         if !self.ctx.is_supervised() && (self.ctx.is_author() || is_caretaker) {
             let orphans = self.takeover.find_orphans(&self.ctx, &self.chunks);
             if !orphans.is_empty() {
+                self.ctx.decisions.of_chunks(
+                    None,
+                    &orphans,
+                    "chunks are taken over: no member holds them",
+                );
                 self.take_over(&orphans, false);
             }
         }
@@ -138,6 +152,11 @@ impl Member {
         let partitioned = self.detector.is_partitioned(&self.ctx);
         let inherited = self.takeover.inherit(&mut self.ctx, &self.chunks, partitioned);
         for left in &inherited {
+            self.ctx.decisions.of_chunks(
+                None,
+                left,
+                "chunks are taken over: their member is gone or stalled",
+            );
             self.take_over(left, true);
         }
         if !inherited.is_empty() && !self.ctx.is_author() {
@@ -154,6 +173,11 @@ impl Member {
         }
         let freed = takeover::inherit_from_leaver(&self.ctx, &self.chunks, node, old);
         if !freed.is_empty() {
+            self.ctx.decisions.of_chunks(
+                Some(node),
+                &freed,
+                "chunks are taken over: the peer leaves",
+            );
             self.take_over(&freed, false);
         }
     }
@@ -171,6 +195,11 @@ impl Member {
     /// Gives up those of `chunks` that this member has not started, because another one holds them.
     pub(super) fn yield_chunks(&mut self, chunks: &ChunkSet) {
         if !chunks.is_empty() {
+            self.ctx.decisions.of_chunks(
+                None,
+                chunks,
+                "chunks that have not begun are dropped: another member holds them",
+            );
             let (_, stop) = self.chunks.give_up(chunks);
             self.ctx.stop(stop);
             self.gossip.lease_moved();

@@ -290,11 +290,32 @@ impl Member {
                 return;
             }
             match action {
-                Action::Check(node, chunk) => self.orders.entry(node).or_default().run.add(chunk),
+                Action::Check(node, chunk) => {
+                    self.ctx.decisions.of_chunk(
+                        Some(node),
+                        chunk,
+                        "a chunk runs again at the peer: its result is checked",
+                    );
+                    self.orders.entry(node).or_default().run.add(chunk);
+                }
                 Action::Stop(node, chunk) => self.orders.entry(node).or_default().stop.add(chunk),
                 Action::Decide(chunk) | Action::Reopen(chunk) if self.is_final(chunk) => {}
-                Action::Decide(chunk) => self.chunks.run_first(chunk),
-                Action::Reopen(chunk) => self.reopen(chunk),
+                Action::Decide(chunk) => {
+                    self.ctx.decisions.of_chunk(
+                        None,
+                        chunk,
+                        "a chunk runs again here: its result is checked",
+                    );
+                    self.chunks.run_first(chunk);
+                }
+                Action::Reopen(chunk) => {
+                    self.ctx.decisions.of_chunk(
+                        None,
+                        chunk,
+                        "a chunk is to run again: none of its results is left",
+                    );
+                    self.reopen(chunk);
+                }
                 Action::Keep(worker, chunk, leaf) => {
                     self.ctx.emit(Output::Keep { chunk, worker, leaf });
                 }

@@ -226,6 +226,11 @@ impl Member {
     /// Takes back the chunks of an unacknowledged grant.
     pub(super) fn grant_failed(&mut self, to: NodeId) {
         let Some(chunks) = self.chunks.grant_failed(&to) else { return };
+        self.ctx.decisions.of_chunks(
+            Some(to),
+            &chunks,
+            "chunks are taken back: the peer has not confirmed them",
+        );
         if let Some(author) = &mut self.author {
             author.verification.end_lease(to, &chunks);
             author.verification.ignored(self.ctx.now, to);

@@ -22,6 +22,7 @@ use super::connecting::membership::Membership;
 use super::connecting::nat::traversal::Reachability;
 use super::connecting::streams::Kind;
 use super::connecting::tether;
+use super::counters::Counters;
 use super::finding::blob_providers;
 use super::finding::cpu_adverts::{self, Found};
 use super::finding::rendezvous::{self, Unreached};
@@ -52,6 +53,7 @@ pub struct Handle {
     pub(super) names: PeerNames,
     pub(super) other_versions: watch::Receiver<OtherVersions>,
     pub(super) client: Client,
+    pub(super) counters: Counters,
     pub(super) outboxes: direct_messages::Outboxes,
     pub(super) fetcher: blob_fetch::Fetcher,
     pub(super) holdings: Holdings,
@@ -77,6 +79,13 @@ impl Handle {
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
+    }
+
+    /// Returns the counters of this node's traffic. Whoever knows the kind of a message counts it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn counters(&self) -> &Counters {
+        &self.counters
     }
 
     /// Returns the node's swarm, with its latest pass.
@@ -259,7 +268,11 @@ impl Handle {
     /// and verifies the copy. Returns false if that is not possible. The file may contain anything
     /// then.
     pub async fn copy_to(&self, from: NodeId, blob: BlobRef, file: &Arc<File>) -> bool {
-        self.fetcher.copy_to(from, blob, file).await
+        let is_copied = self.fetcher.copy_to(from, blob, file).await;
+        if is_copied {
+            log_fetch(from, blob, None);
+        }
+        is_copied
     }
 
     /// Fetches a blob from one node, and verifies the received bytes.
@@ -267,7 +280,9 @@ impl Handle {
     /// # Errors
     /// Returns [`FetchError`] if the blob was not fetched.
     pub async fn fetch(&self, from: NodeId, blob: BlobRef) -> Result<Bytes, FetchError> {
-        self.fetcher.fetch(from, blob).await
+        let fetched = self.fetcher.fetch(from, blob).await;
+        log_fetch(from, blob, fetched.as_ref().err());
+        fetched
     }
 
     /// Fetches a blob from one peer into `file`, without holding the whole blob in memory. The blob
@@ -281,7 +296,9 @@ impl Handle {
         blob: BlobRef,
         file: Arc<File>,
     ) -> io::Result<Result<(), FetchError>> {
-        self.fetcher.fetch_to(from, blob, file).await
+        let fetched = self.fetcher.fetch_to(from, blob, file).await?;
+        log_fetch(from, blob, fetched.as_ref().err());
+        Ok(fetched)
     }
 
     /// Downloads a blob in pieces from several peers at once. The peers are all `sources`, and
@@ -483,5 +500,14 @@ impl Handle {
     #[doc(hidden)]
     pub async fn hold(&self, end: &Multiaddr) {
         tether::hold(&self.client, end).await;
+    }
+}
+
+/// Logs the end of a fetch, within the spans of the job and the chunk that need the blob.
+fn log_fetch(from: NodeId, blob: BlobRef, error: Option<&FetchError>) {
+    let _peer = tracing::debug_span!("peer", id = %from.short()).entered();
+    match error {
+        None => tracing::debug!(blob = %blob.id, bytes = blob.len, "a blob is fetched"),
+        Some(error) => tracing::debug!(blob = %blob.id, "a blob is not fetched: {error}"),
     }
 }

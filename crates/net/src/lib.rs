@@ -21,6 +21,7 @@
 
 mod callbacks;
 mod connecting;
+mod counters;
 pub mod decoders;
 mod finding;
 mod handle;
@@ -39,6 +40,7 @@ pub use callbacks::{Serve, ServePieces, Validate, Verdict};
 pub use connecting::commands::{Advert, PeerInfo, PublishError};
 pub use connecting::listening::NetError;
 pub use connecting::nat::traversal::Reachability;
+pub use counters::{Count, Counters, Counts, Direction};
 pub use finding::cpu_adverts::Found;
 pub use finding::internet::Internet;
 pub use finding::rendezvous::Unreached;

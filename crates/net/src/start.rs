@@ -16,6 +16,7 @@ use super::connecting::listening::{NetError, listen};
 use super::connecting::membership::Membership;
 use super::connecting::nat::keep_forwarded;
 use super::connecting::ordered::Heard;
+use super::counters::Counters;
 use super::finding::internet::{self, Internet};
 use super::finding::{namesake, rendezvous};
 use super::handle::Handle;
@@ -98,9 +99,16 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     let membership = Membership::new(&config.swarm, keys);
     let me = addr::peer_id(node);
     let heard = Heard::default();
+    let counters = Counters::default();
     let mdns = uses_local_network(&config);
-    let mut swarm =
-        behaviour::swarm(key, config.name.as_ref(), membership.clone(), mdns, heard.clone())?;
+    let mut swarm = behaviour::swarm(
+        key,
+        config.name.as_ref(),
+        membership.clone(),
+        mdns,
+        heard.clone(),
+        counters.clone(),
+    )?;
     let port = config.internet.as_ref().map_or(0, |_| lasting_port(node));
     let early = listen(&mut swarm, &config.listen, port).await?;
 
@@ -125,6 +133,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     let mut task = SwarmTask::new(Parts {
         swarm,
         heard,
+        counters: counters.clone(),
         node,
         names: names.clone(),
         other_versions,
@@ -186,6 +195,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
             names,
             other_versions: other_versions_now,
             client,
+            counters,
             outboxes,
             fetcher,
             holdings,
@@ -263,8 +273,14 @@ mod tests {
     #[tokio::test]
     async fn a_peer_found_before_the_node_listens_is_not_forgotten() {
         let name: SwarmName = "test".parse().expect("a name");
-        let swarm =
-            behaviour::swarm(Keypair::generate_ed25519(), None, &name, false, Heard::default());
+        let swarm = behaviour::swarm(
+            Keypair::generate_ed25519(),
+            None,
+            &name,
+            false,
+            Heard::default(),
+            Counters::default(),
+        );
         let mut swarm = swarm.expect("a swarm");
         // The DHT reports the new peer at once, as multicast DNS does with a fast answer.
         let found = addrs(&["/ip4/127.0.0.1/tcp/1"]).remove(0);

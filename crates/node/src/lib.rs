@@ -20,6 +20,7 @@
 mod authoring;
 mod config;
 mod event_loop;
+mod explanations;
 mod failure;
 mod gossip;
 mod job;
@@ -30,6 +31,7 @@ mod released;
 mod running;
 pub mod sandbox;
 mod segment;
+mod spans;
 mod submitting;
 mod tabs;
 mod tuning;

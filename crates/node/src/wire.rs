@@ -38,6 +38,8 @@ pub const FELLOWS: usize = 64;
 pub const FELLOW_ADDRESSES: usize = 8;
 /// First byte of an [`Added`] message. No variant of [`Direct`] has this index.
 const ADDED: u8 = 6;
+/// Name under which announcements are counted.
+pub(crate) const ANNOUNCE: &str = "announce";
 /// Maximum size of an encoded job announcement, in bytes.
 pub const ANNOUNCEMENT_BYTES: usize =
     bounds::MANIFEST_BYTES + ADDRESSES * (ADDRESS_BYTES + 4) + 1_024;
@@ -348,6 +350,18 @@ pub struct Fellow {
 }
 
 impl Added {
+    /// Returns the name under which the message is counted.
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Added::Fellows { .. } => "fellows",
+            Added::Files { .. } => "files",
+            Added::Watch { .. } => "watch",
+            Added::Logs { .. } => "logs",
+            Added::Step { .. } => "step",
+            Added::Stepping { .. } => "stepping",
+        }
+    }
+
     /// Encodes the message for the stream that carries [`Direct`] messages.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -370,6 +384,25 @@ pub fn other_version(announcement: &[u8]) -> Option<u16> {
 }
 
 impl Direct {
+    /// Returns the name under which the message is counted.
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Direct::Announce(_) => ANNOUNCE,
+            Direct::Keep { .. } => "keep",
+            Direct::Kept { .. } => "kept",
+            Direct::Member { message, .. } => message.kind(),
+            Direct::Standby { .. } => "standby",
+            Direct::Owner(_) => "owner",
+        }
+    }
+
+    /// Encodes the message, and counts it as sent.
+    pub(crate) fn counted(&self, net: &essaim_net::Handle) -> Vec<u8> {
+        let bytes = encode(self);
+        net.counters().add_message(essaim_net::Direction::Sent, self.kind(), bytes.len());
+        bytes
+    }
+
     /// Returns the job that the message is about, according to its sender.
     pub(crate) fn job(&self) -> Option<JobId> {
         match self {

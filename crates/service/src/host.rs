@@ -157,6 +157,7 @@ impl Host {
                 let people = node.people().await;
                 reply(Ok((people, node.engagement().borrow().clone())))
             }
+            Call::Traffic => reply(Ok(net.counters().read())),
             Call::Work => reply(Ok(node.work().await)),
             Call::Lenders => {
                 let lender = |Found { node, advert, rtt, is_relayed, .. }| Lender {

@@ -216,6 +216,12 @@ impl Service {
         self.ask(Call::Work).await.ok()
     }
 
+    /// Returns what the node has sent and received, by kind.
+    #[doc(hidden)]
+    pub async fn traffic(&self) -> Option<essaim_net::Counts> {
+        self.ask(Call::Traffic).await.ok()
+    }
+
     /// Waits for a request of another process that the service does not answer itself.
     pub async fn guest(&self) -> Guest {
         match &self.host {

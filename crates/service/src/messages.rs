@@ -21,7 +21,7 @@ use crate::control::Request;
 use crate::report::{Error, ErrorKind};
 
 /// Version of essaim, and revision of the messages within it. It is the first line of a connection.
-pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/9");
+pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/10");
 
 /// Description of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -102,6 +102,7 @@ pub enum Call {
     People,
     /// Keeps the node from leaving for lack of work until the connection closes. The reply is false if it is leaving.
     Reserve,
+    Traffic,
 }
 
 /// Part of a step that is not in its [`NewJob`]. That has one chunk, with a tree, and neither arguments nor output files.

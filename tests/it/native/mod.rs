@@ -22,6 +22,7 @@ mod software;
 mod space;
 mod steps;
 mod variables;
+mod verbose;
 
 use std::fs;
 use std::path::Path;

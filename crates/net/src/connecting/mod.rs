@@ -8,6 +8,7 @@
 
 pub mod commands;
 pub mod connection_limits;
+pub mod counted;
 pub mod framing;
 pub mod hints;
 pub mod listening;

@@ -61,7 +61,7 @@ pub enum Kind {
 }
 
 /// Each kind of stream, in the order of [`Kind`], with the word in the name of its protocol.
-const KINDS: [(Kind, &str); 10] = [
+pub(super) const KINDS: [(Kind, &str); 10] = [
     (Kind::Hello, "hello"),
     (Kind::Direct, "direct"),
     (Kind::Blob, "blob"),

@@ -4,14 +4,17 @@ use libp2p::gossipsub::{self, TopicHash};
 use libp2p::identity::Keypair;
 use libp2p::swarm::NetworkBehaviour;
 use libp2p::{
-    PeerId, StreamProtocol, Swarm, SwarmBuilder, identify, kad, memory_connection_limits, ping,
+    PeerId, StreamProtocol, Swarm, SwarmBuilder, Transport, identify, kad,
+    memory_connection_limits, ping,
 };
 
+use crate::connecting::counted::Counted;
 use crate::connecting::listening::NetError;
 use crate::connecting::membership::Membership;
 use crate::connecting::nat::Protocols;
 use crate::connecting::ordered::Heard;
 use crate::connecting::{connection_limits, streams, swarm_proof};
+use crate::counters::Counters;
 use crate::finding::dht::Dht;
 use crate::finding::neighbours::LocalDiscovery;
 use crate::finding::provider_store::ProviderStore;
@@ -41,13 +44,14 @@ pub struct Behaviour {
 }
 
 /// Creates a node's libp2p swarm, which does not listen for connections yet. `machine` is the name
-/// of this machine. Signs of life of peers are added to `heard`.
+/// of this machine. Signs of life of peers are added to `heard`, and all streams to `counters`.
 pub fn swarm(
     key: Keypair,
     machine: Option<&MachineName>,
     membership: impl Into<Membership>,
     mdns: bool,
     heard: Heard,
+    counters: Counters,
 ) -> Result<Swarm<Behaviour>, NetError> {
     let membership = membership.into();
     let name = &membership.swarm();
@@ -81,7 +85,12 @@ pub fn swarm(
     };
     let swarm = SwarmBuilder::with_existing_identity(key)
         .with_tokio()
-        .with_other_transport(|key| swarm_proof::transport(key, membership, Some(circuits), heard))
+        .with_other_transport(|key| {
+            let connections = swarm_proof::transport(key, membership, Some(circuits), heard);
+            connections.map(|connections| {
+                connections.map(|(peer, muxer), _| (peer, Counted { muxer, counters }))
+            })
+        })
         .map_err(|error| transport(error.to_string()))?
         .with_behaviour(|_| behaviour)
         .map_err(|error| transport(error.to_string()))?
@@ -244,6 +253,16 @@ mod tests {
             tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let _inside = runtime.enter();
         let name: SwarmName = "test".parse().expect("a name");
-        assert!(swarm(Keypair::generate_ed25519(), None, &name, false, Heard::default()).is_ok());
+        assert!(
+            swarm(
+                Keypair::generate_ed25519(),
+                None,
+                &name,
+                false,
+                Heard::default(),
+                Counters::default()
+            )
+            .is_ok()
+        );
     }
 }

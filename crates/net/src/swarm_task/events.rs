@@ -45,7 +45,14 @@ impl SwarmTask {
             SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
                 self.on_connected(peer_id, connection_id, &endpoint);
             }
-            SwarmEvent::ConnectionClosed { peer_id, connection_id, num_established, .. } => {
+            SwarmEvent::ConnectionClosed {
+                peer_id, connection_id, num_established, cause, ..
+            } => {
+                if let Some(error) = cause
+                    && let Some(peer) = self.peers.get(&peer_id)
+                {
+                    tracing::debug!(parent: span(peer.node), "a connection has ended: {error}");
+                }
                 self.on_disconnected(peer_id, connection_id, num_established);
             }
             SwarmEvent::OutgoingConnectionError { connection_id, error, peer_id } => {

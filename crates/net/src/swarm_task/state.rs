@@ -23,6 +23,7 @@ use crate::connecting::commands::{Client, Command, Dialled, PublishError, View};
 use crate::connecting::membership::Membership;
 use crate::connecting::ordered::Heard;
 use crate::connecting::streams::dial_error_text;
+use crate::counters::{Counters, Direction};
 use crate::finding::candidates::Candidates;
 use crate::finding::cpu_adverts;
 use crate::finding::failed_announcements::FailedAnnouncements;
@@ -45,6 +46,7 @@ use crate::tuning::{CONNECTIONS, DHT};
 pub struct Parts {
     pub swarm: Swarm<Behaviour>,
     pub heard: Heard,
+    pub counters: Counters,
     pub node: NodeId,
     pub names: PeerNames,
     pub other_versions: watch::Sender<OtherVersions>,
@@ -396,6 +398,7 @@ impl SwarmTask {
     /// Sends the greeting messages to a newly connected peer.
     pub fn greet(&mut self, node: NodeId) {
         for greeting in &self.greetings {
+            self.parts.counters.add_message(Direction::Sent, "greeting", greeting.len());
             if let Err(error) = self.parts.outboxes.post(node, greeting.clone()) {
                 tracing::debug!(parent: span(node), %error, "a greeting was not sent");
             }

@@ -174,7 +174,7 @@ impl Handover {
                     let number = custody.number;
                     let names = part.iter().map(|at| custody.blobs[*at]).collect();
                     let request = Direct::Keep { job: self.job, number, blobs: names };
-                    if self.net.send(*node, encode(&request).into()).await.is_ok() {
+                    if self.net.send(*node, request.counted(&self.net).into()).await.is_ok() {
                         waiting.insert(*node, (number, part));
                     } else {
                         custody.gone.insert(*node);

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use coordinator_free::message::{Message, initials};
-use essaim_jobs::{ChunkSet, JobId, NodeId, encode};
+use essaim_jobs::{ChunkSet, JobId, NodeId};
 use essaim_net::{self as net, Event, KeyFolder, NetError, Topic};
 use essaim_store::{Home, derived_seed, read_keepers};
 use libp2p::Multiaddr;
@@ -204,7 +204,7 @@ async fn ask(net: net::Handle, peer: NodeId, jobs: Vec<JobId>) {
     for job in jobs {
         let end = Direct::Keep { job, number: 0, blobs: Vec::new() };
         for message in [record_request(job, None), record_request(job, Some(peer)), end] {
-            if net.send(peer, encode(&message).into()).await.is_err() {
+            if net.send(peer, message.counted(&net).into()).await.is_err() {
                 return;
             }
         }

@@ -17,7 +17,7 @@ use super::context::{Context, MAX_JOBS};
 use crate::job::JobState;
 use crate::since_1970;
 use crate::tuning::TUNING;
-use crate::wire::{ADDRESSES, Announcement, AuthorLocation, Direct, keep_time};
+use crate::wire::{ADDRESSES, ANNOUNCE, Announcement, AuthorLocation, Direct, keep_time};
 
 /// Maximum number of connected peers that receive a new job's announcement directly.
 const DIRECT_ANNOUNCEMENTS: usize = 64;
@@ -183,7 +183,9 @@ impl Announcer {
             return self.announce_directly(ctx, only, job);
         }
         let Some(announcement) = self.announcement(ctx, job) else { return };
-        match ctx.node.net.publish(Topic::Jobs, encode(&announcement).into()).await {
+        let bytes = encode(&announcement);
+        ctx.node.count(essaim_net::Direction::Sent, ANNOUNCE, bytes.len());
+        match ctx.node.net.publish(Topic::Jobs, bytes.into()).await {
             Ok(()) => {}
             Err(net::PublishError::NobodyListens) => {
                 self.unheard.insert(job);
@@ -219,7 +221,7 @@ impl Announcer {
             }
         }
         for announcement in due {
-            ctx.node.publish(Topic::Jobs, announcement).await;
+            ctx.node.publish(Topic::Jobs, ANNOUNCE, announcement).await;
         }
         if passed_on != self.passed_on {
             self.passed_on = passed_on;

@@ -13,12 +13,13 @@ use tokio::sync::{mpsc, watch};
 use tracing::{Instrument, info};
 
 use super::context::TaskEvent;
-use super::{EventLoop, fellows, saving, spans, stepping};
+use super::{EventLoop, fellows, saving, stepping};
 use crate::authoring::handover::{Answer, Handover, HandoverEnd};
 use crate::authoring::job_handle::End;
 use crate::job::JobState;
 use crate::observing::outcome::{self, LocalEnd};
 use crate::running::prefetch::ticket;
+use crate::spans;
 use crate::tuning::TUNING;
 use crate::wire::{Direct, keep_time};
 
@@ -124,7 +125,7 @@ impl EventLoop {
     pub(super) async fn revoke(&mut self, statement: Signed<Close>, count: watch::Sender<usize>) {
         let job = statement.body.job;
         let message = Message::Close(statement.clone());
-        self.ctx.node.publish(Topic::Job(job), encode(&message)).await;
+        self.ctx.node.publish(Topic::Job(job), message.kind(), encode(&message)).await;
         match self.ctx.jobs.get(&job).map(|state| state.author.is_some()) {
             Some(true) => {
                 let me = self.ctx.node.me;

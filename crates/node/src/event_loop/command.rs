@@ -11,7 +11,7 @@ use essaim_store::History;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::Instrument;
 
-use super::{EventLoop, spans};
+use super::EventLoop;
 use crate::authoring::job_handle::OpenJob;
 use crate::authoring::step::{NewStep, StartingHosts};
 use crate::job::AuthorSide;
@@ -23,6 +23,7 @@ use crate::observing::snapshot::Snapshot;
 use crate::observing::timeline::Timeline;
 use crate::running::assets::Assets;
 use crate::segment::Segment;
+use crate::spans;
 use crate::wire::VerifiedAnnouncement;
 
 /// Command to the event loop of a node.

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use essaim_jobs::{ChunkIndex, Diagnostic, JobId, JobOptions, NodeId, Trust};
 use essaim_net::PeerInfo;
 use tokio::time::Instant;
+use tracing::debug;
 
 use super::context::Context;
 use crate::job::JobState;
@@ -12,6 +13,7 @@ use crate::observing::bottleneck::Bottleneck;
 use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::observing::diagnosis::{Cause, Diagnosis, Finding};
 use crate::segment::Segment;
+use crate::spans;
 
 /// Maximum number of ended jobs whose bottlenecks the node remembers.
 const BOTTLENECKS: usize = 64;
@@ -118,6 +120,15 @@ pub(super) fn on_standby_notice(
     let notice = (!reason.is_empty()).then(|| StandbyNotice::new(Cause::of_peer(reason), text));
     for job in job.map_or_else(|| ctx.jobs.own(), |job| vec![job]) {
         if let Some(author) = ctx.jobs.author_mut(&job) {
+            if crate::explanations::are_wanted() && author.evidence.notice_of(&from) != notice {
+                let span = spans::message(from, Some(job));
+                match &notice {
+                    Some(notice) => {
+                        debug!(parent: span, "the peer stands by: {}", notice.text.inline())
+                    }
+                    None => debug!(parent: span, "the peer goes on: nothing holds it up any more"),
+                }
+            }
             author.evidence.on_standby(from, notice.clone(), Instant::now());
         }
     }

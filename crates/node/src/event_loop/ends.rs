@@ -250,7 +250,8 @@ impl Ends {
     pub(super) async fn repeat(&mut self, ctx: &Context) {
         for job in std::mem::take(&mut self.contradicted) {
             if let Some(statement) = self.close_statement(&job) {
-                ctx.node.publish(Topic::Job(job), encode(&Message::Close(statement))).await;
+                let message = Message::Close(statement);
+                ctx.node.publish(Topic::Job(job), message.kind(), encode(&message)).await;
             }
         }
     }

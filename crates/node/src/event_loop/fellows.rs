@@ -26,7 +26,7 @@ pub(super) async fn acquaint(ctx: &mut Context, job: JobId, newcomer: NodeId) {
     peers.retain(|peer| author.acquainted.contains(&peer.node) && !peer.agent.is_empty());
     let (new, earlier): (Vec<_>, Vec<_>) =
         peers.iter().map(fellow).partition(|fellow| fellow.node == newcomer);
-    let post = |to, fellows| ctx.node.post_bytes(to, Added::Fellows { job, fellows }.encode());
+    let post = |to, fellows| ctx.node.post_added(to, &Added::Fellows { job, fellows });
     if !new.is_empty() {
         for to in &earlier {
             post(to.node, new.clone());

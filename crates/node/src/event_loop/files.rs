@@ -58,8 +58,7 @@ pub(super) fn inform(ctx: &mut Context, job: JobId, member: NodeId) {
             told.clear();
         }
         told.insert(member, Instant::now());
-        ctx.node
-            .post_bytes(member, Added::Files { job, is_unbounded, input_bytes, grows }.encode());
+        ctx.node.post_added(member, &Added::Files { job, is_unbounded, input_bytes, grows });
     }
 }
 

@@ -8,7 +8,7 @@ use coordinator_free::message::{MESSAGE_BYTES, Message};
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::ENTRY_BYTES;
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, decode};
-use essaim_net::{Event, Topic};
+use essaim_net::{Direction, Event, Topic};
 use essaim_store::{NoRoom, WriteResult as Stored};
 use essaim_worker::{ProgramError, ProgramId};
 use tokio::time::Instant;
@@ -19,7 +19,7 @@ use super::steps::RunId;
 use super::visit::Output;
 use super::{
     EventLoop, absent_author, accounts, diagnoses, fellows, files, joining, outputs, restoring,
-    saving, spans, stepping,
+    saving, stepping,
 };
 use crate::authoring::handover::{Answer, CustodyReply};
 use crate::job::DefaultLimits;
@@ -29,7 +29,8 @@ use crate::running::input_watch;
 use crate::running::prefetch::LostInput;
 use crate::running::reports::PoolEvent;
 use crate::running::source::BlobError;
-use crate::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Direct};
+use crate::spans;
+use crate::wire::{ANNOUNCE, ANNOUNCEMENT_BYTES, Added, Announcement, Direct};
 
 impl EventLoop {
     pub(super) async fn on_event(&mut self, event: Event) {
@@ -67,12 +68,14 @@ impl EventLoop {
             Event::Gossip { topic: Topic::Jobs, from, message } => {
                 // The network has validated the message already.
                 if let Ok(announcement) = decode::<Announcement>(&message, ANNOUNCEMENT_BYTES) {
+                    self.ctx.node.count(Direction::Received, ANNOUNCE, message.len());
                     let span = spans::message(from, Some(announcement.location.body.job));
                     self.on_announcement(from, announcement).instrument(span).await;
                 }
             }
             Event::Gossip { topic: Topic::Job(job), from, message } => {
                 if let Ok(inner) = decode::<Message>(&message, MESSAGE_BYTES) {
+                    self.ctx.node.count(Direction::Received, inner.kind(), message.len());
                     let _span = spans::message(from, Some(job)).entered();
                     self.on_message(job, from, inner, message.len());
                 }
@@ -81,7 +84,11 @@ impl EventLoop {
     }
 
     async fn on_direct(&mut self, from: NodeId, message: &[u8]) {
-        match Added::read(message) {
+        let added = Added::read(message);
+        if let Some(added) = &added {
+            self.ctx.node.count(Direction::Received, added.kind(), message.len());
+        }
+        match added {
             Some(Added::Fellows { job, fellows }) => {
                 return fellows::on_fellows(&self.ctx, from, job, fellows).await;
             }
@@ -108,6 +115,7 @@ impl EventLoop {
         }
         match Direct::read(message) {
             Ok(direct) => {
+                self.ctx.node.count(Direction::Received, direct.kind(), message.len());
                 let span = spans::message(from, direct.job());
                 self.on_decoded(from, direct, message.len()).instrument(span).await;
             }
@@ -250,6 +258,7 @@ impl EventLoop {
                             error: BlobError::Disk(io::Error::other(shortage)),
                         });
                     }
+                    let _job = spans::job(state.location.job).entered();
                     state.postponed.add(chunk, shortage, Instant::now());
                 }
             }
@@ -330,7 +339,7 @@ impl EventLoop {
                 }
             }
             TaskEvent::Uncollected { job, chunk, worker, reason } => {
-                debug!(%chunk, worker = %worker.short(), reason, "output not collected");
+                debug!(parent: spans::chunk(Some(worker), chunk), reason, "output not collected");
                 self.ctx.input(job, Input::Collected { chunk, worker, safe: false });
             }
             TaskEvent::Compared { job, chunk, is_equal } => {
@@ -395,6 +404,7 @@ impl EventLoop {
             && let Some(state) = self.ctx.jobs.get_mut(&job).filter(|state| !state.is_open())
         {
             let bytes = error.bytes.max(state.prefetch.input_bytes(chunk));
+            let _job = spans::job(job).entered();
             return state.postponed.add(chunk, NoRoom { bytes, ..error }, Instant::now());
         }
         self.ctx.jobs.get(&job).inspect(|state| state.prefetch.drop_chunks(&[chunk]));

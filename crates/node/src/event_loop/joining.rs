@@ -73,7 +73,7 @@ impl EventLoop {
         let native =
             native_refusal(self.ctx.node.native.as_deref(), manifest, self.ctx.node.cpus, false);
         if native.is_none() && !is_invited(&self.ctx, &announcement).await {
-            return;
+            return debug!("a job is not joined: its invitation does not reach this node");
         }
         let jobs = self.ctx.jobs.count_of(&manifest.author);
         let refusal = lacking_ability(manifest)
@@ -89,6 +89,7 @@ impl EventLoop {
         if is_full || !make_room_to_join(&mut self.ctx, &self.accounts, node, manifest.author) {
             return self.standby.refuse_busy(&self.ctx, &announcement);
         }
+        debug!("a job is joined: it invites this node, which fetches its files");
         join(&mut self.ctx, &self.programs, node, announcement);
     }
 

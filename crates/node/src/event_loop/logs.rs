@@ -158,7 +158,7 @@ impl Logs {
                 .into_iter()
                 .filter(|member| asked.insert(*member))
             {
-                ctx.node.post_bytes(member, Added::Watch { job }.encode());
+                ctx.node.post_added(member, &Added::Watch { job });
             }
             // Nobody tells of the runs that have ended while nobody was reading.
             let is_over = |run: &ChunkRun| author.outputs.get(run.chunk).is_some();
@@ -201,8 +201,5 @@ fn send(ctx: &Context, state: &JobState, excerpts: Vec<Excerpt>) -> usize {
     else {
         return 0;
     };
-    let message = Added::Logs { job: state.location.job, excerpts }.encode();
-    let bytes = message.len();
-    ctx.node.post_bytes(author, message);
-    bytes
+    ctx.node.post_added(author, &Added::Logs { job: state.location.job, excerpts })
 }

@@ -49,7 +49,6 @@ mod restoring;
 mod saving;
 mod search;
 mod snapshots;
-mod spans;
 mod standby;
 mod status;
 mod stepping;
@@ -101,6 +100,7 @@ use crate::since_1970;
 use crate::tabs::port::{TabEvent, TabPort};
 use crate::tuning::TUNING;
 use crate::wire::Ownership;
+use crate::{explanations, spans};
 
 pub use command::Command;
 
@@ -453,6 +453,7 @@ impl EventLoop {
 
     /// Saves what the next run of this node needs.
     async fn stop(mut self) {
+        explanations::of_traffic(self.ctx.node.net.counters());
         self.helping
             .iter_mut()
             .for_each(|helping| helping.leave(&self.ctx, &mut self.programs, Default::default()));
@@ -481,13 +482,17 @@ impl EventLoop {
 
     /// Carries out the actions of one job. Returns the job's end, if it has ended.
     async fn carry_out(&mut self, job: JobId) -> Option<(Reason, Option<Signed<Close>>)> {
-        while let Some(output) = self.ctx.jobs.get_mut(&job).and_then(|state| state.member.poll()) {
+        let next = |state: &mut JobState| {
+            state.member.take_decisions().iter().for_each(explanations::of_decision);
+            state.member.poll().inspect(explanations::of_output)
+        };
+        while let Some(output) = self.ctx.jobs.get_mut(&job).and_then(next) {
             match output {
                 Output::Send { to, message } => self.ctx.send(job, to, message),
                 Output::Gossip(message) => {
                     let bytes = encode(&message);
                     self.ctx.count_sent(job, bytes.len());
-                    self.ctx.node.publish(Topic::Job(job), bytes).await;
+                    self.ctx.node.publish(Topic::Job(job), message.kind(), bytes).await;
                 }
                 Output::Invite => {
                     self.announcer.announce(&self.ctx, job).await;

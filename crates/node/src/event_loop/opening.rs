@@ -18,7 +18,7 @@ use tracing::{Instrument, info, warn};
 
 use super::context::Context;
 use super::restoring::{self, Dormant};
-use super::{EventLoop, files, outputs, spans};
+use super::{EventLoop, files, outputs};
 use crate::failure::NodeFailure;
 use crate::job::{AuthorSide, JobState};
 use crate::lending::admission::native_refusal;
@@ -31,6 +31,7 @@ use crate::running::input_watch::WatchedBlob;
 use crate::running::postponed::Postponed;
 use crate::running::prefetch::{Prefetch, PrefetchConfig};
 use crate::running::source::{BlobSource, Holders, near_bytes};
+use crate::spans;
 use crate::wire::{AuthorLocation, VerifiedAnnouncement};
 
 /// Maximum number of queued requests to prefetch inputs for one job. The core's window of chunks is
@@ -307,6 +308,9 @@ fn new_member(
         tuning,
     };
     let mut member = Member::new(config, ctx.node.now());
+    if crate::explanations::are_wanted() {
+        member.record_decisions();
+    }
     member.set_input_bytes(author.map_or(0, |author| author.input_bytes));
     for (node, chunks) in author.iter().flat_map(|author| &author.holders) {
         member.add_holder(*node, chunks.clone());

@@ -222,6 +222,7 @@ fn collect(
                     }
                 }
             };
+            let _chunk = crate::spans::chunk(None, chunk).entered();
             ctx.tasks.spawn_event(async { Abortable::new(fetch, stopped).await.ok()? });
         }
     }

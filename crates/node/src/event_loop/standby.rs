@@ -7,15 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use essaim_jobs::{Diagnostic, JobId, ManifestError, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::{Span, info};
+use tracing::{Span, debug, info};
 
 use super::context::Context;
-use super::spans;
 use crate::job::JobState;
 use crate::lending::governor::Lent;
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::{self, SentNotices, StandbyNotice};
 use crate::observing::status::LendingLimit;
+use crate::spans;
 use crate::tuning::TUNING;
 use crate::wire::{AuthorLocation, VerifiedAnnouncement};
 
@@ -70,6 +70,11 @@ impl Standby {
         });
         for (job, delay) in delays.collect::<Vec<_>>() {
             if let Some(author) = ctx.jobs.author_mut(&job) {
+                if let Some(delay) = &delay
+                    && author.evidence.notice_of(&ctx.node.me).as_ref() != Some(delay)
+                {
+                    debug!(parent: spans::job(job), "chunks wait here: {}", delay.text.inline());
+                }
                 author.evidence.on_standby(ctx.node.me, delay, Instant::now());
             }
         }

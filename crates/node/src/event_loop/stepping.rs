@@ -71,7 +71,7 @@ pub(super) fn tell(
     }
     pieces.0.retain(|piece| piece.at < LIVE_BYTES);
     if !has_printed || !pieces.0.is_empty() {
-        ctx.node.post_bytes(author, Added::Stepping { job, chunk, pieces }.encode());
+        ctx.node.post_added(author, &Added::Stepping { job, chunk, pieces });
     }
     None
 }

@@ -13,6 +13,7 @@ use essaim_jobs::step::{NEAR_BYTES, RUNS};
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, encode};
 use essaim_store::SealedOutput;
 use futures::future::{AbortHandle, abortable};
+use tracing::debug;
 
 use super::context::{Context, TaskEvent};
 use super::latecomers::Latecomers;
@@ -24,6 +25,7 @@ use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::observing::timeline::{Delay, StepRun, Timeline, TimelineRecorder};
 use crate::running::input_watch;
 use crate::running::source::{BlobError, BlobSource};
+use crate::spans;
 use crate::wire::Added;
 
 /// Time for which a job stays open without steps.
@@ -182,8 +184,13 @@ impl Steps {
         }
         let id = RunId { job: step.job, chunk: ChunkIndex(job.runs) };
         job.runs += 1;
+        let _job = spans::job(id.job).entered();
+        let _chunk = spans::chunk(Some(worker), id.chunk).entered();
+        let reason = if is_queued { "it is next there" } else { "cores are free there" };
+        debug!(step = step.name, lacking_bytes = bytes_in, "a step goes to the peer: {reason}");
         if let Some(silent) = self.runs.values().find(|run| run.step == number) {
             let reason = Diagnostic::new(format!("{} does not go on", silent.shown.machine), "");
+            debug!("a step runs again: {}", reason.message);
             let _ = step.news.try_send(StepNews::Again(reason));
             ctx.node.net.holdings().forget(silent.worker);
         }
@@ -341,6 +348,9 @@ impl Steps {
         else {
             return;
         };
+        let _job = spans::job(id.job).entered();
+        let decision = if goes_on { "a step is to run again" } else { "a step is given up" };
+        debug!(parent: spans::chunk(None, id.chunk), machine, "{decision}: {}", note.diagnostic().inline());
         self.settle(ctx, id, true);
         if let Some(step) = self.steps.get(&number)
             && goes_on
@@ -530,10 +540,8 @@ fn order(ctx: &mut Context, RunId { job, chunk }: RunId, worker: NodeId, step: &
     if worker == ctx.node.me {
         stepping::on_order(ctx, worker, job, chunk, step.entry.clone());
     } else {
-        ctx.node.post_bytes(
-            worker,
-            Added::Step { job, chunk, entry: Box::new(step.entry.clone()) }.encode(),
-        );
+        ctx.node
+            .post_added(worker, &Added::Step { job, chunk, entry: Box::new(step.entry.clone()) });
     }
 }
 

@@ -21,6 +21,7 @@ use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::observing::snapshot::MemberSnapshot;
 use crate::running::prefetch::{of_ticket, ticket};
 use crate::running::reports::Reporter;
+use crate::spans;
 use crate::tabs::dispatch::{Action, Dispatch, Part, Situation};
 use crate::tabs::messages::{Farewell, JOBS};
 use crate::tabs::offer::{self, BROWSERS, Offer, Prepared};
@@ -245,6 +246,7 @@ impl Tabs {
                     && !state.member.has_more_for_worker()
                     && state.prefetch.is_idle(),
             };
+            let _job = spans::job(id).entered();
             let is_deciding = |chunk| state.member.is_deciding(chunk);
             let helpers = dispatch.advance(&offer.order, situation, is_deciding, &mut self.roster);
             if state.member.load().threads - threads != helpers {

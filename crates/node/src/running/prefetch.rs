@@ -217,7 +217,8 @@ async fn run(
                     sizes.insert(chunk, bytes);
                 }
             }
-            let fetch = async move { table.fetch(reserved?).await };
+            let fetch = async move { table.fetch(reserved?).await }
+                .instrument(crate::spans::chunk(None, chunk));
             Abortable::new(async move { (chunk, fetch.await) }, stopped)
         });
     // Steps have no order, and each has a thread that waits for it.

@@ -15,9 +15,11 @@ use essaim_jobs::{BlobId, BlobRef, ChunkIndex, Leaf, Manifest, bounds, printable
 use essaim_store::Written;
 use essaim_worker::Chunk;
 use tokio::time::Instant;
+use tracing::debug;
 
 use super::messages::{Farewell, INPUT_BYTES, Order, Reply, WINDOW};
 use super::roster::{Answer, Roster};
+use crate::spans;
 
 /// Running time below which a chunk costs the node less than its way to a tab and back.
 const SHORTEST: Duration = Duration::from_millis(1);
@@ -427,6 +429,7 @@ impl Dispatch {
             let input = open.chunk.as_ref().map(Arc::downgrade).unwrap_or_default();
             tab.send(Order::Run { job: self.job, chunk: index.0, head: 0, input });
             open.tab = Some(number);
+            debug!(parent: spans::chunk(Some(tab.id), index), "a chunk moves to the volunteer: it has room");
             part.queue.push_back((index, now));
             self.actions
                 .extend((part.queue.len() <= cores.into()).then_some(Action::Started(index)));
@@ -455,7 +458,10 @@ impl Dispatch {
         chunks.sort_by_key(|(place, (_, since))| (!is_late(since), usize::MAX - place, *since));
         let late = chunks.iter().filter(|(_, (_, since))| is_late(since)).count();
         let chunks = chunks.into_iter().take(late.max(idle)).map(|(_, (index, _))| *index);
-        chunks.collect::<Vec<_>>().into_iter().for_each(|index| self.run_here(index));
+        for index in chunks.collect::<Vec<_>>() {
+            debug!(parent: spans::chunk(None, index), "a chunk also runs here: a volunteer is late, or a core is idle");
+            self.run_here(index);
+        }
     }
 
     fn follow_verdicts(&mut self, is_deciding: impl Fn(ChunkIndex) -> bool, roster: &mut Roster) {

@@ -12,11 +12,13 @@ use essaim_jobs::{NodeId, bounds, printable_line};
 use essaim_net::link_of;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
+use tracing::debug;
 use utoipa::ToSchema;
 
 use super::card::NAME_BYTES;
 use super::givers::{Giver, Givers};
 use super::messages::{Device, Farewell, OUTPUT_BYTES, Order, PART_BYTES, TabHello};
+use crate::spans;
 
 /// Maximum number of tabs, in all and from one address. A class behind a router has one address.
 const TABS: usize = 256;
@@ -136,6 +138,9 @@ impl Tab {
 
     /// Ends the tab's connection.
     pub fn dismiss(&mut self, farewell: Farewell) {
+        if self.seat.is_some() {
+            debug!(parent: spans::peer(self.id), "a volunteer is dismissed: {farewell:?}");
+        }
         // The connection may have ended already.
         let _ = self.seat.take().map(|seat| seat.farewell.send(farewell));
     }
@@ -265,6 +270,7 @@ impl Roster {
         tab.address = address;
         tab.seat = Some(seat);
         tab.late_messages = 0;
+        debug!(parent: spans::peer(id), name = tab.hello.name, "a volunteer has joined by the link");
         tab.accept(0);
         Some((tab.report(), known.is_none()))
     }

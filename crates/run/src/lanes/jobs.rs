@@ -133,7 +133,7 @@ impl Jobs {
         is_transient: bool,
     ) -> Option<&mut Job> {
         let id = opened.id;
-        let span = debug_span!("step", source = ?kind, job = %opened.id.short());
+        let span = debug_span!("lane", kind = ?kind, job = %opened.id.short());
         debug!(parent: &span, "job added");
         let mut notices = std::mem::replace(&mut opened.notices, mpsc::channel(1).1);
         let mut ended = Some(std::mem::replace(&mut opened.ended, oneshot::channel().1));

@@ -20,6 +20,7 @@ use libp2p::Stream;
 use session::TaskInput;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::{AbortHandle, spawn_blocking};
+use tracing::Instrument;
 
 use super::blob_fetch::FetchError;
 use crate::callbacks::ServePieces;
@@ -151,8 +152,10 @@ impl Exchanges {
             Task::new(Parts { uplink, name, layout, pieces, serve, inputs: inputs.clone(), queue });
         let shared = Arc::clone(&self.0);
         let ours = inputs.clone();
+        // The log names the job that has needed the blob first.
+        let exchange = task.run().in_current_span();
         let running_task = tokio::spawn(async move {
-            task.run().await;
+            exchange.await;
             let mut running = shared.running.locked();
             if running.get(&name).is_some_and(|exchange| exchange.inputs.same_channel(&ours)) {
                 running.remove(&name);

@@ -256,6 +256,7 @@ impl JobTable {
     /// Passes an event to the state machine of one job.
     pub fn input(&mut self, now: Duration, job: JobId, input: Input) {
         if let Some(state) = self.open.get_mut(&job) {
+            crate::explanations::of_input(job, &input);
             state.member.handle(now, input);
             self.touched.insert(job);
         }

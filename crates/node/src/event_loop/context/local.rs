@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use essaim_base::machine::Memory;
-use essaim_jobs::{AuthorId, Keypair, NodeId, Signed, encode};
-use essaim_net::{self as net, Advert, Topic};
+use essaim_jobs::{AuthorId, Keypair, NodeId, Signed};
+use essaim_net::{self as net, Advert, Direction, Topic};
 use essaim_store::{Blobs, Store};
 use essaim_worker::Workers;
 use essaim_worker::native::Host;
@@ -17,7 +17,7 @@ use tracing::debug;
 use crate::failure::Alarm;
 use crate::lending::admission::Admission;
 use crate::running::input_watch::InputWatch;
-use crate::wire::{Direct, Ownership};
+use crate::wire::{Added, Direct, Ownership};
 
 /// Network, storage, worker pool and settings of this node.
 pub struct LocalNode {
@@ -91,7 +91,21 @@ impl LocalNode {
     /// Queues a message for another node. An error is only logged, because all messages are
     /// repeated or may be lost.
     pub fn post(&self, to: NodeId, message: &Direct) {
-        self.post_bytes(to, encode(message));
+        self.post_bytes(to, message.counted(&self.net));
+    }
+
+    /// Works as [`LocalNode::post`] does, for an added message. Returns its length in bytes.
+    pub fn post_added(&self, to: NodeId, message: &Added) -> usize {
+        let bytes = message.encode();
+        let len = bytes.len();
+        self.count(Direction::Sent, message.kind(), len);
+        self.post_bytes(to, bytes);
+        len
+    }
+
+    /// Adds a message of `bytes` bytes to the counts of its kind.
+    pub fn count(&self, direction: Direction, kind: &'static str, bytes: usize) {
+        self.net.counters().add_message(direction, kind, bytes);
     }
 
     /// Queues an encoded message for another node.
@@ -102,7 +116,8 @@ impl LocalNode {
     }
 
     /// Publishes a message to all subscribers of a gossip topic.
-    pub async fn publish(&self, topic: Topic, bytes: Vec<u8>) {
+    pub async fn publish(&self, topic: Topic, kind: &'static str, bytes: Vec<u8>) {
+        self.count(Direction::Sent, kind, bytes.len());
         match self.net.publish(topic, bytes.into()).await {
             // Nodes that connect later are greeted, and compare ledgers.
             Ok(()) | Err(net::PublishError::NobodyListens) => {}

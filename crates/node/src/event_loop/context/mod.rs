@@ -11,7 +11,7 @@ mod room;
 
 use coordinator_free::io::Input;
 use coordinator_free::message::Message;
-use essaim_jobs::{JobId, NodeId, encode};
+use essaim_jobs::{JobId, NodeId};
 
 use crate::wire::Direct;
 
@@ -41,7 +41,7 @@ impl Context {
 
     /// Sends a message about a job to one of the job's members.
     pub fn send(&mut self, job: JobId, to: NodeId, message: Message) {
-        let bytes = encode(&Direct::Member { job, message: Box::new(message) });
+        let bytes = Direct::Member { job, message: Box::new(message) }.counted(&self.node.net);
         self.count_sent(job, bytes.len());
         self.node.post_bytes(to, bytes);
     }
