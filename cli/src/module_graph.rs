@@ -87,8 +87,9 @@ fn definer(path: &[String], modules: &BTreeMap<Module, String>) -> Option<Module
         paths(&tokens, at + 1, module.to_vec(), &mut imports);
     }
     // The path of another crate looks like that of an unknown child.
-    let is_here = |it: &Module| {
-        !it.starts_with(module) || it.get(..=len).is_some_and(|child| modules.contains_key(child))
+    let is_here = |import: &Module| {
+        !import.starts_with(module)
+            || import.get(..=len).is_some_and(|child| modules.contains_key(child))
     };
     match imports.into_iter().find(|import| import.last() == name && is_here(import)) {
         Some(import) => definer(&import, modules),

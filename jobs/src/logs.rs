@@ -142,9 +142,9 @@ mod tests {
                 let from = at.max(end.saturating_sub(LOG_BYTES));
                 let piece = log.since(STDERR, at as u64);
                 assert!(
-                    piece
-                        .as_ref()
-                        .is_some_and(|it| it.at == from as u64 && it.bytes == all[from..end])
+                    piece.as_ref().is_some_and(
+                        |piece| piece.at == from as u64 && piece.bytes == all[from..end]
+                    )
                 );
                 piece.iter().for_each(|piece| copy.add(piece));
             }

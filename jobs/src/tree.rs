@@ -144,7 +144,7 @@ impl Tree {
             let ends = |typed: &str, inner: &str| {
                 !inner.ends_with('.')
                     || !rest[typed.len()..]
-                        .starts_with(|it: char| it.is_alphanumeric() || "._-".contains(it))
+                        .starts_with(|c: char| c.is_alphanumeric() || "._-".contains(c))
             };
             let fitting = self.moved.iter().filter(|(typed, inner)| {
                 let typed = typed.as_str();
@@ -157,7 +157,7 @@ impl Tree {
             };
             result.push_str(new);
             // A path may follow an option directly, as in `-I/opt/include`.
-            let is_option = is_behind_dash && old.bytes().all(|it| it.is_ascii_alphabetic());
+            let is_option = is_behind_dash && old.bytes().all(|byte| byte.is_ascii_alphabetic());
             let begins_word =
                 |before: &str| before.is_empty() || before.ends_with([' ', '"', '\'']);
             is_behind_dash = is_option || result.strip_suffix('-').is_some_and(begins_word);

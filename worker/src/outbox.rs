@@ -56,8 +56,11 @@ impl Outbox {
         let mut pending = self.pending();
         let last =
             self.progress.with_logs(|logs| logs.finish(matches!(report, Report::Finished { .. })));
-        let log =
-            pending.running.take().zip(last).and_then(|(it, last)| Report::log(it.ticket, last));
+        let log = pending
+            .running
+            .take()
+            .zip(last)
+            .and_then(|(running, last)| Report::log(running.ticket, last));
         pending.reports.extend(log.into_iter().chain([report]));
         pending.reports.len()
     }

@@ -467,7 +467,8 @@ impl Shared {
             let result = with_values(&work.spec, work.role, &chunk).map_err(Failure::from);
             let result =
                 result.and_then(|job| work.program.execute(&job, work.role, chunk, stop, hooks));
-            let report = Report::last(ticket, result.map(|it| (it.output, it.fuel)), meter.lap());
+            let report =
+                Report::last(ticket, result.map(|done| (done.output, done.fuel)), meter.lap());
             let due = meter.read_at() - sent >= REPORT_EVERY;
             if outbox.end(report) >= REPORTS || due {
                 outbox.send();

@@ -114,7 +114,7 @@ impl Cancel {
 
     /// Returns the process ID of the compiler process, if it is running.
     pub(super) fn process(&self) -> Option<u32> {
-        self.state().child.as_ref().map(|it| it.child.id())
+        self.state().child.as_ref().map(|handle| handle.child.id())
     }
 
     /// Sets the CPU time that the compiler process seems to have used.

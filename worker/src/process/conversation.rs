@@ -106,7 +106,8 @@ impl Process {
         let is_related = self.service.author == batch.service.author && batch.spec.native.is_some();
         if self.service != batch.service
             && is_related
-            && let Some(grown) = self.environment.take().and_then(|it| it.grown(&batch.compiled))
+            && let Some(grown) =
+                self.environment.take().and_then(|environment| environment.grown(&batch.compiled))
         {
             self.service = batch.service;
             self.environment = Some(grown);
@@ -122,7 +123,8 @@ pub(super) fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
     let to = process.node.get_ref();
     let say = |request: &Request| send_with(to, request, []);
     if process.jobs.get(&job).is_none_or(|sent| sent.as_ptr() != Arc::as_ptr(&spec)) {
-        process.serves = spec.native.as_ref().is_some_and(|it| it.origin == Origin::Environment);
+        process.serves =
+            spec.native.as_ref().is_some_and(|native| native.origin == Origin::Environment);
         let has_data = !spec.data.files().is_empty();
         if has_data || process.data_job.is_some() || process.jobs.len() >= KNOWN_JOBS {
             process.jobs.drain().try_for_each(|(job, _)| say(&Request::ForgetJob { job }))?;
@@ -197,7 +199,8 @@ pub(super) fn sort(
         Report::Started { .. } => {
             let spec = &state.window[at].spec;
             let data = spec.data.files().iter().map(|data| data.len);
-            let bytes = state.window[at].chunk.inputs().map(|it| it.len()).chain(data).sum::<u64>();
+            let bytes =
+                state.window[at].chunk.inputs().map(|input| input.len()).chain(data).sum::<u64>();
             let copying = Duration::from_secs(bytes / COPY_RATE);
             let grace = if spec.native.is_some() { NATIVE_GRACE + copying } else { Duration::ZERO };
             let limit = Duration::from_millis(spec.limits.millis) + grace;

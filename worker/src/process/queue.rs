@@ -551,7 +551,7 @@ impl Queue {
         let mut taken = vec![first];
         // A chunk whose input is a file is a batch by itself.
         let single =
-            |item: &Item| item.alone || item.chunk.inputs().any(|it| it.stretch().is_some());
+            |item: &Item| item.alone || item.chunk.inputs().any(|input| input.stretch().is_some());
         while (taken.len() as u64) < most && !single(&taken[0]) {
             let fits = |item: &Item| {
                 let is_same_job = Arc::ptr_eq(&item.spec, &taken[0].spec);

@@ -142,9 +142,11 @@ impl Processes {
     #[must_use]
     pub fn native_cpu(&self) -> Vec<(u32, Duration)> {
         let queue = self.shared.queue();
-        let native =
-            queue.workers.iter().filter_map(|it| it.child.as_ref().filter(|it| it.is_native));
-        let clocks: Vec<_> = native.map(|it| (it.child.id(), it.clock())).collect();
+        let native = queue
+            .workers
+            .iter()
+            .filter_map(|state| state.child.as_ref().filter(|handle| handle.is_native));
+        let clocks: Vec<_> = native.map(|handle| (handle.child.id(), handle.clock())).collect();
         drop(queue);
         clocks.into_iter().map(|(pid, clock)| (pid, clock.read())).collect()
     }
@@ -167,8 +169,12 @@ impl Processes {
     /// True if the compiled program is loaded, or in the cache on the disk.
     #[must_use]
     pub fn is_compiled(&self, program: ProgramId) -> bool {
-        let is_loaded =
-            self.shared.queue().programs.get(&program).is_some_and(|it| it.compiled.is_some());
+        let is_loaded = self
+            .shared
+            .queue()
+            .programs
+            .get(&program)
+            .is_some_and(|program| program.compiled.is_some());
         is_loaded || is_compiled(&self.shared.config.cache, program)
     }
 

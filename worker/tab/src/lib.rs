@@ -81,7 +81,9 @@ impl Running {
 /// Calls a function of WASI for the running program, and returns its error number or [`ENDED`].
 fn call(function: impl FnOnce(&mut Running) -> calls::Answer) -> i32 {
     RUNNING.with_borrow_mut(|running| {
-        let Some(running) = running.as_mut().filter(|it| it.end.is_none()) else { return ENDED };
+        let Some(running) = running.as_mut().filter(|running| running.end.is_none()) else {
+            return ENDED;
+        };
         let answer = running.measure().and_then(|()| function(running));
         answer.map(calls::number_of).unwrap_or_else(|breach| {
             running.end = Some(breach);
@@ -98,11 +100,11 @@ macro_rules! offer {
     ) => {
         $(#[unsafe(export_name = concat!("wasi_", stringify!($name)))]
         extern "C" fn $name($($argument: $type),*) -> i32 {
-            call(|it| calls::$name(&mut it.memory, &mut it.guest, $($argument),*))
+            call(|running| calls::$name(&mut running.memory, &mut running.guest, $($argument),*))
         })*
         $(#[unsafe(export_name = concat!("wasi_", stringify!($plain)))]
         extern "C" fn $plain($($parameter: $kind),*) -> i32 {
-            call(|it| calls::$plain(&mut it.guest, $($parameter),*))
+            call(|running| calls::$plain(&mut running.guest, $($parameter),*))
         })*
     };
 }

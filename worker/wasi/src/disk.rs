@@ -27,7 +27,7 @@ impl Input {
     /// Returns the file of the operating system that contains the input, and the input's offset in it.
     #[must_use]
     pub fn place(&self) -> Option<(&File, u64)> {
-        self.stretch().and_then(|it| Some((it.file.file()?, it.offset)))
+        self.stretch().and_then(|stretch| Some((stretch.file.file()?, stretch.offset)))
     }
 
     /// Appends the input to a file. Where the system can, the bytes do not pass through this process.
@@ -35,8 +35,11 @@ impl Input {
     /// # Errors
     /// Returns the system's error, also if the input has become shorter.
     pub fn copy_to(&self, to: &File) -> io::Result<()> {
-        let copy =
-            if self.stretch().is_some_and(|it| it.is_fetched) { hand_on } else { copy_range };
+        let copy = if self.stretch().is_some_and(|stretch| stretch.is_fetched) {
+            hand_on
+        } else {
+            copy_range
+        };
         let copied = self.place().map_or(0, |(from, at)| copy(from, at, to, self.len()));
         self.part(copied, u64::MAX).write_to(to)
     }

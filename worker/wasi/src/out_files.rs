@@ -60,7 +60,8 @@ impl Output {
         };
         let lost_files = printed.is_empty() && files.is_empty() && guest.files.has_written();
         let tree = (!files.is_empty()).then(|| &*guest.files.tree());
-        let len = |inode| tree.and_then(|tree| tree.status(inode).ok()).map_or(0, |it| it.len);
+        let len =
+            |inode| tree.and_then(|tree| tree.status(inode).ok()).map_or(0, |status| status.len);
         let lengths = files.iter().map(|(path, inode)| (path.clone(), len(*inode))).collect();
         let add = |output: &mut Collector, path: &str, len| {
             output.copy(len, |into, at| {
@@ -103,11 +104,12 @@ fn find(
         let path = tree.path(entry).map_err(|_| too_deep())?;
         let is_inside =
             |folder: &&String| path.starts_with(*folder) || folder.strip_suffix('/') == Some(&path);
-        let Some(folder) = folders.iter().filter(is_inside).max_by_key(|it| it.len()) else {
+        let Some(folder) = folders.iter().filter(is_inside).max_by_key(|folder| folder.len())
+        else {
             continue;
         };
         let is_kept = |target: &&str| {
-            is_tree && path.get(folder.len()..).is_some_and(|it| is_inner(it, target))
+            is_tree && path.get(folder.len()..).is_some_and(|inside| is_inner(inside, target))
         };
         let link = tree.target(tree.named(entry)).ok().filter(is_kept);
         match link.and_then(|target| target.to_owned().try_into().ok()) {
@@ -277,7 +279,7 @@ pub fn with_archive(
         index.0.push(entry((ATTRIBUTES.to_owned(), attributes.len() as u64))?);
     }
     let total = |index: &Index| {
-        let files = index.0.iter().fold(printed, |sum, it| sum.saturating_add(it.len));
+        let files = index.0.iter().fold(printed, |sum, entry| sum.saturating_add(entry.len));
         files.saturating_add(index.to_end().len() as u64 + TAIL_BYTES)
     };
     if !errors.is_empty() {

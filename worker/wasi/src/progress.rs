@@ -43,13 +43,15 @@ impl Progress {
     }
 
     pub(crate) fn note_memory(&self, bytes: u64) {
-        self.watched.iter().for_each(|it| _ = it.memory_bytes.fetch_max(bytes, Ordering::Relaxed));
+        self.watched
+            .iter()
+            .for_each(|watched| _ = watched.memory_bytes.fetch_max(bytes, Ordering::Relaxed));
     }
 
     /// Returns the most memory to which the chunk has grown since the last call, in bytes.
     #[must_use]
     pub fn take_memory(&self) -> u64 {
-        self.watched.as_ref().map_or(0, |it| it.memory_bytes.swap(0, Ordering::Relaxed))
+        self.watched.as_ref().map_or(0, |watched| watched.memory_bytes.swap(0, Ordering::Relaxed))
     }
 
     /// Stores the progress if a text written to standard error is a progress report. Returns true

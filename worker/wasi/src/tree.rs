@@ -227,10 +227,10 @@ impl Tree {
     /// Returns the empty folders that were made or changed, in the order of their numbers.
     pub(crate) fn empty_folders(&self) -> impl Iterator<Item = Inode> {
         let is_empty =
-            |node: &Node| matches!(&node.data, NodeData::Folder(it) if it.names.is_empty());
+            |node: &Node| matches!(&node.data, NodeData::Folder(folder) if folder.names.is_empty());
         self.own
             .iter()
-            .filter(move |(_, it)| it.parent.is_some() && is_empty(it))
+            .filter(move |(_, node)| node.parent.is_some() && is_empty(node))
             .map(|(inode, _)| *inode)
     }
 

@@ -88,7 +88,8 @@ pub fn remove_folder(path: &Path) -> io::Result<()> {
 /// Creates a temporary file in `folder` that is to take the place of `path`. It has the permissions
 /// of that file, or else those of an ordinary new one.
 pub fn successor(path: &Path, folder: &Path, prefix: &str) -> io::Result<NamedTempFile> {
-    let mode = fs::metadata(path).map_or(Permissions::from_mode(0o666), |it| it.permissions());
+    let mode =
+        fs::metadata(path).map_or(Permissions::from_mode(0o666), |about| about.permissions());
     Builder::new().prefix(prefix).permissions(mode).tempfile_in(folder)
 }
 

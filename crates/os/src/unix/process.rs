@@ -54,7 +54,8 @@ pub fn begin_bare(name: &CStr) {
     // have inherited those that another thread has made for another child.
     let open = cfg!(not(linux)).then(|| std::fs::read_dir("/dev/fd").ok()).flatten();
     let open = open.into_iter().flatten().flatten();
-    let open: Vec<i32> = open.filter_map(|it| it.file_name().to_str()?.parse().ok()).collect();
+    let open: Vec<i32> =
+        open.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
     for file in open.into_iter().filter(|file| *file > libc::STDERR_FILENO) {
         // SAFETY: the files of the system's libraries have the flag that inherited ones lack.
         unsafe {

@@ -145,12 +145,12 @@ pub fn remove_folder(path: &Path) -> io::Result<()> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {
             // The call above may have ended at a folder inside.
-            fs::read_dir(path)?.flatten().for_each(|it| drop(fs::remove_file(it.path())));
+            fs::read_dir(path)?.flatten().for_each(|entry| drop(fs::remove_file(entry.path())));
             if fs::remove_dir(path).is_ok() {
                 return Ok(());
             }
             let path = path.to_owned();
-            let mut pauses = (0..16).map(|it| Duration::from_millis(1 << it));
+            let mut pauses = (0..16).map(|attempt| Duration::from_millis(1 << attempt));
             let later = move || {
                 while let Some(pause) = pauses.next()
                     && fs::remove_dir(&path).is_err()

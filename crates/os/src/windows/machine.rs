@@ -73,14 +73,15 @@ pub fn barrier(program: &Path, _may_multicast: bool) -> Option<Barrier> {
 /// Sums up the rules for connections to a program. Their grammar is in MS-GPFAS, section 2.2.2.19.
 fn judge(rules: &[String], program: &str) -> Barrier {
     let own = ["Active=TRUE", "Dir=In", &format!("App={program}")].map(str::to_lowercase);
-    let has = |rule: &str, field: &str| rule.to_lowercase().split('|').any(|it| it == field);
+    let has = |rule: &str, field: &str| rule.to_lowercase().split('|').any(|part| part == field);
     // A rule without a profile applies to all of them.
     let applies = |rule: &str, network: &str| {
         has(rule, &format!("profile={network}")) || !rule.contains("|Profile=")
     };
     let networks = |action: &str| {
         let fits = |rule: &&String| has(rule, action) && own.iter().all(|field| has(rule, field));
-        let is_named = |network: &&str| rules.iter().filter(fits).any(|it| applies(it, network));
+        let is_named =
+            |network: &&str| rules.iter().filter(fits).any(|rule| applies(rule, network));
         ["domain", "private", "public"].into_iter().filter(is_named).collect::<Vec<_>>()
     };
     let mut allowed = networks("action=allow");

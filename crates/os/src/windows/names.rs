@@ -44,9 +44,7 @@ pub fn with_slashes(path: &str) -> Cow<'_, str> {
 
 /// Returns a word as a person types it in a shell of this system.
 pub fn quoted(word: &str) -> Cow<'_, str> {
-    if !word.is_empty()
-        && word.chars().all(|it| it.is_alphanumeric() || r"\/:._-=+*?~".contains(it))
-    {
+    if !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || r"\/:._-=+*?~".contains(c)) {
         return word.into();
     }
     // A backslash before the last quotation mark would make it a part of the word.
@@ -58,12 +56,14 @@ pub fn quoted(word: &str) -> Cow<'_, str> {
 pub fn refusal(name: &str) -> Option<&'static str> {
     let stem = name.split('.').next().unwrap_or(name).trim_end_matches(' ').to_ascii_uppercase();
     let port = stem.strip_prefix("COM").or_else(|| stem.strip_prefix("LPT"));
-    let is_digit = |it: char| it.is_ascii_digit() || "¹²³".contains(it);
-    if name.contains(|it| it < ' ' || r#"<>:"/\|?*"#.contains(it)) {
+    let is_digit = |c: char| c.is_ascii_digit() || "¹²³".contains(c);
+    if name.contains(|c| c < ' ' || r#"<>:"/\|?*"#.contains(c)) {
         Some(r#"Windows allows none of < > : " \ | ? * and no control character in a name"#)
     } else if name.ends_with(['.', ' ']) {
         Some("Windows allows no dot and no space at the end of a name")
-    } else if DEVICES.contains(&&*stem) || port.is_some_and(|it| it.parse().is_ok_and(is_digit)) {
+    } else if DEVICES.contains(&&*stem)
+        || port.is_some_and(|number| number.parse().is_ok_and(is_digit))
+    {
         Some("on Windows, this name stands for a device")
     } else {
         None
@@ -77,12 +77,12 @@ pub fn wildcard_matches(word: &OsStr) -> Vec<OsString> {
         return Vec::new();
     };
     // Names may contain brackets, and the library ignores the case only of ASCII.
-    let piece = |it: char| match (it.to_lowercase().to_string(), it.to_uppercase().to_string()) {
-        _ if it == '[' => "[[]".to_owned(),
-        (lower, upper) if !it.is_ascii() && lower != upper && upper.chars().count() == 1 => {
+    let piece = |c: char| match (c.to_lowercase().to_string(), c.to_uppercase().to_string()) {
+        _ if c == '[' => "[[]".to_owned(),
+        (lower, upper) if !c.is_ascii() && lower != upper && upper.chars().count() == 1 => {
             format!("[{lower}{upper}]")
         }
-        _ => it.to_string(),
+        _ => c.to_string(),
     };
     // `*.*` stands for all files, even those without a dot.
     let word = word.strip_suffix(".*").filter(|rest| rest.ends_with('*')).unwrap_or(word);

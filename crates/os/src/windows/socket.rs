@@ -101,7 +101,7 @@ impl Connection {
         let began = Instant::now();
         let read = File::open(path)?.take(64).read_to_string(&mut name);
         let random = name.strip_prefix(PREFIX).filter(|_| read.is_ok());
-        if !random.is_some_and(|random| random.bytes().all(|it| it.is_ascii_hexdigit())) {
+        if !random.is_some_and(|random| random.bytes().all(|byte| byte.is_ascii_hexdigit())) {
             return Err(ErrorKind::ConnectionRefused.into());
         }
         let pipe = loop {

@@ -66,7 +66,7 @@ pub(super) fn of_refusal(stderr: &str, allowance: &Allowance) -> Option<String> 
             Some(path) => format!(
                 "chunks write only in their working folder and $TMPDIR, unless their machine has \
                  --allow-write {}; --out-file keeps a file",
-                path.parent().filter(|it| it.parent().is_some()).unwrap_or(path).display()
+                path.parent().filter(|folder| folder.parent().is_some()).unwrap_or(path).display()
             ),
             None => "chunks read only the system's folders and their own, unless their machine has \
                      --allow-read DIR or --allow-write DIR; temporary files belong in $TMPDIR, which Java \

@@ -50,13 +50,13 @@ impl Commands {
         let own = self
             .software
             .iter()
-            .flat_map(|root| job.extras.software.iter().map(|it| root.join(it)));
+            .flat_map(|root| job.extras.software.iter().map(|folder| root.join(folder)));
         let own: Vec<PathBuf> = own.collect();
         let file = match origin {
             Origin::Worker => own
                 .iter()
-                .map(|it| it.join(command))
-                .find(|it| it.is_file())
+                .map(|folder| folder.join(command))
+                .find(|file| file.is_file())
                 .or_else(|| self.host.find(command, &job.env))?,
             Origin::Job | Origin::Environment => self.tree.join(command),
         };

@@ -26,7 +26,7 @@ pub struct Gpu {
 /// Returns the entries of a folder, by name.
 fn entries(folder: &Path) -> Vec<PathBuf> {
     let mut all: Vec<_> =
-        fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path()).collect();
+        fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     all.sort_unstable();
     all
 }
@@ -90,5 +90,7 @@ pub(super) fn variables(gpus: &[&Gpu]) -> Vec<(&'static str, String)> {
 /// True if the owner allows a GPU by allowing this path.
 pub(super) fn is_device(path: &Path) -> bool {
     path == Path::new("/dev")
-        || ["/dev/nvidia", "/dev/kfd"].iter().any(|it| path.to_string_lossy().starts_with(it))
+        || ["/dev/nvidia", "/dev/kfd"]
+            .iter()
+            .any(|prefix| path.to_string_lossy().starts_with(prefix))
 }

@@ -173,7 +173,7 @@ impl Place {
     /// among the job's `variables` replaces that of this machine.
     pub(super) fn find(&self, command: &str, variables: &[(String, String)]) -> Option<PathBuf> {
         let may_run =
-            |file: &Path| file.canonicalize().is_ok_and(|it| self.allowance.can_read(&it));
+            |file: &Path| file.canonicalize().is_ok_and(|real| self.allowance.can_read(&real));
         if let Some(path) = path_among(variables) {
             // The user has chosen the first file, so no later one may take its place.
             return first_file(command, search_path(Some(path))).filter(|file| may_run(file));
@@ -210,20 +210,25 @@ impl Host {
                 ));
             }
             let scratch = system::scratch_path(terms.scratch.as_deref());
-            let scratch =
-                scratch.and_then(|it| system::open_scratch(&it).map(|()| it)).map_err(|error| {
+            let scratch = scratch
+                .and_then(|folder| system::open_scratch(&folder).map(|()| folder))
+                .map_err(|error| {
                     let message = format!("it has no folder for native programs: {error}");
                     Diagnostic::new(message, "name one there with --scratch DIR")
                 })?;
             let mut allowance = terms.allowance.resolved()?;
-            allowance.read.extend(SYSTEM.iter().filter_map(|it| Path::new(it).canonicalize().ok()));
+            allowance
+                .read
+                .extend(SYSTEM.iter().filter_map(|folder| Path::new(folder).canonicalize().ok()));
             allowance.read.extend(resolver().filter(|_| allowance.has_network));
             let is_allowed =
-                |it: &PathBuf| it.canonicalize().is_ok_and(|it| allowance.can_read(&it));
+                |path: &PathBuf| path.canonicalize().is_ok_and(|real| allowance.can_read(&real));
             let commands: Vec<_> = search_path(None).into_iter().filter(is_allowed).collect();
             let is_plain = terms.allowance.read.is_empty()
                 && allowance.write.is_empty()
-                && commands.iter().all(|it| SYSTEM.iter().any(|system| it.starts_with(system)));
+                && commands
+                    .iter()
+                    .all(|folder| SYSTEM.iter().any(|system| folder.starts_with(system)));
             let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
             let secrets = terms.secrets.iter().chain([&scratch]).map(real).collect();
             let landlock = if std::env::var_os(FIRST_LANDLOCK).is_some() { 1 } else { u8::MAX };
@@ -311,7 +316,7 @@ impl Host {
             (message, hint) = match search_path(path_among(variables))
                 .into_iter()
                 .filter_map(real)
-                .find(|it| it.is_file())
+                .find(|file| file.is_file())
             {
                 Some(file) => {
                     let whole = folder_to_allow(&file);
@@ -344,7 +349,7 @@ impl Host {
         program: &Input,
     ) -> Result<(File, Held), ProgramError> {
         let prepare = || {
-            let mut host = self.state.clone().map_err(|it| io::Error::other(it.message))?;
+            let mut host = self.state.clone().map_err(|error| io::Error::other(error.message))?;
             let native = job.native.clone().ok_or(io::ErrorKind::InvalidInput)?;
             let executable =
                 if native.origin == Origin::Job { program.bytes()? } else { Bytes::new() };
@@ -403,7 +408,7 @@ pub fn folder_to_allow(command: &Path) -> &Path {
 /// purpose, because programs such as NetworkManager replace the file.
 fn resolver() -> Option<PathBuf> {
     let file = Path::new("/etc/resolv.conf").canonicalize().ok()?;
-    let folder = file.parent().filter(|it| it.parent() == Some(Path::new("/run")));
+    let folder = file.parent().filter(|folder| folder.parent() == Some(Path::new("/run")));
     Some(folder.unwrap_or(&file).to_owned())
 }
 

@@ -101,9 +101,10 @@ pub(super) fn unpack(
     if bytes > most && !is_own {
         return Err(io::Error::other(format!("it has {bytes} bytes, and --disk allows {most}")));
     }
-    let folders: Vec<PathBuf> = wanted.iter().map(|it| layers.join(it.id.to_string())).collect();
+    let folders: Vec<PathBuf> =
+        wanted.iter().map(|layer| layers.join(layer.id.to_string())).collect();
     let missing: Vec<_> =
-        wanted.iter().zip(&folders).filter(|(it, _)| !has(scratch, it.id, false)).collect();
+        wanted.iter().zip(&folders).filter(|(layer, _)| !has(scratch, layer.id, false)).collect();
     if !missing.is_empty() {
         new_folder(&layers)?;
         if evict(&layers, &folders, most.saturating_sub(bytes), false) > 0 {
@@ -122,13 +123,17 @@ pub(super) fn unpack(
 /// of bytes that are freed, or would be (`is_dry`).
 fn evict(layers: &Path, kept: &[PathBuf], mut most: u64, is_dry: bool) -> u64 {
     let others = fs::read_dir(layers).into_iter().flatten().flatten().map(|entry| entry.path());
-    let used = |folder: &Path| fs::metadata(folder.join(INDEX)).and_then(|it| it.modified()).ok();
-    let mut others: Vec<_> =
-        others.filter(|it| !kept.contains(it)).map(|it| (used(&it), it)).collect();
+    let used =
+        |folder: &Path| fs::metadata(folder.join(INDEX)).and_then(|about| about.modified()).ok();
+    let mut others: Vec<_> = others
+        .filter(|folder| !kept.contains(folder))
+        .map(|folder| (used(&folder), folder))
+        .collect();
     others.sort_unstable();
     let mut freed = 0;
     for (used, folder) in others.into_iter().rev() {
-        let bytes = read_index(&folder).map_or(0, |index| index.0.iter().map(|it| it.len).sum());
+        let bytes =
+            read_index(&folder).map_or(0, |index| index.0.iter().map(|entry| entry.len).sum());
         // Another node may be writing a folder without an index.
         let is_abandoned = used.is_none() && is_old(&folder);
         if is_abandoned || bytes > most {
@@ -151,7 +156,8 @@ pub fn remove_layers(parent: Option<&Path>, is_dry: bool) -> u64 {
 
 /// Creates a folder, and those between it and one that is `known`, to which it adds them.
 pub(super) fn create_folders(folder: &Path, known: &mut HashSet<PathBuf>) -> io::Result<()> {
-    let new: Vec<_> = folder.ancestors().take_while(|it| known.insert((*it).to_owned())).collect();
+    let new: Vec<_> =
+        folder.ancestors().take_while(|above| known.insert((*above).to_owned())).collect();
     new.into_iter().rev().try_for_each(|folder| create_folder(folder, false))
 }
 

@@ -62,13 +62,13 @@ fn places(tree: &Tree) -> BTreeSet<&Path> {
 pub(super) fn of_modes(scratch: &Scratch, saved: &Files, is_step: bool) -> Vec<String> {
     let about = |path| scratch.folder.join(path).metadata().ok();
     let all: Vec<_> = saved.keys().filter_map(|path| Some((path.as_str(), about(path)?))).collect();
-    let protected = all.iter().filter(|(_, it)| is_step && it.permissions().readonly());
+    let protected = all.iter().filter(|(_, about)| is_step && about.permissions().readonly());
     let protected = some_of(protected.map(|(path, _)| *path));
-    let private = all.iter().find(|(_, it)| is_private(it)).map(|(path, _)| {
+    let private = all.iter().find(|(_, about)| is_private(about)).map(|(path, _)| {
         format!("not everybody could read `{path}`, but it is saved as any new file is; to keep it private, begin with `umask 077`")
     });
     protected
-        .map(|it| format!("read-only files are saved as writable ones: {it}"))
+        .map(|names| format!("read-only files are saved as writable ones: {names}"))
         .into_iter()
         .chain(private)
         .collect()
@@ -79,14 +79,15 @@ pub(super) fn of_step(scratch: &Scratch, saved: &Tree, lost: Option<String>) -> 
     let kept = saved.entries.iter().filter(|entry| !matches!(entry.kind, Kind::File(..)));
     let kept: BTreeSet<_> = kept.map(|entry| entry.path.as_str()).collect();
     let others = links_and_empty_folders(scratch);
-    let others = || others.iter().filter_map(|it| it.to_str()).filter(|it| !kept.contains(it));
+    let others =
+        || others.iter().filter_map(|path| path.to_str()).filter(|path| !kept.contains(path));
     let places = places(saved);
     let is_saved = |other: &&str| places.contains(Path::new(other));
     let sentences = [
-        lost.map(|it| format!("the step has written files that are lost: {it}; they are not among its outputs")),
+        lost.map(|names| format!("the step has written files that are lost: {names}; they are not among its outputs")),
         removed(scratch, ""),
-        some_of(others().filter(is_saved)).map(|it| format!("links are saved as copies of their targets: {it}")),
-        some_of(others().filter(|it| !is_saved(it))).map(|it| format!("the step has made links or empty folders that are lost: {it}; only a folder of --out keeps them")),
+        some_of(others().filter(is_saved)).map(|names| format!("links are saved as copies of their targets: {names}")),
+        some_of(others().filter(|path| !is_saved(path))).map(|names| format!("the step has made links or empty folders that are lost: {names}; only a folder of --out keeps them")),
     ];
     sentences.into_iter().flatten().collect()
 }
@@ -94,7 +95,9 @@ pub(super) fn of_step(scratch: &Scratch, saved: &Tree, lost: Option<String>) -> 
 /// Returns the name of any entry of a folder that is not hidden, as caches are.
 fn visible_file(folder: &Path) -> Option<String> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.map(|it| it.file_name().to_string_lossy().into_owned()).find(|it| !it.starts_with('.'))
+    entries
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .find(|name| !name.starts_with('.'))
 }
 
 fn removed(scratch: &Scratch, folder: &str) -> Option<String> {

@@ -37,7 +37,7 @@ pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Optio
         if path.ends_with('/') || job.has_trees && scratch.folder.join(&plain).is_dir() {
             add_written(scratch, path, &mut files, job.has_trees.then_some(&mut others))?;
         } else if let Some(about) =
-            fs::metadata(scratch.folder.join(&plain)).ok().filter(|it| it.is_file())
+            fs::metadata(scratch.folder.join(&plain)).ok().filter(|about| about.is_file())
         {
             files.insert(plain, about.len());
         } else {
@@ -56,12 +56,12 @@ pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Optio
     others.retain(|path, _| !files.contains_key(path));
     // A folder whose files were all given is returned as an empty one. Inner folders come first.
     for folder in folders(scratch, job).into_iter().rev() {
-        if !files.keys().chain(others.keys()).any(|it| Path::new(it).starts_with(&folder)) {
+        if !files.keys().chain(others.keys()).any(|path| Path::new(path).starts_with(&folder)) {
             others.insert(folder, Kind::Folder);
         }
     }
     let entries =
-        files.keys().map(file).chain(others.into_iter().map(|(path, it)| (path, None, it)));
+        files.keys().map(file).chain(others.into_iter().map(|(path, kind)| (path, None, kind)));
     attributes(entries.collect(), job.has_trees).map(|tree| (files, tree))
 }
 
@@ -70,9 +70,9 @@ pub(super) fn folders(scratch: &Scratch, job: &ProgramSpec) -> BTreeSet<String> 
     let paths = job
         .out_files
         .iter()
-        .filter(|it| job.has_trees && !it.ends_with('/'))
-        .map(|it| archive_path(it));
-    paths.filter(|it| !it.is_empty() && scratch.folder.join(it).is_dir()).collect()
+        .filter(|path| job.has_trees && !path.ends_with('/'))
+        .map(|path| archive_path(path));
+    paths.filter(|path| !path.is_empty() && scratch.folder.join(path).is_dir()).collect()
 }
 
 /// Names the first of some paths, unless there are none.
@@ -127,7 +127,7 @@ pub(super) fn unfinished<'a>(
     open: &[PathBuf],
 ) -> Option<&'a String> {
     let is_open = |path: &&String| {
-        scratch.folder.join(path).canonicalize().is_ok_and(|it| open.contains(&it))
+        scratch.folder.join(path).canonicalize().is_ok_and(|real| open.contains(&real))
     };
     saved.keys().filter(|_| !open.is_empty()).find(is_open)
 }
@@ -150,7 +150,9 @@ fn add_written(
     };
     while let Some(folder) = left.pop() {
         let whole = scratch.folder.join(&folder);
-        let Ok(real) = whole.canonicalize().map(|it| it.is_dir().then_some(it)) else { continue };
+        let Ok(real) = whole.canonicalize().map(|real| real.is_dir().then_some(real)) else {
+            continue;
+        };
         let Some(real) = real else { continue };
         let unread = |error| format!("the folder `{}` cannot be read: {error}", folder.display());
         let mut entries = fs::read_dir(&whole).map_err(unread)?.peekable();
@@ -173,7 +175,7 @@ fn add_written(
                 let inside = path.strip_prefix(root).ok()?;
                 let target = fs::read_link(&whole).ok()?;
                 let is_kept =
-                    |it: &&str| inside.to_str().is_some_and(|inside| is_inner(inside, it));
+                    |target: &&str| inside.to_str().is_some_and(|inside| is_inner(inside, target));
                 // Behind a link that was followed, the steps up would lead elsewhere.
                 let is_direct = scratch.folder.canonicalize().ok()?.join(&folder) == real;
                 target.to_str().filter(is_kept).filter(|_| is_direct)?.to_owned().try_into().ok()
@@ -185,7 +187,8 @@ fn add_written(
                 others.extend((!is_given).then_some((name(&path)?, Kind::Link(target))));
                 continue;
             }
-            let is_above = |whole: &Path| whole.canonicalize().is_ok_and(|it| real.starts_with(it));
+            let is_above =
+                |whole: &Path| whole.canonicalize().is_ok_and(|above| real.starts_with(above));
             match fs::metadata(&whole) {
                 Ok(about) if about.is_file() && !is_given => {
                     files.insert(name(&path)?, about.len());

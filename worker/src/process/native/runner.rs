@@ -112,14 +112,14 @@ impl Runner {
         let lock = File::open(folder.path())?;
         try_lock(&lock)?;
         let [tree, work, temporary] =
-            ["program", "own/work", "own/tmp"].map(|it| folder.path().join(it));
+            ["program", "own/work", "own/tmp"].map(|name| folder.path().join(name));
         system::share_new_files();
         [&tree, &work, &temporary].into_iter().try_for_each(fs::create_dir_all)?;
         layers::link(&layers, &tree)?;
         if native.origin == Origin::Job {
             scratch::write_file(&tree.join(&native.command), &[executable.into()], true, 0)?;
         }
-        let (beneath, found) = common.map(|it| (it.folder, it.sources)).unzip();
+        let (beneath, found) = common.map(|common| (common.folder, common.sources)).unzip();
         let rules = Rules {
             folder: folder.keep(),
             work: host.kept.clone().unwrap_or(work),
@@ -131,7 +131,7 @@ impl Runner {
                 && software.is_none(),
             devices: host.gpus.iter().flat_map(|gpu| gpu.files.clone()).collect(),
             has_gpu: !host.gpus.is_empty()
-                || host.allowance.write.iter().any(|it| gpus::is_device(it)),
+                || host.allowance.write.iter().any(|path| gpus::is_device(path)),
             read: host.allowance.read.clone(),
             write: host.allowance.write.clone(),
             hidden: host.secrets.clone(),
@@ -230,7 +230,7 @@ impl Runner {
         let input = if has_value_argument(job) { &Input::from("") } else { &chunk.input };
         // A program would take a name that begins with a dash for an option.
         let has_dot = |file: &str| {
-            file.starts_with('-') || chunk.file.as_ref().is_some_and(|it| it.starts_with("./"))
+            file.starts_with('-') || chunk.file.as_ref().is_some_and(|name| name.starts_with("./"))
         };
         let name =
             file.map(|file| if has_dot(file) { format!("./{file}") } else { file.to_owned() });
@@ -272,13 +272,16 @@ impl Runner {
                 let numbers =
                     [("ESSAIM_CHUNK", chunk.chunk), ("ESSAIM_SLOT", chunk.share.slot.into())];
                 command.envs(
-                    numbers.iter().filter(|_| !serves).map(|(name, it)| (name, it.to_string())),
+                    numbers
+                        .iter()
+                        .filter(|_| !serves)
+                        .map(|(name, number)| (name, number.to_string())),
                 );
                 let devices: Vec<_> = self
                     .commands
                     .gpus(&chunk.share)
                     .iter()
-                    .flat_map(|it| it.files.clone())
+                    .flat_map(|gpu| gpu.files.clone())
                     .collect();
                 let own = command.get_program().to_string_lossy().into_owned();
                 let name = if serves { &own } else { &job.name };
@@ -355,10 +358,11 @@ impl Runner {
             .iter()
             .map(folder)
             .chain([start.to_owned()])
-            .filter(|it| !it.is_empty())
+            .filter(|folder| !folder.is_empty())
             .collect();
         let folders: Vec<&str> = folders.iter().map(String::as_str).collect();
-        let mut paths = folders.iter().copied().chain(given.iter().map(|it| it.path.as_str()));
+        let mut paths =
+            folders.iter().copied().chain(given.iter().map(|entry| entry.path.as_str()));
         if let Some(path) = paths.find(|path| manifest::check_names([*path].into_iter()).is_err()) {
             let message = bounded(format!("`{path}` is no path in the chunk's own folder"));
             return Err(Failure::Arguments { message });
@@ -441,7 +445,7 @@ impl Runner {
         losses
             .into_iter()
             .chain(losses::of_modes(scratch, &files, status == Some(0)))
-            .for_each(|it| streams.remark(&it));
+            .for_each(|loss| streams.remark(&loss));
         let ending = status.map(|status| streams.ending(status));
         let Streams { stdout, stderr, .. } = streams;
         let add = |output: &mut Collector, path: &str, len| {
@@ -467,8 +471,9 @@ impl Runner {
                 ChunkError::OutFile { message, stderr: stderr.text() }
             })
         };
-        let files =
-            files.into_iter().chain(ending.as_ref().map(|it| (ENDING.to_owned(), it.len() as u64)));
+        let files = files
+            .into_iter()
+            .chain(ending.as_ref().map(|ending| (ENDING.to_owned(), ending.len() as u64)));
         let output = with_archive(stdout, (files.collect(), attributes), add, stderr.bytes())?;
         Ok(Output { lost_files, ..output })
     }

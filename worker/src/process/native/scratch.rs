@@ -154,13 +154,13 @@ impl Scratch {
     /// True if a folder was there when the program began.
     pub(super) fn has_had(&self, folder: &Path) -> bool {
         folder == Path::new("")
-            || self.folders.iter().chain(&self.inputs).any(|it| it.starts_with(folder))
+            || self.folders.iter().chain(&self.inputs).any(|path| path.starts_with(folder))
     }
 
     /// Returns the data files and inputs that the program has removed from a folder.
     pub(super) fn removed_from(&self, folder: &Path) -> impl Iterator<Item = &Path> {
         let given =
-            self.written.keys().map(PathBuf::as_path).filter(move |it| it.starts_with(folder));
+            self.written.keys().map(PathBuf::as_path).filter(move |path| path.starts_with(folder));
         given.filter(|path| fs::symlink_metadata(self.folder.join(path)).is_err())
     }
 
@@ -228,7 +228,7 @@ pub(super) fn is_old(folder: &Path) -> bool {
 /// Removes the folders of sandbox processes that were killed together with their keepers.
 pub(super) fn sweep(scratch: &Path) {
     for entry in fs::read_dir(scratch).into_iter().flatten().flatten() {
-        let is_free = |folder: &Path| File::open(folder).is_ok_and(|it| try_lock(&it).is_ok());
+        let is_free = |folder: &Path| File::open(folder).is_ok_and(|file| try_lock(&file).is_ok());
         let is_ours = entry.file_name().to_string_lossy().starts_with(PROCESS_FOLDER);
         let folder = entry.path();
         if is_ours && is_old(&folder) && is_free(&folder) {
@@ -243,8 +243,9 @@ pub(super) fn sweep_trees(scratch: &Path, spared: Option<&Path>, kept: usize) {
     let all =
         fs::read_dir(scratch.join(TREES)).into_iter().flatten().flatten().map(|entry| entry.path());
     // Another node may be writing a draft.
-    let mut all: Vec<_> =
-        all.filter(|it| Some(&**it) != spared && (it.join(MADE).exists() || is_old(it))).collect();
+    let mut all: Vec<_> = all
+        .filter(|tree| Some(&**tree) != spared && (tree.join(MADE).exists() || is_old(tree)))
+        .collect();
     all.sort_by_cached_key(|tree| fs::metadata(tree).and_then(|about| about.modified()).ok());
     all.iter().rev().skip(kept).for_each(|tree| remove_tree(tree));
 }

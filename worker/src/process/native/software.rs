@@ -81,7 +81,7 @@ fn fill(tree: &Path, layers: &[PathBuf], root: &[u8]) -> io::Result<()> {
             create_folders(path.parent().filter(|_| !is_folder).unwrap_or(&path), &mut folders)?;
             let content = || {
                 adapted(&numbered(number), entry.len, &about, root)
-                    .map_err(|it| named(entry.path.as_str(), &it))
+                    .map_err(|error| named(entry.path.as_str(), &error))
             };
             let file = match about.kind {
                 _ if is_folder => continue,

@@ -34,8 +34,11 @@ impl Queue {
     /// for ever. It also runs if fewer cores are lent at the moment, but then alone.
     pub(super) fn has_cores_for(&self, worker: usize, lane: &Lane<Service, Item>) -> bool {
         let wanted = lane.front().map_or(1, Item::cores);
-        let others =
-            self.workers.iter().enumerate().filter(|(other, it)| *other != worker && it.may_run());
+        let others = self
+            .workers
+            .iter()
+            .enumerate()
+            .filter(|(other, state)| *other != worker && state.may_run());
         let running = others.filter_map(|(_, other)| other.window.front().map(Item::cores));
         let used: usize = running.filter(|cores| wanted == 1 || *cores > 1).sum();
         used == 0 || used + wanted <= self.cores()

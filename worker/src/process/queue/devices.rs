@@ -24,7 +24,10 @@ impl Queue {
             return Some(Vec::new());
         }
         let used = |gpu: u8| {
-            self.running().filter(|it| it.chunk.share.gpus.contains(&gpu)).map(part).sum::<u16>()
+            self.running()
+                .filter(|item| item.chunk.share.gpus.contains(&gpu))
+                .map(part)
+                .sum::<u16>()
         };
         let mut free: Vec<u8> = (0..=u8::MAX)
             .take(self.gpus)

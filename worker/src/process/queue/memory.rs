@@ -17,8 +17,9 @@ impl Queue {
     pub(in crate::process) fn book(&mut self, worker: usize) {
         let grown =
             self.workers[worker].window.iter().filter(|item| item.spec.first_memory.is_some());
-        let Some((job, needed, bytes)) =
-            grown.max_by_key(|it| it.needed).map(|it| (it.job, it.needed, self.booking(it)))
+        let Some((job, needed, bytes)) = grown
+            .max_by_key(|item| item.needed)
+            .map(|item| (item.job, item.needed, self.booking(item)))
         else {
             return;
         };
@@ -34,7 +35,7 @@ impl Queue {
                 other.window.front().is_some_and(|item| item.spec.first_memory.is_some());
             can_grow && counts(other) && other.child.is_some() && other.author() == author
         };
-        while self.workers.iter().filter(|it| counts(it)).map(WorkerState::taken).sum::<u64>()
+        while self.workers.iter().filter(|state| counts(state)).map(WorkerState::taken).sum::<u64>()
             > self.ready.total()
             && let Some(youngest) =
                 self.workers.iter_mut().filter(may_end).max_by_key(|other| other.since)

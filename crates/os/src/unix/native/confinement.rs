@@ -124,7 +124,7 @@ fn confine(rules: &Rules, support: Support) -> Result<Confined, Box<dyn Error>> 
         let owned = [&rules.folder, &rules.work, &rules.temporary];
         owned
             .into_iter()
-            .try_for_each(|it| chown(it, Some(user.as_raw()), Some(group.as_raw())))?;
+            .try_for_each(|path| chown(path, Some(user.as_raw()), Some(group.as_raw())))?;
     }
     let mounted = if support.has_namespaces { namespaces::isolate(rules)? } else { Vec::new() };
     let has_own_root = support.has_namespaces && rules.has_own_root && root::enter(rules, &mounted);
@@ -222,7 +222,7 @@ impl Rights {
         let sockets = sockets.add_rules(path_beneath_rules(folders, AccessFs::MakeSock))?;
         let sockets = Option::from(sockets).ok_or("Landlock is missing")?;
         let memory = fs::canonicalize("/dev/shm").unwrap_or_default();
-        let has_memory = mounted.iter().chain(&self.allowed).any(|it| memory.starts_with(it));
+        let has_memory = mounted.iter().chain(&self.allowed).any(|path| memory.starts_with(path));
         let memory =
             (!has_memory).then(|| fs::File::open(&rules.temporary)).transpose()?.map(Into::into);
         let own = self.own.iter().cloned().chain(mounted).collect();
@@ -253,7 +253,7 @@ fn without(path: &Path, hidden: &[PathBuf], whole: &mut Vec<PathBuf>, divided: &
     divided.push(path.to_owned());
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     // A rule for a link would apply to its target.
-    for entry in entries.filter(|it| it.file_type().is_ok_and(|kind| !kind.is_symlink())) {
+    for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| !kind.is_symlink())) {
         without(&entry.path(), hidden, whole, divided);
     }
 }

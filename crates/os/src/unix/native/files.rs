@@ -34,7 +34,8 @@ fn folder_of_slurm_job() -> Option<PathBuf> {
 /// Creates the folder of [`scratch_path`]. Others may pass through it, because the programs of root
 /// run as another user.
 pub fn open_scratch(folder: &Path) -> io::Result<()> {
-    let is_closed = |it: &&Path| fs::metadata(it).is_ok_and(|about| about.mode() & 0o001 == 0);
+    let is_closed =
+        |folder: &&Path| fs::metadata(folder).is_ok_and(|about| about.mode() & 0o001 == 0);
     if let Some(closed) = folder.ancestors().skip(1).find(is_closed)
         && is_root()
     {
@@ -110,8 +111,8 @@ pub fn list_unnoticed(folder: &Path) -> Vec<PathBuf> {
         .into_iter()
         .flatten()
         .flatten()
-        .filter(|it| ![c".", c".."].contains(&it.file_name()));
-    entries.map(|it| folder.join(name_of_bytes(it.file_name().to_bytes()))).collect()
+        .filter(|entry| ![c".", c".."].contains(&entry.file_name()));
+    entries.map(|entry| folder.join(name_of_bytes(entry.file_name().to_bytes()))).collect()
 }
 
 /// True if some users may not read a file.
@@ -134,8 +135,8 @@ pub fn remove_all(folder: &Path) -> io::Result<()> {
         while let Some(folder) = left.pop() {
             fs::set_permissions(&folder, Permissions::from_mode(0o700))?;
             let entries = fs::read_dir(folder)?.flatten();
-            let folders = entries.filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir()));
-            left.extend(folders.map(|it| it.path()));
+            let folders = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+            left.extend(folders.map(|entry| entry.path()));
         }
         fs::remove_dir_all(folder)
     })

@@ -101,7 +101,7 @@ pub(super) fn refuse(
     let missing = MISSING.iter().copied().chain((!rules.has_gpu).then_some(libc::SYS_memfd_create));
     let mut filters = vec![(always(missing), libc::ENOSYS), (refused, libc::EPERM)];
     if !rules.has_network {
-        let rules = families.iter().map(|it| when(0, Eq, *it)).collect::<Result<_, _>>()?;
+        let rules = families.iter().map(|family| when(0, Eq, *family)).collect::<Result<_, _>>()?;
         filters.push((BTreeMap::from([(libc::SYS_socket, rules)]), libc::ENETDOWN));
     }
     filters.into_iter().try_for_each(|(calls, error)| {
@@ -113,10 +113,13 @@ pub(super) fn refuse(
 #[allow(unsafe_code, reason = "the crate knows no listeners")]
 pub(super) fn listen(calls: Calls) -> Result<OwnedFd, Box<dyn Error>> {
     let mut filter = compile(calls, SeccompAction::Trace(0))?;
-    let is_marked = |it: &&mut sock_filter| {
-        u32::from(it.code) == libc::BPF_RET && it.k == libc::SECCOMP_RET_TRACE
+    let is_marked = |instruction: &&mut sock_filter| {
+        u32::from(instruction.code) == libc::BPF_RET && instruction.k == libc::SECCOMP_RET_TRACE
     };
-    filter.iter_mut().filter(is_marked).for_each(|it| it.k = libc::SECCOMP_RET_USER_NOTIF);
+    filter
+        .iter_mut()
+        .filter(is_marked)
+        .for_each(|instruction| instruction.k = libc::SECCOMP_RET_USER_NOTIF);
     let filter = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_mut_ptr().cast() };
     let apply = |more: libc::c_ulong| {
         let mode = libc::SECCOMP_SET_MODE_FILTER;

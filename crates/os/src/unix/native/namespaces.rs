@@ -53,9 +53,11 @@ pub(super) fn isolate(rules: &Rules) -> io::Result<Vec<PathBuf>> {
     // Without it, the working folder is empty.
     let _ = rules.beneath.as_ref().map(|beneath| lay_over(beneath, rules));
     seal(&writable)?;
-    let mut folders: Vec<_> = TEMPORARY.iter().filter_map(|it| fs::canonicalize(it).ok()).collect();
+    let mut folders: Vec<_> =
+        TEMPORARY.iter().filter_map(|folder| fs::canonicalize(folder).ok()).collect();
     // The mount would hide what the programs need there.
-    folders.retain(|folder| !rules.read.iter().chain(&writable).any(|it| it.starts_with(folder)));
+    folders
+        .retain(|folder| !rules.read.iter().chain(&writable).any(|path| path.starts_with(folder)));
     folders.iter().try_for_each(|folder| mount_bind_recursive(&rules.temporary, folder))?;
     Ok(folders)
 }
@@ -71,8 +73,8 @@ fn lay_over(beneath: &Path, rules: &Rules) -> io::Result<()> {
     let [upper, work] = ["changed", "overlay"].map(|name| rules.folder.join(name));
     [&upper, &work].into_iter().try_for_each(fs::create_dir)?;
     hand_over(&upper)?;
-    let [lower, upper, work] = [beneath, &upper, &work].map(|it| {
-        it.to_string_lossy().replace('\\', r"\\").replace(',', r"\,").replace(':', r"\:")
+    let [lower, upper, work] = [beneath, &upper, &work].map(|path| {
+        path.to_string_lossy().replace('\\', r"\\").replace(',', r"\,").replace(':', r"\:")
     });
     let options =
         CString::new(format!("lowerdir={lower},upperdir={upper},workdir={work},userxattr"))?;

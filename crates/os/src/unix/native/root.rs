@@ -42,14 +42,14 @@ fn make(root: &Path, rules: &Rules, mounted: &[PathBuf]) -> io::Result<()> {
     let system = ["/dev", "/run"].map(Path::new);
     let named = rules.read.iter().chain(mounted).chain([&rules.folder, &rules.work]);
     let named: BTreeSet<_> =
-        named.map(PathBuf::as_path).chain(system).filter(|it| it.exists()).collect();
-    let is_outermost = |path: &&&Path| !path.ancestors().skip(1).any(|it| named.contains(it));
+        named.map(PathBuf::as_path).chain(system).filter(|path| path.exists()).collect();
+    let is_outermost = |path: &&&Path| !path.ancestors().skip(1).any(|above| named.contains(above));
     let shown: Vec<_> = named.iter().filter(is_outermost).collect();
-    for folder in shown.iter().flat_map(|it| it.ancestors().skip(1)).collect::<BTreeSet<_>>() {
+    for folder in shown.iter().flat_map(|path| path.ancestors().skip(1)).collect::<BTreeSet<_>>() {
         fs::create_dir_all(inside(folder))?;
         // Such as /bin, which leads to /usr/bin.
-        for link in fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path()) {
-            let is_shown = |real: &PathBuf| named.iter().any(|it| real.starts_with(it));
+        for link in fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()) {
+            let is_shown = |real: &PathBuf| named.iter().any(|path| real.starts_with(path));
             let target = link.is_symlink().then(|| link.canonicalize().ok().filter(is_shown));
             target.flatten().map_or(Ok(()), |target| symlink(target, inside(&link)))?;
         }

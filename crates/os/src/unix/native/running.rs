@@ -51,9 +51,9 @@ impl Running {
         let outputs = [&self.stdout, &self.stderr].into_iter().flatten().map(File::as_fd);
         let readable = outputs.chain(self.status.is_none().then(|| self.end.as_fd()));
         let mut files: Vec<_> =
-            readable.map(|it| PollFd::from_borrowed_fd(it, PollFlags::IN)).collect();
+            readable.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
         files.extend(
-            self.stdin.iter().filter(|_| has_input).map(|it| PollFd::new(it, PollFlags::OUT)),
+            self.stdin.iter().filter(|_| has_input).map(|stdin| PollFd::new(stdin, PollFlags::OUT)),
         );
         // After an interruption, the caller finds nothing new, and waits again.
         let _ = poll(&mut files, timeout.try_into().ok().as_ref());

@@ -18,7 +18,11 @@ const ROUNDS: usize = 64;
 
 /// Returns the folders of a process's threads. There are none if the process is gone.
 fn threads(pid: u32) -> impl Iterator<Item = PathBuf> {
-    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().map(|it| it.path())
+    fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
 }
 
 /// Calls `visit` for each descendant of a process, before its children are listed.
@@ -65,7 +69,7 @@ pub fn files_being_written() -> Vec<PathBuf> {
         let open = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
         // The permissions of a link show how its file was opened.
         let is_written = |link: &fs::DirEntry| {
-            link.metadata().is_ok_and(|it| it.permissions().mode() & 0o200 != 0)
+            link.metadata().is_ok_and(|about| about.permissions().mode() & 0o200 != 0)
         };
         files.extend(open.filter(is_written).filter_map(|link| fs::read_link(link.path()).ok()));
     });
@@ -100,7 +104,7 @@ pub fn reaped_cpu() -> Duration {
         libc::getrusage(libc::RUSAGE_CHILDREN, &raw mut used);
         used
     };
-    let time = |it: libc::timeval| Duration::new(it.tv_sec as u64, it.tv_usec as u32 * 1_000);
+    let time = |time: libc::timeval| Duration::new(time.tv_sec as u64, time.tv_usec as u32 * 1_000);
     time(used.ru_utime) + time(used.ru_stime)
 }
 
@@ -111,7 +115,7 @@ pub fn usage(root: u32, memory_bytes: u64) -> Usage {
     let mut sizes = Vec::new();
     let read = |path: String| fs::read_to_string(path).unwrap_or_default();
     let number = |text: &str, at| -> u64 {
-        text.split_ascii_whitespace().nth(at).and_then(|it| it.parse().ok()).unwrap_or(0)
+        text.split_ascii_whitespace().nth(at).and_then(|word| word.parse().ok()).unwrap_or(0)
     };
     walk(root, |pid| {
         let status = read(format!("/proc/{pid}/stat"));
@@ -125,10 +129,10 @@ pub fn usage(root: u32, memory_bytes: u64) -> Usage {
         usage.threads += count;
         // A thread that waits for the disk does not sleep by its own wish.
         let is_busy = |status: &str| status.starts_with(['R', 'D']);
-        let of_thread = |it: PathBuf| fs::read_to_string(it.join("stat")).ok();
+        let of_thread = |thread: PathBuf| fs::read_to_string(thread.join("stat")).ok();
         usage.is_busy = usage.is_busy
             || is_busy(&status)
-            || count > 1 && threads(pid).filter_map(of_thread).any(|it| is_busy(&fields(&it)));
+            || count > 1 && threads(pid).filter_map(of_thread).any(|stat| is_busy(&fields(&stat)));
         sizes.push((pid, number(&status, 21) * page_size() as u64));
     });
     usage.memory_bytes = sizes.iter().map(|(_, resident)| resident).sum();

@@ -109,7 +109,7 @@ impl Call {
 
     /// Copies the `len` bytes to which the argument with the index `at` points.
     pub(super) fn bytes(&self, at: usize, len: usize) -> io::Result<Vec<u8>> {
-        Some(self.read(at, len)?).filter(|it| it.len() == len).ok_or(Errno::FAULT.into())
+        Some(self.read(at, len)?).filter(|bytes| bytes.len() == len).ok_or(Errno::FAULT.into())
     }
 
     /// Copies the text to which the argument with the index `at` points.
@@ -123,7 +123,8 @@ impl Call {
     pub(super) fn find(&self, folder: i32, path: &[u8], follows: bool) -> io::Result<OwnedFd> {
         let own = format!("/proc/{}/", self.thread);
         let flags = if follows { NAME_ONLY } else { NAME_ONLY | OFlags::NOFOLLOW };
-        let of_own = [&b"/proc/self/"[..], b"/proc/thread-self/"].map(|it| path.strip_prefix(it));
+        let of_own =
+            [&b"/proc/self/"[..], b"/proc/thread-self/"].map(|prefix| path.strip_prefix(prefix));
         let found = if let Some(rest) = of_own.into_iter().flatten().next() {
             open([own.as_bytes(), rest].concat(), flags, Mode::empty())?
         } else if path.starts_with(b"/") {

@@ -59,7 +59,7 @@ pub(super) fn is_possible() -> bool {
     let listens = || {
         rustix::thread::set_no_new_privs(true)?;
         let listener =
-            filter::listen(Calls::new()).map_err(|it| io::Error::other(it.to_string()))?;
+            filter::listen(Calls::new()).map_err(|error| io::Error::other(error.to_string()))?;
         let me = pidfd_open(getpid(), PidfdFlags::empty())?;
         io::Result::Ok(pidfd_getfd(me, listener.as_raw_fd(), PidfdGetfdFlags::empty())?)
     };

@@ -119,7 +119,7 @@ fn place(
     let path = call.text(at).ok()?.into_bytes();
     let last = path.iter().rposition(|byte| *byte != b'/')?;
     let (above, name) =
-        path.split_at(path[..last].iter().rposition(|it| *it == b'/').map_or(0, |at| at + 1));
+        path.split_at(path[..last].iter().rposition(|byte| *byte == b'/').map_or(0, |at| at + 1));
     let folder = match &deputy.memory {
         // Such names follow links, or lead to other folders.
         Some(_) if above == MEMORY && (name.ends_with(b"/") || name == b"..") => return None,
