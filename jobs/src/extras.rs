@@ -1,12 +1,11 @@
 //! What the chunks of a job need beyond the options of the releases. The manifest of such a job needs the ability
-//! [`ability::EXTRAS`], and has them among its environment variables.
+//! [`crate::ability::EXTRAS`], and has them among its environment variables.
 
 use serde::{Deserialize, Serialize};
 
+use crate::bounds;
 use crate::logs::LOG_FILES;
-use crate::manifest::check_names;
-use crate::native::{from_digits, to_digits};
-use crate::{Manifest, ability, bounds};
+use crate::native::to_digits;
 
 /// Name of the environment variable of a manifest that has its extras.
 pub const VARIABLE: &str = "ESSAIM_EXTRAS";
@@ -33,19 +32,6 @@ pub struct Extras {
 }
 
 impl Extras {
-    /// Returns the extras of a job, or `None` if they are malformed.
-    #[must_use]
-    pub fn of(manifest: &Manifest) -> Option<Extras> {
-        if !manifest.needs().contains(&ability::EXTRAS) {
-            return Some(Extras::default());
-        }
-        let (_, value) =
-            manifest.variables().iter().rfind(|(name, _)| name.as_str() == VARIABLE)?;
-        let extras: Extras = from_digits(value.as_str())?;
-        let is_plain = |folder: &String| check_names([folder.as_str()].into_iter()).is_ok();
-        extras.software.iter().all(is_plain).then_some(extras)
-    }
-
     /// Returns the name and the value of the environment variable, unless the extras are the default.
     #[must_use]
     pub fn variable(&self) -> Option<(String, String)> {

@@ -25,6 +25,7 @@ pub mod interval;
 pub mod legacy;
 pub mod logs;
 pub mod manifest;
+mod names;
 pub mod native;
 pub mod options;
 pub mod output;

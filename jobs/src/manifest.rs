@@ -1,13 +1,16 @@
 //! Manifest: the immutable description of a job. The hash of its canonical encoding is the job's
 //! identifier.
 
+pub(crate) mod version_2;
+
 use serde::{Deserialize, Serialize};
 
 use crate::ability;
-use crate::bounds::{self, Text, TooLong};
+use crate::bounds::{self, TooLong};
 use crate::chunk::Page;
+use crate::extras::{self, Extras};
 use crate::id::{AuthorId, BlobRef, JobId};
-use crate::legacy::manifest_2;
+pub use crate::names::{Arg, Name, check_names};
 use crate::native::{self, Native};
 use crate::options::JobOptions;
 use crate::output::OutFile;
@@ -25,11 +28,6 @@ pub const VERSION_WITH_NEEDS: u16 = 8;
 pub const FIRST_PART: u32 = 1 << 31;
 /// Name of the entry of [`Manifest::env`] that lists the needed abilities, separated by commas.
 const NEEDS: &str = "ESSAIM_NEEDS";
-
-/// Argument of a program, or the name or value of an environment variable.
-pub type Arg = Text<{ bounds::ARG_BYTES }>;
-/// Name of a program, a data file, or a function.
-pub type Name = Text<{ bounds::NAME_BYTES }>;
 
 /// Data file of a job, or archive of several.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,14 +114,14 @@ impl Manifest {
     /// Returns the job's identifier: the hash of the canonical manifest.
     #[must_use]
     pub fn id(&self) -> JobId {
-        let encoded = if self.is_converted() { manifest_2::encoded(self) } else { encode(self) };
+        let encoded = if self.is_converted() { version_2::encoded(self) } else { encode(self) };
         JobId(*blake3::hash(&encoded).as_bytes())
     }
 
     /// True if the manifest was converted from an old form ([`crate::legacy`]).
     #[must_use]
     pub fn is_converted(&self) -> bool {
-        self.version == manifest_2::VERSION
+        self.version == version_2::VERSION
     }
 
     /// True if this version of essaim can read the manifest.
@@ -203,7 +201,7 @@ impl Manifest {
     /// Returns the name that the program sees (`argv[0]`).
     #[must_use]
     pub fn program_name(&self) -> &str {
-        if self.is_converted() { manifest_2::PROGRAM_NAME } else { self.name.as_str() }
+        if self.is_converted() { version_2::PROGRAM_NAME } else { self.name.as_str() }
     }
 
     /// Returns the arguments of the program, with their placeholders.
@@ -216,7 +214,7 @@ impl Manifest {
     /// Returns the result of converting the arguments, if their placeholders have an old form.
     fn converted_arguments(&self) -> Option<Option<Vec<String>>> {
         let is_old = self.is_converted() && self.values > 0;
-        is_old.then(|| manifest_2::arguments(&self.argv, self.values))
+        is_old.then(|| version_2::arguments(&self.argv, self.values))
     }
 
     /// Checks that all fields of the manifest are within their bounds and agree with one another.
@@ -241,7 +239,7 @@ impl Manifest {
         let parts = names.clone().filter(is_part).count().min(bounds::ENVIRONMENT_PARTS);
         let fits = [
             ("native program", !is_native || self.native().is_some()),
-            ("extras", crate::extras::Extras::of(self).is_some()),
+            ("extras", Extras::of(self).is_some()),
             ("number of chunks", self.chunks > 0 && pages <= bounds::PAGES),
             ("first chunk's number", self.first_chunk.checked_add(self.chunks).is_some()),
             ("number of pages", self.pages.len() == pages),
@@ -262,42 +260,19 @@ impl Manifest {
     }
 }
 
-/// Checks that files with the given names can exist in one folder, and returns their number. The
-/// folders that contain them count, too.
-///
-/// Each name is a relative path of at most [`bounds::DATA_DEPTH`] parts, without `.` and `..`. A
-/// part has at most [`bounds::NAME_BYTES`]. No name occurs twice, and no name is the folder of
-/// another.
-///
-/// # Errors
-/// Returns the first name that breaks these rules.
-pub fn check_names<'a>(names: impl Iterator<Item = &'a str>) -> Result<usize, String> {
-    let mut names: Vec<&str> = names.collect();
-    let plain = |part: &str| {
-        let is_short = part.len() <= bounds::NAME_BYTES;
-        is_short && !matches!(part, "" | "." | "..") && !part.contains(['\0', '\\'])
-    };
-    let fits =
-        |name: &str| name.split('/').all(plain) && name.split('/').count() <= bounds::DATA_DEPTH;
-    if let Some(name) = names.iter().find(|name| !fits(name)) {
-        return Err((*name).to_owned());
+impl Extras {
+    /// Returns the extras of a job, or `None` if they are malformed.
+    #[must_use]
+    pub fn of(manifest: &Manifest) -> Option<Extras> {
+        if !manifest.needs().contains(&ability::EXTRAS) {
+            return Some(Extras::default());
+        }
+        let (_, value) =
+            manifest.variables().iter().rfind(|(name, _)| name.as_str() == extras::VARIABLE)?;
+        let extras: Extras = native::from_digits(value.as_str())?;
+        let is_plain = |folder: &String| check_names([folder.as_str()].into_iter()).is_ok();
+        extras.software.iter().all(is_plain).then_some(extras)
     }
-    // In this order, the files in a folder follow directly after its name.
-    names.sort_unstable_by(|one, other| one.split('/').cmp(other.split('/')));
-    let clash = names.array_windows().find(|[name, next]| {
-        next.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    });
-    if let Some([name, _]) = clash {
-        return Err((*name).to_owned());
-    }
-    let mut count = 0;
-    let mut last = "";
-    for name in names {
-        let known = last.split('/').zip(name.split('/')).take_while(|(one, other)| one == other);
-        count += name.split('/').count() - known.count();
-        last = name;
-    }
-    Ok(count)
 }
 
 impl Signable for Manifest {
@@ -315,34 +290,5 @@ impl Signed<Manifest> {
             return Err(ManifestError::NotTheAuthor);
         }
         self.into_verified().map_err(|_| ManifestError::NotTheAuthor)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn conflicting_and_unsafe_file_names_are_refused() {
-        let check = |names: &[&str]| check_names(names.iter().copied());
-        assert_eq!(check(&["a", "b/c", "b/d", "bc", "b-c"]), Ok(6), "five files and a folder");
-        assert_eq!(check(&["x/a/b/c", "x/b/b/c", "x/a/b/d"]), Ok(8));
-        let [long, deep] = ["x".repeat(255), ["a"; 64].join("/")];
-        assert_eq!(check(&[long.as_str(), deep.as_str()]), Ok(65));
-        for bad in [
-            &["a", "b", "a"][..],
-            &["b/c", "b-c", "b"],
-            &[""],
-            &["/a"],
-            &["a/"],
-            &["../a"],
-            &["a/./b"],
-            &["a\0"],
-        ] {
-            assert!(check(bad).is_err(), "{bad:?}");
-        }
-        for bad in [format!("a/x{long}"), format!("a/{deep}")] {
-            assert!(check(&[bad.as_str()]).is_err(), "{bad}");
-        }
     }
 }

@@ -82,7 +82,7 @@ impl Native {
     #[must_use]
     pub fn parse(digits: &str) -> Option<Native> {
         let native: Native = from_digits(digits)?;
-        let is_plain = crate::manifest::check_names([native.command.as_str()].into_iter()).is_ok();
+        let is_plain = crate::names::check_names([native.command.as_str()].into_iter()).is_ok();
         (is_plain && native.cores > 0).then_some(native)
     }
 }

@@ -8,7 +8,7 @@ use std::{io, iter};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::manifest::Arg;
+use crate::names::Arg;
 
 /// Length of the last field of an output with an archive, in bytes.
 pub const TAIL_BYTES: u64 = 16;

@@ -19,7 +19,7 @@ use crate::archive::{self, ArchivePath, malformed};
 use crate::bounds;
 use crate::chunk::{ChunkInput, Page};
 use crate::id::BlobRef;
-use crate::manifest::check_names;
+use crate::names::check_names;
 use crate::wire::{WireError, decode, encode};
 
 /// Beginning of the names of the data files that are the tree for all chunks.

@@ -12,6 +12,8 @@ LAYERS = ["base", "net", "store", "node", "service", "run"]
 INNER = [f"essaim_{name}" for name in LAYERS]
 # rustdoc names these types by a private module, which no program can name. The records have their first places.
 MOVED = {
+    "essaim_jobs::names::Arg": "essaim_jobs::manifest::Arg",
+    "essaim_jobs::names::Name": "essaim_jobs::manifest::Name",
     "essaim_wasi::given::DataFile": "essaim_worker::sandbox::data::DataFile",
     "essaim_wasi::limits::StopFlag": "essaim_worker::limits::StopFlag",
     "essaim_wasi::spec::ProgramSpec": "essaim_worker::sandbox::JobSpec",

@@ -31,6 +31,7 @@ pub static TAB: &[u8] = module!("tab");
 pub static KIT_MANIFEST: &str = include_str!("../modules/essaim-guest.toml");
 /// Names and contents of the guest kit's source files.
 pub static KIT_SOURCES: &[(&str, &str)] = sources![
+    "chunk_index.rs",
     "codec.rs",
     "failure.rs",
     "input.rs",

@@ -11,8 +11,8 @@ use essaim_jobs::{
 
 use crate::event::Event;
 use crate::scenario::Nature;
-use crate::schemer;
 use crate::world::World;
+use crate::world::schemer;
 
 /// Lets an attacking node attack once, and schedules its next attack.
 pub fn attack(world: &mut World, node: usize) {

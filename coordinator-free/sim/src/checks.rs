@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use coordinator_free::{Bound, Member, Notice, Reason};
-use essaim_jobs::{BlobId, ChunkIndex, ChunkSet, FailureKind, Leaf};
-
-use crate::world::leaf_of;
+use essaim_jobs::{BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, Leaf};
 
 /// Factor by which the wrong results exceed a true bound in fewer than one of a million jobs.
 const BEYOND_CHANCE: f64 = 3.0;
@@ -288,4 +287,13 @@ impl Checks {
             self.fail(format!("the job has not earned {aim:?}: {bound}"));
         }
     }
+}
+
+pub(crate) fn leaf_of(chunk: ChunkIndex, blobs: bool) -> Leaf {
+    if blobs { Leaf::Blob(BlobRef::of(&output(chunk))) } else { Leaf::Inline(output(chunk)) }
+}
+
+/// Returns the correct output of a chunk, which is the same on every honest node.
+fn output(chunk: ChunkIndex) -> Bytes {
+    Bytes::copy_from_slice(&[b"chunk ".as_slice(), &chunk.0.to_le_bytes()].concat())
 }

@@ -10,14 +10,15 @@ use essaim_jobs::{
 };
 
 use crate::attack;
-use crate::converge::{AGAIN, AGREED_WITHIN};
+use crate::checks::leaf_of;
 use crate::diary::End;
 use crate::event::{Event, Fault};
 use crate::faults::MESH;
 use crate::net::Rng;
 use crate::scenario::{Lie, Nature, Plot};
-use crate::schemer;
-use crate::world::{World, leaf_of};
+use crate::world::World;
+use crate::world::converge::{AGAIN, AGREED_WITHIN};
+use crate::world::schemer;
 
 /// Interval between attempts to connect two nodes.
 const RECONNECT: Duration = Duration::from_millis(250);

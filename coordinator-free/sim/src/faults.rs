@@ -11,8 +11,8 @@ use crate::attack;
 use crate::diary::End;
 use crate::event::{Cut, Event, Fault};
 use crate::scenario::Nature;
-use crate::tabs::Tabs;
 use crate::world::World;
+use crate::world::tabs::Tabs;
 
 /// Minimum clock jump that could make a member abandon the job, in milliseconds. A member that
 /// notices the jump stays.

@@ -14,25 +14,20 @@
 #![warn(missing_docs)]
 
 mod attack;
-mod bounds;
 mod checks;
 mod clock;
-mod converge;
 pub mod diary;
 mod drive;
 pub mod event;
 mod faults;
 mod forecast;
 pub mod net;
-pub mod newcomers;
 pub mod scenario;
-mod schemer;
-mod tabs;
 mod traffic;
-pub mod transfers;
 pub mod world;
 
 pub use forecast::{
     Error, Forecast, LEAST_BANDWIDTH, MOST_CHUNKS, MOST_EVENTS, MOST_LATENCY, MOST_PEERS, Profile,
     SPEEDS, SimPeer, Span, simulate,
 };
+pub use world::{newcomers, transfers};

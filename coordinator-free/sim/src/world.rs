@@ -1,30 +1,36 @@
 //! Simulated swarm: runs nodes and their workers, event by event, until the job has ended.
 
+mod bounds;
+pub(crate) mod converge;
+pub mod newcomers;
+pub(crate) mod schemer;
+pub(crate) mod tabs;
+pub mod transfers;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
-use bytes::Bytes;
 use coordinator_free::message::{Close, MESSAGE_BYTES};
 use coordinator_free::{Bound, Member, Message, Reason, Tuning};
 use essaim_jobs::{
-    BlobRef, ChunkIndex, JobId, Keypair, Leaf, NodeId, SignatureCache, Signed, decode, encode,
+    ChunkIndex, JobId, Keypair, Leaf, NodeId, SignatureCache, Signed, decode, encode,
 };
 use rustc_hash::FxHashMap;
 
-use crate::bounds::{self, Downloads, Excuses};
+use self::bounds::{Downloads, Excuses};
+use self::converge::{Orphans, Said};
+use self::newcomers::Idle;
+use self::schemer::Schemers;
+use self::tabs::Tabs;
+use self::transfers::Transfers;
 use crate::checks::Checks;
 use crate::clock::Clock;
-use crate::converge::{Orphans, Said};
 use crate::diary::{Diary, End, Run};
 use crate::event::{Event, Fault, Queue};
 use crate::net::{Links, Rng};
-use crate::newcomers::Idle;
 use crate::scenario::{Nature, Scenario};
-use crate::schemer::Schemers;
-use crate::tabs::Tabs;
 use crate::traffic::{Meter, Volume};
-use crate::transfers::Transfers;
 
 /// Number of simulated events between two checks of a member's state.
 const CHECK_EVERY: u64 = 64;
@@ -193,15 +199,6 @@ pub struct World {
     pub(crate) tabs: Tabs,
     /// Evidence that the author had at the end of the job.
     pub(crate) bound: Bound,
-}
-
-/// Returns the correct output of a chunk, which is the same on every honest node.
-fn output(chunk: ChunkIndex) -> Bytes {
-    Bytes::copy_from_slice(&[b"chunk ".as_slice(), &chunk.0.to_le_bytes()].concat())
-}
-
-pub(crate) fn leaf_of(chunk: ChunkIndex, blobs: bool) -> Leaf {
-    if blobs { Leaf::Blob(BlobRef::of(&output(chunk))) } else { Leaf::Inline(output(chunk)) }
 }
 
 impl World {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
-use crate::native::{Rules, Support, Usage};
+use crate::common::{Rules, Support, Usage};
 
 const REASON: &str = "only Linux can do that";
 

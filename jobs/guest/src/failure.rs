@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 use std::io;
 use std::process;
 
-use crate::job::chunk;
+use crate::chunk_index::chunk;
 
 /// Exit status after an error returned by one of the job's functions, such as map.
 const AUTHOR_ERROR: i32 = 1;

@@ -1,8 +1,6 @@
 //! Converts an author's functions, such as map and reduce, into a job that a node can run. Each
 //! function is turned into one that reads a stream and writes a stream.
 
-use std::cell::Cell;
-use std::env;
 use std::fmt;
 use std::io::{Cursor, Read, Write};
 use std::rc::Rc;
@@ -10,6 +8,7 @@ use std::rc::Rc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::chunk_index::CHUNK;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::print_result;
@@ -77,20 +76,6 @@ impl fmt::Debug for Job {
             .entries(roles.iter().filter(|(_, run)| run.is_some()).map(|(role, _)| role))
             .finish()
     }
-}
-
-thread_local! {
-    /// Index of the chunk being processed by the map function. Set only if the program runs without
-    /// a node.
-    static CHUNK: Cell<Option<u32>> = const { Cell::new(None) };
-}
-
-/// Returns the index of the chunk being processed by the map function, counted from 0. Outside of a
-/// map it is also 0.
-#[must_use]
-pub fn chunk() -> u32 {
-    let given = || env::var("ESSAIM_CHUNK").ok().and_then(|number| number.parse().ok());
-    CHUNK.get().or_else(given).unwrap_or(0)
 }
 
 /// Runs one function of a job, such as map, with input and output in memory.

@@ -157,6 +157,7 @@
 
 #![warn(missing_docs)]
 
+mod chunk_index;
 pub mod codec;
 mod failure;
 mod input;
@@ -169,7 +170,8 @@ mod stdin;
 mod step;
 pub mod testing;
 
-pub use job::{Job, chunk};
+pub use chunk_index::chunk;
+pub use job::Job;
 pub use output::stdout;
 pub use parts::Parts;
 pub use progress::progress;

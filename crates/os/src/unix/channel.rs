@@ -17,7 +17,7 @@ use rustix::net::{
 };
 
 use super::stdio::stdin_file;
-use crate::channel::FILES;
+use crate::common::FILES;
 
 /// Flags for sending and for receiving open files. With those of Linux, a closed socket causes no
 /// signal, and child processes do not inherit the files.
@@ -173,7 +173,7 @@ pub(super) fn receive(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::file::AtOffset;
+    use crate::common::AtOffset;
 
     #[test]
     fn files_go_along_with_bytes() {

@@ -5,7 +5,7 @@ use std::process::{Child, Command};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::confine::Purpose;
+use crate::common::Purpose;
 
 #[cfg(linux)]
 pub(super) use linux::{NEWEST as NEWEST_LANDLOCK, give_up_root, unprivileged};

@@ -4,16 +4,15 @@ use std::fs::{self, File, Metadata, Permissions, TryLockError};
 use std::io::{self, ErrorKind, Read};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, PermissionsExt};
-use std::path::{Component, Path};
+use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::event::{
     FdSetElement, PollFd, PollFlags, Timespec, fd_set_insert, fd_set_num_elements, poll, select,
 };
-use rustix::fs::{Mode, OFlags};
 use tempfile::{Builder, NamedTempFile};
 
-use crate::file::{AtOffset, FileId, Stamp};
+use crate::common::{AtOffset, FileId, Stamp};
 
 impl AtOffset for File {
     #[inline]
@@ -156,23 +155,6 @@ pub fn try_lock_shared(file: &File) -> Result<(), TryLockError> {
 /// Releases the lock of a file, if this handle has one.
 pub fn unlock(file: &File) {
     let _ = file.unlock();
-}
-
-/// Opens the regular file `path` inside `folder`, if other users may read it and the folders on the
-/// way. Follows no symbolic link and no `..`.
-pub fn open_shared(folder: &Path, path: &Path) -> io::Result<File> {
-    // A pipe would otherwise block until somebody writes to it.
-    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
-    let mut file = File::open(folder)?;
-    for part in path.components() {
-        let Component::Normal(name) = part else { return Err(ErrorKind::InvalidInput.into()) };
-        file = rustix::fs::openat(&file, name, flags, Mode::empty())?.into();
-        let mode = Mode::from_raw_mode(rustix::fs::fstat(&file)?.st_mode);
-        if !mode.intersects(Mode::RGRP | Mode::ROTH) {
-            return Err(ErrorKind::PermissionDenied.into());
-        }
-    }
-    if file.metadata()?.is_file() { Ok(file) } else { Err(ErrorKind::InvalidInput.into()) }
 }
 
 /// Returns the identity and the metadata of a file or folder. Follows symbolic links.

@@ -9,7 +9,7 @@ use std::time::Duration;
 pub use super::awake::Awake;
 #[cfg(not(target_os = "linux"))]
 pub use crate::battery::on_battery;
-use crate::machine::{Barrier, Services};
+use crate::common::{Barrier, Services};
 
 /// Program that starts services on this system.
 pub const SERVICES: Services = if cfg!(linux) { Services::Systemd } else { Services::Launchd };

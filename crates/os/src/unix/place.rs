@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use crate::place::Kind;
+use crate::common::Kind;
 
 pub(crate) fn usual(kind: Kind) -> Option<PathBuf> {
     let folder = match kind {

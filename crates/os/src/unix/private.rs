@@ -1,11 +1,11 @@
 //! Private files and folders, by their owners and permission bits.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
-use std::io;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Component, Path};
 
-use rustix::fs::{Access, access};
+use rustix::fs::{Access, Mode, OFlags, access};
 use rustix::process::geteuid;
 use tempfile::TempDir;
 
@@ -85,4 +85,21 @@ pub fn can_create_in(folder: &Path) -> bool {
 /// True if nobody but this user can have written a file.
 pub fn is_written_by_this_user(file: &File) -> bool {
     file.metadata().is_ok_and(|is| is.uid() == geteuid().as_raw() && is.mode() & OTHERS_WRITE == 0)
+}
+
+/// Opens the regular file `path` inside `folder`, if other users may read it and the folders on the
+/// way. Follows no symbolic link and no `..`.
+pub fn open_shared(folder: &Path, path: &Path) -> io::Result<File> {
+    // A pipe would otherwise block until somebody writes to it.
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
+    let mut file = File::open(folder)?;
+    for part in path.components() {
+        let Component::Normal(name) = part else { return Err(ErrorKind::InvalidInput.into()) };
+        file = rustix::fs::openat(&file, name, flags, Mode::empty())?.into();
+        let mode = Mode::from_raw_mode(rustix::fs::fstat(&file)?.st_mode);
+        if !mode.intersects(Mode::RGRP | Mode::ROTH) {
+            return Err(ErrorKind::PermissionDenied.into());
+        }
+    }
+    if file.metadata()?.is_file() { Ok(file) } else { Err(ErrorKind::InvalidInput.into()) }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::{self as system, Pid, Rlimit, Signal, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::process::{Death, Resource};
+use crate::common::{Death, Resource};
 
 /// Maximum number of open files on macOS, whatever it reports. Some versions refuse more.
 const OPEN_FILES: u64 = 10_240;

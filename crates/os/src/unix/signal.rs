@@ -2,7 +2,7 @@
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::signal::Interrupt;
+use crate::common::Interrupt;
 
 /// Listener for the signals that ask a process to end. From its creation on, the signals no longer
 /// end the process by themselves, even after it is dropped.

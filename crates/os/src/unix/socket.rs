@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, Interest, ReadBuf};
 use tokio::net::{UnixListener, UnixStream};
 
 use super::{channel, private};
-use crate::socket::User;
+use crate::common::User;
 
 /// True if a [`Connection`] can pass open files.
 pub const PASSES_FILES: bool = true;

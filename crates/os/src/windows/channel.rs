@@ -32,7 +32,7 @@ use super::security::Descriptor;
 use super::socket::unused_name;
 use super::stdio::stdin_file;
 use super::{check, owned, wide};
-use crate::channel::FILES;
+use crate::common::FILES;
 
 /// Length of the pipe's buffer in each direction, and maximum length of one transfer, in bytes.
 const BUFFER_BYTES: u32 = 256 << 10;

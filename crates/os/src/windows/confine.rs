@@ -19,7 +19,7 @@ use windows_sys::Win32::System::Threading::{
 
 use super::process::STARTING;
 use super::{check, owned, security};
-use crate::confine::Purpose;
+use crate::common::Purpose;
 
 /// True if this system can take files, sockets and system calls from a process.
 pub const IS_CONFINED: bool = false;

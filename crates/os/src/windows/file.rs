@@ -25,8 +25,8 @@ use windows_sys::Win32::System::IO::{DeviceIoControl, OVERLAPPED};
 use windows_sys::Win32::System::Pipes::PeekNamedPipe;
 
 use super::error::is_among;
-use super::{check, names, private, wide};
-use crate::file::{AtOffset, FileId, Stamp};
+use super::{check, wide};
+use crate::common::{AtOffset, FileId, Stamp};
 
 /// Upper half of the offset of the byte that stands for a whole file in locks. Windows refuses to
 /// read and write locked bytes, and no file is that long.
@@ -207,27 +207,8 @@ pub fn unlock(file: &File) {
     unsafe { UnlockFile(file.as_raw_handle(), 0, LOCKED, 1, 0) };
 }
 
-/// Opens the regular file `path` inside `folder`, if other users have access to it and to the
-/// folders on the way. Follows no link and no `..`.
-pub fn open_shared(folder: &Path, path: &Path) -> io::Result<File> {
-    let folder = folder.canonicalize()?;
-    let mut full = folder.clone();
-    for part in path.components() {
-        let Component::Normal(name) = part else { return Err(ErrorKind::InvalidInput.into()) };
-        full.push(name);
-        if names::refusal(&name.to_string_lossy()).is_some() || full.is_symlink() {
-            return Err(ErrorKind::InvalidInput.into());
-        }
-        private::access_of_others(&full)?.ok_or(ErrorKind::PermissionDenied)?;
-    }
-    let file = File::open(full)?;
-    // A link may have taken the place of a folder meanwhile.
-    let is_inside = final_path(&file).is_some_and(|path| path.starts_with(folder));
-    if is_inside { Ok(file) } else { Err(ErrorKind::InvalidInput.into()) }
-}
-
 /// Returns the path of an open file, in the form of [`fs::canonicalize`].
-fn final_path(file: &File) -> Option<PathBuf> {
+pub(super) fn final_path(file: &File) -> Option<PathBuf> {
     let mut units = vec![0; 1 << 15];
     // SAFETY: the call writes at most the given number of units.
     let len = unsafe {

@@ -16,7 +16,7 @@ use windows_sys::Win32::System::Threading::{
 use super::process::duration;
 use super::{owned, wide};
 pub use crate::battery::on_battery;
-use crate::machine::{Barrier, Services};
+use crate::common::{Barrier, Services};
 
 /// Program that starts services on this system.
 pub const SERVICES: Services = Services::TaskScheduler;

@@ -8,7 +8,7 @@ use windows_sys::Win32::System::Memory::{
 };
 
 use super::check;
-use crate::file::AtOffset;
+use crate::common::AtOffset;
 
 /// Replaces `len` bytes of memory by a copy of the beginning of `file`, or by zeros if there is no
 /// file. `start` and `len` must be multiples of the system's page length.

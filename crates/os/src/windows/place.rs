@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::place::{Kind, variable};
+use crate::common::{Kind, variable};
 
 pub(crate) fn usual(kind: Kind) -> Option<PathBuf> {
     let folder = |name: &str, usual: &str| {

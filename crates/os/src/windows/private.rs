@@ -4,7 +4,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::windows::io::{AsHandle, AsRawHandle};
-use std::path::{Path, absolute};
+use std::path::{Component, Path, absolute};
 
 use tempfile::TempDir;
 use windows_sys::Win32::Storage::FileSystem::{
@@ -12,9 +12,9 @@ use windows_sys::Win32::Storage::FileSystem::{
     ReOpenFile, WRITE_DAC,
 };
 
-use super::file::{is_regular, open_for};
+use super::file::{final_path, is_regular, open_for};
 use super::security::{Access, Descriptor, is_trusted, user};
-use super::{check, owned, wide};
+use super::{check, names, owned, wide};
 
 /// Returns a word that distinguishes this user from the machine's others: the security identifier.
 pub fn user_name() -> String {
@@ -110,4 +110,23 @@ pub fn is_written_by_this_user(file: &File) -> bool {
     Access::of(file.as_handle()).is_ok_and(|Access { owner, others }| {
         owner.is_some_and(|owner| is_trusted(&owner)) && others.iter().all(|(_, writes)| !writes)
     })
+}
+
+/// Opens the regular file `path` inside `folder`, if other users have access to it and to the
+/// folders on the way. Follows no link and no `..`.
+pub fn open_shared(folder: &Path, path: &Path) -> io::Result<File> {
+    let folder = folder.canonicalize()?;
+    let mut full = folder.clone();
+    for part in path.components() {
+        let Component::Normal(name) = part else { return Err(ErrorKind::InvalidInput.into()) };
+        full.push(name);
+        if names::refusal(&name.to_string_lossy()).is_some() || full.is_symlink() {
+            return Err(ErrorKind::InvalidInput.into());
+        }
+        access_of_others(&full)?.ok_or(ErrorKind::PermissionDenied)?;
+    }
+    let file = File::open(full)?;
+    // A link may have taken the place of a folder meanwhile.
+    let is_inside = final_path(&file).is_some_and(|path| path.starts_with(folder));
+    if is_inside { Ok(file) } else { Err(ErrorKind::InvalidInput.into()) }
 }

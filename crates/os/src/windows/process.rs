@@ -21,7 +21,7 @@ use windows_sys::Win32::System::Threading::{
 };
 
 use super::owned;
-use crate::process::{Death, Resource};
+use crate::common::{Death, Resource};
 
 /// Step by which CPU times grow: one tick of the system's clock.
 pub const CPU_TIME_STEP: Duration = Duration::from_micros(15_625);

@@ -4,7 +4,7 @@ use tokio::signal::windows::{
     CtrlBreak, CtrlC, CtrlClose, CtrlShutdown, ctrl_break, ctrl_c, ctrl_close, ctrl_shutdown,
 };
 
-use crate::signal::Interrupt;
+use crate::common::Interrupt;
 
 /// Listener for the events that ask a process to end. From its creation on, Ctrl-C and Ctrl-Break no
 /// longer end the process by themselves. After the console is closed, Windows waits five seconds.

@@ -19,7 +19,7 @@ use windows_sys::Win32::Foundation::{ERROR_NO_DATA, ERROR_PIPE_BUSY, ERROR_PIPE_
 
 use super::error::is_among;
 use super::security::{Access, Descriptor, user};
-use crate::socket::User;
+use crate::common::User;
 
 /// True if a [`Connection`] can pass open files.
 pub const PASSES_FILES: bool = false;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use rustix::process::{self as system, Pid, Signal, WaitOptions, getpid};
 
-use super::{confinement, deputy, namespaces, remove_all, tree};
-use crate::native::Support;
+use super::{deputy, landlock_calls, namespaces, remove_all, tree};
+use crate::common::Support;
 
 /// Signal that tells a keeper to end. A shutdown and Slurm send SIGTERM to all processes at once.
 const END: Signal = Signal::USR1;
@@ -25,7 +25,7 @@ pub fn support() -> Result<Support, &'static str> {
         return Err("it runs as root, and cannot change to another user");
     }
     let trial = || in_child(|| namespaces::enter().is_ok() && in_child(namespaces::can_mount));
-    let landlock = confinement::landlock_version().try_into().unwrap_or(0);
+    let landlock = landlock_calls::landlock_version().try_into().unwrap_or(0);
     Ok(Support { has_namespaces: trial(), has_deputy: in_child(deputy::is_possible), landlock })
 }
 

@@ -5,16 +5,19 @@ mod deputy;
 mod files;
 mod filter;
 mod keeper;
+mod landlock_calls;
 mod namespaces;
+mod refusals;
 mod root;
 mod running;
 mod tree;
 
-pub use confinement::{Confined, why_no_landlock};
+pub use confinement::Confined;
 pub use files::{
     create_file, create_folder, hand_over, is_private, list_unnoticed, open_scratch, path_of,
     remove_all, scratch_path, send_file, share_new_files, stamp,
 };
 pub use keeper::{dismiss, keep, support, was_terminated};
+pub use landlock_calls::why_no_landlock;
 pub use running::Running;
 pub use tree::{end_descendants, files_being_written, reaped_cpu, suspend_descendants, usage};

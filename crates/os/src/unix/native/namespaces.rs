@@ -12,7 +12,7 @@ use rustix::process::{getegid, geteuid};
 use rustix::thread::UnshareFlags;
 
 use super::hand_over;
-use crate::native::Rules;
+use crate::common::Rules;
 
 /// Folders in which programs expect to create temporary files.
 const TEMPORARY: [&str; 2] = ["/tmp", "/dev/shm"];

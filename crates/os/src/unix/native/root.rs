@@ -12,7 +12,7 @@ use rustix::mount::{
 };
 
 use super::hand_over;
-use crate::native::Rules;
+use crate::common::Rules;
 
 /// File by which programs recognize such a root.
 const MARK: &str = ".essaim-root";

@@ -10,7 +10,7 @@ use std::time::Duration;
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
-use crate::native::Usage;
+use crate::common::Usage;
 use crate::process::cpu_time;
 
 /// Maximum number of searches for processes that were born while their parents were being stopped.

@@ -11,7 +11,7 @@ use rustix::fs::{Mode, OFlags, fstat, openat};
 use rustix::io::Errno;
 use rustix::thread::UnshareFlags;
 
-use super::super::confinement::restrict;
+use super::super::landlock_calls::restrict;
 use super::super::namespaces::unshare;
 use super::call::{Call, NAME_ONLY, checked};
 use super::{Deputy, Place, path_of};

@@ -6,9 +6,10 @@ use std::time::Duration;
 use coordinator_free::{Auditor, Input, Member, Standing, Verdict};
 use essaim_jobs::{ChunkIndex, Leaf};
 
+use crate::checks::leaf_of;
 use crate::event::Event;
 use crate::net::Rng;
-use crate::world::{World, leaf_of};
+use crate::world::World;
 
 /// Maximum number of chunks that a tab has not answered yet.
 const QUEUE: usize = 2;

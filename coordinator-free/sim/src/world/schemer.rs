@@ -7,8 +7,9 @@ use std::time::Duration;
 use coordinator_free::{Load, Message};
 use essaim_jobs::{ChunkIndex, ChunkSet, Leaf, Receipt, Results, Signed, encode};
 
+use crate::checks::leaf_of;
 use crate::scenario::{Nature, Scheme};
-use crate::world::{World, leaf_of};
+use crate::world::World;
 
 /// Interval between actions of an attacking node.
 const STEP: Duration = Duration::from_millis(4);
