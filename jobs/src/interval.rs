@@ -292,9 +292,11 @@ impl<'de, T: Element> Deserialize<'de> for IntervalSet<T> {
                     let touches = gap == 0 && !set.spans.is_empty();
                     let start = last.checked_add(gap);
                     let end = start.and_then(|start| start.checked_add(width));
-                    let (Some(start), Some(end), false, 1..) = (start, end, full || touches, width)
-                    else {
-                        return Err(A::Error::invalid_value(serde::de::Unexpected::Seq, &self));
+                    let (start, end) = match start.zip(end) {
+                        Some(span) if !full && !touches && width > 0 => span,
+                        _ => {
+                            return Err(A::Error::invalid_value(serde::de::Unexpected::Seq, &self));
+                        }
                     };
                     set.spans.push(start..end);
                     set.len += u64::from(width);

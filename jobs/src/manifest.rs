@@ -182,8 +182,11 @@ impl Manifest {
     /// Returns the description of the job's native program, if it has one.
     #[must_use]
     pub fn native(&self) -> Option<Native> {
-        let mut variables = self.variables().iter().filter(|_| self.is_native());
-        let (_, value) = variables.find(|(name, _)| name.as_str() == native::VARIABLE)?;
+        if !self.is_native() {
+            return None;
+        }
+        let (_, value) =
+            self.variables().iter().find(|(name, _)| name.as_str() == native::VARIABLE)?;
         Native::parse(value.as_str())
     }
 

@@ -190,7 +190,8 @@ impl Engine {
     /// Registers a running WebAssembly program until the returned guard is dropped. Without checks
     /// in the guest, the ticker thread calls `on_turn` at each tick meanwhile.
     pub(crate) fn enter(&self, on_turn: Option<&OnTurn>) -> Running<'_> {
-        let on_turn = on_turn.filter(|_| self.0.config.interrupt == Interrupt::Process).cloned();
+        let on_turn =
+            if self.0.config.interrupt == Interrupt::Process { on_turn.cloned() } else { None };
         self.0.pulse.watched().extend(on_turn.clone());
         self.0.pulse.running.fetch_add(1, Ordering::SeqCst);
         if self.0.pulse.asleep.load(Ordering::SeqCst) {

@@ -54,9 +54,8 @@ pub(crate) fn with_image(
     data: &Data,
     run: impl FnOnce(&mut Store<Hosted>) -> wasmtime::Result<()>,
 ) -> wasmtime::Result<()> {
-    let image = data.image();
-    let memory = image.and_then(|_| instance.get_memory(&mut *store, EXPORT));
-    let (Some(image), Some(memory)) = (image, memory) else { return run(store) };
+    let Some(image) = data.image() else { return run(store) };
+    let Some(memory) = instance.get_memory(&mut *store, EXPORT) else { return run(store) };
     let missing = image.len.div_ceil(PAGE_BYTES).saturating_sub(memory.size(&*store));
     memory.grow(&mut *store, missing)?;
     // The last page is read, and not mapped. This shows that the file is still long enough: access

@@ -35,8 +35,12 @@ struct Running {
 
 impl Outbox {
     pub(crate) fn new(report: impl Fn(Vec<Report>) + Send + Sync + 'static) -> Outbox {
-        let (pending, sending) = Default::default();
-        Outbox { report: Box::new(report), pending, sending, progress: Progress::watching() }
+        Outbox {
+            report: Box::new(report),
+            pending: Mutex::default(),
+            sending: Mutex::default(),
+            progress: Progress::watching(),
+        }
     }
 
     fn pending(&self) -> MutexGuard<'_, Pending> {

@@ -118,7 +118,7 @@ impl Program {
         if entries(module).next().is_none() {
             return Err(ProgramError::no_function(START, iter::empty()));
         }
-        let start = module.get_export_index(START).filter(|_| has_entry(module, START));
+        let start = if has_entry(module, START) { module.get_export_index(START) } else { None };
         Ok(Program { engine: engine.clone(), pre, start, roles })
     }
 
@@ -252,7 +252,11 @@ impl Program {
         })?;
         let inner = &self.engine.0;
         let mut guest = Guest::new(job, chunk, stdio, inner.config.memory_bytes, progress);
-        disk.filter(|_| job.has_disk).into_iter().for_each(|disk| guest.add_disk(disk));
+        if let Some(disk) = disk
+            && job.has_disk
+        {
+            guest.add_disk(disk);
+        }
         given.into_iter().try_for_each(|given| guest.add_input(given))?;
         let mut store = Store::new(&inner.wasmtime, Hosted(guest));
         store.limiter(|hosted| hosted);

@@ -60,8 +60,10 @@ pub mod file {
     /// Returns a form of `path` that is the same for all ways to write it in upper and lower case,
     /// if this system usually ignores the case. It serves only for comparisons.
     pub fn caseless(path: PathBuf) -> PathBuf {
-        let text = path.to_str().filter(|_| crate::system::names::IGNORES_CASE);
-        text.map(str::to_lowercase).map_or(path, Into::into)
+        match path.to_str() {
+            Some(text) if crate::system::names::IGNORES_CASE => text.to_lowercase().into(),
+            _ => path,
+        }
     }
 }
 

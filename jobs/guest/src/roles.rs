@@ -81,8 +81,10 @@ fn each_line<O: Serialize>(
         if input.read_until(b'\n', &mut bytes)? == 0 {
             break;
         }
-        let line = bytes.strip_suffix(b"\n").unwrap_or(&bytes);
-        let line = line.strip_suffix(b"\r").filter(|_| bytes.ends_with(b"\n")).unwrap_or(line);
+        let line = match bytes.strip_suffix(b"\n") {
+            Some(line) => line.strip_suffix(b"\r").unwrap_or(line),
+            None => &bytes,
+        };
         let line = std::str::from_utf8(line).map_err(|reason| Failure::Line { number, reason })?;
         if print(&f(line), &mut out)? != Printed::Nothing {
             out.write_all(b"\n")?;

@@ -270,10 +270,12 @@ impl ChunkSizer {
         if let Some(slow) = self.slow {
             return slow.nanos.saturating_mul(4).saturating_add(MAX_NANOS);
         }
-        let start = self.empty_nanos.filter(|_| self.trials.is_empty());
-        start.map_or(MAX_NANOS, |start| {
-            start.saturating_mul(ITEM_PER_START).clamp(LONG_NANOS, MAX_NANOS)
-        })
+        match self.empty_nanos {
+            Some(start) if self.trials.is_empty() => {
+                start.saturating_mul(ITEM_PER_START).clamp(LONG_NANOS, MAX_NANOS)
+            }
+            _ => MAX_NANOS,
+        }
     }
 
     /// Returns the position and the approximate length of the input for the next trial run. This
@@ -473,9 +475,10 @@ impl ChunkSizer {
     fn with_outputs(&self, rate: f64, overhead: f64, threads: u32) -> f64 {
         let block = self.block(rate, overhead, threads);
         // The user waits for the first results of a stream.
-        let Some((of_one, power)) = self.outputs().filter(|_| self.input.total.is_some()) else {
+        if self.input.total.is_none() {
             return block;
-        };
+        }
+        let Some((of_one, power)) = self.outputs() else { return block };
         let saved = (1.0 - power) * OUTPUT_NANOS * f64::from(threads.max(MIN_THREADS));
         (0..ROUNDS).fold(block, |len, _| {
             self.block(rate, overhead + saved * of_one * len.powf(power), threads)

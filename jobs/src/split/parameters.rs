@@ -175,15 +175,15 @@ impl Parameters {
         if list.has_tab {
             self.list_with_tab.get_or_insert(self.count);
         }
-        match self.lists.last_mut().filter(|_| is_linked) {
-            Some(before) => {
+        match self.lists.last_mut() {
+            Some(before) if is_linked => {
                 let mut both = Rows { columns: before.columns + list.columns, ..Rows::default() };
                 for nth in 0..before.count().min(list.count()) {
                     both.push(&[before.row(nth), list.row(nth)]);
                 }
                 *before = both;
             }
-            None => self.lists.push(list),
+            _ => self.lists.push(list),
         }
         Ok(())
     }

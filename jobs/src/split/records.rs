@@ -112,7 +112,7 @@ impl Search {
     /// is no beginning of a cell. `is_over` is true if the text has ended.
     pub(super) fn stray_quote(&self, is_over: bool) -> Option<u64> {
         let Search::Table(search) = self else { return None };
-        let unclosed = search.joining.filter(|_| is_over && search.is_quoted);
+        let unclosed = if is_over && search.is_quoted { search.joining } else { None };
         Some(search.searched.0 - search.stray.or(unclosed)?)
     }
 
@@ -167,8 +167,10 @@ impl TableSearch {
                 && let Some(next) = piece[at..].iter().find(|byte| **byte != b' ')
                 && *next != b'"'
             {
-                self.stray =
-                    self.stray.or(self.joining.take().filter(|_| !is_between_cells(*next)));
+                let joining = self.joining.take();
+                if !is_between_cells(*next) {
+                    self.stray = self.stray.or(joining);
+                }
             }
             let found = memchr2(b'"', self.line_end, &piece[at..]);
             let Some(found) = found.map(|found| at + found) else { break None };
@@ -219,7 +221,9 @@ impl FastqSearch {
         loop {
             let found = memchr(b'\n', &piece[at..]);
             let more = &piece[at..found.map_or(piece.len(), |found| at + found)];
-            if let (Some(first), Some(last)) = (more.first(), more.last()) {
+            if let Some(first) = more.first()
+                && let Some(last) = more.last()
+            {
                 let (len, first, _) = self.line.unwrap_or((0, *first, 0));
                 let behind_mark = || more.iter().copied().find(|byte| !MARK.contains(byte));
                 let first =

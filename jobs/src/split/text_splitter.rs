@@ -197,7 +197,9 @@ impl TextSplitter {
             }
         };
         loop {
-            if let (Block::Bytes(bytes), true) = (&block, search.may_skip()) {
+            if let Block::Bytes(bytes) = &block
+                && search.may_skip()
+            {
                 // The first delimiter that could end a full block is the block's own last byte.
                 *at = (*at).max(*start + bytes.get() - 1);
             }

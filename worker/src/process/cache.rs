@@ -243,8 +243,8 @@ pub(super) fn name(program: ProgramId) -> String {
 /// use on this processor.
 #[must_use]
 pub fn is_compiled(root: &Path, program: ProgramId) -> bool {
-    let (root, dir) = (root.to_owned(), of_this_engine(root));
-    Cache { root, dir, most: 0 }.path(&name(program)).is_file()
+    let cache = Cache { root: root.to_owned(), dir: of_this_engine(root), most: 0 };
+    cache.path(&name(program)).is_file()
 }
 
 /// Returns the folder in `root` for programs that this version of the engine compiles for this kind

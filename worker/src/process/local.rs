@@ -51,7 +51,8 @@ pub fn load(
     };
     on_compile();
     let loaded = engine.load(program)?;
-    if let (Some(cache), Some(Entry::Missing(draft))) = (cache, entry)
+    if let Some(cache) = cache
+        && let Some(Entry::Missing(draft)) = entry
         && let Ok(compiled) = loaded.serialize()
         && draft.writer().and_then(|mut file| file.write_all(&compiled)).is_ok()
     {

@@ -209,7 +209,7 @@ impl WorkerState {
 
     /// Returns the author whose chunks the sandbox process has, if there are any.
     pub(super) fn author(&self) -> Option<Author> {
-        self.service.filter(|_| !self.window.is_empty()).map(|service| service.author)
+        if self.window.is_empty() { None } else { self.service.map(|service| service.author) }
     }
 
     /// Removes all chunks from a sandbox process that has stopped running them. Returns those that
@@ -463,7 +463,10 @@ impl Queue {
     /// chunk has used.
     pub(super) fn preempt(&mut self, worker: usize, ran: Duration, now: Instant) -> bool {
         let state = &self.workers[worker];
-        let Some(own) = state.author().filter(|_| state.may_run()) else { return false };
+        let Some(own) = state.author() else { return false };
+        if !state.may_run() {
+            return false;
+        }
         let idle = self.workers.iter().position(WorkerState::is_spare);
         // The suspended process keeps its memory.
         let taken = self.workers.iter().map(WorkerState::taken);

@@ -65,11 +65,14 @@ pub(super) fn add(shared: &Arc<Shared>, queue: &mut Queue, core: Option<Core>) -
 fn serve(shared: &Arc<Shared>, worker: usize) {
     let mut process: Option<Process> = None;
     loop {
-        let (service, data_job, since, micros) =
-            process.as_ref().map_or((None, None, Instant::now(), 0), |p| {
-                (Some(p.service), p.data_job.filter(|_| !p.serves), p.since, p.micros)
-            });
-        let batch = match shared.take(worker, service, data_job, since, micros) {
+        let next = match &process {
+            Some(process) => {
+                let data_job = if process.serves { None } else { process.data_job };
+                shared.take(worker, Some(process.service), data_job, process.since, process.micros)
+            }
+            None => shared.take(worker, None, None, Instant::now(), 0),
+        };
+        let batch = match next {
             Next::Run(batch) => batch,
             Next::End => {
                 end_process(shared, worker, process.as_ref());
@@ -363,8 +366,10 @@ fn settle_dead(shared: &Shared, worker: usize, process: &Process, error: &io::Er
         );
         let what = if ended { describe_exit(status) } else { format!("made no sense: {error}") };
         let message = format!("its sandbox process {what}");
-        let culprit =
-            started.or(window.first().filter(|_| window.len() == 1).map(|item| item.chunk.ticket));
+        let culprit = match &window[..] {
+            [only] => started.or(Some(only.chunk.ticket)),
+            _ => started,
+        };
         let culprit =
             culprit.and_then(|ticket| window.iter().find(|item| item.chunk.ticket == ticket));
         let forbidden = status.and_then(death) == Some(Death::Forbidden);

@@ -89,8 +89,10 @@ impl Data {
     /// include their content.
     pub(crate) fn used_bytes(&self) -> u64 {
         // Without data files, the tree is there only if an earlier chunk has used files.
-        let tree = self.tree.get().filter(|_| !self.files.is_empty());
-        tree.map_or(0, Tree::shared_bytes)
+        if self.files.is_empty() {
+            return 0;
+        }
+        self.tree.get().map_or(0, Tree::shared_bytes)
     }
 
     /// Returns the tree of files with which each chunk of the job begins.

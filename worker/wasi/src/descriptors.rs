@@ -257,8 +257,9 @@ pub fn fd_allocate(
     if open.kind != Kind::File {
         return Ok(Err(errno::NODEV));
     }
-    let Some(end) = offset.checked_add(len).filter(|_| len > 0) else {
-        return Ok(Err(errno::INVAL));
+    let end = match offset.checked_add(len) {
+        Some(end) if len > 0 => end,
+        _ => return Ok(Err(errno::INVAL)),
     };
     guest.change(|files| {
         let tree = files.tree();

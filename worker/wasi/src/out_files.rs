@@ -99,24 +99,29 @@ fn find(
             (_, true) => folders.push(if plain.is_empty() { plain } else { plain + "/" }),
         }
     }
-    let empty = tree.empty_folders().filter(|folder| is_tree && *folder != ROOT);
-    for entry in tree.written().chain(empty).filter(|_| !folders.is_empty()) {
-        let path = tree.path(entry).map_err(|_| too_deep())?;
-        let is_inside =
-            |folder: &&String| path.starts_with(*folder) || folder.strip_suffix('/') == Some(&path);
-        let Some(folder) = folders.iter().filter(is_inside).max_by_key(|folder| folder.len())
-        else {
-            continue;
-        };
-        let is_kept = |target: &&str| {
-            is_tree && path.get(folder.len()..).is_some_and(|inside| is_inner(inside, target))
-        };
-        let link = tree.target(tree.named(entry)).ok().filter(is_kept);
-        match link.and_then(|target| target.to_owned().try_into().ok()) {
-            Some(target) => drop(others.insert(path, tree::Kind::Link(target))),
-            None if tree.list(entry, 0).is_ok() => drop(others.insert(path, tree::Kind::Folder)),
-            None if path.starts_with(folder) => found.add(path)?,
-            None => {}
+    if !folders.is_empty() {
+        let empty = tree.empty_folders().filter(|folder| is_tree && *folder != ROOT);
+        for entry in tree.written().chain(empty) {
+            let path = tree.path(entry).map_err(|_| too_deep())?;
+            let is_inside = |folder: &&String| {
+                path.starts_with(*folder) || folder.strip_suffix('/') == Some(&path)
+            };
+            let Some(folder) = folders.iter().filter(is_inside).max_by_key(|folder| folder.len())
+            else {
+                continue;
+            };
+            let is_kept = |target: &&str| {
+                is_tree && path.get(folder.len()..).is_some_and(|inside| is_inner(inside, target))
+            };
+            let link = tree.target(tree.named(entry)).ok().filter(is_kept);
+            match link.and_then(|target| target.to_owned().try_into().ok()) {
+                Some(target) => drop(others.insert(path, tree::Kind::Link(target))),
+                None if tree.list(entry, 0).is_ok() => {
+                    drop(others.insert(path, tree::Kind::Folder));
+                }
+                None if path.starts_with(folder) => found.add(path)?,
+                None => {}
+            }
         }
     }
     let time = |inode: &Inode| tree.status(*inode).map_or(0, |status| status.times.modified);

@@ -37,10 +37,12 @@ impl ToChild {
     /// Creates a channel. Returns this end, and the standard input with which the child must start.
     pub fn new() -> io::Result<(ToChild, Stdio)> {
         let (ours, theirs) = UnixStream::pair()?;
-        for socket in [&ours, &theirs].into_iter().filter(|_| cfg!(not(linux))) {
-            // A short buffer is only slower.
-            let _ = sockopt::set_socket_send_buffer_size(socket, BUFFER_BYTES);
-            let _ = sockopt::set_socket_recv_buffer_size(socket, BUFFER_BYTES);
+        if cfg!(not(linux)) {
+            for socket in [&ours, &theirs] {
+                // A short buffer is only slower.
+                let _ = sockopt::set_socket_send_buffer_size(socket, BUFFER_BYTES);
+                let _ = sockopt::set_socket_recv_buffer_size(socket, BUFFER_BYTES);
+            }
         }
         Ok((ToChild(ours, VecDeque::new()), OwnedFd::from(theirs).into()))
     }

@@ -8,7 +8,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::common::Purpose;
 
 #[cfg(linux)]
-pub(super) use linux::{NEWEST as NEWEST_LANDLOCK, give_up_root, unprivileged};
+pub(super) use linux::{
+    NEWEST as NEWEST_LANDLOCK, give_up_root, replacement_of_root, unprivileged,
+};
 
 /// Maximum length of a compiled program, in bytes.
 const COMPILED_BYTES: u64 = 1 << 30;
@@ -189,13 +191,18 @@ mod linux {
     /// Makes a process of root one of an unprivileged user without further groups. The process must
     /// have one thread only. If the container does not allow the change, the process stays root's.
     pub fn give_up_root() {
-        let Some((user, group)) = unprivileged().filter(|_| geteuid().is_root()) else { return };
+        let Some((user, group)) = replacement_of_root() else { return };
         // Only root may change groups. A container can forbid to drop them.
         let _ = set_thread_groups(&[]);
         if set_thread_res_gid(group, group, group).is_ok() {
             // `Protection` reports a process that stays root's.
             let _ = set_thread_res_uid(user, user, user);
         }
+    }
+
+    /// Returns the user and the group to which this process changes, if it is root's and can.
+    pub fn replacement_of_root() -> Option<(Uid, Gid)> {
+        if geteuid().is_root() { unprivileged() } else { None }
     }
 
     /// Returns the user and the group to which a process of root can change.
@@ -217,8 +224,9 @@ mod linux {
     pub(super) fn unprivileged_id(map: &str) -> Option<u32> {
         let highest = |line: &str| {
             let mut numbers = line.split_ascii_whitespace().map(str::parse::<u32>);
-            let (first, _, length) =
-                (numbers.next()?.ok()?, numbers.next()?, numbers.next()?.ok()?);
+            let first = numbers.next()?.ok()?;
+            let _first_outside = numbers.next()?;
+            let length = numbers.next()?.ok()?;
             let last = first.saturating_add(length.checked_sub(1)?);
             (first <= NOBODY).then_some(last.min(NOBODY))
         };

@@ -277,7 +277,10 @@ pub fn free_bytes(dir: &Path) -> io::Result<u64> {
 
 /// Returns the ID of the process that has locked a file. Only Linux tells.
 pub fn lock_holder(path: &Path) -> Option<u32> {
-    let inode = fs::metadata(path).ok().filter(|_| cfg!(linux))?.ino();
+    if cfg!(not(linux)) {
+        return None;
+    }
+    let inode = fs::metadata(path).ok()?.ino();
     holder_in(&fs::read_to_string("/proc/locks").ok()?, inode)
 }
 

@@ -33,7 +33,10 @@ pub fn barrier(_program: &Path, may_multicast: bool) -> Option<Barrier> {
 /// Returns bytes that two processes have in common exactly if they share a loopback interface.
 /// Containers may have one of their own. `None` if the system does not tell.
 pub fn loopback_id() -> Option<Vec<u8>> {
-    let boot = fs::read("/proc/sys/kernel/random/boot_id").ok().filter(|_| cfg!(linux))?;
+    if cfg!(not(linux)) {
+        return None;
+    }
+    let boot = fs::read("/proc/sys/kernel/random/boot_id").ok()?;
     let network = fs::read_link("/proc/self/ns/net").ok()?;
     Some([boot, network.into_os_string().into_encoded_bytes()].concat())
 }

@@ -152,7 +152,8 @@ pub fn has_cpu_time() -> bool {
 #[cfg(not(target_os = "macos"))]
 #[inline]
 pub fn cpu_time(pid: u32) -> Duration {
-    let (Ok(pid), mut clock) = (libc::pid_t::try_from(pid), 0) else { return Duration::ZERO };
+    let Ok(pid) = libc::pid_t::try_from(pid) else { return Duration::ZERO };
+    let mut clock = 0;
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: both calls write only to the variables that they are given.
     #[allow(

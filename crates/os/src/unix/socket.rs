@@ -115,8 +115,9 @@ impl AsyncWrite for Connection {
 /// returned value exists.
 fn shortened(path: &Path) -> io::Result<(PathBuf, Box<dyn Send>)> {
     let is_long = path.as_os_str().len() > PATH_BYTES;
-    let Some((folder, name)) = path.parent().zip(path.file_name()).filter(|_| is_long) else {
-        return Ok((path.to_owned(), Box::new(())));
+    let (folder, name) = match path.parent().zip(path.file_name()) {
+        Some(parts) if is_long => parts,
+        _ => return Ok((path.to_owned(), Box::new(()))),
     };
     if cfg!(linux) {
         let folder = File::open(folder)?;

@@ -347,7 +347,10 @@ pub fn stamp(about: &Metadata) -> Stamp {
 
 /// Returns the space that this user may still use on the disk of a file or folder, in bytes.
 pub fn free_bytes(dir: &Path) -> io::Result<u64> {
-    let dir = dir.parent().filter(|_| dir.is_file()).unwrap_or(dir);
+    let dir = match dir.parent() {
+        Some(parent) if dir.is_file() => parent,
+        _ => dir,
+    };
     let dir = wide(absolute(dir.join("."))?.join(""));
     let mut free = 0;
     // SAFETY: the name ends with a zero, and the call writes only to `free`.

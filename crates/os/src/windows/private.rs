@@ -33,8 +33,9 @@ pub fn options() -> OpenOptions {
 pub fn new_folder(path: &Path) -> io::Result<()> {
     // An empty path stands for the current folder.
     let path = absolute(Path::new(".").join(path))?;
-    let (Some(parent), Some(name), false) = (path.parent(), path.file_name(), path.is_dir()) else {
-        return fs::metadata(path).map(drop);
+    let (parent, name) = match path.parent().zip(path.file_name()) {
+        Some(parts) if !path.is_dir() => parts,
+        _ => return fs::metadata(&path).map(drop),
     };
     new_folder(parent)?;
     // Only in this form can a path have more than 260 characters.

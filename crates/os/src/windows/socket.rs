@@ -100,8 +100,10 @@ impl Connection {
         let mut name = String::new();
         let began = Instant::now();
         let read = File::open(path)?.take(64).read_to_string(&mut name);
-        let random = name.strip_prefix(PREFIX).filter(|_| read.is_ok());
-        if !random.is_some_and(|random| random.bytes().all(|byte| byte.is_ascii_hexdigit())) {
+        let random = name.strip_prefix(PREFIX);
+        if read.is_err()
+            || !random.is_some_and(|random| random.bytes().all(|byte| byte.is_ascii_hexdigit()))
+        {
             return Err(ErrorKind::ConnectionRefused.into());
         }
         let pipe = loop {

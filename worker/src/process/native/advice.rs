@@ -44,7 +44,10 @@ pub(super) fn of_failure(stderr: &str, allowance: &Allowance, support: Support) 
 
 /// Returns the option that would have allowed what a program complains about in `stderr`.
 pub(super) fn of_refusal(stderr: &str, allowance: &Allowance) -> Option<String> {
-    stderr.lines().rev().filter(|_| !allowance.is_unconfined).find_map(|line| {
+    if allowance.is_unconfined {
+        return None;
+    }
+    stderr.lines().rev().find_map(|line| {
         let has = |text: &str| line.to_lowercase().contains(text);
         if !allowance.has_network && OFFLINE.into_iter().any(has) {
             return Some("chunks have no network, unless their own machine has --allow-network".to_owned());

@@ -51,10 +51,10 @@ impl Environment {
         let order = Order::read(order).ok()?;
         let is_alike = (&old.native, &old.software, &old.host)
             == (&order.native, &order.software, &order.host);
-        let more = order
-            .layers
-            .strip_prefix(&old.layers[..])
-            .filter(|_| is_alike && !self.lacking.exists())?;
+        let more = order.layers.strip_prefix(&old.layers[..])?;
+        if !is_alike || self.lacking.exists() {
+            return None;
+        }
         layers::link(more, path_of(&self.tree).as_ref()).ok()?;
         Some(Environment { order, ..self })
     }

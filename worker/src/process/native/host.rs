@@ -220,7 +220,9 @@ impl Host {
             allowance
                 .read
                 .extend(SYSTEM.iter().filter_map(|folder| Path::new(folder).canonicalize().ok()));
-            allowance.read.extend(resolver().filter(|_| allowance.has_network));
+            if allowance.has_network {
+                allowance.read.extend(resolver());
+            }
             let is_allowed =
                 |path: &PathBuf| path.canonicalize().is_ok_and(|real| allowance.can_read(&real));
             let commands: Vec<_> = search_path(None).into_iter().filter(is_allowed).collect();
@@ -371,11 +373,12 @@ impl Host {
             let data = job.data.files();
             let is_common = has_common_data(&native, data.iter().map(|file| file.len).sum());
             // Without the copy, each process makes its own, and reports the error.
-            let copied = || CommonCopy::new(&host.scratch, data).ok();
-            let (copy, common) = (is_common && host.support.has_namespaces && host.kept.is_none())
-                .then(copied)
-                .flatten()
-                .unzip();
+            let copied = if is_common && host.support.has_namespaces && host.kept.is_none() {
+                CommonCopy::new(&host.scratch, data).ok()
+            } else {
+                None
+            };
+            let (copy, common) = copied.unzip();
             let mut file = tempfile::tempfile_in(&host.scratch)?;
             let order = postcard::to_allocvec(&Order {
                 native,

@@ -150,8 +150,11 @@ fn evict(layers: &Path, kept: &[PathBuf], mut most: u64, is_dry: bool) -> u64 {
 #[must_use]
 pub fn remove_layers(parent: Option<&Path>, is_dry: bool) -> u64 {
     let scratch = scratch_path(parent).ok().filter(|scratch| is_own_folder(scratch));
-    scratch.iter().filter(|_| !is_dry).for_each(|scratch| sweep_trees(scratch, None, 0));
-    scratch.map_or(0, |scratch| evict(&scratch.join(LAYERS), &[], 0, is_dry))
+    let Some(scratch) = scratch else { return 0 };
+    if !is_dry {
+        sweep_trees(&scratch, None, 0);
+    }
+    evict(&scratch.join(LAYERS), &[], 0, is_dry)
 }
 
 /// Creates a folder, and those between it and one that is `known`, to which it adds them.

@@ -104,9 +104,10 @@ pub(super) fn unsaved(scratch: &Scratch, saved: &Files) -> Option<String> {
     // A saved link stands for its target.
     let real = |path: &String| scratch.folder.join(path).canonicalize().ok();
     files.retain(|path, _| !saved.contains_key(path));
-    let saved: BTreeSet<PathBuf> =
-        saved.keys().filter(|_| !files.is_empty()).filter_map(real).collect();
-    files.retain(|path, _| real(path).is_none_or(|real| !saved.contains(&real)));
+    if !files.is_empty() {
+        let saved: BTreeSet<PathBuf> = saved.keys().filter_map(real).collect();
+        files.retain(|path, _| real(path).is_none_or(|real| !saved.contains(&real)));
+    }
     some_of(files.keys().map(String::as_str))
 }
 
@@ -129,7 +130,7 @@ pub(super) fn unfinished<'a>(
     let is_open = |path: &&String| {
         scratch.folder.join(path).canonicalize().is_ok_and(|real| open.contains(&real))
     };
-    saved.keys().filter(|_| !open.is_empty()).find(is_open)
+    if open.is_empty() { None } else { saved.keys().find(is_open) }
 }
 
 /// Adds the files that the program has written in a folder. Leaves out devices, links that lead
@@ -178,7 +179,10 @@ fn add_written(
                     |target: &&str| inside.to_str().is_some_and(|inside| is_inner(inside, target));
                 // Behind a link that was followed, the steps up would lead elsewhere.
                 let is_direct = scratch.folder.canonicalize().ok()?.join(&folder) == real;
-                target.to_str().filter(is_kept).filter(|_| is_direct)?.to_owned().try_into().ok()
+                if !is_direct {
+                    return None;
+                }
+                target.to_str().filter(is_kept)?.to_owned().try_into().ok()
             };
             if let Some(others) = &mut others
                 && let Some(target) = inner()

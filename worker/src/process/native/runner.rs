@@ -173,10 +173,11 @@ impl Runner {
         }
         let (mut pieces, is_first) = self.logs.0.finish(result.is_ok());
         let files = std::mem::take(&mut self.logs.1);
-        let files = (FIRST_FILE..).zip(files).filter(|_| result.is_err());
-        pieces.0.extend(
-            files.filter_map(|(stream, path)| outputs::end_of(&self.scratch, &path, stream)),
-        );
+        if result.is_err() {
+            for (stream, path) in (FIRST_FILE..).zip(files) {
+                pieces.0.extend(outputs::end_of(&self.scratch, &path, stream));
+            }
+        }
         if let Some(report) = Report::log(chunk.ticket, (pieces, is_first)) {
             frame::write(&*self.node, &Message::Reports(vec![report]))?;
         }
@@ -271,12 +272,9 @@ impl Runner {
                 system::end_descendants();
                 let numbers =
                     [("ESSAIM_CHUNK", chunk.chunk), ("ESSAIM_SLOT", chunk.share.slot.into())];
-                command.envs(
-                    numbers
-                        .iter()
-                        .filter(|_| !serves)
-                        .map(|(name, number)| (name, number.to_string())),
-                );
+                if !serves {
+                    command.envs(numbers.iter().map(|(name, number)| (name, number.to_string())));
+                }
                 let devices: Vec<_> = self
                     .commands
                     .gpus(&chunk.share)

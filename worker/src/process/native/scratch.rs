@@ -49,8 +49,15 @@ pub(super) struct Scratch {
 impl Scratch {
     pub(super) fn new(folder: PathBuf, found: Option<BlobId>) -> io::Result<Scratch> {
         let permissions = fs::metadata(&folder)?.permissions();
-        let (data, folders, written, inputs) = Default::default();
-        Ok(Scratch { folder, permissions, data, folders, written, inputs, found })
+        Ok(Scratch {
+            folder,
+            permissions,
+            data: BTreeMap::new(),
+            folders: BTreeSet::new(),
+            written: BTreeMap::new(),
+            inputs: Vec::new(),
+            found,
+        })
     }
 
     /// Returns a hash of the paths of the data files, and of the state of the files that have their contents.

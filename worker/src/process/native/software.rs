@@ -78,7 +78,8 @@ fn fill(tree: &Path, layers: &[PathBuf], root: &[u8]) -> io::Result<()> {
             }
             let path = tree.join(entry.path.as_str());
             let is_folder = entry.path.as_str().ends_with('/');
-            create_folders(path.parent().filter(|_| !is_folder).unwrap_or(&path), &mut folders)?;
+            let innermost = if is_folder { &path } else { path.parent().unwrap_or(&path) };
+            create_folders(innermost, &mut folders)?;
             let content = || {
                 adapted(&numbered(number), entry.len, &about, root)
                     .map_err(|error| named(entry.path.as_str(), &error))

@@ -255,7 +255,10 @@ fn pass(
     call: impl FnOnce(&mut File) -> io::Result<usize>,
     is_needless: bool,
 ) -> usize {
-    match pipe.as_mut().filter(|_| !is_needless).map(call) {
+    if is_needless {
+        return 0;
+    }
+    match pipe.as_mut().map(call) {
         Some(Ok(len @ 1..)) => return len,
         Some(Err(error)) if error.kind() == ErrorKind::WouldBlock => {}
         Some(_) => *pipe = None,

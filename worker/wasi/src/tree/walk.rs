@@ -92,7 +92,8 @@ impl Walk<'_> {
 
     /// Follows one symbolic link. Returns `None` if there is no such link at `place`.
     pub(super) fn follow(&mut self, place: &Place<'_>) -> Result<Option<Place<'static>>, i32> {
-        let (tree, Some(entry)) = (self.tree, place.entry) else { return Ok(None) };
+        let tree = self.tree;
+        let Some(entry) = place.entry else { return Ok(None) };
         let NodeData::Link(target) = &tree.node(tree.named(entry))?.data else { return Ok(None) };
         self.links = self.links.checked_sub(1).ok_or(errno::LOOP)?;
         let Place { folder, name, entry, is_slashed } = self.place(place.folder, target)?;

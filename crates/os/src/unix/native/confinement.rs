@@ -15,7 +15,7 @@ use landlock::{
 use rustix::process::{self as system, DumpableBehavior, Resource, Signal};
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
 
-use super::super::confine::{NEWEST_LANDLOCK, give_up_root, limit, unprivileged};
+use super::super::confine::{NEWEST_LANDLOCK, give_up_root, limit, replacement_of_root};
 use super::deputy::Deputy;
 use super::landlock_calls::restrict;
 use super::{Running, filter, keeper, namespaces, refusals, root};
@@ -50,11 +50,10 @@ impl Confined {
         name: &str,
         devices: &[PathBuf],
     ) -> io::Result<Running> {
-        let narrower = self
-            .landlock
-            .as_ref()
-            .filter(|_| !devices.is_empty())
-            .map(|(rights, _)| rights.with(devices));
+        let narrower = match &self.landlock {
+            Some((rights, _)) if !devices.is_empty() => Some(rights.with(devices)),
+            _ => None,
+        };
         let narrower = narrower.transpose().map_err(|error| io::Error::other(error.to_string()))?;
         let rules = narrower
             .as_ref()
@@ -88,7 +87,7 @@ fn confine(rules: &Rules, support: Support) -> Result<Confined, Box<dyn Error>> 
     let load = fs::read_to_string("/proc/loadavg")?;
     let existing: u64 = load.split([' ', '/']).nth(4).unwrap_or_default().parse()?;
     limit(Resource::Nproc, existing + rules.threads)?;
-    let other = unprivileged().filter(|_| is_root());
+    let other = replacement_of_root();
     if let Some((user, group)) = other {
         let owned = [&rules.folder, &rules.work, &rules.temporary];
         owned

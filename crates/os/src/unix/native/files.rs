@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Dir, Mode, OFlags};
 
 use super::super::channel::{ToParent, send};
-use super::super::confine::unprivileged;
+use super::super::confine::replacement_of_root;
 use crate::confine::is_root;
 use crate::file::name_of_bytes;
 use crate::private::{can_create_in, is_own_folder, user_name};
@@ -62,7 +62,7 @@ pub fn hand_over(path: &Path) -> io::Result<()> {
         fs::set_permissions(path, Permissions::from_mode(0o755))?;
         fs::read_dir(path)?.try_for_each(|entry| hand_over(&entry?.path()))?;
     }
-    let other = unprivileged().filter(|_| is_root());
+    let other = replacement_of_root();
     other.map_or(Ok(()), |(user, group)| lchown(path, Some(user.as_raw()), Some(group.as_raw())))
 }
 
@@ -80,7 +80,7 @@ pub fn create_folder(path: &Path, is_outermost: bool) -> io::Result<()> {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
         created => created?,
     }
-    match unprivileged().filter(|_| is_root()) {
+    match replacement_of_root() {
         _ if !is_outermost => fs::set_permissions(path, Permissions::from_mode(0o755)),
         Some((_, group)) => {
             lchown(path, None, Some(group.as_raw()))?;

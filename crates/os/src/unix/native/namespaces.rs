@@ -101,7 +101,8 @@ fn set_read_only(path: &Path, is_read_only: bool, flags: i32) -> io::Result<()> 
     let path = CString::new(path.as_os_str().as_bytes())?;
     // The fields of `mount_attr` begin with the flags to set and to clear; 1 is `MOUNT_ATTR_RDONLY`.
     let change: [u64; 4] = [is_read_only.into(), (!is_read_only).into(), 0, 0];
-    let (change, len) = (change.as_ptr(), size_of_val(&change));
+    let len = size_of_val(&change);
+    let change = change.as_ptr();
     // SAFETY: the call only reads the path and `len` bytes of the change.
     let result = unsafe {
         libc::syscall(libc::SYS_mount_setattr, libc::AT_FDCWD, path.as_ptr(), flags, change, len)

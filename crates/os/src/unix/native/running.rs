@@ -52,9 +52,9 @@ impl Running {
         let readable = outputs.chain(self.status.is_none().then(|| self.end.as_fd()));
         let mut files: Vec<_> =
             readable.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
-        files.extend(
-            self.stdin.iter().filter(|_| has_input).map(|stdin| PollFd::new(stdin, PollFlags::OUT)),
-        );
+        if has_input && let Some(stdin) = &self.stdin {
+            files.push(PollFd::new(stdin, PollFlags::OUT));
+        }
         // After an interruption, the caller finds nothing new, and waits again.
         let _ = poll(&mut files, timeout.try_into().ok().as_ref());
     }
