@@ -205,7 +205,7 @@ pub(crate) const LOG_EVERY: Duration = Duration::from_millis(200);
 
 impl Report {
     /// Returns the report with new pieces of a chunk's logs, if there are any.
-    pub(crate) fn log(ticket: u64, (pieces, is_first): (Pieces, bool)) -> Option<Report> {
+    pub(crate) fn log(ticket: u64, pieces: Pieces, is_first: bool) -> Option<Report> {
         (!pieces.0.is_empty()).then_some(Report::Log { ticket, pieces, is_first })
     }
 

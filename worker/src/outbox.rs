@@ -60,11 +60,9 @@ impl Outbox {
         let mut pending = self.pending();
         let last =
             self.progress.with_logs(|logs| logs.finish(matches!(report, Report::Finished { .. })));
-        let log = pending
-            .running
-            .take()
-            .zip(last)
-            .and_then(|(running, last)| Report::log(running.ticket, last));
+        let log = pending.running.take().zip(last).and_then(|(running, (pieces, is_first))| {
+            Report::log(running.ticket, pieces, is_first)
+        });
         pending.reports.extend(log.into_iter().chain([report]));
         pending.reports.len()
     }
@@ -88,9 +86,9 @@ impl Outbox {
             reports.extend(Report::needs(ticket, self.progress.take_memory(), asked));
             if logged.get_or_insert_with(Instant::now).elapsed() >= LOG_EVERY {
                 *logged = Some(Instant::now());
-                reports.extend(
-                    self.progress.with_logs(|logs| Report::log(ticket, logs.take())).flatten(),
-                );
+                if let Some((pieces, is_first)) = self.progress.with_logs(|logs| logs.take()) {
+                    reports.extend(Report::log(ticket, pieces, is_first));
+                }
             }
         }
         drop(pending);

@@ -57,6 +57,13 @@ pub struct Outcome {
     pub fuel: Option<u64>,
 }
 
+/// The worker's means to stop and to observe one program run, and the disk that it offers.
+struct Context {
+    watch: Watch,
+    progress: Progress,
+    disk: Option<Disk>,
+}
+
 /// Result of one program run, without its CPU time.
 pub(crate) struct Gave {
     pub(crate) output: Output,
@@ -183,7 +190,13 @@ impl Program {
         let stdio = Stdio::new(input.into(), sink);
         let deadline = thread_cpu().checked_add(Duration::from_millis(job.limits.millis));
         let watch = Watch { stop: stop.clone(), deadline, on_turn };
-        self.guarded(&job, ChunkSpec { role, chunk }, given, stdio, (watch, progress, disk))
+        self.guarded(
+            &job,
+            ChunkSpec { role, chunk },
+            given,
+            stdio,
+            Context { watch, progress, disk },
+        )
     }
 
     /// Runs one chunk whose input and output are streamed in pieces. Memory holds the guest and one
@@ -206,7 +219,8 @@ impl Program {
             Source::Pieces { rest: Box::new(stdin), piece: Bytes::new(), stop: stop.clone() };
         let stdio = Stdio::new(source, Sink::Writer(Box::new(stdout)));
         let watch = Watch { stop: stop.clone(), deadline: None, on_turn: None };
-        measured(|| self.guarded(job, chunk, Vec::new(), stdio, (watch, Progress::default(), None)))
+        let context = Context { watch, progress: Progress::default(), disk: None };
+        measured(|| self.guarded(job, chunk, Vec::new(), stdio, context))
     }
 
     /// Runs a chunk, and reports a panic as a failure of the chunk. A panic would be a defect of
@@ -217,9 +231,9 @@ impl Program {
         chunk: ChunkSpec,
         given: Vec<Given>,
         stdio: Stdio,
-        watch: (Watch, Progress, Option<Disk>),
+        context: Context,
     ) -> Result<Gave, Failure> {
-        let run = || self.instantiate_and_call(job, chunk, given, stdio, watch);
+        let run = || self.instantiate_and_call(job, chunk, given, stdio, context);
         catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
             let why = panic.downcast_ref::<String>().map(String::as_str);
             let why = why.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");
@@ -234,8 +248,9 @@ impl Program {
         chunk: ChunkSpec,
         given: Vec<Given>,
         stdio: Stdio,
-        (watch, progress, disk): (Watch, Progress, Option<Disk>),
+        context: Context,
     ) -> Result<Gave, Failure> {
+        let Context { watch, progress, disk } = context;
         self.check_function(job.invoke.as_deref()).map_err(|_| Failure::NoFunction {
             name: bounded(job.invoke.as_deref().unwrap_or(START)),
         })?;

@@ -86,7 +86,7 @@ impl Search {
 
     /// Creates a search for the end of a table's row.
     pub(super) fn table(line_end: u8) -> Search {
-        Search::Table(TableSearch { line_end, searched: (0, line_end), ..TableSearch::default() })
+        Search::Table(TableSearch { line_end, last_mark: line_end, ..TableSearch::default() })
     }
 
     /// Returns a copy of the search, reset to the start of a record.
@@ -113,7 +113,7 @@ impl Search {
     pub(super) fn stray_quote(&self, is_over: bool) -> Option<u64> {
         let Search::Table(search) = self else { return None };
         let unclosed = if is_over && search.is_quoted { search.joining } else { None };
-        Some(search.searched.0 - search.stray.or(unclosed)?)
+        Some(search.searched - search.stray.or(unclosed)?)
     }
 
     /// Returns the number of bytes of `piece` after which the end of a record is known. `piece`
@@ -132,8 +132,10 @@ impl Search {
 pub(super) struct TableSearch {
     line_end: u8,
     is_quoted: bool,
-    /// Number of bytes searched, and the last of them that is no space.
-    searched: (u64, u8),
+    /// Number of bytes searched.
+    searched: u64,
+    /// Last of the searched bytes that is no space.
+    last_mark: u8,
     /// Offset at which a quotation mark counts without a separator before it: the start of the
     /// text, or the second half of a doubled mark.
     opening: u64,
@@ -156,7 +158,8 @@ fn is_between_cells(byte: u8) -> bool {
 
 impl TableSearch {
     fn next(&mut self, piece: &[u8]) -> Option<usize> {
-        let (base, last) = self.searched;
+        let base = self.searched;
+        let last = self.last_mark;
         for (at, byte) in (base..MARK.len() as u64).zip(piece) {
             self.opening += u64::from(self.opening == at && *byte == MARK[at as usize]);
         }
@@ -191,7 +194,8 @@ impl TableSearch {
             }
         };
         let searched = &piece[..end.unwrap_or(piece.len())];
-        self.searched = (base + searched.len() as u64, last_mark(searched).unwrap_or(last));
+        self.searched = base + searched.len() as u64;
+        self.last_mark = last_mark(searched).unwrap_or(last);
         end
     }
 }

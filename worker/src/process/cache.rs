@@ -24,7 +24,8 @@ const UNDER_WAY: &str = "part";
 /// Default maximum size of all compiled programs on disk, in bytes.
 pub(super) const CACHE_BYTES: u64 = 2 << 30;
 /// Minimum and maximum interval between two checks if another process has compiled a program.
-const LOOK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Cache folder for compiled programs. It has one folder per version of the engine and kind of
 /// processor.
@@ -125,7 +126,7 @@ impl Cache {
             if is_cancelled() {
                 return Err(ErrorKind::Interrupted.into());
             }
-            thread::sleep((waited / 8).clamp(LOOK.0, LOOK.1));
+            thread::sleep((waited / 8).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL));
         }
     }
 

@@ -29,6 +29,16 @@ const COPY_RATE: u64 = 64 << 20;
 /// Maximum number of jobs stored in a sandbox process. Above it, all of them are sent again.
 const KNOWN_JOBS: usize = 64;
 
+/// Chunk that a sandbox process is running.
+#[derive(Clone, Copy)]
+pub(super) struct StartedChunk {
+    pub(super) ticket: u64,
+    /// CPU time that the process had used before.
+    pub(super) base: Duration,
+    /// CPU time that the chunk may use.
+    pub(super) limit: Duration,
+}
+
 /// A running sandbox process.
 pub(super) struct Process {
     pub(super) clock: Clock,
@@ -52,9 +62,8 @@ pub(super) struct Process {
     pub(super) used: Used,
     /// CPU time of the sandbox process that was already charged to its author.
     pub(super) charged: Duration,
-    /// Ticket number, start and time limit of the running chunk. The start is the CPU time that the
-    /// process had used before.
-    pub(super) started: Option<(u64, Duration, Duration)>,
+    /// Running chunk, once the process has reported its start.
+    pub(super) started: Option<StartedChunk>,
     /// Ticket number of the chunk whose start was most recently reported to the node.
     under_way: Option<u64>,
     /// Progress of an output that arrives in parts. The values are the chunk's ticket number, and
@@ -205,7 +214,7 @@ pub(super) fn sort(
             let grace = if spec.native.is_some() { NATIVE_GRACE + copying } else { Duration::ZERO };
             let limit = Duration::from_millis(spec.limits.millis) + grace;
             let base = process.clock.read().saturating_sub(BEFORE_SAID);
-            process.started = Some((ticket, base, limit));
+            process.started = Some(StartedChunk { ticket, base, limit });
             state.started = Some(ticket);
             if state.abandoned.contains(&ticket) {
                 state.kill(ticket, Failure::Stopped);

@@ -11,7 +11,7 @@ use essaim_os::confine::Purpose;
 use essaim_os::process::{Death, Resource, death, describe_end, has_cpu_time, limit};
 
 use super::child::{self, Broken, Message};
-use super::conversation::{Process, Sorted, now_under_way, send, sort};
+use super::conversation::{Process, Sorted, StartedChunk, now_under_way, send, sort};
 use super::frame::{self, Reader};
 use super::handle::Handle;
 use super::native::growth::Environment;
@@ -263,7 +263,7 @@ fn charge(queue: &mut Queue, worker: usize, process: &mut Process, cpu: Duration
     if !has_cpu_time() && !queue.workers[worker].may_run() {
         // Such a clock goes on while the process is suspended.
         process.charged = cpu;
-        if let Some((_, base, _)) = &mut process.started {
+        if let Some(StartedChunk { base, .. }) = &mut process.started {
             *base += used;
         }
     } else if used >= CHARGED {
@@ -286,7 +286,7 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
     }
     let heard = *process.used.heard.get_or_insert(cpu);
     let stuck = process.used.at.elapsed() >= STUCK;
-    if let Some((ticket, base, limit)) = process.started {
+    if let Some(StartedChunk { ticket, base, limit }) = process.started {
         let ran = cpu.saturating_sub(base);
         if ran >= limit {
             let item = state.window.iter().find(|item| item.chunk.ticket == ticket);

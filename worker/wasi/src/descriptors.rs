@@ -124,7 +124,7 @@ pub fn fd_write(
     } else {
         open.position
     };
-    let written = attempt!(write(memory, guest, open, (at, len), position)?);
+    let written = attempt!(write(memory, guest, open, at, len, position)?);
     if open.kind == Kind::File {
         attempt!(guest.files.get_mut(fd)).position = position + written as u64;
     }
@@ -140,9 +140,9 @@ pub fn fd_pwrite(
     offset: u64,
     result: u32,
 ) -> Answer {
-    let piece = attempt!(first_piece(memory, iovs, count)?);
+    let (at, len) = attempt!(first_piece(memory, iovs, count)?);
     let open = attempt!(seekable(guest, fd));
-    let written = attempt!(write(memory, guest, open, piece, offset)?);
+    let written = attempt!(write(memory, guest, open, at, len, offset)?);
     memory.write(result, &(written as u32).to_le_bytes()).map(Ok)
 }
 
@@ -151,7 +151,8 @@ fn write(
     memory: &impl Memory,
     guest: &mut Guest,
     open: Open,
-    (at, len): (u32, u32),
+    at: u32,
+    len: u32,
     to: u64,
 ) -> Result<Result<usize, i32>, Breach> {
     let bytes = &*memory.bytes(at, len)?;

@@ -70,7 +70,7 @@ impl Output {
                 read.map(drop).ok_or_else(|| ChunkError::Unreadable(message()))
             })
         };
-        let output = with_archive(printed, (lengths, attributes), add, guest.stdio.stderr_bytes())?;
+        let output = with_archive(printed, lengths, attributes, add, guest.stdio.stderr_bytes())?;
         guest.check_disk().map_err(|breach| ChunkError::Unreadable(breach.to_string()))?;
         Ok(Output { lost_files, met_limit: output.met_limit || guest.memory.refused(), ..output })
     }
@@ -262,7 +262,8 @@ fn missing(tree: &Tree, path: &str) -> String {
 /// Returns the error of `add`, or an error if a path or the output is too long.
 pub fn with_archive(
     mut output: Collector,
-    (files, attributes): (Vec<(String, u64)>, Option<tree::Tree>),
+    files: Vec<(String, u64)>,
+    attributes: Option<tree::Tree>,
     add: impl Fn(&mut Collector, &str, u64) -> Result<(), ChunkError>,
     mut errors: &[u8],
 ) -> Result<Output, ChunkError> {
@@ -439,7 +440,7 @@ mod tests {
         guest.files.tree().write(photo, b"A", 0).unwrap();
         assert_eq!(parts(&of(&mut guest, &all, "").unwrap()).1, file("A photo"));
         let mut guest = input(&all);
-        guest.files.tree().rename((ROOT, "home/bee.jpg"), (ROOT, "tmp/ant.jpg")).unwrap();
+        guest.files.tree().rename(ROOT, "home/bee.jpg", ROOT, "tmp/ant.jpg").unwrap();
         let renamed = [("tmp/ant.jpg".to_owned(), "a photo")];
         assert_eq!(parts(&of(&mut guest, &all, "").unwrap()).1, renamed);
     }
@@ -453,7 +454,7 @@ mod tests {
         for (path, target) in links {
             let folder = path.rsplit_once('/').map_or(".", |(folder, _)| folder);
             let _ = tree.create_folder(ROOT, folder);
-            tree.create_link(target, (ROOT, path)).unwrap();
+            tree.create_link(target, ROOT, path).unwrap();
         }
         let output = of(&mut guest, &job, "")?;
         let files = parts(&output).1;

@@ -110,9 +110,9 @@ pub fn path_link(
     new_len: u32,
 ) -> Answer {
     let (from, path) = attempt!(path_at(memory, guest, fd, path, len)?);
-    let new = attempt!(path_at(memory, guest, to, new_path, new_len)?);
+    let (to, new_path) = attempt!(path_at(memory, guest, to, new_path, new_len)?);
     let inode = attempt!(guest.files.tree().look_up(from, &path, flags & FOLLOW != 0));
-    guest.change(|files| files.tree().create_alias(inode, (new.0, &new.1)))
+    guest.change(|files| files.tree().create_alias(inode, to, &new_path))
 }
 
 #[allow(clippy::too_many_arguments, reason = "as WASI has it")]
@@ -188,10 +188,10 @@ pub fn path_rename(
     new_path: u32,
     new_len: u32,
 ) -> Answer {
-    let old = attempt!(path_at(memory, guest, fd, path, len)?);
-    let new = attempt!(path_at(memory, guest, to, new_path, new_len)?);
+    let (from, path) = attempt!(path_at(memory, guest, fd, path, len)?);
+    let (to, new_path) = attempt!(path_at(memory, guest, to, new_path, new_len)?);
     guest.change(|files| {
-        if let Some(replaced) = files.tree().rename((old.0, &old.1), (new.0, &new.1))? {
+        if let Some(replaced) = files.tree().rename(from, &path, to, &new_path)? {
             files.release(replaced);
         }
         Ok(())
@@ -207,9 +207,9 @@ pub fn path_symlink(
     path: u32,
     len: u32,
 ) -> Answer {
-    let link = attempt!(path_at(memory, guest, fd, path, len)?);
+    let (from, path) = attempt!(path_at(memory, guest, fd, path, len)?);
     let target = attempt!(text(memory, target, target_len)?);
-    guest.change(|files| files.tree().create_link(&target, (link.0, &link.1)))
+    guest.change(|files| files.tree().create_link(&target, from, &path))
 }
 
 pub fn path_unlink_file(

@@ -22,16 +22,23 @@ use crate::common::FILES;
 /// Flags for sending and for receiving open files. With those of Linux, a closed socket causes no
 /// signal, and child processes do not inherit the files.
 #[cfg(linux)]
-const FLAGS: (SendFlags, RecvFlags) = (SendFlags::NOSIGNAL, RecvFlags::CMSG_CLOEXEC);
+const SEND_FLAGS: SendFlags = SendFlags::NOSIGNAL;
+#[cfg(linux)]
+const RECEIVE_FLAGS: RecvFlags = RecvFlags::CMSG_CLOEXEC;
 #[cfg(not(linux))]
-const FLAGS: (SendFlags, RecvFlags) = (SendFlags::empty(), RecvFlags::empty());
+const SEND_FLAGS: SendFlags = SendFlags::empty();
+#[cfg(not(linux))]
+const RECEIVE_FLAGS: RecvFlags = RecvFlags::empty();
 
 /// Length of the buffer of a socket on Linux, in bytes. macOS begins with 8 KiB.
 const BUFFER_BYTES: usize = 208 << 10;
 
 /// The parent's end of a channel, and the few open files that have arrived there.
 #[derive(Debug)]
-pub struct ToChild(UnixStream, VecDeque<File>);
+pub struct ToChild {
+    socket: UnixStream,
+    files: VecDeque<File>,
+}
 
 impl ToChild {
     /// Creates a channel. Returns this end, and the standard input with which the child must start.
@@ -44,7 +51,7 @@ impl ToChild {
                 let _ = sockopt::set_socket_recv_buffer_size(socket, BUFFER_BYTES);
             }
         }
-        Ok((ToChild(ours, VecDeque::new()), OwnedFd::from(theirs).into()))
+        Ok((ToChild { socket: ours, files: VecDeque::new() }, OwnedFd::from(theirs).into()))
     }
 
     /// Names the child that has the other end. Files can be sent only afterwards.
@@ -60,20 +67,20 @@ impl ToChild {
         files: impl IntoIterator<Item = &'a File>,
     ) -> io::Result<()> {
         let files: Vec<_> = files.into_iter().map(File::as_fd).collect();
-        let sent = if files.is_empty() { 0 } else { send(self.0.as_fd(), bytes, &files)? };
-        (&self.0).write_all(&bytes[sent..])
+        let sent = if files.is_empty() { 0 } else { send(self.socket.as_fd(), bytes, &files)? };
+        (&self.socket).write_all(&bytes[sent..])
     }
 
     /// Removes and returns the open file received first.
     pub fn file(&mut self) -> Option<File> {
-        self.1.pop_front()
+        self.files.pop_front()
     }
 
     /// Sets the time after which a read fails with [`ErrorKind::WouldBlock`] or
     /// [`ErrorKind::TimedOut`]. It must not be zero.
     #[inline]
     pub fn set_read_timeout(&self, timeout: Duration) -> io::Result<()> {
-        match self.0.set_read_timeout(Some(timeout)) {
+        match self.socket.set_read_timeout(Some(timeout)) {
             // macOS refuses all options once the child has ended. Its last bytes can still be read.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(()),
             set => set,
@@ -84,8 +91,8 @@ impl ToChild {
 impl Read for ToChild {
     #[inline]
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let read = receive(self.0.as_fd(), into, &mut self.1);
-        self.1.truncate(FILES);
+        let read = receive(self.socket.as_fd(), into, &mut self.files);
+        self.files.truncate(FILES);
         read
     }
 }
@@ -141,7 +148,7 @@ pub(super) fn send(
     #[cfg(target_os = "macos")]
     sockopt::set_socket_nosigpipe(to, true).map_err(|_| ErrorKind::BrokenPipe)?;
     loop {
-        match sendmsg(to, &[IoSlice::new(bytes)], &mut control, FLAGS.0) {
+        match sendmsg(to, &[IoSlice::new(bytes)], &mut control, SEND_FLAGS) {
             // macOS does not wait until its buffer has room for the files (XNU, `sosendcheck`).
             Err(Errno::MSGSIZE) => std::thread::sleep(Duration::from_millis(1)),
             sent => return Ok(sent?),
@@ -158,7 +165,7 @@ pub(super) fn receive(
 ) -> io::Result<usize> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FILES))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
-    let received = recvmsg(from, &mut [IoSliceMut::new(into)], &mut control, FLAGS.1)?;
+    let received = recvmsg(from, &mut [IoSliceMut::new(into)], &mut control, RECEIVE_FLAGS)?;
     for message in control.drain() {
         if let RecvAncillaryMessage::ScmRights(arrived) = message {
             for file in arrived {
@@ -185,7 +192,7 @@ mod tests {
             file.write_all(text.as_bytes()).unwrap();
             file
         };
-        let one = ToChild(one, [].into());
+        let one = ToChild { socket: one, files: [].into() };
         let files = [file("first"), file("second"), file("third")];
         one.send(b"alone", []).unwrap();
         one.send(b"two", &files[..2]).unwrap();

@@ -53,8 +53,10 @@ const BY_THE_SYSTEM: [i32; 2] = [137, TERMINATED];
 struct Runner {
     commands: Commands,
     confined: Confined,
-    /// Logs of the running chunk, and the paths of its log files.
-    logs: (Unsent, Vec<String>),
+    /// Logs of the running chunk.
+    logs: Unsent,
+    /// Paths of the running chunk's log files.
+    log_files: Vec<String>,
     scratch: Scratch,
     /// Maximum memory of one chunk on this machine, in bytes.
     memory_bytes: u64,
@@ -149,7 +151,8 @@ impl Runner {
         Ok(Runner {
             commands: Commands { user: user_name(&host), native, host, tree, software, temporary },
             confined,
-            logs: Default::default(),
+            logs: Unsent::default(),
+            log_files: Vec::new(),
             scratch,
             memory_bytes,
             server: None,
@@ -171,14 +174,14 @@ impl Runner {
         if result.is_err() {
             system::end_descendants();
         }
-        let (mut pieces, is_first) = self.logs.0.finish(result.is_ok());
-        let files = std::mem::take(&mut self.logs.1);
+        let (mut pieces, is_first) = self.logs.finish(result.is_ok());
+        let files = std::mem::take(&mut self.log_files);
         if result.is_err() {
             for (stream, path) in (FIRST_FILE..).zip(files) {
                 pieces.0.extend(outputs::end_of(&self.scratch, &path, stream));
             }
         }
-        if let Some(report) = Report::log(chunk.ticket, (pieces, is_first)) {
+        if let Some(report) = Report::log(chunk.ticket, pieces, is_first) {
             frame::write(&*self.node, &Message::Reports(vec![report]))?;
         }
         let status = result.as_ref().err().and_then(|failure| failure.note().exit_status());
@@ -252,7 +255,7 @@ impl Runner {
         }
         let start = chunk.step.as_ref().map_or("", |step| &step.folder);
         self.fill(&job, &given, start)?;
-        self.logs.1.clone_from(&job.extras.logs);
+        self.log_files.clone_from(&job.extras.logs);
         let began = watch::cpu();
         let serves = self.commands.native.origin == Origin::Environment;
         let command = self.commands.of(&job, &chunk.share);
@@ -293,7 +296,7 @@ impl Runner {
         let own = self.commands.temporary.parent().unwrap_or(&self.commands.temporary);
         let limits = job.limits;
         let memory_bytes = self.memory_bytes;
-        let disk = (own, self.commands.host.disk_bytes);
+        let disk_bytes = self.commands.host.disk_bytes;
         let stdout = Collector::new(limits.output_bytes, Some(drain));
         let mut streams = Streams {
             stdout,
@@ -301,20 +304,29 @@ impl Runner {
             errors: chunk.step.as_ref().map(|_| Vec::new()),
         };
         let asked = job.first_memory;
-        let logs = &mut self.logs.0;
-        let mut watch =
-            Watch { limits, memory_bytes, disk, serves, asked, ticket, say: &say, logs };
+        let logs = &mut self.logs;
+        let mut watch = Watch {
+            limits,
+            memory_bytes,
+            folder: own,
+            disk_bytes,
+            serves,
+            asked,
+            ticket,
+            say: &say,
+            logs,
+        };
         let Some(status) = watch.follow(&mut program, input, began, &mut streams)? else {
             system::suspend_descendants(std::process::id(), true);
             self.server = Some((program, described));
-            return Ok(with_archive(streams.stdout, Default::default(), |_, _, _| Ok(()), &[])?);
+            return Ok(with_archive(streams.stdout, Vec::new(), None, |_, _, _| Ok(()), &[])?);
         };
         let unfinished = system::files_being_written();
         system::end_descendants();
         // A program can also choose this status.
-        let is_full = || status.code().is_none() || scratch::size(own) >= disk.1;
+        let is_full = || status.code().is_none() || scratch::size(own) >= disk_bytes;
         if shell_status(status) == Some(watch::TOO_LONG) && is_full() {
-            return Err(watch::no_room(disk.1, streams.stderr.text()));
+            return Err(watch::no_room(disk_bytes, streams.stderr.text()));
         }
         let code = shell_status(status).filter(|code| !BY_THE_SYSTEM.contains(code));
         if let Some((step, code)) = chunk.step.as_ref().zip(code)
@@ -337,7 +349,7 @@ impl Runner {
             if step.returns_rest && code == 0 {
                 job.to_mut().out_files.extend(outputs::rest(&self.scratch, start, &unfinished));
             }
-            return self.output(&job, ticket, (streams, Some(code as u8)), &unfinished);
+            return self.output(&job, ticket, streams, Some(code as u8), &unfinished);
         } else if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
             return Err(self.failure(status, streams.stderr.text()));
         } else if let Some(hint) =
@@ -345,7 +357,7 @@ impl Runner {
         {
             streams.remark(&hint);
         }
-        self.output(&job, ticket, (streams, None), &unfinished)
+        self.output(&job, ticket, streams, None, &unfinished)
     }
 
     /// Prepares the working folder for a chunk that begins in its folder `start`.
@@ -409,7 +421,8 @@ impl Runner {
         &self,
         job: &ProgramSpec,
         ticket: u64,
-        (mut streams, status): (Streams, Option<u8>),
+        mut streams: Streams,
+        status: Option<u8>,
         unfinished: &[PathBuf],
     ) -> Result<Output, Failure> {
         let (files, attributes) = outputs::find(&self.scratch, job).map_err(|message| {
@@ -472,7 +485,7 @@ impl Runner {
         let files = files
             .into_iter()
             .chain(ending.as_ref().map(|ending| (ENDING.to_owned(), ending.len() as u64)));
-        let output = with_archive(stdout, (files.collect(), attributes), add, stderr.bytes())?;
+        let output = with_archive(stdout, files.collect(), attributes, add, stderr.bytes())?;
         Ok(Output { lost_files, ..output })
     }
 }

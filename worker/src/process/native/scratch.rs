@@ -91,7 +91,7 @@ impl Scratch {
             self.data.extend((!is_folder).then_some((path, (given, source))));
         }
         let is_same = |((_, old), (_, new)): (&(_, Source), &(_, Source))| {
-            old == new && !matches!(new.1, Kind::File(None, _))
+            old == new && !matches!(new, (_, Kind::File(None, _)))
         };
         self.written
             .retain(|path, _| before.get(path).zip(self.data.get(path)).is_some_and(is_same));

@@ -41,8 +41,10 @@ pub(super) struct Watch<'a> {
     pub(super) limits: Limits,
     /// Maximum memory of one chunk on this machine, in bytes.
     pub(super) memory_bytes: u64,
-    /// Folder with all files of the chunk, and their maximum size in bytes.
-    pub(super) disk: (&'a Path, u64),
+    /// Folder with all files of the chunk.
+    pub(super) folder: &'a Path,
+    /// Maximum size of the chunk's files, in bytes.
+    pub(super) disk_bytes: u64,
     /// True if the program serves many chunks.
     pub(super) serves: bool,
     /// Memory that the chunk has asked for, in bytes, if that may grow.
@@ -162,7 +164,8 @@ impl Watch<'_> {
             }
             if logged.elapsed() >= LOG_EVERY {
                 logged = Instant::now();
-                Report::log(self.ticket, self.logs.take()).into_iter().for_each(self.say);
+                let (pieces, is_first) = self.logs.take();
+                Report::log(self.ticket, pieces, is_first).into_iter().for_each(self.say);
             }
             if looked.elapsed() >= pause {
                 if !std::mem::replace(&mut has_looked, true) {
@@ -227,8 +230,8 @@ impl Watch<'_> {
     }
 
     fn look_at_files(&self, streams: &Streams) -> Result<(), Failure> {
-        let (folder, most) = self.disk;
-        if scratch::size(folder).max(streams.stdout.len()) <= most {
+        let most = self.disk_bytes;
+        if scratch::size(self.folder).max(streams.stdout.len()) <= most {
             Ok(())
         } else {
             Err(no_room(most, streams.stderr.text()))

@@ -53,11 +53,7 @@ impl Tree {
 
     /// Creates a symbolic link to `target`. The target need not exist. It must be a relative path,
     /// because WASI has no root at which another path could begin.
-    pub(crate) fn create_link(
-        &mut self,
-        target: &str,
-        (from, path): (Inode, &str),
-    ) -> Result<(), i32> {
+    pub(crate) fn create_link(&mut self, target: &str, from: Inode, path: &str) -> Result<(), i32> {
         match target {
             "" => return Err(errno::NOENT),
             _ if target.starts_with('/') => return Err(errno::PERM),
@@ -72,7 +68,8 @@ impl Tree {
     pub(crate) fn create_alias(
         &mut self,
         inode: Inode,
-        (from, path): (Inode, &str),
+        from: Inode,
+        path: &str,
     ) -> Result<(), i32> {
         let place = self.place_of_link(from, path)?;
         if self.folder(inode).is_ok() {
@@ -147,8 +144,10 @@ impl Tree {
     /// The latter stays open until [`Tree::forget`] is called.
     pub(crate) fn rename(
         &mut self,
-        (from, path): (Inode, &str),
-        (to, new_path): (Inode, &str),
+        from: Inode,
+        path: &str,
+        to: Inode,
+        new_path: &str,
     ) -> Result<Option<Inode>, i32> {
         let old = self.place(from, path)?;
         let new = self.place(to, new_path)?;

@@ -34,11 +34,11 @@ fn no_path_leads_out_of_the_tree() {
     for path in ["../new", "/new"] {
         assert_eq!(tree.open(ROOT, path, create), Err(errno::NOTCAPABLE));
         assert_eq!(tree.create_folder(ROOT, path), Err(errno::NOTCAPABLE));
-        let renamed = tree.rename((ROOT, "folder"), (ROOT, path));
+        let renamed = tree.rename(ROOT, "folder", ROOT, path);
         assert_eq!(renamed, Err(errno::NOTCAPABLE));
     }
     assert_eq!(tree.open(ROOT, "a\0", create), Err(errno::INVAL));
-    assert_eq!(tree.rename((ROOT, "folder"), (ROOT, "a\0")), Err(errno::INVAL));
+    assert_eq!(tree.rename(ROOT, "folder", ROOT, "a\0"), Err(errno::INVAL));
 }
 
 #[test]
@@ -46,31 +46,31 @@ fn no_link_leads_out_of_the_folder_at_which_a_path_begins() {
     let mut tree = Tree::new(0);
     let file = tree.add("file", NodeData::File(Content::default())).unwrap();
     let folder = tree.create_folder(ROOT, "folder").unwrap();
-    tree.create_link("../file", (folder, "up")).unwrap();
+    tree.create_link("../file", folder, "up").unwrap();
     assert_eq!(tree.find(ROOT, "folder/up"), Ok(file));
     assert_eq!(tree.find(folder, "up"), Err(errno::NOTCAPABLE));
     // A link that is moved leads elsewhere.
-    tree.rename((folder, "up"), (ROOT, "up")).unwrap();
-    tree.create_link(".", (ROOT, "here")).unwrap();
+    tree.rename(folder, "up", ROOT, "up").unwrap();
+    tree.create_link(".", ROOT, "here").unwrap();
     let create = Mode { create: true, follow: true, ..Mode::default() };
     for path in ["up", "up/file", "here/..", "here/here/../file"] {
         assert_eq!(tree.find(ROOT, path), Err(errno::NOTCAPABLE), "{path}");
         assert_eq!(tree.open(ROOT, path, create), Err(errno::NOTCAPABLE), "{path}");
     }
-    assert_eq!(tree.create_link("/file", (ROOT, "new")), Err(errno::PERM));
-    assert_eq!(tree.create_link("file", (ROOT, "../new")), Err(errno::NOTCAPABLE));
-    assert_eq!(tree.create_alias(file, (folder, "../new")), Err(errno::NOTCAPABLE));
+    assert_eq!(tree.create_link("/file", ROOT, "new"), Err(errno::PERM));
+    assert_eq!(tree.create_link("file", ROOT, "../new"), Err(errno::NOTCAPABLE));
+    assert_eq!(tree.create_alias(file, folder, "../new"), Err(errno::NOTCAPABLE));
 }
 
 #[test]
 fn a_path_leads_through_at_most_forty_links() {
     let mut tree = Tree::new(0);
-    tree.create_link(".", (ROOT, "0")).unwrap();
+    tree.create_link(".", ROOT, "0").unwrap();
     assert_eq!(tree.find(ROOT, &"0/".repeat(40)), Ok(ROOT));
     assert_eq!(tree.find(ROOT, &"0/".repeat(41)), Err(errno::LOOP));
     // Each link leads twice through the one before.
     for number in 1..100 {
-        tree.create_link(&format!("{0}/{0}", number - 1), (ROOT, &number.to_string())).unwrap();
+        tree.create_link(&format!("{0}/{0}", number - 1), ROOT, &number.to_string()).unwrap();
     }
     assert_eq!(tree.find(ROOT, "4"), Ok(ROOT));
     assert_eq!(tree.find(ROOT, "99"), Err(errno::LOOP));
@@ -84,10 +84,10 @@ fn links_need_memory_and_keep_their_file() {
     let mut tree = shared.clone();
     // Room for copies of the root and the file, and for two links.
     tree.max_bytes = 4 * NODE_BYTES + 100;
-    tree.create_alias(file, (ROOT, "hard")).unwrap();
-    assert_eq!(tree.create_link(&"a".repeat(101), (ROOT, "soft")), Err(errno::NOSPC));
-    tree.create_link(&"a".repeat(100), (ROOT, "soft")).unwrap();
-    assert_eq!(tree.create_alias(file, (ROOT, "third")), Err(errno::NOSPC));
+    tree.create_alias(file, ROOT, "hard").unwrap();
+    assert_eq!(tree.create_link(&"a".repeat(101), ROOT, "soft"), Err(errno::NOSPC));
+    tree.create_link(&"a".repeat(100), ROOT, "soft").unwrap();
+    assert_eq!(tree.create_alias(file, ROOT, "third"), Err(errno::NOSPC));
     assert_eq!([&tree, &shared].map(|tree| tree.status(file).unwrap().names), [2, 1]);
     let mut remove = |name| {
         let removed = tree.remove_file(ROOT, name).unwrap();
@@ -140,7 +140,7 @@ fn a_change_of_shared_files_needs_memory_for_the_copies() {
     assert_eq!(tree.set_times(large, Times::both(1)), Err(errno::NOSPC));
     assert_eq!(tree.create_folder(large, "new"), Err(errno::NOSPC));
     assert_eq!(tree.remove_file(large, "0"), Err(errno::NOSPC));
-    assert_eq!(tree.rename((ROOT, "small/file"), (large, "0")), Err(errno::NOSPC));
+    assert_eq!(tree.rename(ROOT, "small/file", large, "0"), Err(errno::NOSPC));
     // A refused change leaves everything as it was.
     assert_eq!(tree.list(large, 0).unwrap().count(), 100);
     assert_eq!(tree.find(ROOT, "small/file"), Ok(file));
@@ -182,7 +182,7 @@ fn changes_stay_in_the_copy_of_a_shared_tree() {
     copy.now = 9;
     copy.write(file, b"note", 0).unwrap();
     copy.create_folder(ROOT, "new").unwrap();
-    copy.rename((ROOT, "folder"), (ROOT, "new/folder")).unwrap();
+    copy.rename(ROOT, "folder", ROOT, "new/folder").unwrap();
     let read = |tree: &Tree, path| {
         let mut bytes = [0; 20];
         let file = tree.find(ROOT, path)?;

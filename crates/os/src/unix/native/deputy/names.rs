@@ -72,17 +72,17 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> Option<io::Result<i64>> {
     let step = 1 + usize::from(has_folders);
     let place = |nth: usize| {
         let folder = if has_folders { call.args[nth * step] as i32 } else { libc::AT_FDCWD };
-        place(deputy, call, (folder, nth * step + step - 1), is_move)
+        place(deputy, call, folder, nth * step + step - 1, is_move)
     };
     if action == Action::Open
         && deputy.names_threads
         && is_thread_name(call.text(step - 1).ok()?.as_bytes())
     {
-        return open(call, (File::open("/dev").ok()?.into(), b"null".to_vec()), step);
+        return open(call, File::open("/dev").ok()?.into(), b"null".to_vec(), step);
     }
     let (folder, name) = place(0)?;
     let done = match action {
-        Action::Open => return open(call, (folder, name), step),
+        Action::Open => return open(call, folder, name, step),
         Action::Unlink if has_folders && call.args[2] as u32 != 0 => return None,
         Action::Unlink => unlinkat(folder, name, AtFlags::empty()),
         Action::Link | Action::Rename => {
@@ -113,7 +113,8 @@ fn is_thread_name(path: &[u8]) -> bool {
 fn place(
     deputy: &Deputy,
     call: &Call,
-    (start, at): (i32, usize),
+    start: i32,
+    at: usize,
     is_move: bool,
 ) -> Option<(OwnedFd, Vec<u8>)> {
     let path = call.text(at).ok()?.into_bytes();
@@ -131,7 +132,7 @@ fn place(
 }
 
 /// Opens a file for a program. The flags of the call are argument `at`, and the permissions follow.
-fn open(call: &Call, (folder, name): (OwnedFd, Vec<u8>), at: usize) -> Option<io::Result<i64>> {
+fn open(call: &Call, folder: OwnedFd, name: Vec<u8>, at: usize) -> Option<io::Result<i64>> {
     let asked = OFlags::from_bits_retain(call.args[at] as u32);
     let harmless = OFlags::ACCMODE | OFlags::CREATE | OFlags::EXCL | OFlags::TRUNC;
     // A named pipe would otherwise keep the deputy waiting.
