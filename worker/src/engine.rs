@@ -128,11 +128,11 @@ pub(crate) struct Inner {
     pub(crate) wasmtime: wasmtime::Engine,
     pub(crate) linker: Linker<Hosted>,
     pub(crate) config: EngineConfig,
-    pulse: Arc<Pulse>,
+    timer: Arc<EpochTimer>,
     ticker: Thread,
     tag: String,
     allocator: String,
-    is_worn: AtomicBool,
+    needs_restart: AtomicBool,
 }
 
 impl Engine {
@@ -177,14 +177,14 @@ impl Engine {
     }
 
     /// Records that this process keeps much memory that a chunk has used.
-    pub(crate) fn wear(&self) {
-        self.0.is_worn.store(true, Ordering::Relaxed);
+    pub(crate) fn request_restart(&self) {
+        self.0.needs_restart.store(true, Ordering::Relaxed);
     }
 
     /// True if this process keeps much memory that a chunk has used. The next chunk may find too
     /// little.
-    pub(crate) fn is_worn(&self) -> bool {
-        self.0.is_worn.load(Ordering::Relaxed)
+    pub(crate) fn needs_restart(&self) -> bool {
+        self.0.needs_restart.load(Ordering::Relaxed)
     }
 
     /// Registers a running WebAssembly program until the returned guard is dropped. Without checks
@@ -192,12 +192,12 @@ impl Engine {
     pub(crate) fn enter(&self, on_turn: Option<&OnTurn>) -> Running<'_> {
         let on_turn =
             if self.0.config.interrupt == Interrupt::Process { on_turn.cloned() } else { None };
-        self.0.pulse.watched().extend(on_turn.clone());
-        self.0.pulse.running.fetch_add(1, Ordering::SeqCst);
-        if self.0.pulse.asleep.load(Ordering::SeqCst) {
+        self.0.timer.watched().extend(on_turn.clone());
+        self.0.timer.running.fetch_add(1, Ordering::SeqCst);
+        if self.0.timer.asleep.load(Ordering::SeqCst) {
             self.0.ticker.unpark();
         }
-        Running { pulse: &self.0.pulse, on_turn }
+        Running { timer: &self.0.timer, on_turn }
     }
 }
 
@@ -240,13 +240,13 @@ impl Unstarted {
     }
 
     pub(crate) fn start(self) -> Result<Engine, EngineError> {
-        let pulse = Arc::new(Pulse::default());
+        let timer = Arc::new(EpochTimer::default());
         let ticker = thread::Builder::new()
             .name("essaim-epoch".to_owned())
             .spawn({
-                let pulse = pulse.clone();
+                let timer = timer.clone();
                 let wasmtime = self.wasmtime.clone();
-                move || pulse.tick(&wasmtime)
+                move || timer.tick(&wasmtime)
             })
             .map_err(|e| EngineError::Thread { message: e.to_string() })?
             .thread()
@@ -255,11 +255,11 @@ impl Unstarted {
             linker: linker(&self.wasmtime).map_err(refused)?,
             wasmtime: self.wasmtime,
             config: self.config,
-            pulse,
+            timer,
             ticker,
             tag: tag(),
             allocator: self.allocator,
-            is_worn: AtomicBool::new(false),
+            needs_restart: AtomicBool::new(false),
         })))
     }
 }
@@ -275,7 +275,7 @@ impl fmt::Debug for Engine {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.pulse.quit.store(true, Ordering::SeqCst);
+        self.timer.quit.store(true, Ordering::SeqCst);
         self.ticker.unpark();
     }
 }
@@ -381,7 +381,7 @@ fn pooled_config(engine: &EngineConfig) -> Config {
 
 /// Timer that lets the engine interrupt running WebAssembly programs. Sleeps while none runs.
 #[derive(Default)]
-struct Pulse {
+struct EpochTimer {
     running: AtomicUsize,
     asleep: AtomicBool,
     quit: AtomicBool,
@@ -389,7 +389,7 @@ struct Pulse {
     watched: Mutex<Vec<OnTurn>>,
 }
 
-impl Pulse {
+impl EpochTimer {
     fn watched(&self) -> MutexGuard<'_, Vec<OnTurn>> {
         self.watched.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -424,16 +424,16 @@ impl Pulse {
 
 /// Guard that keeps the engine's timer running while a WebAssembly program runs.
 pub(crate) struct Running<'a> {
-    pulse: &'a Pulse,
+    timer: &'a EpochTimer,
     on_turn: Option<OnTurn>,
 }
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
         if let Some(on_turn) = &self.on_turn {
-            self.pulse.watched().retain(|other| !Arc::ptr_eq(other, on_turn));
+            self.timer.watched().retain(|other| !Arc::ptr_eq(other, on_turn));
         }
-        self.pulse.running.fetch_sub(1, Ordering::SeqCst);
+        self.timer.running.fetch_sub(1, Ordering::SeqCst);
     }
 }
 

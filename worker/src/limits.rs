@@ -91,7 +91,7 @@ pub(crate) struct Watch {
 
 impl Watch {
     /// Checks the conditions. Must be called on the thread that runs the chunk.
-    pub(crate) fn look(&self) -> Result<(), Breach> {
+    pub(crate) fn check(&self) -> Result<(), Breach> {
         if let Some(on_turn) = &self.on_turn {
             on_turn();
         }
@@ -122,11 +122,11 @@ mod tests {
             deadline: Some(thread_cpu() + limit),
             on_turn: Some(Arc::new(move || std::thread::sleep(2 * limit))),
         };
-        assert!(watch.look().is_ok(), "a sleeping thread uses no CPU time");
+        assert!(watch.check().is_ok(), "a sleeping thread uses no CPU time");
         while thread_cpu() < watch.deadline.unwrap_or_default() + CPU_TIME_STEP {
             std::hint::spin_loop();
         }
-        assert!(matches!(watch.look(), Err(Breach::TimedOut)));
+        assert!(matches!(watch.check(), Err(Breach::TimedOut)));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use essaim_jobs::{Role, Roles};
 use essaim_wasi::{
     Breach, Chunk, ChunkSpec, Collector, Disk, Drain, Given, Guest, Input, Output, ProgramSpec,
-    Progress, Sink, Source, Stdio, StopFlag,
+    Progress, Sink, Stdin, Stdio, StopFlag,
 };
 use wasmtime::{
     Extern, ExternType, Instance, InstancePre, Module, ModuleExport, Store, Trap, UpdateDeadline,
@@ -65,7 +65,7 @@ struct Context {
 }
 
 /// Result of one program run, without its CPU time.
-pub(crate) struct Gave {
+pub(crate) struct UntimedOutcome {
     pub(crate) output: Output,
     pub(crate) stderr: String,
     pub(crate) fuel: Option<u64>,
@@ -84,9 +84,9 @@ pub(crate) struct Hooks {
     pub(crate) disk: Option<Disk>,
 }
 
-impl Gave {
+impl UntimedOutcome {
     fn after(self, cpu_micros: u64) -> Outcome {
-        let Gave { output: Output { bytes, printed, .. }, stderr, fuel } = self;
+        let UntimedOutcome { output: Output { bytes, printed, .. }, stderr, fuel } = self;
         Outcome { output: bytes.slice(..printed as usize), cpu_micros, stderr, fuel }
     }
 }
@@ -181,7 +181,7 @@ impl Program {
         chunk: Chunk,
         stop: &StopFlag,
         Hooks { on_turn, progress, drain, disk }: Hooks,
-    ) -> Result<Gave, Failure> {
+    ) -> Result<UntimedOutcome, Failure> {
         let Chunk { chunk, file, input, tree, .. } = chunk;
         let mut job = Cow::Borrowed(job);
         let mut given = Given::of_chunk(&tree, &mut job)?;
@@ -216,7 +216,7 @@ impl Program {
         stop: &StopFlag,
     ) -> Result<Outcome, (Failure, u64)> {
         let source =
-            Source::Pieces { rest: Box::new(stdin), piece: Bytes::new(), stop: stop.clone() };
+            Stdin::Pieces { rest: Box::new(stdin), piece: Bytes::new(), stop: stop.clone() };
         let stdio = Stdio::new(source, Sink::Writer(Box::new(stdout)));
         let watch = Watch { stop: stop.clone(), deadline: None, on_turn: None };
         let context = Context { watch, progress: Progress::default(), disk: None };
@@ -232,7 +232,7 @@ impl Program {
         given: Vec<Given>,
         stdio: Stdio,
         context: Context,
-    ) -> Result<Gave, Failure> {
+    ) -> Result<UntimedOutcome, Failure> {
         let run = || self.instantiate_and_call(job, chunk, given, stdio, context);
         catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
             let why = panic.downcast_ref::<String>().map(String::as_str);
@@ -249,7 +249,7 @@ impl Program {
         given: Vec<Given>,
         stdio: Stdio,
         context: Context,
-    ) -> Result<Gave, Failure> {
+    ) -> Result<UntimedOutcome, Failure> {
         let Context { watch, progress, disk } = context;
         self.check_function(job.invoke.as_deref()).map_err(|_| Failure::NoFunction {
             name: bounded(job.invoke.as_deref().unwrap_or(START)),
@@ -282,7 +282,7 @@ impl Program {
         if inner.config.interrupt == Interrupt::Checks {
             store.set_epoch_deadline(1);
             store.epoch_deadline_callback(move |_| {
-                watch.look().map_err(wasmtime::Error::new)?;
+                watch.check().map_err(wasmtime::Error::new)?;
                 Ok(UpdateDeadline::Continue(1))
             });
         }
@@ -299,8 +299,8 @@ impl Program {
         })();
         let fuel = store.get_fuel().ok().map(|left| tank - left);
         let Hosted(guest) = store.data_mut();
-        if guest.has_worn_process() {
-            self.engine.wear();
+        if guest.needs_process_restart() {
+            self.engine.request_restart();
         }
         if let Err(error) = result
             && let Some(failure) = failure(&error, guest, job, inner.config.memory_bytes)
@@ -310,7 +310,7 @@ impl Program {
         let printed =
             guest.stdio.finish().map_err(|breach| Failure::Sink { message: bounded(breach) })?;
         let output = Output::of(guest, job, chunk.role, printed)?;
-        Ok(Gave { output, stderr: guest.stdio.stderr(), fuel })
+        Ok(UntimedOutcome { output, stderr: guest.stdio.stderr(), fuel })
     }
 
     /// Calls the function of an instance that runs the job's chunks.
@@ -339,13 +339,15 @@ impl fmt::Debug for Program {
 }
 
 /// Runs a chunk on a thread with enough stack, and measures its CPU time.
-fn measured(run: impl FnOnce() -> Result<Gave, Failure> + Send) -> Result<Outcome, (Failure, u64)> {
+fn measured(
+    run: impl FnOnce() -> Result<UntimedOutcome, Failure> + Send,
+) -> Result<Outcome, (Failure, u64)> {
     let ran = on_large_stack(|| {
         let mut meter = Meter::start();
         let result = run();
         let cpu_micros = meter.lap().cpu_micros;
         match result {
-            Ok(gave) => Ok(gave.after(cpu_micros)),
+            Ok(outcome) => Ok(outcome.after(cpu_micros)),
             Err(failure) => Err((failure, cpu_micros)),
         }
     });

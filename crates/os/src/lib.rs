@@ -39,15 +39,15 @@ pub mod file {
     /// Works as [`copy_range`] does, for bytes that are not read again soon. The memory in which the system
     /// keeps them then serves the copy.
     pub fn hand_on(from: &File, at: u64, to: &File, len: u64) -> u64 {
-        const STEP: u64 = 8 << 20;
+        const PIECE_BYTES: u64 = 8 << 20;
         let mut copied = 0;
         loop {
-            let more = copy_range(from, at + copied, to, STEP.min(len - copied));
+            let more = copy_range(from, at + copied, to, PIECE_BYTES.min(len - copied));
             copied += more;
-            if more < STEP {
+            if more < PIECE_BYTES {
                 return copied;
             }
-            crate::system::file::uncache(from, at + copied - STEP, STEP);
+            crate::system::file::uncache(from, at + copied - PIECE_BYTES, PIECE_BYTES);
         }
     }
 

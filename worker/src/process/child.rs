@@ -62,7 +62,7 @@ pub(super) enum Message {
     Reports(Vec<Report>),
     /// The sandbox process keeps much memory that a chunk has used, and should end. Precedes the
     /// reports about this chunk.
-    Worn,
+    NeedsRestart,
     /// The sandbox process is ready, for a native program whose environment can grow.
     Serving(Folders),
 }
@@ -116,9 +116,9 @@ pub(super) fn run(mode: Mode, nice: u8, memory_bytes: u64, file_bytes: u64) -> R
         let say = say.clone();
         let running = engine.clone();
         let report = move |reports: Vec<Report>| {
-            let worn = running.is_worn().then_some(Message::Worn);
+            let restart = running.needs_restart().then_some(Message::NeedsRestart);
             let reports = framed(reports).into_iter().map(Message::Reports);
-            for message in worn.into_iter().chain(reports) {
+            for message in restart.into_iter().chain(reports) {
                 // Without a node there is no work.
                 if say(&message).is_err() {
                     std::process::exit(1);

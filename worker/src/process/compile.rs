@@ -20,7 +20,7 @@ use crate::message::ProgramId;
 use crate::module::{PROGRAM_BYTES, leb128};
 
 /// Maximum length of an error message from a compiler process, in bytes.
-const SAID_BYTES: u64 = 64 << 10;
+const ERROR_MESSAGE_BYTES: u64 = 64 << 10;
 /// WebAssembly code compiled per second of processor time, in bytes. Five programs with 70 KB to 10
 /// MB of code were compiled at 310,000 to 470,000 bytes per second on a virtual x86-64 machine.
 const CODE_PER_SECOND: u64 = 400_000;
@@ -220,7 +220,7 @@ fn run(
     let sent = stdin.map_or(Ok(()), |mut stdin| bytes.write_to(&mut stdin));
     let mut said = Vec::new();
     if let Some(stderr) = stderr {
-        stderr.take(SAID_BYTES).read_to_end(&mut said)?;
+        stderr.take(ERROR_MESSAGE_BYTES).read_to_end(&mut said)?;
     }
     // The process has closed its output and is about to end, so `cancel` need not kill it.
     let child = {

@@ -21,7 +21,7 @@ use crate::error::Failure;
 use crate::message::{Report, Request};
 
 /// CPU time after which a sandbox process reports that a chunk has started.
-const BEFORE_SAID: Duration = Duration::from_millis(20);
+const START_REPORT_DELAY: Duration = Duration::from_millis(20);
 /// CPU time beyond its limit in which a native chunk's own watch ends it, and keeps its standard error.
 const NATIVE_GRACE: Duration = Duration::from_secs(2);
 /// Number of bytes that a slow machine copies for a native chunk per second of CPU time.
@@ -55,7 +55,7 @@ pub(super) struct Process {
     /// Environment of such a program.
     pub(super) environment: Option<Environment>,
     /// True if the process keeps much memory that a chunk has used. It gets no more chunks.
-    pub(super) is_worn: bool,
+    pub(super) needs_restart: bool,
     pub(super) since: Instant,
     /// Moving average of the chunk duration, in microseconds.
     pub(super) micros: u64,
@@ -98,7 +98,7 @@ impl Process {
             data_job: None,
             serves: false,
             environment: None,
-            is_worn: false,
+            needs_restart: false,
             since: Instant::now(),
             micros: 0,
             used,
@@ -213,7 +213,7 @@ pub(super) fn sort(
             let copying = Duration::from_secs(bytes / COPY_RATE);
             let grace = if spec.native.is_some() { NATIVE_GRACE + copying } else { Duration::ZERO };
             let limit = Duration::from_millis(spec.limits.millis) + grace;
-            let base = process.clock.read().saturating_sub(BEFORE_SAID);
+            let base = process.clock.read().saturating_sub(START_REPORT_DELAY);
             process.started = Some(StartedChunk { ticket, base, limit });
             state.started = Some(ticket);
             if state.abandoned.contains(&ticket) {

@@ -35,11 +35,11 @@ pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
         (Some(runner::RUN), Some(memory_bytes), ..) => end(runner::run(nice, memory_bytes)),
         (Some(COMPILE), Some(threads), Some(seconds), Some(memory_bytes)) => {
             let done = compile(mode, nice, threads as usize, seconds, memory_bytes);
-            let said = say(&done);
+            let said = write_result(&done);
             if done.is_ok() { said } else { ExitCode::FAILURE }
         }
-        (Some(CHECK), ..) => say(&Protection::of_this_process()),
-        (Some(runner::CHECK), ..) => say(&essaim_os::native::support()),
+        (Some(CHECK), ..) => write_result(&Protection::of_this_process()),
+        (Some(runner::CHECK), ..) => write_result(&essaim_os::native::support()),
         _ => {
             let _ = writeln!(
                 io::stderr(),
@@ -59,7 +59,7 @@ fn end(ran: Result<(), Broken>) -> ExitCode {
 }
 
 /// Writes the result of a check or a compilation to standard error.
-fn say(result: &impl Serialize) -> ExitCode {
+fn write_result(result: &impl Serialize) -> ExitCode {
     let _ = io::stderr().write_all(&postcard::to_allocvec(result).unwrap_or_default());
     ExitCode::SUCCESS
 }

@@ -32,8 +32,8 @@ const SILENCE: Duration = Duration::from_secs(5);
 const STUCK: Duration = Duration::from_secs(60);
 /// Maximum and minimum interval between two checks of a sandbox process. A socket takes a timeout
 /// of zero for none.
-const LOOK: Duration = Duration::from_secs(1);
-const SHORTEST: Duration = Duration::from_millis(1);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Minimum CPU time that is charged to an author at once.
 const CHARGED: Duration = Duration::from_millis(10);
 /// Pause after a failed attempt to start a sandbox process.
@@ -103,8 +103,8 @@ fn serve(shared: &Arc<Shared>, worker: usize) {
             settle_dead(shared, worker, running, &error);
             process = None;
         }
-        if let Some(worn) = process.take_if(|process| process.is_worn) {
-            end_process(shared, worker, Some(&worn));
+        if let Some(old) = process.take_if(|process| process.needs_restart) {
+            end_process(shared, worker, Some(&old));
         }
     }
     end_process(shared, worker, process.as_ref());
@@ -179,11 +179,11 @@ fn begin_batch(
 
 /// Receives the reports of a sandbox process until the process has no unfinished chunk left.
 fn receive(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> io::Result<()> {
-    let mut look = LOOK;
+    let mut interval = MAX_POLL_INTERVAL;
     process.used.at = Instant::now();
     process.used.heard = None;
     loop {
-        process.node.get_ref().set_read_timeout(look.max(SHORTEST))?;
+        process.node.get_ref().set_read_timeout(interval.max(MIN_POLL_INTERVAL))?;
         match process.node.next::<Message>() {
             Ok(Message::Reports(reports)) => {
                 process.used.heard = None;
@@ -196,13 +196,13 @@ fn receive(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> io::Re
                     continue;
                 }
             }
-            Ok(Message::Worn) => process.is_worn = true,
+            Ok(Message::NeedsRestart) => process.needs_restart = true,
             Ok(Message::Broken(broken)) => return Err(io::Error::other(broken.message)),
             Ok(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "out of turn")),
             Err(error) if frame::is_timeout(&error) => {}
             Err(error) => return Err(error),
         }
-        look = check(shared, worker, process);
+        interval = check(shared, worker, process);
     }
 }
 
@@ -237,7 +237,7 @@ fn handle_reports(
     }
     let short = process.started.is_none() && (1..SHORT_MICROS).contains(&process.micros);
     let has_room = left == 0 || short && left * process.micros < SHORT_MICROS;
-    let given = if has_room && !process.is_worn {
+    let given = if has_room && !process.needs_restart {
         let more = shared.take_more(worker, process.service, process.since, process.micros);
         more.map_or(Ok(()), |batch| send(process, batch))
     } else {
@@ -279,7 +279,9 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
     let mut queue = shared.queue();
     charge(&mut queue, worker, process, cpu);
     let state = &mut queue.workers[worker];
-    let Some(first) = state.window.front().map(|item| item.chunk.ticket) else { return LOOK };
+    let Some(first) = state.window.front().map(|item| item.chunk.ticket) else {
+        return MAX_POLL_INTERVAL;
+    };
     if cpu > process.used.cpu || !state.may_run() {
         process.used.cpu = cpu;
         process.used.at = Instant::now();
@@ -292,14 +294,14 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
             let item = state.window.iter().find(|item| item.chunk.ticket == ticket);
             let millis = item.map_or(limit.as_millis() as u64, |item| item.spec.limits.millis);
             state.kill(ticket, Failure::TimedOut { millis, stderr: String::new() });
-            return LOOK;
+            return MAX_POLL_INTERVAL;
         }
         if !stuck {
             // The chunks behind this one were returned meanwhile.
             if ran >= TURN / 2 {
                 preempt(shared, &mut queue, worker, ran);
             }
-            return (limit - ran).min(LOOK);
+            return (limit - ran).min(MAX_POLL_INTERVAL);
         }
     }
     let silent = process.started.is_none() && cpu.saturating_sub(heard) > SILENCE;
@@ -310,7 +312,7 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
             Failure::Internal { message: "its sandbox process did not answer".to_owned() },
         );
     }
-    LOOK
+    MAX_POLL_INTERVAL
 }
 
 /// Lets another author use the core of a sandbox process in the middle of a chunk, if it is the

@@ -167,7 +167,7 @@ fn write(
         Kind::Device(Device::Stderr) if guest.progress.record(bytes) => {}
         Kind::Device(Device::Stderr) => {
             guest.progress.with_logs(|logs| logs.write(STDERR, bytes));
-            guest.stdio.complain(bytes);
+            guest.stdio.write_stderr(bytes);
         }
         Kind::Device(Device::Stdin) => return Ok(Err(errno::BADF)),
         Kind::Device(Device::Null | Device::Zero | Device::Random) => {}

@@ -84,8 +84,9 @@ impl Guest {
 
     /// True if the program's files have used much memory or a disk, which this process keeps.
     #[must_use]
-    pub fn has_worn_process(&self) -> bool {
-        self.memory.has_worn_process() || self.files.spill.iter().any(|(disk, _)| disk.is_used())
+    pub fn needs_process_restart(&self) -> bool {
+        self.memory.needs_process_restart()
+            || self.files.spill.iter().any(|(disk, _)| disk.is_used())
     }
 
     /// Fails if the disk of the program's files has.

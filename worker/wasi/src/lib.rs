@@ -55,7 +55,7 @@ pub use out_files::{Output, attributes, lost_link, too_long_path, too_many_files
 pub use progress::Progress;
 pub use spec::{Author, Chunk, ChunkSpec, ProgramSpec, Share};
 pub use spill::{Disk, Writable};
-pub use stdio::{Sink, Source, Stdio, Tail};
+pub use stdio::{Sink, Stdin, Stdio, Tail};
 
 /// Name of the WebAssembly module with the functions available to programs.
 pub const WASI: &str = "wasi_snapshot_preview1";

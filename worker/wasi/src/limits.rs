@@ -69,7 +69,7 @@ impl MemoryLimit {
     }
 
     /// True if the program's files have used much memory, which this process keeps.
-    pub fn has_worn_process(&self) -> bool {
+    pub fn needs_process_restart(&self) -> bool {
         self.most_files > REUSED_BYTES
     }
 
@@ -182,11 +182,11 @@ mod tests {
         let mut limit = MemoryLimit::new(100, 100);
         assert!(limit.count_files(100, true).is_ok());
         assert!(limit.refused(), "a file found no memory");
-        assert!(!limit.has_worn_process());
+        assert!(!limit.needs_process_restart());
         let mut limit = MemoryLimit::new(u64::MAX, u64::MAX);
         assert!(limit.count_files(REUSED_BYTES + 1, false).is_ok());
         assert!(limit.count_files(0, false).is_ok());
-        assert!(limit.has_worn_process(), "the files were removed, but had used the memory");
+        assert!(limit.needs_process_restart(), "the files were removed, but had used the memory");
     }
 
     #[test]

@@ -322,7 +322,7 @@ mod tests {
     use super::*;
     use crate::input::Input;
     use crate::progress::Progress;
-    use crate::{ChunkSpec, Sink, Source, Stdio};
+    use crate::{ChunkSpec, Sink, Stdin, Stdio};
 
     fn job(out_files: &[&str]) -> ProgramSpec {
         let out_files = out_files.iter().map(|path| (*path).to_owned()).collect();
@@ -333,11 +333,11 @@ mod tests {
     /// standard error.
     fn ended(job: &ProgramSpec, files: &[(&str, &str)], stderr: &str) -> Guest {
         let stdio = Stdio::new(
-            Source::Bytes(Bytes::new()),
+            Stdin::Bytes(Bytes::new()),
             Sink::Output(crate::Collector::new(u64::MAX, None)),
         );
         let mut guest = Guest::new(job, ChunkSpec::map(0), stdio, u64::MAX, Progress::default());
-        guest.stdio.complain(stderr.as_bytes());
+        guest.stdio.write_stderr(stderr.as_bytes());
         let mode = Mode { create: true, write: true, ..Mode::default() };
         for (path, content) in files {
             let file = guest.files.tree().open(ROOT, path, mode).unwrap();

@@ -15,7 +15,7 @@ use crate::limits::StopFlag;
 
 /// Source of a program's standard input.
 #[allow(missing_docs, missing_debug_implementations, reason = "the variants describe their fields")]
-pub enum Source {
+pub enum Stdin {
     /// Input data in memory.
     Bytes(Bytes),
     /// File read in pieces as the program requests input.
@@ -24,35 +24,35 @@ pub enum Source {
     Pieces { rest: Box<dyn Iterator<Item = Bytes> + Send>, piece: Bytes, stop: StopFlag },
 }
 
-impl From<Input> for Source {
-    fn from(input: Input) -> Source {
+impl From<Input> for Stdin {
+    fn from(input: Input) -> Stdin {
         match input {
-            Input::Bytes(bytes) => Source::Bytes(bytes),
-            Input::File(stretch) => Source::File { stretch, at: 0 },
+            Input::Bytes(bytes) => Stdin::Bytes(bytes),
+            Input::File(stretch) => Stdin::File { stretch, at: 0 },
         }
     }
 }
 
-impl Source {
+impl Stdin {
     /// Returns the number of unread input bytes, or 0 if unknown.
     fn left(&self) -> u64 {
         match self {
-            Source::Bytes(bytes) => bytes.len() as u64,
-            Source::File { stretch, at } => stretch.left(*at),
-            Source::Pieces { .. } => 0,
+            Stdin::Bytes(bytes) => bytes.len() as u64,
+            Stdin::File { stretch, at } => stretch.left(*at),
+            Stdin::Pieces { .. } => 0,
         }
     }
 
     /// Reads the available input bytes. Returns 0 at the end.
     fn read(&mut self, into: &mut [u8]) -> Result<usize, Breach> {
         let bytes = match self {
-            Source::Bytes(bytes) => bytes,
-            Source::File { stretch, at } => {
+            Stdin::Bytes(bytes) => bytes,
+            Stdin::File { stretch, at } => {
                 let read = stretch.read_at(into, *at).map_err(Breach::Input)?;
                 *at += read as u64;
                 return Ok(read);
             }
-            Source::Pieces { rest, piece, stop } => {
+            Stdin::Pieces { rest, piece, stop } => {
                 while piece.is_empty() {
                     let next = rest.next();
                     if stop.is_stopped() {
@@ -116,7 +116,7 @@ impl Tail {
 
 /// Standard streams of one running program.
 pub struct Stdio {
-    stdin: Source,
+    stdin: Stdin,
     /// True if the program has read from standard input.
     has_read: bool,
     stdout: Sink,
@@ -131,7 +131,7 @@ impl fmt::Debug for Stdio {
 
 impl Stdio {
     /// Creates the streams of a program that is about to run.
-    pub fn new(stdin: Source, stdout: Sink) -> Stdio {
+    pub fn new(stdin: Stdin, stdout: Sink) -> Stdio {
         Stdio { stdin, has_read: false, stdout, stderr: Tail::default() }
     }
 
@@ -160,7 +160,7 @@ impl Stdio {
     }
 
     /// Writes bytes to the program's standard error.
-    pub(crate) fn complain(&mut self, bytes: &[u8]) {
+    pub(crate) fn write_stderr(&mut self, bytes: &[u8]) {
         self.stderr.write(bytes);
     }
 

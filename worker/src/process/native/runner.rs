@@ -198,7 +198,7 @@ impl Runner {
         }
         if self.commands.host.kept.is_none() && !(is_clean && self.scratch.restore().is_ok()) {
             // The keeper can remove more.
-            frame::write(&*self.node, &Message::Worn)?;
+            frame::write(&*self.node, &Message::NeedsRestart)?;
             return Ok(Some(if is_void { Err(terminated()) } else { result }));
         }
         Ok((!is_void).then_some(result))

@@ -26,7 +26,7 @@ const WRITTEN: Duration = Duration::from_secs(1_577_836_800);
 
 /// Identity of a data file or link: its age, and for a file the one that contains its content, the time
 /// of that one's last change, and the range there.
-type Source = (Option<u64>, Kind<Option<(FileId, SystemTime, u64, u64)>>);
+type Fingerprint = (Option<u64>, Kind<Option<(FileId, SystemTime, u64, u64)>>);
 
 /// Working folder, and what is known of its files. All paths begin at the folder.
 #[derive(Debug)]
@@ -34,8 +34,8 @@ pub(super) struct Scratch {
     pub(super) folder: PathBuf,
     /// Permissions of a new folder.
     permissions: Permissions,
-    /// Data files of the job, and their sources.
-    data: BTreeMap<PathBuf, (Given, Source)>,
+    /// Data files of the job, and their fingerprints.
+    data: BTreeMap<PathBuf, (Given, Fingerprint)>,
     /// Folders with data files, and empty ones.
     folders: BTreeSet<PathBuf>,
     /// State in which each data file or input was written.
@@ -62,7 +62,8 @@ impl Scratch {
 
     /// Returns a hash of the paths of the data files, and of the state of the files that have their contents.
     pub(super) fn sources(&self) -> BlobId {
-        let all: Vec<_> = self.data.iter().map(|(path, (_, source))| (path, source)).collect();
+        let all: Vec<_> =
+            self.data.iter().map(|(path, (_, fingerprint))| (path, fingerprint)).collect();
         BlobId::of(format!("{all:?}").as_bytes())
     }
 
@@ -80,7 +81,7 @@ impl Scratch {
             let path = PathBuf::from(&given.path);
             let is_folder = given.kind == Kind::Folder;
             self.folders.extend(path.ancestors().skip((!is_folder).into()).map(Path::to_owned));
-            let source = (
+            let fingerprint = (
                 given.age,
                 given.kind.clone().map(|content| {
                     let (file, at) = content.place()?;
@@ -88,9 +89,9 @@ impl Scratch {
                     Some((id, about.modified().ok()?, at, content.len()))
                 }),
             );
-            self.data.extend((!is_folder).then_some((path, (given, source))));
+            self.data.extend((!is_folder).then_some((path, (given, fingerprint))));
         }
-        let is_same = |((_, old), (_, new)): (&(_, Source), &(_, Source))| {
+        let is_same = |((_, old), (_, new)): (&(_, Fingerprint), &(_, Fingerprint))| {
             old == new && !matches!(new, (_, Kind::File(None, _)))
         };
         self.written

@@ -20,8 +20,8 @@ use crate::message::{LOG_EVERY, Report};
 /// Maximum number of processes and threads of a chunk.
 pub(super) const THREADS: u64 = 1_024;
 /// Minimum time between two measurements of the processes, and of the files.
-const LOOK: Duration = Duration::from_millis(20);
-const LOOK_AT_FILES: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Factor by which a pause is at least longer than the measurement before it.
 const REST: u32 = 20;
 /// Time for which the other processes of a program may finish after the first one has ended.
@@ -64,7 +64,7 @@ pub(super) struct Streams {
 }
 
 impl Streams {
-    fn complain(&mut self, bytes: &[u8]) {
+    fn write_stderr(&mut self, bytes: &[u8]) {
         self.stderr.write(bytes);
         self.errors
             .iter_mut()
@@ -90,7 +90,9 @@ impl Streams {
     pub(super) fn remark(&mut self, text: &str) {
         let is_in_line = self.stderr.bytes().last().is_some_and(|byte| *byte != b'\n');
         let text = printable_line(text);
-        self.complain(format!("{}essaim: {text}\n", if is_in_line { "\n" } else { "" }).as_bytes());
+        self.write_stderr(
+            format!("{}essaim: {text}\n", if is_in_line { "\n" } else { "" }).as_bytes(),
+        );
     }
 }
 
@@ -117,11 +119,11 @@ impl Watch<'_> {
         let mut piece = vec![0; PIECE];
         let mut read = 0;
         let mut slept = Duration::ZERO;
-        let mut looked = Instant::now();
-        let mut pause = LOOK;
+        let mut checked = Instant::now();
+        let mut pause = POLL_INTERVAL;
         let mut has_looked = false;
-        let mut files_due = looked + LOOK_AT_FILES;
-        let mut logged = looked;
+        let mut files_due = checked + FILE_POLL_INTERVAL;
+        let mut logged = checked;
         let mut leaving = None;
         loop {
             if unsent.is_empty() && program.stdin.is_some() {
@@ -141,9 +143,9 @@ impl Watch<'_> {
             head.extend_from_slice(start);
             let fits = streams.stdout.add(output);
             self.logs.write(STDOUT, if self.serves { &[] } else { output });
-            let complained = pass(&mut program.stderr, |pipe| pipe.read(&mut piece), false);
-            streams.complain(&piece[..complained]);
-            self.logs.write(STDERR, &piece[..complained]);
+            let stderr_len = pass(&mut program.stderr, |pipe| pipe.read(&mut piece), false);
+            streams.write_stderr(&piece[..stderr_len]);
+            self.logs.write(STDERR, &piece[..stderr_len]);
             let announced = head.first_chunk().copied().map(u64::from_le_bytes);
             if !fits || announced > Some(self.limits.output_bytes) {
                 let bytes = self.limits.output_bytes;
@@ -152,7 +154,7 @@ impl Watch<'_> {
             } else if announced == Some(streams.stdout.len()) {
                 return Ok(None);
             }
-            let is_idle = printed + complained == 0;
+            let is_idle = printed + stderr_len == 0;
             if let Some((status, is_alone)) = ended {
                 let is_late = *leaving.get_or_insert(slept) + GRACE <= slept;
                 if is_idle && (is_alone || is_late || self.serves) {
@@ -167,31 +169,31 @@ impl Watch<'_> {
                 let (pieces, is_first) = self.logs.take();
                 Report::log(self.ticket, pieces, is_first).into_iter().for_each(self.say);
             }
-            if looked.elapsed() >= pause {
+            if checked.elapsed() >= pause {
                 if !std::mem::replace(&mut has_looked, true) {
                     (self.say)(Report::Started { ticket: self.ticket });
                 }
                 let now = Instant::now();
                 // The chunk may have been suspended in between.
-                let passed = (now - looked).min(2 * pause);
-                self.look(began, &mut slept, passed, streams)?;
-                looked = Instant::now();
-                pause = (now.elapsed() * REST).clamp(LOOK, GRACE);
-                if looked >= files_due {
-                    self.look_at_files(streams)?;
-                    files_due = Instant::now() + LOOK_AT_FILES.max(looked.elapsed() * REST);
+                let passed = (now - checked).min(2 * pause);
+                self.check_processes(began, &mut slept, passed, streams)?;
+                checked = Instant::now();
+                pause = (now.elapsed() * REST).clamp(POLL_INTERVAL, GRACE);
+                if checked >= files_due {
+                    self.check_files(streams)?;
+                    files_due = Instant::now() + FILE_POLL_INTERVAL.max(checked.elapsed() * REST);
                 }
             } else if is_idle && sent == 0 {
                 // No file tells when the last process ends.
-                let most = if ended.is_some() { LOOK / 20 } else { LOG_EVERY };
-                program.wait(!unsent.is_empty(), pause.saturating_sub(looked.elapsed()).min(most));
+                let most = if ended.is_some() { POLL_INTERVAL / 20 } else { LOG_EVERY };
+                program.wait(!unsent.is_empty(), pause.saturating_sub(checked.elapsed()).min(most));
             }
         }
     }
 
     /// Checks the limits on processes. If all of them sleep, the time `passed` is added to `slept`,
     /// which has the same limit as CPU time. Otherwise a program could wait for ever.
-    fn look(
+    fn check_processes(
         &mut self,
         began: Duration,
         slept: &mut Duration,
@@ -229,7 +231,7 @@ impl Watch<'_> {
         })
     }
 
-    fn look_at_files(&self, streams: &Streams) -> Result<(), Failure> {
+    fn check_files(&self, streams: &Streams) -> Result<(), Failure> {
         let most = self.disk_bytes;
         if scratch::size(self.folder).max(streams.stdout.len()) <= most {
             Ok(())

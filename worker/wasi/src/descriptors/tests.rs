@@ -21,7 +21,7 @@ use super::super::metadata::*;
 use super::super::paths::*;
 use super::*;
 use crate::progress::Progress;
-use crate::{ChunkSpec, Data, DataFile, ProgramSpec, Sink, Source, Stdio};
+use crate::{ChunkSpec, Data, DataFile, ProgramSpec, Sink, Stdin, Stdio};
 
 const SEEDS: u64 = 100;
 /// Number of operations per seed. All seeds together have 100,000 operations.
@@ -150,7 +150,7 @@ impl World {
         data.load(u64::MAX).unwrap();
         let job = ProgramSpec { data, ..ProgramSpec::default() };
         let output = Sink::Output(crate::Collector::new(0, None));
-        let stdio = Stdio::new(Source::Bytes(Bytes::new()), output);
+        let stdio = Stdio::new(Stdin::Bytes(Bytes::new()), output);
         let guest = Guest::new(&job, ChunkSpec::map(0), stdio, u64::MAX, Progress::default());
         let open = BTreeMap::from([(ROOT_DESCRIPTOR, File::open(dir.path()).unwrap())]);
         let log = vec![format!("seed {seed}")];

@@ -87,7 +87,7 @@ impl Tree {
         let (folders, name) = path.rsplit_once('/').unwrap_or((".", path));
         let mut folder = ROOT;
         for name in folders.split('/') {
-            let place = Walk::new(self, ROOT).step(folder, name)?;
+            let place = Walk::new(self, ROOT).child(folder, name)?;
             folder = match place.entry {
                 Some(entry) => entry,
                 None => self.create(&place, NodeData::Folder(Folder::default()))?,

@@ -72,13 +72,13 @@ impl Walk<'_> {
         let trimmed = path.trim_end_matches('/');
         let (before, name) = trimmed.rsplit_once('/').unwrap_or((".", trimmed));
         for name in before.split('/') {
-            folder = self.end(self.step(folder, name)?, true)?;
+            folder = self.end(self.child(folder, name)?, true)?;
         }
-        Ok(Place { is_slashed: trimmed.len() < path.len(), ..self.step(folder, name)? })
+        Ok(Place { is_slashed: trimmed.len() < path.len(), ..self.child(folder, name)? })
     }
 
     /// Looks for one name in a folder.
-    pub(super) fn step<'a>(&self, folder: Inode, name: &'a str) -> Result<Place<'a>, i32> {
+    pub(super) fn child<'a>(&self, folder: Inode, name: &'a str) -> Result<Place<'a>, i32> {
         let names = &self.tree.folder(folder)?.names;
         let entry = match name {
             "" | "." => Some(folder),

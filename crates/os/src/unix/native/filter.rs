@@ -63,11 +63,11 @@ pub(super) fn compile(
     let arch = TargetArch::try_from(std::env::consts::ARCH)?;
     let filter: BpfProgram =
         SeccompFilter::new(calls, SeccompAction::Allow, action, arch)?.try_into()?;
-    let step = |code: u32, jf, k| sock_filter { code: code as u16, jt: 0, jf, k };
+    let instruction = |code: u32, jf, k| sock_filter { code: code as u16, jt: 0, jf, k };
     let without_x32 = [
-        step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0),
-        step(libc::BPF_JMP | libc::BPF_JGE, 1, X32),
-        step(libc::BPF_RET, 0, libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32),
+        instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0),
+        instruction(libc::BPF_JMP | libc::BPF_JGE, 1, X32),
+        instruction(libc::BPF_RET, 0, libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32),
     ];
     Ok([&without_x32[..], &filter].concat())
 }

@@ -69,20 +69,20 @@ pub(super) fn calls(deputy: &Deputy) -> Result<Calls, seccompiler::Error> {
 pub(super) fn make(deputy: &Deputy, call: &Call) -> Option<io::Result<i64>> {
     let &(_, action, has_folders) = FORMS.iter().find(|(number, ..)| *number == call.number)?;
     let is_move = matches!(action, Action::Link | Action::Rename);
-    let step = 1 + usize::from(has_folders);
+    let stride = 1 + usize::from(has_folders);
     let place = |nth: usize| {
-        let folder = if has_folders { call.args[nth * step] as i32 } else { libc::AT_FDCWD };
-        place(deputy, call, folder, nth * step + step - 1, is_move)
+        let folder = if has_folders { call.args[nth * stride] as i32 } else { libc::AT_FDCWD };
+        place(deputy, call, folder, nth * stride + stride - 1, is_move)
     };
     if action == Action::Open
         && deputy.names_threads
-        && is_thread_name(call.text(step - 1).ok()?.as_bytes())
+        && is_thread_name(call.text(stride - 1).ok()?.as_bytes())
     {
-        return open(call, File::open("/dev").ok()?.into(), b"null".to_vec(), step);
+        return open(call, File::open("/dev").ok()?.into(), b"null".to_vec(), stride);
     }
     let (folder, name) = place(0)?;
     let done = match action {
-        Action::Open => return open(call, folder, name, step),
+        Action::Open => return open(call, folder, name, stride),
         Action::Unlink if has_folders && call.args[2] as u32 != 0 => return None,
         Action::Unlink => unlinkat(folder, name, AtFlags::empty()),
         Action::Link | Action::Rename => {
