@@ -124,7 +124,7 @@ pub(super) fn on_standby_notice(
                 let span = spans::message(from, Some(job));
                 match &notice {
                     Some(notice) => {
-                        debug!(parent: span, "the peer stands by: {}", notice.text.inline())
+                        debug!(parent: span, "the peer stands by: {}", notice.text.inline());
                     }
                     None => debug!(parent: span, "the peer goes on: nothing holds it up any more"),
                 }
