@@ -47,7 +47,7 @@ impl AtOffset for File {
                 0 => return Err(ErrorKind::UnexpectedEof.into()),
                 len => {
                     into = &mut into[len..];
-                    at = at + len as u64;
+                    at += len as u64;
                 }
             }
         }
@@ -60,7 +60,7 @@ impl AtOffset for File {
                 0 => return Err(ErrorKind::WriteZero.into()),
                 len => {
                     bytes = &bytes[len..];
-                    at = at + len as u64;
+                    at += len as u64;
                 }
             }
         }
