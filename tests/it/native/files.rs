@@ -170,9 +170,9 @@ fn absolute_paths_in_too_many_folders_name_that_limit() {
 fn an_input_beside_data_counts_once() {
     let world = private();
     world.file("input", noise(1 << 20));
-    world.file("data", "x");
+    world.file("model", "x");
     let mut command = world.alone("run");
-    command.args("--native --dry-run --data data --per-file cat input -- {}".split(' '));
+    command.args("--native --dry-run --data model --per-file cat input -- {}".split(' '));
     let ran = run(command.current_dir(world.dir.path()), b"").well();
     let said = String::from_utf8_lossy(&ran.stdout) + ran.stderr.as_str();
     assert!(said.contains("1.0 MiB") && !said.contains("2.0 MiB"), "{said}");

@@ -25,6 +25,7 @@ fn the_log_names_a_peer_without_the_command() {
     let (_job, events) = spawn(author(&world, &[&peer]).args(["-v", "no-such-tool", ":::", "x"]));
     logs(&events, &peer, &["stands by", "no-such-tool"]);
     peer.logs(&["job{id=", "no-such-tool"]);
+    peer.logs(&["peer{id=", " connected"]);
 }
 
 #[test]

@@ -51,12 +51,15 @@ impl SwarmTask {
                 if let Some(error) = cause
                     && let Some(peer) = self.peers.get(&peer_id)
                 {
-                    tracing::debug!(parent: span(peer.node), "a connection has ended: {error}");
+                    tracing::debug!(parent: &span(peer.node), "a connection has ended: {error}");
                 }
                 self.on_disconnected(peer_id, connection_id, num_established);
             }
             SwarmEvent::OutgoingConnectionError { connection_id, error, peer_id } => {
-                tracing::debug!(?peer_id, %error, "a dial failed");
+                let peer = || {
+                    peer_id.as_ref().and_then(addr::node_id).map_or_else(tracing::Span::none, span)
+                };
+                tracing::debug!(parent: &peer(), "a dial failed: {}", dial_error_text(&error));
                 if self.on_dialled(connection_id, Dialled::Failed(dial_error_text(&error))) {
                     self.seek_members(Instant::now());
                 }
@@ -167,7 +170,7 @@ impl SwarmTask {
             matches!(endpoint, ConnectedPoint::Dialer { port_use: PortUse::Reuse, .. });
         let address = reach::far_end(endpoint).clone();
         let dialled = endpoint.is_dialer();
-        tracing::debug!(parent: span(node), %address, dialled, "connected");
+        tracing::debug!(parent: &span(node), %address, dialled, "connected");
         let state = Connection { address, dialled, is_own_port };
         peer.connections.insert(connection, state);
         if !peer.member && !self.greetings.is_empty() {
@@ -193,7 +196,7 @@ impl SwarmTask {
             return;
         }
         let Some(peer) = self.peers.remove(&id) else { return };
-        tracing::debug!(parent: span(peer.node), "disconnected");
+        tracing::debug!(parent: &span(peer.node), "disconnected");
         self.parts.packer.forget(&peer.node);
         if peer.member {
             self.update_members();
@@ -334,7 +337,7 @@ impl SwarmTask {
             Err(_) if peer.tunnel == Some(event.connection) => {}
             // libp2p does not report the first failure after a success.
             Err(error) => {
-                tracing::debug!(parent: span(peer.node), %error, "a connection is closed after missed pings");
+                tracing::debug!(parent: &span(peer.node), %error, "a connection is closed after missed pings");
                 self.parts.swarm.close_connection(event.connection);
             }
         }
@@ -391,7 +394,7 @@ impl SwarmTask {
                 let network = peer.public_network();
                 let store = self.parts.swarm.behaviour_mut().dht.store_mut();
                 if let Err(error) = store.add(record, network) {
-                    tracing::debug!(parent: span(peer.node), %error, "an announcement was not stored");
+                    tracing::debug!(parent: &span(peer.node), %error, "an announcement was not stored");
                 }
             }
             kad::Event::OutboundQueryProgressed { id, result, step, stats } => {

@@ -400,7 +400,7 @@ impl SwarmTask {
         for greeting in &self.greetings {
             self.parts.counters.add_message(Direction::Sent, "greeting", greeting.len());
             if let Err(error) = self.parts.outboxes.post(node, greeting.clone()) {
-                tracing::debug!(parent: span(node), %error, "a greeting was not sent");
+                tracing::debug!(parent: &span(node), %error, "a greeting was not sent");
             }
         }
     }

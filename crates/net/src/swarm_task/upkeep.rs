@@ -245,7 +245,7 @@ impl SwarmTask {
                     self.parts.swarm.behaviour_mut().streams.open(*id, opening);
                 }
                 ProbeAction::Close => {
-                    tracing::debug!(parent: span(peer.node), "a peer does not answer: disconnecting");
+                    tracing::debug!(parent: &span(peer.node), "a peer does not answer: disconnecting");
                     dead.extend(peer.silent_connections());
                 }
             }

@@ -124,9 +124,9 @@ pub(super) fn on_standby_notice(
                 let span = spans::message(from, Some(job));
                 match &notice {
                     Some(notice) => {
-                        debug!(parent: span, "the peer stands by: {}", notice.text.inline());
+                        debug!(parent: &span, "the peer stands by: {}", notice.text.inline());
                     }
-                    None => debug!(parent: span, "the peer goes on: nothing holds it up any more"),
+                    None => debug!(parent: &span, "the peer goes on: nothing holds it up any more"),
                 }
             }
             author.evidence.on_standby(from, notice.clone(), Instant::now());

@@ -180,6 +180,11 @@ impl EventLoop {
     }
 
     pub(super) fn on_pool_event(&mut self, event: PoolEvent) {
+        if let PoolEvent::Finished { number, finished } = &event {
+            let job = || self.ctx.jobs.by_number(*number).map_or_else(Span::none, spans::job);
+            let chunks = finished.results.iter().map(|(chunk, _)| chunk.0);
+            debug!(parent: &job(), number, chunks = ?chunks.collect::<Vec<_>>(), "ran");
+        }
         if self.helping.is_some() {
             return self.on_pool_event_of_visit(event);
         }
@@ -339,7 +344,7 @@ impl EventLoop {
                 }
             }
             TaskEvent::Uncollected { job, chunk, worker, reason } => {
-                debug!(parent: spans::chunk(Some(worker), chunk), reason, "output not collected");
+                debug!(parent: &spans::chunk(Some(worker), chunk), reason, "output not collected");
                 self.ctx.input(job, Input::Collected { chunk, worker, safe: false });
             }
             TaskEvent::Compared { job, chunk, is_equal } => {

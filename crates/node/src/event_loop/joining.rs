@@ -17,6 +17,7 @@ use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::running::assets::{Assets, program_of, unpacked};
 use crate::running::source::{BlobError, BlobSource, Holders};
 use crate::since_1970;
+use crate::spans;
 use crate::tuning::TUNING;
 use crate::wire::{Announcement, AnnouncementError, VerifiedAnnouncement};
 
@@ -90,7 +91,8 @@ impl EventLoop {
             return self.standby.refuse_busy(&self.ctx, &announcement);
         }
         debug!("a job is joined: it invites this node, which fetches its files");
-        join(&mut self.ctx, &self.programs, node, announcement);
+        // The files may come from other peers than the announcement.
+        spans::job(job).in_scope(|| join(&mut self.ctx, &self.programs, node, announcement));
     }
 
     /// True if this node may join a job. The node must lend cores, and must not know the job yet.

@@ -73,7 +73,7 @@ impl Standby {
                 if let Some(delay) = &delay
                     && author.evidence.notice_of(&ctx.node.me).as_ref() != Some(delay)
                 {
-                    debug!(parent: spans::job(job), "chunks wait here: {}", delay.text.inline());
+                    debug!(parent: &spans::job(job), "chunks wait here: {}", delay.text.inline());
                 }
                 author.evidence.on_standby(ctx.node.me, delay, Instant::now());
             }

@@ -350,7 +350,7 @@ impl Steps {
         };
         let _job = spans::job(id.job).entered();
         let decision = if goes_on { "a step is to run again" } else { "a step is given up" };
-        debug!(parent: spans::chunk(None, id.chunk), machine, "{decision}: {}", note.diagnostic().inline());
+        debug!(parent: &spans::chunk(None, id.chunk), machine, "{decision}: {}", note.diagnostic().inline());
         self.settle(ctx, id, true);
         if let Some(step) = self.steps.get(&number)
             && goes_on

@@ -41,7 +41,7 @@ impl Postponed {
 
     /// Adds a chunk whose files have found no space. `shortage` counts its inputs, too.
     pub fn add(&mut self, chunk: ChunkIndex, shortage: NoRoom, now: Instant) {
-        tracing::debug!(parent: crate::spans::chunk(None, chunk), "a chunk waits for disk space: {shortage}");
+        tracing::debug!(parent: &crate::spans::chunk(None, chunk), "a chunk waits for disk space: {shortage}");
         self.running.remove(&chunk);
         self.waiting.insert(chunk, Waiting { shortage, until: now + TUNING.disk_patience });
     }

@@ -15,7 +15,7 @@ use essaim_jobs::{
 use essaim_store::{Blobs, NewOutput, NoRoom, is_full};
 use essaim_worker::{Failure, ProgramError, ProgramId, Report};
 use tokio::sync::{mpsc, watch};
-use tracing::{debug, warn};
+use tracing::warn;
 
 use super::input_watch::InputWatch;
 use super::prefetch::{of_ticket, ticket};
@@ -265,8 +265,6 @@ impl Reporter {
             if let Some(note) = self.input_watch.failure((number, None), &self.blobs) {
                 finished.results.iter_mut().for_each(|(_, leaf)| self.void(leaf, note.clone()));
             }
-            let chunks = finished.results.iter().map(|(chunk, _)| chunk.0);
-            debug!(number, chunks = ?chunks.collect::<Vec<_>>(), "ran");
             done.push(PoolEvent::Finished { number, finished });
         }
         done

@@ -429,7 +429,7 @@ impl Dispatch {
             let input = open.chunk.as_ref().map(Arc::downgrade).unwrap_or_default();
             tab.send(Order::Run { job: self.job, chunk: index.0, head: 0, input });
             open.tab = Some(number);
-            debug!(parent: spans::chunk(Some(tab.id), index), "a chunk moves to the volunteer: it has room");
+            debug!(parent: &spans::chunk(Some(tab.id), index), "a chunk moves to the volunteer: it has room");
             part.queue.push_back((index, now));
             self.actions
                 .extend((part.queue.len() <= cores.into()).then_some(Action::Started(index)));
@@ -459,7 +459,7 @@ impl Dispatch {
         let late = chunks.iter().filter(|(_, (_, since))| is_late(since)).count();
         let chunks = chunks.into_iter().take(late.max(idle)).map(|(_, (index, _))| *index);
         for index in chunks.collect::<Vec<_>>() {
-            debug!(parent: spans::chunk(None, index), "a chunk also runs here: a volunteer is late, or a core is idle");
+            debug!(parent: &spans::chunk(None, index), "a chunk also runs here: a volunteer is late, or a core is idle");
             self.run_here(index);
         }
     }

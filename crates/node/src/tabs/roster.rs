@@ -139,7 +139,7 @@ impl Tab {
     /// Ends the tab's connection.
     pub fn dismiss(&mut self, farewell: Farewell) {
         if self.seat.is_some() {
-            debug!(parent: spans::peer(self.id), "a volunteer is dismissed: {farewell:?}");
+            debug!(parent: &spans::peer(self.id), "a volunteer is dismissed: {farewell:?}");
         }
         // The connection may have ended already.
         let _ = self.seat.take().map(|seat| seat.farewell.send(farewell));
@@ -270,7 +270,7 @@ impl Roster {
         tab.address = address;
         tab.seat = Some(seat);
         tab.late_messages = 0;
-        debug!(parent: spans::peer(id), name = tab.hello.name, "a volunteer has joined by the link");
+        debug!(parent: &spans::peer(id), name = tab.hello.name, "a volunteer has joined by the link");
         tab.accept(0);
         Some((tab.report(), known.is_none()))
     }

@@ -176,7 +176,7 @@ impl SessionContext {
 
     async fn end(&self, ended: io::Result<()>) {
         if let Err(error) = ended {
-            tracing::debug!(parent: span(self.peer), %error, "a session about a blob broke");
+            tracing::debug!(parent: &span(self.peer), %error, "a session about a blob broke");
         }
         let _ = self.inputs.send(TaskInput::Closed(self.peer, self.number)).await;
     }
