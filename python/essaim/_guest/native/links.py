@@ -1,7 +1,7 @@
 """Links that lead machine code and other programs from the absolute paths of the host into the scratch folder.
 
 A link takes the place of the first missing part of a path. That is possible in a private /tmp, and in the root folder that
-`crates/os/src/unix/native/root.rs` makes. The links in the latter cannot be removed, and lead nowhere once their files are gone.
+`crates/os/src/unix/native/root.rs` makes. The links there cannot be removed, and lead nowhere once their files are gone.
 """
 
 from __future__ import annotations
