@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use essaim_base::saved::text::{decode_string, is_wide};
 use essaim_jobs::archive::INDEX_BYTES;
 use essaim_jobs::bounds::DATA_FILES;
 use essaim_net::SwarmName;
@@ -217,15 +218,22 @@ impl Exec {
     }
 }
 
-/// Returns the paths that a file lists.
+/// Returns the paths that a file lists. Spaces around a line count only if a file has them in its name.
 fn paths_in(list: &Path) -> io::Result<Vec<String>> {
     let most = INDEX_BYTES as u64;
-    let text = io::read_to_string(File::open(list)?.take(most + 1))?;
-    if text.len() > INDEX_BYTES {
+    let mut saved = Vec::new();
+    File::open(list)?.take(most + 1).read_to_end(&mut saved)?;
+    if saved.len() > INDEX_BYTES {
         return Err(io::Error::other(format!("it has more than {}", size(most))));
     }
-    let end = if text.contains('\0') { '\0' } else { '\n' };
-    let paths = text.split(end).filter(|path| !path.is_empty());
+    let (text, end) = if saved.contains(&0) && !is_wide(&saved) {
+        (String::from_utf8(saved).map_err(io::Error::other)?, '\0')
+    } else {
+        (decode_string(saved).map_err(|wrong| io::Error::other(wrong.message))?, '\n')
+    };
+    let is_exact = |path: &str| end == '\0' || path == path.trim() || Path::new(path).exists();
+    let paths = text.split(end).map(|path| if is_exact(path) { path } else { path.trim() });
+    let paths = paths.filter(|path| !path.is_empty());
     if paths.clone().count() > DATA_FILES {
         return Err(io::Error::other(format!("it has more than {DATA_FILES} paths")));
     }

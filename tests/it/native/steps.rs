@@ -488,7 +488,7 @@ fn a_file_can_list_the_inputs() {
     for name in ["a", "b c", "d\ne", "f"] {
         write(name, "");
     }
-    write("lines", "a\n\nb c");
+    write("lines", "\u{feff}a \r\n \n\nb c");
     write("zeros", "d\ne\0");
     let words = ["--in-from", "lines", "--in-from", "zeros", "--in", "f"];
     assert_eq!(pipeline.run(&words, "printf '%s|' *").well().stdout, b"a|b c|d\ne|f|");
