@@ -62,7 +62,7 @@ def _is_named_tuple(kind: type) -> bool:
 def _steps(kind: type) -> Iterator[Call]:
     """Returns the calls that fill an empty class."""
     yield Call(rebuild.set_attribute, kind, "__annotations__", simple_annotations(kind))
-    own = {name: value for name, value in vars(kind).items() if not _is_generated(kind, name, value)}
+    own = {name: value for name, value in vars(kind).items() if not is_generated(kind, name, value)}
     yield from (Call(rebuild.set_attribute, kind, name, own[name]) for name in own if name in _FIRST)
     if "__dataclass_fields__" in vars(kind):
         yield _dataclass_step(kind)
@@ -77,7 +77,7 @@ def _steps(kind: type) -> Iterator[Call]:
 def member_steps(kind: type) -> Iterator[Call]:
     """Returns the calls that give the members of an enumeration their attributes."""
     for name, member in kind.__members__.items() if issubclass(kind, enum.Enum) else ():
-        state = {key: value for key, value in vars(member).items() if not _is_reserved(key)}
+        state = {key: value for key, value in vars(member).items() if not is_reserved(key)}
         yield Call(rebuild.fill_member, kind, name, state)
 
 
@@ -96,11 +96,11 @@ def simple_annotations(annotated: object) -> dict[str, object]:
     return {name: simple(value) for name, value in annotations.items()}
 
 
-def _is_reserved(name: str) -> bool:
+def is_reserved(name: str) -> bool:
     return name.startswith("_") and name.endswith("_")
 
 
-def _is_generated(kind: type, name: str, value: object) -> bool:
+def is_generated(kind: type, name: str, value: object) -> bool:
     """True if the guest creates an attribute by itself."""
     if name in _AUTOMATIC or (isinstance(value, types.MemberDescriptorType) and value.__objclass__ is kind):
         return True
@@ -108,7 +108,7 @@ def _is_generated(kind: type, name: str, value: object) -> bool:
     is_function = isinstance(function, types.FunctionType)
     home = function.__globals__.get("__name__") if is_function else None
     if issubclass(kind, enum.Enum):
-        is_internal = _is_reserved(name) and not is_function and name != "__doc__"
+        is_internal = is_reserved(name) and not is_function and name != "__doc__"
         return name in kind.__members__ or is_internal or home == "enum" or name in ("__new__", "__new_member__")
     if _is_named_tuple(kind):
         return name in (*kind._fields, "__new__") or home == "collections"

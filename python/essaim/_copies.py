@@ -21,6 +21,7 @@ from ._guest import copies
 from ._guest.rebuild import CACHED_FUNCTION
 from ._guest.streams import Piece
 from ._pack import Packed, Packer, Pickler
+from ._stored import State
 from ._values import Cutter, Value, Values, pickled
 from ._variables import Use
 
@@ -100,6 +101,7 @@ class _Copier(Pickler):
         # Pickles of the values so far. A value that many calls have is kept, and sent with a batch, once.
         self._known: dict[tuple[Piece, ...], tuple[Piece, ...]] = {}
         self._modules: frozenset[str] = frozenset()
+        self._changes: dict[State, object] = {}
 
     def reducer_override(self, value: object) -> Any:
         if value is copies.shared:
@@ -113,6 +115,11 @@ class _Copier(Pickler):
 
     def global_variables(self, function: types.FunctionType, values: dict[str, object]) -> object:
         return self._share((id(function.__code__), id(function.__globals__)), values)
+
+    def changes(self, state: State) -> object:
+        if state not in self._changes:
+            self._changes[state] = super().changes(state)
+        return self._changes[state] and self._share(state, self._changes[state])
 
     def _share(self, key: object, value: object) -> Call:
         self._is_sharing = True

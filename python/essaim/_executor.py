@@ -341,11 +341,12 @@ class Executor(concurrent.futures.Executor):
         CannotSend
             If the object cannot be pickled.
         """
-        return self._stored(packed := self._session.packer.pack(value, is_lasting=True), rebuild.stored, packed.roots)
+        packed, state = self._session.packer.pack_stored(value)
+        return dataclasses.replace(self._stored(packed, rebuild.stored), _roots=packed.roots, _state=state)
 
-    def _stored(self, packed: Packed, load: Callable, roots: tuple = ()) -> Reference:
+    def _stored(self, packed: Packed, load: Callable) -> Reference:
         file = self._session.store.add(packed.data)
-        return Reference((load, (f"/{file.name}",)), packed.modules, packed.files | {file}, roots)
+        return Reference((load, (f"/{file.name}",)), packed.modules, packed.files | {file})
 
     def __call__(self, graph: Any, keys: Any, **keywords: Any) -> Any:
         """Computes some keys of a graph of Dask, which calls this method for ``compute(scheduler=swarm)``."""

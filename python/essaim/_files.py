@@ -54,6 +54,8 @@ class Reference(Generic[T]):
     files: frozenset[DataFile]
     # Definitions in the object that travel by name. Each call brings their changed variables.
     _roots: tuple = field(default=(), compare=False)
+    # `_stored.State` of the definitions that travel by value, if there are any.
+    _state: Any = field(default=None, compare=False)
 
 
 def open(path: str | os.PathLike, mode: str = "rb", encoding: str = "utf-8") -> Reference[IO[Any]]:

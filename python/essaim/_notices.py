@@ -17,7 +17,7 @@ from typing import Any
 
 from . import _system
 from ._errors import DifferenceWarning, printable
-from ._guest import logs, quiet
+from ._guest import logs, lookups, quiet
 from ._guest.notices import MOST, Filter
 from ._guest.paths import is_below
 from ._guest.windows import has_root
@@ -165,6 +165,10 @@ class Notices:
                 text = f"a call has read the environment variable `{name}`, which was not sent"
                 hint = f'unless it is a secret, name it: Swarm(env={{"{name}": os.environ["{name}"]}})'
                 yield list(calls), functools.partial(self.differs, f"{text}\n  hint: {hint}")
+        for subject, calls in list(report.get("notes", {}).get("global", {}).items())[:MOST]:
+            module, _, name = subject.partition(" ")
+            if name in getattr(sys.modules.get(module), "__dict__", ()):
+                yield list(calls), functools.partial(self.differs, lookups.UNSENT.format(name))
         for read, calls in list(report.get("notes", {}).get("initial", {}).items())[:1]:
             self._initial = self._initial or read[:_LENGTH]
             if read[:_LENGTH] != self._initial:

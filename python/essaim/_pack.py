@@ -29,11 +29,12 @@ from . import _classes, _contents, _imported, _modules, _source, _system, _varia
 from ._classes import Call
 from ._errors import CannotSend, DifferenceWarning, warn_of_generator
 from ._files import DataFile, Reference, Store
-from ._guest import arrays, copies, rebuild
+from ._guest import arrays, copies, lookups, rebuild
 from ._guest import initializer as guest_initializer
 from ._guest import variables as guest_variables
 from ._guest.rebuild import CACHED_FUNCTION
 from ._modules import Modules, Way
+from ._stored import State
 from ._values import Cutter, Value, Values, pickled
 from ._variables import Use
 
@@ -122,10 +123,20 @@ class Packer:
         file = Cutter(self.values if cuts else None)
         pickler = self.pickler(file, self, takes_futures)
         pickler.roots += roots
+        pickler.state = State(self) if is_lasting else None
         pickler.send(value)
         data, steps = pickled(file.take()), [] if is_lasting else self.steps(pickler)
         packed = pickler.packed(pickle.dumps(Call(guest_variables.loaded, steps, data), 5) if steps else data)
         return replace(packed, files=packed.files | file.files) if file.files else packed
+
+    def pack_stored(self, value: object) -> tuple[Packed, State | None]:
+        """Pickles an object of `put`, and then the state that it takes along, with one memo."""
+        pickler = self.pickler(file := io.BytesIO(), self, False)
+        state = pickler.state = State(self)
+        pickler.send(value)
+        pickler.state = State(self)
+        pickler.send(state.remember())
+        return pickler.packed(file.getvalue()), state if state.owners or state.inner else None
 
     def steps(self, pickler: Pickler) -> list:
         """Returns the steps that set the changed variables of a pickler's objects, and adds their needs to the pickler."""
@@ -178,6 +189,8 @@ class Pickler(pickle.Pickler):
         # Imported modules whose functions use the module's variables in the guest, and no copies, if they travel by value.
         self.bound: typing.Container[str] = ()
         self.roots: list[object] = []
+        # State that the pickle takes along, if the pickle outlasts it.
+        self.state: State | None = None
         # Module and path of the variable that is pickled, if it is one.
         self.variable: tuple[str, str] | None = None
         self._packer, self._takes_futures = packer, takes_futures
@@ -226,6 +239,28 @@ class Pickler(pickle.Pickler):
         """Returns what stands for the values of the global variables that a function uses."""
         return values
 
+    def changes(self, state: State) -> object:
+        """Returns what stands for the changes since `put`, by the positions of their owners."""
+        changes: dict[int, dict] = {}
+        for position, owner in enumerate(state.owners.values()):
+            for name, value in state.changes(owner):
+                self._holders.append((name, value))
+                if self._packer.homes is not None and "__name__" in owner.variables:
+                    value = self._initialized(self._own_module(owner.variables), name, value)
+                changes.setdefault(position, {})[name] = value
+        return changes
+
+    def _reduce_reference(self, reference: Reference) -> tuple:
+        self.modules |= reference.modules
+        self.files |= reference.files
+        self.roots += reference._roots
+        if not (state := reference._state):
+            return reference.call
+        if self.state:
+            self.state.inner.append(reference)
+            return reference.call
+        return *reference.call, (*reference.call[1], self.changes(state), state.inner), None, None, rebuild.refresh
+
     def reducer_override(self, value: object) -> object:
         kind = type(value)
         if kind is Call:
@@ -245,14 +280,14 @@ class Pickler(pickle.Pickler):
         if kind is types.FunctionType:
             return NotImplemented if self._is_sent_by_name(value) else self._reduce_function(value)
         if issubclass(kind, type):
-            return self._reduce_class(value)
+            reduced = self._reduce_class(value)
+            if self.state and reduced is not NotImplemented and len(reduced) > 2:
+                self.state.add_class(value)
+            return reduced
         if issubclass(kind, types.ModuleType):
             return self._reduce_module(value)
         if kind is Reference:
-            self.modules |= value.modules
-            self.files |= value.files
-            self.roots += value._roots
-            return value.call
+            return self._reduce_reference(value)
         if issubclass(kind, Future):
             if not self._takes_futures:
                 raise CannotSend("a future can be sent only among the arguments of a call", "send its `result()`")
@@ -305,6 +340,8 @@ class Pickler(pickle.Pickler):
             self.roots += [module] * (module.__name__ in _imported.records())
             return importlib.import_module, (module.__name__,)
         values = {name: value for name, value in vars(module).items() if _is_content(name)}
+        if self.state:
+            self.state.add_variables(module, vars(module), values, ()).names = frozenset(vars(module))
         fill = Call(rebuild.fill_module, module.__name__, values)
         return (
             rebuild.module,
@@ -350,6 +387,12 @@ class Pickler(pickle.Pickler):
         empty = found.source, Call(vars, Use(module, frozenset())) if is_bound else self._namespace(variables, found), cells
         if self._packer.homes is not None:
             values = {name: self._initialized(module, name, value) for name, value in values.items()}
+        if self.state and (module or type(empty[1]) is Call):
+            sent = empty[1] if module else Call(rebuild.module, variables["__name__"])
+            owner = self.state.add_variables(sent, variables, values, found.global_names)
+            owner.assigned |= _variables.names_in(function.__code__).assigned
+        if "globals" in found.global_names and not is_bound and any(map(lookups.places, _source.nested(function.__code__))):
+            values.setdefault("globals", lookups.watched_globals)
         state = attributes, self.global_variables(function, values), contents, imported
         return build, empty, state, None, None, rebuild.fill_function
 
@@ -386,7 +429,7 @@ class Pickler(pickle.Pickler):
         name = variables.get("__name__", "__main__")
         is_module = getattr(sys.modules.get(name), "__dict__", None) is variables
         if is_module and self._packer.modules.way(name) is Way.BY_VALUE:
-            return Call(rebuild.namespace, name, [one for one in by.global_names if one not in variables])
+            return Call(rebuild.namespace, name, [one for one in by.global_names if one not in variables and one != "globals"])
         return self.namespaces.setdefault(id(variables), {"__name__": name})
 
     def _used(self, variable: str, value: object, by: _source.Definition, imported: list, outer: tuple = ()) -> object:
@@ -403,6 +446,8 @@ class Pickler(pickle.Pickler):
                 return value
             used = {} if value in outer else used
             used = {key: self._used(key, inner, by, imported, (*outer, value)) for key, inner in used.items()}
+            if self.state:
+                self.state.add_variables(Call(rebuild.module, name), vars(value), used, sorted(by.names))
             return Call(rebuild.fill_module, name, used, sorted(by.names.difference(vars(value))))
         for key in used:
             if f"{name}.{key}" in sys.modules and value not in outer:

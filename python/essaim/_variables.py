@@ -204,7 +204,7 @@ class Variables:
 
     def steps(self, roots: Iterable[object]) -> list[tuple[str, list[object]]]:
         """Returns the `Steps` of `_guest/variables.py` for some definitions, or none if no variable has changed."""
-        reach = _Reach(self._is_imported, self._survey)
+        reach = _Reach(self._is_imported, self.survey)
         reach.search(roots)
         # Variables with the same object get the same entry, and so the same object in the guest.
         entries: dict[int, _Entry] = {}
@@ -227,7 +227,8 @@ class Variables:
         steps.append(("", list(changes(reach.changed, True))))
         return steps if any(variables for _, variables in steps) else []
 
-    def _survey(self, value: object) -> Survey:
+    def survey(self, value: object) -> Survey:
+        """Returns the state of a value. That of a large one is kept until `forget`."""
         if known := self._surveys.get(id(value)):
             return known[1]
         if (found := _contents.survey(value)).length > _imported.LARGE_BYTES:
@@ -236,11 +237,11 @@ class Variables:
 
     def _is_kept(self, key: Key, value: object, digest: int) -> bool:
         """True if the guest can still get the value that a variable had when a later module was imported."""
-        is_same = self._is_imported(key[0]) and self._survey(value).digest == digest
+        is_same = self._is_imported(key[0]) and self.survey(value).digest == digest
         return is_same and not _is_of_library(key[1], value, _imported.records())
 
     def _entry(self, key: Key, value: object) -> _Entry:
-        if known := self._entries.get(state := (id(value), self._survey(value).digest)):
+        if known := self._entries.get(state := (id(value), self.survey(value).digest)):
             return known[1]
         try:
             data, sent = self._pack(key, value)

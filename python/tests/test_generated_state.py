@@ -84,6 +84,8 @@ CALLS = [
     "next(s.map(attempt, [{}]))",
     "next(s.map(attempt, [{}], seed=1))",
     "next(s.map(lambda _: attempt({}), [stored]))",
+    "s.submit(attempt, put[{}]).result()",
+    "next(s.map(attempt, [put[{}]]))",
 ]
 VALUES = ["1", "2", "True", "None", "'text'", "[1]", "one", "math"]
 
@@ -213,6 +215,8 @@ class Program:
     def _calls(self, python: str) -> Iterator[str]:
         yield f"with swarm(python={python!r}, packages={self._packages}, initializer=start) as s:"
         yield "    stored = s.put([OBJECT, config.OBJECT, lambda: (NUMBER, config.NUMBER)])"
+        looks = ", ".join(look for place in self._places for look in place.readings)
+        yield f"    put = {{look: s.put(look) for look in [{looks}]}}"
         for _ in range(CHANGES):
             place = self._random.choice(self._places)
             yield f"    {self._random.choice(place.changes)}"

@@ -511,3 +511,76 @@ def test_attributes_of_functions_inner_classes_and_members_travel(run, tmp_path,
             print(*(s.submit(call).result() for call in [look, sizes.look, alias.look]))
     """
     assert run(code + rest) == ["(2, 2, 2, 2, 'cmath') (2, 2, 2, 2, 'cmath') 2"]
+
+
+@pytest.mark.parametrize("python", ["plain", pytest.param("native", marks=linux)])
+def test_an_object_of_put_sees_the_present_state_that_only_it_uses(run, tmp_path, python):
+    write(tmp_path, {"rates.py": "RATE = BASE = 1\ndef reader(): return lambda: RATE"})
+    printed = run(f"""
+        import enum, rates
+        SIZE, ITEMS, MISSING = 0, [], object()
+        class Colour(enum.Enum): RED = 1
+        class Model:
+            def __init__(self): self.mark, self.rate = MISSING, rates.reader()
+            def __call__(self, *_):
+                added = getattr(self, "added", 0), getattr(Colour.RED, "added", 0)
+                return SIZE, len(ITEMS), self.rate(), rates.BASE, *added, abs(-1), self.mark is MISSING
+        def compare():
+            got = [s.submit(stored).result(), *s.map(stored, [0]), *s.map(lambda one: one[0](), [outer, [stored]])]
+            print(got == [Model()()] * 4 or got)
+        with swarm(python={python!r}, initializer=lambda: SIZE) as s:
+            s.submit(int).result()
+            SIZE = 1
+            stored = s.put(Model())
+            outer = s.put([stored])
+            compare()
+            SIZE = rates.RATE = rates.BASE = Model.added = Colour.RED.added = 2
+            abs = str
+            ITEMS.append(stored)
+            compare()
+            s.submit(Model()).result()
+            SIZE = rates.RATE = rates.BASE = 1
+            del Model.added, Colour.RED.added, abs, ITEMS[0]
+            compare()
+    """)
+    assert printed == ["True"] * 3
+
+
+@linux
+def test_an_object_of_put_keeps_its_caches_and_warns_of_a_change_that_cannot_be_sent(run):
+    printed = run("""
+        CACHE = SOURCE = None
+        def count():
+            global CACHE
+            CACHE = CACHE or (n for n in range(9))
+            return SOURCE or next(CACHE)
+        with swarm() as s:
+            stored = s.put(count)
+            print(count(), s.submit(stored).result(), s.submit(stored).result())
+            SOURCE = CACHE
+            try: s.submit(stored)
+            except essaim.DifferenceWarning as warning: print(warning)
+    """)
+    assert printed[0] == "0 0 1" and printed[1].startswith("`SOURCE` has changed since `put`") and "hint:" in printed[2]
+
+
+@pytest.mark.parametrize("python", ["plain", pytest.param("native", marks=linux)])
+def test_a_computed_name_of_a_variable_that_was_not_sent_warns(run, python):
+    printed = run(f"""
+        A = B = C = D = SET = 1
+        def start(): globals()["set".upper()] = 2
+        def get(name): return globals().get(name)
+        def named(name): return A and globals()[name.upper()], type(globals()).__name__, eval("A", globals())
+        def show(*call):
+            try: print(s.submit(*call).result())
+            except essaim.DifferenceWarning as warning: print(str(warning).split("`")[1], "hint:" in str(warning))
+        with swarm(python={python!r}, initializer=start) as s:
+            show(named, "a"), show(s.put(named), "a"), show(get, "NONE"), show(get, "SET"), show(get, "__name__")
+            A = 2
+            show(get, "A"), show(s.put(get), "B"), show(lambda name: name in globals(), "C")
+            def item(name):
+                try: return globals()[f"{{name}}".upper()]
+                except KeyError: pass
+            show(item, "d")
+    """)
+    assert printed == [*["(1, 'dict', 1)"] * 2, "None", "2", "__main__", "A True", "B True", "C True", "D True"]

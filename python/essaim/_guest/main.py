@@ -267,6 +267,8 @@ def _initialize(seed, places, state, call):
 def boot():
     """Sets up an interpreter that has just started, and prepares its first image."""
     builtins._essaim_run, builtins._essaim_prepare = _capturing(run), _capturing(prepare)
+    # Pickles name this module, and later chunks do not have its file.
+    importlib.import_module("essaim._guest.lookups")
     sys.path.append(PACKAGES)
     sys.dont_write_bytecode = True
     warnings.showwarning = notices.record

@@ -50,8 +50,12 @@ _brought = collections.defaultdict(set)
 _files = set()
 # Not empty while an object of `put` is loaded. Its copies of global variables may be old.
 _loading_stored = []
-# Objects of `put` that are loaded, by the names of their files.
+# Objects of `put` that are loaded, each with the owners of the state that it has taken along, by the names of their files.
 _stored = {}
+# Values that `refresh` has set, and no other pickle since. It leaves what calls have made of them, such as a cache.
+_given = {}
+# Variables that `refresh` has seen to in the present call.
+_refreshed = set()
 # Folder that has the data files of the job, without a slash at its end.
 root = ""
 
@@ -140,8 +144,23 @@ def namespace(name, absent=()):
 
 def begin_call():
     """Lets the next pickle set all global variables. Later ones set only further variables, until the next call."""
+    for key in written if _given else ():
+        _given.pop(key, None)
     written.clear()
+    _refreshed.clear()
     undo.close()
+
+
+def is_current(variables, name):
+    """True if the present call or the initializer has set or removed a global variable."""
+    key = id(variables), name
+    return key in written or key in pinned or key in _refreshed
+
+
+def was_brought(variables, name):
+    """True if the host has ever set a global variable of a module."""
+    owner = modules.get(variables.get("__name__"))
+    return bool(owner) and vars(owner) is variables and name in _brought[owner]
 
 
 def _check_age(variables, name):
@@ -390,12 +409,52 @@ def stored(name):
         # A native process outlives its jobs.
         for earlier in [one for one in _stored if root and not os.path.exists(root + one)]:
             del _stored[earlier]
+            _given.clear()
         _loading_stored.append(name)
         try:
-            _stored[name] = loaded(name)
+            with open(root + name, "rb") as file:
+                unpickler = pickle.Unpickler(file)
+                _stored[name] = unpickler.load(), unpickler.load()
         finally:
             _loading_stored.pop()
-    return _stored[name]
+    return _stored[name][0]
+
+
+def refresh(_object, state):
+    """Gives the variables and classes that an object of `put` uses their present values; see the host's `_stored.py`."""
+    file, changes, _inner_objects = state
+    if file in written:
+        return
+    written.add(file)
+    for position, (owner, first, names) in enumerate(_stored[file][1]):
+        values = first | changes.get(position, {})
+        if type(owner) is tuple:
+            fill_member(*owner, {name: value for name, value in values.items() if value is not Absent})
+            continue
+        if names:
+            keep_only(owner, [*names, *values, "__annotations__", "globals"])
+        for name, value in values.items():
+            _give(owner, name, value)
+
+
+def _give(owner, name, value):
+    """Sets or removes a variable of a class, a module or a dictionary, unless it has a better value."""
+    variables = owner if type(owner) is dict else vars(owner)
+    key = owner if isinstance(owner, type) else id(variables), name
+    _refreshed.add(key)
+    if value is Absent and owner is not variables:
+        remove(owner, [name])
+    elif key not in pinned and key not in written and not (key in _given and _given[key] is value):
+        _given[key] = value
+        _check_age(variables, name)
+        if owner is not variables:
+            _brought[owner].add(name)
+        if value is Absent:
+            variables.pop(name, None)
+        elif isinstance(owner, type):
+            type.__setattr__(owner, name, value)
+        else:
+            variables[name] = value
 
 
 def loaded(name):
