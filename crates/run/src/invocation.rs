@@ -61,20 +61,11 @@ pub struct Invocation {
     pub options: RunOptions,
     pub reporter: Reporter,
     /// Times at which the run was requested, and at which its program was built.
-    pub began: StartTimes,
+    pub began: (Instant, Instant),
     /// Files and folders that the run reads. The name `-` stands for standard input.
     pub sources: Vec<(Purpose, PathBuf)>,
     /// Files that no file of a chunk may replace.
     pub used: UsedFiles,
-}
-
-/// Times from which the durations of a run count.
-#[derive(Clone, Copy, Debug)]
-pub struct StartTimes {
-    /// Time at which the run was requested.
-    pub requested: Instant,
-    /// Time at which the program was built.
-    pub built: Instant,
 }
 
 impl Invocation {
@@ -126,7 +117,7 @@ impl Invocation {
         if self.native.is_none() {
             self.program = program::find(&self.reporter, &self.program, self.options.simd).await?;
         }
-        self.began.built = Instant::now();
+        self.began.1 = Instant::now();
         Ok(self)
     }
 
@@ -227,7 +218,7 @@ impl Invocation {
             more,
             options: options.clone(),
             reporter,
-            began: StartTimes { requested: began, built: began },
+            began: (began, began),
             sources: Vec::new(),
             used: UsedFiles::default(),
         };

@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::{PathBuf, absolute};
 use std::sync::Arc;
 use std::time::Duration;
+use std::time::Instant;
 
 use essaim_base::description::Description;
 use essaim_jobs::native::Native;
@@ -23,7 +24,7 @@ use super::combine::CombinePolicy;
 use super::data::{Common, Data};
 use super::files::not_stored;
 use super::input::{self, Cut, OwnFiles};
-use super::invocation::{Invocation, StartTimes};
+use super::invocation::Invocation;
 use super::output::folded_in_order;
 use super::program::CheckedProgram;
 use super::remembered::Remembered;
@@ -48,6 +49,15 @@ pub struct Plan {
     pub(super) notes: Remembered,
     pub(super) reporter: Reporter,
     pub(super) began: StartTimes,
+}
+
+/// Times from which the durations of a run count.
+#[derive(Clone, Copy, Debug)]
+pub struct StartTimes {
+    /// Time at which the run was requested.
+    pub requested: Instant,
+    /// Time at which the program was built.
+    pub built: Instant,
 }
 
 impl fmt::Debug for Plan {
@@ -209,7 +219,8 @@ impl Plan {
         };
         let used = Arc::new(used);
         let reporter = invocation.reporter;
-        let began = invocation.began;
+        let (requested, built) = invocation.began;
+        let began = StartTimes { requested, built };
         Ok(Plan { template, program, draft, cut, combine, used, notes, reporter, began })
     }
 
