@@ -55,6 +55,10 @@ fn unpack_one(layer: &Layer, layers: &Path, folder: &Path) -> io::Result<()> {
         at += entry.len;
     }
     fs::write(draft.path().join(INDEX), encode(&index))?;
+    // A cleaner of temporary files may have removed the index alone. A new folder appears with its index.
+    if folder.exists() && !folder.join(INDEX).exists() {
+        let _ = fs::remove_dir_all(folder);
+    }
     // Another node may have been faster.
     fs::rename(draft.path(), folder).or_else(|error| read_index(folder).map(drop).or(Err(error)))
 }
@@ -111,11 +115,7 @@ pub(super) fn unpack(
             sweep_trees(scratch, None, 0);
         }
     }
-    missing.into_par_iter().try_for_each(|(layer, folder)| {
-        // A cleaner of temporary files may have removed the index alone.
-        let _ = fs::remove_dir_all(folder);
-        unpack_one(layer, &layers, folder)
-    })?;
+    missing.into_par_iter().try_for_each(|(layer, folder)| unpack_one(layer, &layers, folder))?;
     Ok(folders)
 }
 

@@ -28,8 +28,9 @@ pub(super) fn tree(scratch: &Path, layers: &[PathBuf]) -> io::Result<(PathBuf, F
     // A binary file has room for a short path only.
     let root = trees.join(&name[..16]);
     create_folder(&trees, true)?;
-    // A cleaner of temporary files, or a loss of power, may have damaged it.
-    if fs::read(root.join(MADE)).ok() != Some(size(&root).to_le_bytes().to_vec()) {
+    // A cleaner of temporary files, or a loss of power, may have damaged it. One that another node adds
+    // during this check is whole.
+    if root.exists() && fs::read(root.join(MADE)).ok() != Some(size(&root).to_le_bytes().to_vec()) {
         remove_tree(&root);
     }
     if !root.exists() {
