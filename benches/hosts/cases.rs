@@ -118,6 +118,20 @@ pub fn table() -> Vec<Case> {
     ]
 }
 
+/// Returns the cases in which the cost of each host counts: many hosts, and chunks of a minute.
+pub fn crowds() -> Vec<Case> {
+    let crowd = |name, hosts, share| Case::items(name, LAN, &vec![share; hosts], 30.0);
+    let minute = (60.0 * SMALL_SHARE * 1e3).to_string();
+    let long = Case::items("minutes", HOME, &[SMALL_SHARE; 16], 120.0);
+    vec![
+        Case::items("16-home", HOME, &[SMALL_SHARE; 16], 32.0),
+        crowd("48-lan", 48, 0.02),
+        crowd("100-lan", 100, 0.01),
+        Case { trouble: Some(Trouble::PowerCut), ..crowd("100-power-cut", 100, 0.01) },
+        Case { options: vec!["--block".to_owned(), minute], has_rivals: false, ..long },
+    ]
+}
+
 /// Returns the cases with four browsers: beside an author's host of the same speed, and with one that
 /// only checks.
 pub fn tabs() -> Vec<Case> {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use essaim_test_support::until_every;
+use essaim_test_support::{process, until_every};
 
 /// Mount point of the cgroups.
 const MOUNT: &str = "/sys/fs/cgroup";
@@ -88,6 +88,14 @@ impl Cgroups {
             }
         }
         Quota(group)
+    }
+
+    /// Returns the CPU time of all that this process has started, in seconds. Its own threads, such as
+    /// the lines between the hosts and the cores of the rivals, do not count.
+    pub fn cpu_seconds(&self) -> f64 {
+        let processes = fs::read_to_string(self.root.join("cgroup.procs")).unwrap();
+        let all: f64 = processes.lines().map(process::family_cpu_seconds).sum();
+        all - process::cpu_seconds("self")
     }
 
     /// Returns the threads that are under no quota.

@@ -1,7 +1,7 @@
 //! Benchmark of one job on many hosts, with HyperQueue and Dask beside essaim. The hosts are
 //! network namespaces with CPU quotas, delays and limited links. `README.md` explains the method.
 //!
-//! `cargo bench --bench hosts -- [table|scaling|grid|tabs|counts] [--only NAME] [--rounds N]`
+//! `cargo bench --bench hosts -- [table|crowds|scaling|grid|tabs|counts] [--only NAME] [--rounds N]`
 #![allow(
     clippy::unwrap_used,
     clippy::print_stdout,
@@ -14,6 +14,7 @@ mod item;
 mod lab;
 mod line;
 mod measure;
+mod messages;
 mod nodes;
 mod rivals;
 mod system;
@@ -35,11 +36,12 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use cases::Case;
 use measure::{Round, measure};
+use messages::Count;
 
 const SYSTEMS: [&str; 3] = ["essaim", "hyperqueue", "dask"];
 const HEADING: &str = "\
-| case | system | seconds | ÷ ideal | worst ÷ alone | at equal speed | first result | first line | half printed | fewest hosts | MB uploaded |
-| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |";
+| case | system | seconds | ÷ ideal | worst ÷ alone | at equal speed | first result | first line | half printed | fewest hosts | MB uploaded | CPU beside | messages sent; received |
+| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |";
 
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
@@ -48,6 +50,8 @@ static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 enum Part {
     /// Jobs with inputs, strangers and losses
     Table,
+    /// Jobs on up to 100 hosts, and one with chunks of a minute
+    Crowds,
     /// Speed-up on 1 to 16 hosts; draws docs/pictures/hosts.svg
     Scaling,
     /// Jobs that peers could slow down
@@ -99,6 +103,7 @@ fn main() -> ExitCode {
 fn run(options: &Options) -> Result<(), String> {
     let mut cases = match options.part {
         Part::Table => cases::table(),
+        Part::Crowds => cases::crowds(),
         Part::Scaling => cases::scaling(),
         Part::Grid => cases::grid(),
         Part::Tabs => cases::tabs(),
@@ -118,6 +123,7 @@ fn run(options: &Options) -> Result<(), String> {
     println!("{HEADING}");
     let mut alone = HashMap::new();
     let mut failed = Vec::new();
+    let mut kinds = Vec::new();
     let rounds = options.rounds.into();
     let mut speed_ups = SYSTEMS.map(|name| chart::Line { name: name.into(), points: Vec::new() });
     for case in &cases {
@@ -130,6 +136,8 @@ fn run(options: &Options) -> Result<(), String> {
             match figures {
                 Ok((rounds, alone)) => {
                     println!("| {} | {system} | {} |", case.name, cells(&rounds, &alone));
+                    let last = rounds.last().and_then(|round| round.messages.as_ref());
+                    kinds.extend(last.map(|messages| format!("{}: {messages}", case.name)));
                     let hosts = (case.shares.len() - 1) as f64;
                     let speed_up = median(&rounds, |round| hosts * round.ideal / round.seconds);
                     let line = speed_ups.iter_mut().find(|line| line.name == *system).unwrap();
@@ -142,6 +150,8 @@ fn run(options: &Options) -> Result<(), String> {
             }
         }
     }
+    println!("\nMessages that all workers have sent/received in the last round, by kind:");
+    kinds.iter().for_each(|line| println!("- {line}"));
     if options.part == Part::Scaling && options.only.is_empty() {
         draw(speed_ups.into_iter().filter(|line| !line.points.is_empty()).collect())?;
     }
@@ -192,6 +202,19 @@ fn cells(rounds: &[Round], alone: &[Round]) -> String {
         let ratios = rounds.iter().filter_map(|round| Some(of(round) / twin(round).or(usual)?));
         ratios.reduce(f64::max).map_or("–".to_owned(), |ratio| format!("{ratio:.2}"))
     };
+    let beside = match rounds.iter().all(|round| round.beside.is_some()) {
+        true => format!("{:.1} s", median(rounds, |round| round.beside.unwrap())),
+        false => "–".to_owned(),
+    };
+    let rate = |direction: fn(&Count) -> u64| {
+        median(rounds, |round| {
+            round.messages.as_ref().unwrap().per_worker(direction) / round.seconds
+        })
+    };
+    let messages = match rounds.iter().all(|round| round.messages.is_some()) {
+        true => format!("{:.2}; {:.2}", rate(|count| count.sent), rate(|count| count.received)),
+        false => "–".to_owned(),
+    };
     let cells = [
         format!("{:.1}", median(rounds, |round| round.seconds)),
         format!("{:.2}", median(rounds, |round| round.seconds / round.ideal)),
@@ -202,6 +225,8 @@ fn cells(rounds: &[Round], alone: &[Round]) -> String {
         format!("{:.0} %", median(rounds, |round| 100.0 * round.half_printed / round.seconds)),
         format!("{}", sorted(rounds, |round| round.hosts)[0]),
         format!("{:.1}", median(rounds, |round| round.uploaded)),
+        beside,
+        messages,
     ];
     cells.join(" | ")
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::cases::{Case, Swarm, Trouble};
 use crate::lab::{Host, Lab};
+use crate::messages::Messages;
 use crate::nodes::Nodes;
 use crate::rivals::Rival;
 use crate::system::System;
@@ -20,7 +21,7 @@ const REST: Duration = Duration::from_secs(4);
 const LOOK: Duration = Duration::from_millis(20);
 
 /// Figures of one job. Times are seconds since its start.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Round {
     pub seconds: f64,
     pub ideal: f64,
@@ -41,6 +42,10 @@ pub struct Round {
     pub workers_part: f64,
     /// Megabytes that the author's host has sent.
     pub uploaded: f64,
+    /// CPU time of all hosts that is in no result that was used. It is unknown if hosts were lost.
+    pub beside: Option<f64>,
+    /// Messages of the workers. They are unknown if hosts were lost, and for the rivals.
+    pub messages: Option<Messages>,
 }
 
 /// Runs a case with the system `name`, and returns its rounds.
@@ -62,7 +67,7 @@ pub fn measure(case: &Case, name: &'static str, rounds: usize) -> Result<Vec<Rou
             format!("{reason}; last message: {}", log.lines().last().unwrap_or("none"))
         });
         let all = all?.split_off(before);
-        let wrong = all.iter().find(|round| !(case.has_right_counts)(round)).copied();
+        let wrong = all.iter().find(|round| !(case.has_right_counts)(round)).cloned();
         wrong.map_or(Ok(all), |round| Err(format!("the counts are wrong: {round:?}")))
     };
     if let (Work::Items { count, .. }, false) = (case.work, name == "essaim") {
@@ -91,7 +96,11 @@ fn round(
     job: &Job,
     trouble: Option<Trouble>,
 ) -> Result<Round, String> {
+    let is_calm = trouble.is_none();
+    let messages = || is_calm.then(|| system.messages()).flatten();
     sleep(REST);
+    let messages_before = messages();
+    let mut cpu_before = 0.0;
     let sent = || lab.author().namespace.traffic().sent;
     let mut start = Instant::now();
     let sent_before = sent();
@@ -101,12 +110,15 @@ fn round(
             scope.spawn(move || end.recv().map(|()| disturb(lab, system, trouble, &end)));
         }
         system.run(&mut || {
+            cpu_before = lab.cgroups.cpu_seconds();
             start = Instant::now();
             // Nobody waits for the start of a job without trouble.
             let _ = running.send(());
         })
     })?;
     let uploaded = (sent() - sent_before) as f64 / 1e6;
+    let cpu = lab.cgroups.cpu_seconds() - cpu_before;
+    let messages = messages().zip(messages_before).map(|(after, before)| after.since(&before));
     if !job.is_right(&ran.lines.iter().map(|(_, line)| line.as_str()).collect::<Vec<_>>()) {
         return Err("the output is wrong".to_owned());
     }
@@ -129,6 +141,8 @@ fn round(
         half_printed: since(ran.lines[ran.lines.len() / 2].0),
         hosts: parts.len() as f64,
         uploaded,
+        beside: (is_calm && ran.twin.is_none()).then_some(cpu - ran.work_inside),
+        messages,
     })
 }
 

@@ -16,6 +16,7 @@ use essaim_test_support::{essaim, process, root, until};
 
 use crate::cases::Swarm;
 use crate::lab::{Host, Lab};
+use crate::messages::Messages;
 use crate::system::{Ran, System, follow};
 use crate::work::Job;
 
@@ -171,7 +172,12 @@ impl System for Nodes<'_> {
             first = first.min(start + runtime - since_1970.as_secs_f64());
         }
         let first = began + Duration::from_secs_f64(first.max(0.0));
-        Ok(Ran { ended, twin, lines, first, hosts, work: work - *self.leaked.lock().unwrap() })
+        let leaked = *self.leaked.lock().unwrap();
+        Ok(Ran { ended, twin, lines, first, hosts, work: work - leaked, work_inside: work })
+    }
+
+    fn messages(&self) -> Option<Messages> {
+        Messages::of(self.lab.workers())
     }
 }
 

@@ -12,6 +12,7 @@ use essaim_test_support::root;
 
 use crate::item;
 use crate::lab::{Host, Lab};
+use crate::messages::Messages;
 use crate::system::{Ran, System, follow};
 
 /// Number of items in a task.
@@ -82,6 +83,7 @@ impl System for Rival<'_> {
             first: now,
             hosts: Vec::new(),
             work: 0.0,
+            work_inside: 0.0,
         };
         follow(&mut self.command(self.lab.author(), "job"), |line| {
             match line.split(' ').collect::<Vec<_>>()[..] {
@@ -96,6 +98,10 @@ impl System for Rival<'_> {
             }
         })?;
         Ok(ran)
+    }
+
+    fn messages(&self) -> Option<Messages> {
+        None
     }
 }
 

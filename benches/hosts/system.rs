@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use essaim_test_support::Process;
 
 use crate::lab::Host;
+use crate::messages::Messages;
 
 /// Time after which a job is given up.
 const LONGEST: Duration = Duration::from_secs(240);
@@ -24,6 +25,9 @@ pub trait System: Sync {
     /// # Errors
     /// Returns the reason if the job fails or does not end.
     fn run(&self, begin: &mut dyn FnMut()) -> Result<Ran, String>;
+
+    /// Returns the messages of all workers so far, if the system counts them.
+    fn messages(&self) -> Option<Messages>;
 }
 
 /// Job that has ended.
@@ -40,6 +44,8 @@ pub struct Ran {
     pub hosts: Vec<String>,
     /// CPU time of the results that were used, in seconds.
     pub work: f64,
+    /// Part of that time that the system's own processes have spent.
+    pub work_inside: f64,
 }
 
 /// Runs a command to its end, and passes each line of its output to `line` on arrival.
