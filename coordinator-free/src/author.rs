@@ -30,6 +30,10 @@ pub(crate) struct Author {
     pub(crate) last: Option<(ChunkIndex, NodeId, Leaf)>,
     /// Final chunks whose outputs are being compared with this node's own.
     pub(crate) comparing: ChunkSet,
+    /// Chunks that this node has taken from members for its own idle threads.
+    pub(crate) taken_home: ChunkSet,
+    /// Time of the next heartbeat.
+    pub(crate) heartbeat_at: Duration,
 }
 
 impl Author {
@@ -46,6 +50,8 @@ impl Author {
             collecting: BTreeSet::new(),
             last: None,
             comparing: ChunkSet::new(),
+            taken_home: ChunkSet::new(),
+            heartbeat_at: now + config.tuning.author_heartbeat,
         }
     }
 

@@ -118,6 +118,10 @@ pub struct Tuning {
     pub load_gap: Duration,
     /// Maximum interval between a member's announcements (heartbeat).
     pub heartbeat: Duration,
+    /// Interval between the heartbeats of an author's node that hands out all work.
+    pub author_heartbeat: Duration,
+    /// Maximum number of members that talk to the author's node alone. If there are more, they talk to one another.
+    pub dispatched: usize,
     /// Interval between a member's state comparisons with random other members (anti-entropy).
     pub digest_gap: Duration,
     /// Interval between checks by the failure detector.
@@ -199,6 +203,8 @@ impl Default for Tuning {
             lease_gap: ms(200),
             load_gap: ms(1_250),
             heartbeat: ms(2_000),
+            author_heartbeat: ms(3_000),
+            dispatched: 512,
             digest_gap: ms(1_000),
             pulse: ms(250),
             silence: ms(2_000)..ms(3_000),

@@ -20,6 +20,7 @@ use crate::exclusions::Exclusions;
 use crate::io::{Notice, Output};
 use crate::ledger::{Ledger, Rejection};
 use crate::message::{MEMBERS, Message, Record};
+use crate::mode::Mode;
 use crate::peer::Peer;
 use crate::run_reports::RunReports;
 
@@ -30,6 +31,9 @@ const TO_THE_DEAD: f64 = 0.5;
 /// Period after the takeover of a dead member's chunks in which the member still receives messages,
 /// in case it is alive.
 const DEAD_GRACE_PERIOD: Duration = Duration::from_secs(60);
+
+/// Time after its latest plain record for which a member counts as gossiping.
+const GOSSIPING: Duration = Duration::from_secs(10);
 
 /// Number of bytes of input for which a member gets one more second to show progress.
 const SLOW_LINE: u64 = 4 << 20;
@@ -42,6 +46,7 @@ const AWAY: Duration = Duration::from_secs(5);
 pub(crate) struct Context {
     pub(crate) config: Config,
     pub(crate) now: Duration,
+    pub(crate) mode: Mode,
     pub(crate) ledger: Ledger,
     /// Other members of the job, alive or dead, from this member's point of view.
     pub(crate) peers: BTreeMap<NodeId, Peer>,
@@ -72,6 +77,7 @@ impl Context {
     pub(crate) fn new(config: Config, now: Duration) -> Context {
         Context {
             now,
+            mode: if config.author_key.is_some() { Mode::Dispatched } else { Mode::Gossiping },
             ledger: Ledger::new(config.job, config.author, config.chunks, config.resume.term),
             peers: BTreeMap::new(),
             author_absent_since: now,
@@ -111,10 +117,21 @@ impl Context {
         self.author_was_here() || self.peers.get(&self.config.author_node).is_some_and(gone)
     }
 
-    /// True if only the author assigns chunks to members. That is so while results are checked and
-    /// the author is present.
+    /// True if members talk to the author's node alone.
+    pub(crate) fn is_dispatched(&self) -> bool {
+        self.mode == Mode::Dispatched
+    }
+
+    /// True if this member talks to the author's node alone, and is not the author's.
+    pub(crate) fn is_following(&self) -> bool {
+        self.is_dispatched() && !self.is_author()
+    }
+
+    /// True if only the author assigns chunks to members. If results are checked, that is so
+    /// whenever the author is present, even if the members gossip.
     pub(crate) fn is_supervised(&self) -> bool {
-        self.config.tuning.is_open
+        self.is_dispatched()
+            || self.config.tuning.is_open
             || self.config.are_results_checked() && (self.is_author() || !self.is_author_away())
     }
 
@@ -192,8 +209,40 @@ impl Context {
 
     /// Sends `message` to the other members of this member's group. Members thought dead get a
     /// share of the messages, because they may be alive beyond a partition and think the same of
-    /// this member.
+    /// this member. While the author's node hands out all work, only members that gossip all the
+    /// same get the message.
     pub(crate) fn multicast(&mut self, message: &Message) {
+        for node in self.receivers() {
+            self.send(node, message.clone());
+        }
+    }
+
+    /// Sends this member's record to its group, as [`Context::multicast`] does. The author's node is in it
+    /// while it hands out all work.
+    pub(crate) fn multicast_record(&mut self, record: &Signed<Record>) {
+        for node in self.receivers() {
+            self.send_record(node, record.clone());
+        }
+    }
+
+    /// Sends this member's record to one node. A plain [`Message::Record`] would say that this member
+    /// gossips, and ask for the receiver's records in return.
+    pub(crate) fn send_record(&mut self, to: NodeId, record: Signed<Record>) {
+        let message = match self.is_following() {
+            false => Message::Record(record),
+            true if to == self.config.author_node => Message::Report(record),
+            true => Message::Ledger { seals: Vec::new(), bans: Vec::new(), records: vec![record] },
+        };
+        self.send(to, message);
+    }
+
+    fn receivers(&mut self) -> Vec<NodeId> {
+        let author = self.config.author_node;
+        if self.is_dispatched() {
+            let fellows = self.ledger.records().keys().copied();
+            let gossiping = fellows.filter(|node| *node != author && self.is_in_multicast(node));
+            return gossiping.chain(self.is_following().then_some(author)).collect();
+        }
         let known: Vec<NodeId> = self.ledger.records().keys().copied().collect();
         let mut receivers = Vec::with_capacity(known.len());
         for node in known {
@@ -212,16 +261,23 @@ impl Context {
                 receivers.push(node);
             }
         }
-        let author = self.config.author_node;
         if self.group == FIRST_GROUP && !self.is_fellow(&author) && !self.is_author() {
             receivers.push(author);
         }
-        receivers.into_iter().for_each(|node| self.send(node, message.clone()));
+        receivers
     }
 
     /// True if `node` is in this member's group.
     pub(crate) fn is_fellow(&self, node: &NodeId) -> bool {
         self.ledger.record(node).is_some()
+    }
+
+    /// True if a message to this member's group ([`Context::multicast`]) reaches the member `node`.
+    pub(crate) fn is_in_multicast(&self, node: &NodeId) -> bool {
+        let gossips = |peer: &Peer| {
+            peer.alive() && peer.gossiped_at.is_some_and(|at| self.now < at + GOSSIPING)
+        };
+        self.is_fellow(node) && (!self.is_dispatched() || self.peers.get(node).is_some_and(gossips))
     }
 
     /// Returns the number of living members in this member's group, including this one.

@@ -4,6 +4,8 @@
 //! connection has closed and that is not heard of by other ways. A stalled member is heard, but
 //! makes no progress with the chunks that it holds. The detector may be wrong: a later sign of life
 //! makes a member alive again.
+//!
+//! While the author's node hands out all work, it watches all members, and they watch only that node.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -30,6 +32,39 @@ const GROUP: usize = 4;
 const STRANGER: Duration = Duration::from_secs(30);
 /// Minimum timer delay that indicates a suspension of this node.
 const SLEPT: Duration = Duration::from_millis(250);
+/// Further time for which a member that talks to the author alone may be silent. Its heartbeat then
+/// comes before a request for a sign of life would.
+const MEMBER_GRACE: Duration = Duration::from_secs(1);
+/// Further time for which the author's node may be silent while it hands out all work. Its absence
+/// makes all members connect to one another, which a busy machine must not cause.
+const AUTHOR_GRACE: Duration = Duration::from_secs(5);
+
+/// Way in which a peer is watched.
+#[derive(Clone, Copy)]
+struct Watch {
+    /// Time for which the peer may be silent beyond its limit.
+    more: Duration,
+    /// True if the silent peer is asked for a sign of life.
+    is_probed: bool,
+}
+
+impl Watch {
+    /// Returns the way in which this member watches `node`, or `None` if it does not.
+    fn of(ctx: &Context, node: &NodeId) -> Option<Watch> {
+        if ctx.is_following() {
+            let is_author = *node == ctx.config.author_node;
+            return is_author.then_some(Watch { more: AUTHOR_GRACE, is_probed: false });
+        }
+        Some(if ctx.is_dispatched() {
+            Watch { more: MEMBER_GRACE, is_probed: true }
+        } else if ctx.is_fellow(node) {
+            Watch { more: Duration::ZERO, is_probed: true }
+        } else {
+            // A member of another group is heard of less often.
+            Watch { more: 2 * ctx.config.tuning.tell_gap, is_probed: false }
+        })
+    }
+}
 
 /// Failure detector used by one member to watch the others.
 #[derive(Clone, Debug)]
@@ -55,8 +90,29 @@ impl FailureDetector {
     /// (stopped, suspended, or its clock has jumped), if it was.
     pub(crate) fn begin_pulse(&mut self, ctx: &Context) -> Option<Duration> {
         let slept = ctx.now.saturating_sub(self.pulse_at);
-        self.pulse_at = ctx.now + ctx.config.tuning.pulse;
+        // A member that watches only the author has nothing to do in between.
+        let author = ctx.peers.get(&ctx.config.author_node);
+        let is_calm = ctx.is_following() && author.is_some_and(|peer| !peer.liveness.is_down());
+        self.pulse_at = ctx.now + if is_calm { SEARCH_GAP } else { ctx.config.tuning.pulse };
         Some(slept).filter(|slept| *slept >= SLEPT)
+    }
+
+    /// Lets the next check come within the usual interval.
+    pub(crate) fn check_soon(&mut self, ctx: &Context) {
+        self.pulse_at = self.pulse_at.min(ctx.now + ctx.config.tuning.pulse);
+    }
+
+    /// Forgets the silence of all members except the author, because this member begins or ends to
+    /// watch them.
+    pub(crate) fn begin_anew(&mut self, ctx: &mut Context) {
+        self.deaths.clear();
+        self.check_soon(ctx);
+        let Context { peers, config, now, .. } = ctx;
+        for (_, peer) in peers.iter_mut().filter(|(node, _)| **node != config.author_node) {
+            peer.liveness.set_stalled(false);
+            peer.liveness.expect_progress(*now);
+            peer.heard(*now);
+        }
     }
 
     /// True if the next search for chunks that no member holds is due.
@@ -92,11 +148,8 @@ impl FailureDetector {
     pub(crate) fn find_dead(&self, ctx: &Context, patience: Duration) -> Vec<NodeId> {
         let now = ctx.now;
         let dead = |(node, Peer { liveness: peer, .. }): &(&NodeId, &Peer)| {
-            // A member of another group is heard of less often; a fellow was asked for a sign of
-            // life.
-            let fellow = ctx.is_fellow(node);
-            let more = if fellow { Duration::ZERO } else { 2 * ctx.config.tuning.tell_gap };
-            peer.is_overdue(now, patience, more, fellow)
+            Watch::of(ctx, node)
+                .is_some_and(|watch| peer.is_overdue(now, patience, watch.more, watch.is_probed))
         };
         ctx.peers.iter().filter(dead).map(|(node, _)| *node).collect()
     }
@@ -128,6 +181,17 @@ impl FailureDetector {
         self.deaths.clear();
     }
 
+    /// Removes the records of members that have been dead for long, at an author that hands out the
+    /// chunks. No heir does that there.
+    pub(crate) fn bury_dead(&self, ctx: &mut Context) {
+        let Context { peers, ledger, now, .. } = ctx;
+        for (node, peer) in peers {
+            if peer.liveness.dead_since().is_some_and(|since| *now >= since + STRANGER) {
+                ledger.bury(node, *now);
+            }
+        }
+    }
+
     /// Returns the peers that have no published state and have been silent for too long.
     pub(crate) fn find_forgotten(&self, ctx: &Context) -> Vec<NodeId> {
         let author = ctx.config.author_node;
@@ -139,10 +203,12 @@ impl FailureDetector {
         ctx.peers.iter().filter(forgotten).map(|(node, _)| *node).collect()
     }
 
-    /// Returns the silent members of the group to ask for a sign of life.
+    /// Returns the silent members to ask for a sign of life.
     pub(crate) fn find_silent(&self, ctx: &mut Context) -> Vec<NodeId> {
         let silent = |(node, peer): &(&NodeId, &Peer)| {
-            peer.liveness.needs_probe(ctx.now) && ctx.is_fellow(node)
+            Watch::of(ctx, node).is_some_and(|watch| {
+                watch.is_probed && peer.liveness.needs_probe(ctx.now, watch.more)
+            })
         };
         let silent: Vec<NodeId> = ctx.peers.iter().filter(silent).map(|(node, _)| *node).collect();
         for node in &silent {
@@ -171,8 +237,16 @@ impl FailureDetector {
 
     /// Marks members as stalled if they are alive and hold chunks but finish none. Returns true if
     /// any of them was not stalled before. The author is exempt: if it has no threads it lets
-    /// others have its chunks.
-    pub(crate) fn find_stalled(&self, ctx: &mut Context, chunks: &Chunks) -> bool {
+    /// others have its chunks. `elsewhere` is the usual time of a chunk at other members, if known.
+    pub(crate) fn find_stalled(
+        &self,
+        ctx: &mut Context,
+        chunks: &Chunks,
+        elsewhere: Duration,
+    ) -> bool {
+        if ctx.is_following() {
+            return false;
+        }
         let now = ctx.now;
         let own = chunks.longest_flight(ctx.now);
         let known = |micros: u64| if micros == 0 { u64::from(UNKNOWN_MICROS) } else { micros };
@@ -184,7 +258,7 @@ impl FailureDetector {
             peers.values_mut().for_each(|peer| peer.liveness.expect_progress(now));
             return false;
         }
-        let typical = known(mine.max(own.as_micros() as u64));
+        let typical = known(mine.max(own.max(elsewhere).as_micros() as u64));
         let Range { start: least, end: most } = config.tuning.stall_chunks;
         let least = typical * u64::from(least);
         let most = typical * u64::from(most);

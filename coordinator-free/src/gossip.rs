@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use essaim_jobs::{NodeId, Signed};
+use essaim_jobs::{ChunkSet, NodeId, Signed};
 
 use crate::chunks::Chunks;
 use crate::context::Context;
@@ -114,8 +114,8 @@ impl Gossip {
     }
 
     /// Returns the time of this member's next state comparison with another member (anti-entropy).
-    pub(crate) fn compare_at(&self) -> Duration {
-        self.compare_at
+    pub(crate) fn compare_at(&self, ctx: &Context) -> Option<Duration> {
+        (!ctx.is_dispatched()).then_some(self.compare_at)
     }
 
     /// Announces this member's state to its group, if an announcement is due.
@@ -125,7 +125,7 @@ impl Gossip {
             let record = self.sign_record(ctx, chunks);
             self.announced = Some(ctx.now);
             self.change = Change::Nothing;
-            ctx.multicast(&Message::Record(record));
+            ctx.multicast_record(&record);
         }
     }
 
@@ -137,7 +137,7 @@ impl Gossip {
         } else {
             self.sign_record(ctx, chunks)
         };
-        ctx.send(to, Message::Record(record));
+        ctx.send_record(to, record);
     }
 
     /// Introduces this member to a node known only from other members' reports. If that node is a
@@ -148,7 +148,7 @@ impl Gossip {
             self.introductions_since = ctx.now;
             self.introductions = 0;
         }
-        if !ctx.is_author() && self.introductions < STRANGERS {
+        if !ctx.is_author() && !ctx.is_dispatched() && self.introductions < STRANGERS {
             self.introductions += 1;
             self.introduce(ctx, chunks, to);
         }
@@ -158,14 +158,14 @@ impl Gossip {
     pub(crate) fn hello(&mut self, ctx: &mut Context, chunks: &Chunks) {
         let author = ctx.config.author_node;
         let record = self.sign_record(ctx, chunks);
-        ctx.send(author, Message::Record(record));
+        ctx.send_record(author, record);
         self.send_digest(ctx, chunks, author);
     }
 
     /// Compares state with a random living member of the group, if a comparison is due. As long as
     /// nothing is known of the author it is the author that is asked.
     pub(crate) fn compare(&mut self, ctx: &mut Context, chunks: &Chunks) {
-        if ctx.now < self.compare_at {
+        if self.compare_at(ctx).is_none_or(|at| ctx.now < at) {
             return;
         }
         self.compare_at = ctx.now + ctx.config.tuning.digest_gap;
@@ -184,7 +184,7 @@ impl Gossip {
     }
 
     /// Returns the latest signed version of this member's published state.
-    fn record(&mut self, ctx: &Context, chunks: &Chunks) -> Signed<Record> {
+    pub(crate) fn record(&mut self, ctx: &Context, chunks: &Chunks) -> Signed<Record> {
         match &self.signed {
             Some(signed) => signed.clone(),
             None => self.sign_record(ctx, chunks),
@@ -216,6 +216,27 @@ impl Gossip {
         let signed = Signed::sign(record, &ctx.config.keypair);
         self.signed = Some(signed.clone());
         signed
+    }
+
+    /// Signs the record that the author's node shows to one group while it hands out all work. The
+    /// record holds `estate`, so that the group takes these chunks over if the author vanishes.
+    pub(crate) fn sign_estate(
+        &mut self,
+        ctx: &Context,
+        chunks: &Chunks,
+        group: u64,
+        estate: &ChunkSet,
+    ) -> Signed<Record> {
+        self.seq = self.seq.saturating_add(1);
+        let held = intervals::last_spans(estate, RECORD_SPANS);
+        let record = Record {
+            seq: self.seq,
+            group,
+            held,
+            load: chunks.load(),
+            ..Record::empty(ctx.config.job)
+        };
+        Signed::sign(record, &ctx.config.keypair)
     }
 
     /// Returns a digest of this member's replicated state, so that others can send missing updates.
@@ -297,8 +318,11 @@ impl Gossip {
         let there = group.into_iter().flat_map(|group| ctx.directory.records_of(group));
         let unmet = there.filter(move |(node, _)| **node != from && version(node).is_none());
         // A member that lists this one and is no fellow does not know yet that this one has moved.
-        let told = move |node: &NodeId| {
-            if fellow { *node != from } else { *node == me && version(node).is_some() }
+        let told = move |node: &NodeId| match fellow {
+            // The records of other members are old while these talk to the author alone.
+            true if ctx.is_following() => *node == me,
+            true => *node != from,
+            false => *node == me && version(node).is_some(),
         };
         let moment = ctx.now.saturating_sub(ON_ITS_WAY);
         let old = move |node: &NodeId| {

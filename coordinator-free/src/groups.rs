@@ -66,8 +66,9 @@ impl Groups {
     }
 
     /// Returns the time of this member's next contact with other groups.
-    pub(crate) fn look_at(&self) -> Duration {
-        self.report_by.map_or(self.look_at, |report_by| report_by.min(self.look_at))
+    pub(crate) fn look_at(&self, ctx: &Context) -> Option<Duration> {
+        let at = self.report_by.map_or(self.look_at, |report_by| report_by.min(self.look_at));
+        (!ctx.is_dispatched()).then_some(at)
     }
 
     /// Schedules an early contact with other groups, because this group has no chunks left to take.
@@ -128,7 +129,9 @@ impl Groups {
         let fellows = ctx.ledger.records().iter();
         let mut fellows: Vec<(u32, NodeId)> = fellows
             .map(|(node, signed)| (left_ms(&signed.body), *node))
-            .filter(|(left, node)| *left > 0 && *node != from)
+            // Any of them may inherit the queue of an author that hands out all work.
+            .filter(|(left, node)| *left > 0 || ctx.is_dispatched() && ctx.is_alive(node))
+            .filter(|(_, node)| *node != from)
             .collect();
         for _ in 0..(CONTACTS - 4).min(fellows.len()) {
             let chosen = (ctx.chance() * fellows.len() as f64) as usize;

@@ -6,18 +6,18 @@
 //! thread and draws randomness from its seed only. The network and the simulator in `sim/` drive
 //! the same code.
 //!
-//! Every chunk of a job has a holder, the author's member at first. A member that runs out of
-//! chunks asks another one for a part of what that one holds (`work_stealing`). A member's signed
-//! record shows what it holds and has run; records merge into a ledger that all members come to
-//! share (`ledger`, `gossip`). Members watch one another (`failure_detector`) and take over from
-//! the dead (`takeover`). Results go to the author (`outbox`), which has some of them checked by
-//! others (`verification`), makes their outputs safe and seals the chunks (`seals`), and gives up
-//! chunks that fail everywhere (`failures`). The author invites as many idle peers as the job is
-//! worth ([`invitation`]), and has the last chunks of a late job copied (`endgame`). While the
-//! author is away, results are kept at two members (`replication`).
+//! Every chunk of a job has a holder, the author's member at first. While that member is there, it
+//! hands out all chunks, and the others talk to it alone (`mode`). Results go to the author
+//! (`outbox`), which has some of them checked by others (`verification`), makes their outputs safe
+//! and seals the chunks (`seals`), and gives up chunks that fail everywhere (`failures`). The author
+//! invites as many idle peers as the job is worth ([`invitation`]).
 //!
-//! If results are checked, the author's member gives all chunks away itself as long as it is there:
-//! only then does it know who may answer for a chunk.
+//! Without the author, or if they are too many for it, members share the work themselves. A member
+//! that runs out of chunks asks another one for a part of what that one holds (`work_stealing`). A
+//! member's signed record shows what it holds and has run; records merge into a ledger that all
+//! members come to share (`ledger`, `gossip`). Members watch one another (`failure_detector`) and
+//! take over from the dead (`takeover`). The author has the last chunks of a late job copied
+//! (`endgame`). While the author is away, results are kept at two members (`replication`).
 //!
 //! Each of these components keeps its state private and takes the shared `context` as an argument;
 //! `member` wires them.
@@ -46,6 +46,7 @@ pub mod ledger;
 mod load;
 mod member;
 pub mod message;
+mod mode;
 mod outbox;
 mod peer;
 pub mod placement;

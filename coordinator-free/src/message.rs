@@ -121,6 +121,21 @@ pub struct Ban {
     pub node: NodeId,
 }
 
+/// Sign of life of the author's node, with all that a member needs if it is the last one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Heartbeat {
+    /// Record of the author's node. While that node hands out all work, it counts as a member of the receiver's group, and
+    /// holds all chunks that this group must see done without it.
+    pub record: Signed<Record>,
+    /// Seals of all final chunks, unless they are too large.
+    #[serde(deserialize_with = "bounds::seq::<_, _, MEMBERS>")]
+    pub seals: Vec<Signed<Seal>>,
+    /// Checksum of the members of the receiver's group. If it changes, the receiver asks for their records.
+    pub fellows: u64,
+    /// True if the author's node hands out all work, and members should talk to it alone.
+    pub is_dispatching: bool,
+}
+
 impl Signable for Record {
     const DOMAIN: &'static str = "essaim 2026 ledger record v1";
 }
@@ -189,7 +204,7 @@ pub enum Message {
         chunks: ChunkSet,
     },
     /// Chunks assigned to the receiver by the author, to be run before all others. Only the author
-    /// sends this: if results are checked, or for copies of late chunks.
+    /// sends this: for checks, for copies of late chunks, and to a member that has been waiting for work.
     Assign {
         /// Identifier of the request for work answered by this message; 0 if there is none. The
         /// acknowledgement repeats it.
@@ -250,6 +265,10 @@ pub enum Message {
         /// Chunks for which the author does not need the receiver's results.
         chunks: ChunkSet,
     },
+    /// Sign of life of the author's node. Nodes of 0.1.0 and 0.1.1 ignore it, and gossip.
+    Heartbeat(Heartbeat),
+    /// Current state of a member that talks to the author's node alone, for that node.
+    Report(Signed<Record>),
 }
 
 impl Message {
@@ -276,6 +295,8 @@ impl Message {
             Message::Deposit(_) => "deposit",
             Message::Counted { .. } => "counted",
             Message::Refused { .. } => "refused",
+            Message::Heartbeat(_) => "heartbeat",
+            Message::Report(_) => "report",
         }
     }
 

@@ -1,5 +1,5 @@
-//! Signed notices (seals) in which the author declares outputs final. They go to the author's
-//! group, and to workers in other groups.
+//! Signed notices (seals) in which the author declares outputs final. They go to the members
+//! that have had the chunks. If members gossip, they also go to the author's whole group.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,7 +24,7 @@ const SEAL_SPANS: usize = 8_192;
 pub(crate) struct Seals {
     /// Chunks whose outputs have become final since the previous announcement.
     unannounced: ChunkSet,
-    /// Final chunks still to be reported to each member of another group.
+    /// Final chunks still to be reported to each member that no message to the group reaches.
     owed: BTreeMap<NodeId, ChunkSet>,
     announced: Option<Duration>,
     /// Signed notices (seals) that cover all final chunks, and the number of those chunks.
@@ -37,7 +37,7 @@ impl Seals {
         self.unannounced.union(chunks);
     }
 
-    /// Schedules a notice of final outputs to a member of another group.
+    /// Schedules a notice of final outputs to one member.
     pub(crate) fn owe(&mut self, node: NodeId, chunks: &ChunkSet) {
         if !chunks.is_empty() {
             self.owed.entry(node).or_default().union(chunks);
@@ -62,17 +62,23 @@ impl Seals {
             return;
         }
         if self.has_news(ctx) {
-            let full = ctx.ledger.sealed().spans().len() <= FULL_SEAL_SPANS;
-            let seals = if full { self.all(ctx) } else { sign(ctx, &self.unannounced) };
+            let seals = self.all_if_small(ctx).unwrap_or_else(|| sign(ctx, &self.unannounced));
             seals.into_iter().for_each(|seal| ctx.multicast(&Message::Seal(seal)));
         }
         for (node, chunks) in std::mem::take(&mut self.owed) {
-            for seal in sign(ctx, &chunks) {
+            // One signature serves all members, and an heir of the author then knows what is left.
+            let all = if ctx.is_dispatched() { self.all_if_small(ctx) } else { None };
+            for seal in all.unwrap_or_else(|| sign(ctx, &chunks)) {
                 ctx.send(node, Message::Seal(seal));
             }
         }
         self.unannounced = ChunkSet::new();
         self.announced = Some(ctx.now);
+    }
+
+    /// Returns seals that cover all final chunks, unless they would be large.
+    pub(crate) fn all_if_small(&mut self, ctx: &Context) -> Option<Vec<Signed<Seal>>> {
+        (ctx.ledger.sealed().spans().len() <= FULL_SEAL_SPANS).then(|| self.all(ctx))
     }
 
     /// Returns signed notices (seals) that cover all final chunks.

@@ -114,14 +114,19 @@ impl Takeover {
 
     /// Returns the chunks that no living member has held for a while. Only a member that knows what
     /// is held in all groups calls this: the author's, or the one at an absent author's node while
-    /// there are no other groups.
-    pub(crate) fn find_orphans(&mut self, ctx: &Context, chunks: &Chunks) -> ChunkSet {
+    /// there are no other groups. The chunks in `given` have holders, though no record may show it.
+    pub(crate) fn find_orphans(
+        &mut self,
+        ctx: &Context,
+        chunks: &Chunks,
+        given: &ChunkSet,
+    ) -> ChunkSet {
         let elsewhere = ctx.directory.records().iter();
         let elsewhere: Vec<ChunkSet> =
             elsewhere.map(|(node, signed)| valid_leases(ctx, node, &signed.body)).collect();
         let elsewhere = intervals::union(&elsewhere);
         let here = held_by_the_living(ctx, chunks);
-        let held = intervals::union([ctx.ledger.sealed(), &here, &elsewhere]);
+        let held = intervals::union([ctx.ledger.sealed(), &here, &elsewhere, given]);
         let orphans = ChunkSet::from(0..ctx.config.chunks).difference(&held);
         let since = settled_since(ctx);
         // Only the last search before that time matters, and all later ones.
@@ -149,6 +154,18 @@ impl Takeover {
         let found = self.adopted.intersection(&valid_leases(ctx, &node, record));
         self.adopted = self.adopted.difference(&found);
         found
+    }
+}
+
+/// Counts the chunks of a dead author as taken over if a fellow has `held` them. They are many, and
+/// spread to other groups before the second heir's turn.
+pub(crate) fn see_estate_held(ctx: &mut Context, held: &ChunkSet) {
+    let author = ctx.config.author_node;
+    if let Some(peer) = ctx.peers.get_mut(&author)
+        && !peer.alive()
+        && let Some(estate) = ctx.ledger.record(&author)
+    {
+        peer.inherited.add_new(ctx.now, &estate.held.intersection(held));
     }
 }
 
@@ -216,7 +233,7 @@ fn held_by_the_living(ctx: &Context, chunks: &Chunks) -> ChunkSet {
 /// Returns the chunks on which a member has valid leases. A stalled member keeps the chunks that it
 /// has run, because it will send their results. Chunks that failed there do not count at the
 /// author: the member cannot run them again.
-fn valid_leases(ctx: &Context, node: &NodeId, record: &Record) -> ChunkSet {
+pub(crate) fn valid_leases(ctx: &Context, node: &NodeId, record: &Record) -> ChunkSet {
     let held = match ctx.peers.get(node) {
         Some(peer) if peer.holds() => record.held.clone(),
         Some(peer) if peer.alive() => record.held.intersection(&record.done),

@@ -7,7 +7,7 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use coordinator_free::message::Message;
+use coordinator_free::message::{Heartbeat, Message};
 use essaim::node::wire::{Announcement, AuthorLocation, Collected, Direct, Ownership};
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::step::Entry;
@@ -100,6 +100,8 @@ fn of_member(message: &mut Message) -> Lengths<'_> {
         | Message::Duplicate { ask: _, chunks: _ }
         | Message::Nothing { ask: _, load: _ }
         | Message::Look
+        | Message::Heartbeat(Heartbeat { record: _, seals: _, fellows: _, is_dispatching: _ })
+        | Message::Report(_)
         | Message::Contacts { contacts: _ }
         | Message::Place { group: _, contacts: _ }
         | Message::Counted { chunks: _ }

@@ -3,7 +3,9 @@
 use blob_exchange::Message as ExchangeMessage;
 use bytes::Bytes;
 use coordinator_free::Invitation;
-use coordinator_free::message::{Ban, Close, Contact, Load, Message, Reason, Record, Seal};
+use coordinator_free::message::{
+    Ban, Close, Contact, Heartbeat, Load, Message, Reason, Record, Seal,
+};
 use essaim::control::{JobSummary, LendingRequest, Request, Response};
 use essaim::net::{Advert, decoders};
 use essaim::node::wire::{
@@ -263,7 +265,7 @@ pub fn messages() -> Vec<Message> {
         Message::Close(Signed::sign(Close { job: JOB, reason: Reason::Done }, &key())),
         Message::Digest { term: 1, sealed: 5, banned: 1, records: vec![([1; 8], 3), ([2; 8], 4)] },
         Message::Ledger {
-            seals: vec![Signed::sign(seal, &key())],
+            seals: vec![Signed::sign(seal.clone(), &key())],
             bans: vec![Signed::sign(ban, &key())],
             records: vec![signed(&record)],
         },
@@ -273,6 +275,13 @@ pub fn messages() -> Vec<Message> {
         Message::Contacts { contacts: vec![contact, contact] },
         Message::Results(results(3)),
         Message::Refused { chunks: chunks() },
+        Message::Heartbeat(Heartbeat {
+            record: signed(&record),
+            seals: vec![Signed::sign(seal, &key())],
+            fellows: 7,
+            is_dispatching: true,
+        }),
+        Message::Report(signed(&record)),
     ]
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator_free::message::{MESSAGE_BYTES, Record};
+use coordinator_free::message::{Heartbeat, MESSAGE_BYTES, Record};
 use coordinator_free::{Input, Load, Member, Message, Notice, Output, Reason};
 use essaim_jobs::{
     BlobRef, ChunkIndex, ChunkSet, FailureKind, FailureNote, Leaf, Signed, decode, encode,
@@ -35,7 +35,14 @@ impl World {
                     Ok(message) if let Nature::Schemer(scheme) = self.nodes[to].nature => {
                         schemer::hear(self, to, scheme, message);
                     }
+                    Ok(Message::Heartbeat(_)) if self.scenario.gossipers.contains(&to) => {
+                        self.count("heartbeat ignored");
+                    }
                     Ok(message) => {
+                        if let Message::Heartbeat(Heartbeat { is_dispatching: false, .. }) = message
+                        {
+                            self.count("too many members");
+                        }
                         if let Message::Assign { ask: 0, chunks } = &message {
                             self.nodes[to].checking.extend(chunks.iter());
                         }
@@ -547,6 +554,11 @@ impl World {
     /// Replaces a member's correct message with a false one if its node misbehaves. A node that
     /// hoards chunks refuses to give any away.
     fn twist(&self, number: usize, message: Message) -> Message {
+        let boast = |record: Signed<Record>| {
+            let all: ChunkSet = (0..self.scenario.chunks).into();
+            let record = Record { held: all.clone(), done: all, ..record.body };
+            Signed::sign(record, &self.nodes[number].key)
+        };
         match message {
             Message::Grant { ask, .. } | Message::Duplicate { ask, .. }
                 if self.nodes[number].nature == Nature::Hog =>
@@ -557,11 +569,8 @@ impl World {
                 let load = Load { threads: 4_096, chunk_micros: 1, ..Load::default() };
                 Message::Split { ask, taken, load }
             }
-            Message::Record(record) if self.boasts(number) => {
-                let all: ChunkSet = (0..self.scenario.chunks).into();
-                let record = Record { held: all.clone(), done: all, ..record.body };
-                Message::Record(Signed::sign(record, &self.nodes[number].key))
-            }
+            Message::Record(record) if self.boasts(number) => Message::Record(boast(record)),
+            Message::Report(record) if self.boasts(number) => Message::Report(boast(record)),
             other => other,
         }
     }

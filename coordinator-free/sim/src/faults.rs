@@ -209,7 +209,11 @@ impl World {
             resume,
             distrusted: Vec::new(),
             credible,
-            tuning: Tuning { group: self.scenario.group, ..Tuning::default() },
+            tuning: Tuning {
+                group: self.scenario.group,
+                dispatched: self.scenario.dispatched,
+                ..Tuning::default()
+            },
         };
         if number == 0 {
             let chunks = (0..self.scenario.chunks).map(ChunkIndex);

@@ -340,6 +340,8 @@ impl Profile {
             faults,
             heal: Duration::from_secs_f64(limit),
             group: Tuning::default().group,
+            dispatched: Tuning::default().dispatched,
+            gossipers: Vec::new(),
             rest: Duration::ZERO,
         }
     }

@@ -182,6 +182,10 @@ pub struct Scenario {
     /// Minimum, target and maximum size of the groups in which members exchange their complete
     /// state.
     pub group: GroupSize,
+    /// Maximum number of members that talk to the author's node alone.
+    pub dispatched: usize,
+    /// Nodes that ignore the author's heartbeats, as those of 0.1.0 and 0.1.1 do.
+    pub gossipers: Vec<usize>,
     /// Fraction of an honest peer's runs that return a wrong output. The author's node never errs.
     pub errors: f64,
     /// True if wrong results accepted by the author are only counted; false if they end the
@@ -222,6 +226,8 @@ impl Scenario {
             faults: vec![(Duration::ZERO, Fault::Join(0))],
             heal: deadline,
             group: Tuning::default().group,
+            dispatched: Tuning::default().dispatched,
+            gossipers: Vec::new(),
             rest: Duration::ZERO,
         }
     }

@@ -552,7 +552,7 @@ impl fmt::Debug for World {
 
 fn brief(message: &Message) -> String {
     match message {
-        Message::Record(signed) => {
+        Message::Record(signed) | Message::Report(signed) => {
             let record = &signed.body;
             let held = record.held.len();
             let done = record.done.len();

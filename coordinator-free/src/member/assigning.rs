@@ -1,6 +1,5 @@
-//! Assignment of chunks to members by the author's node, in jobs whose results are checked. Only
-//! the author then knows which members may answer for a chunk, and the limit of each member's
-//! share.
+//! Assignment of chunks to members by the author's node. If results are checked, only the author
+//! then knows which members may answer for a chunk, and the limit of each member's share.
 //!
 //! Shares shrink with the queue, so that all members end together (guided self-scheduling:
 //! Polychronopoulos and Kuck, 1987).
@@ -18,7 +17,7 @@ use crate::work_stealing;
 /// Fraction of the author's queue handed out per round, written as a divisor (2 means one half).
 const ROUNDS: f64 = 2.0;
 /// Maximum number of chunks given to a member per request for work.
-const MOST: u64 = 4_096;
+pub(super) const MOST: u64 = 4_096;
 /// Minimum amount of work given to a member at once, measured as running time. It keeps the member
 /// busy until its next request is answered.
 const AHEAD: Duration = Duration::from_millis(100);
@@ -73,11 +72,22 @@ impl Member {
             self.ctx.send(to, Message::Grant { ask, chunks });
             return true;
         }
+        // A member whose results are not checked first gets the waiting chunks of others.
+        let chunks = if self.is_balancing() { ChunkSet::new() } else { self.take_copies(to, load) };
+        if chunks.is_empty() {
+            return false;
+        }
+        self.ctx.send(to, Message::Duplicate { ask, chunks });
+        true
+    }
+
+    /// Leases late chunks of others to the idle threads of a member, if the author's queue is empty.
+    pub(super) fn take_copies(&mut self, to: NodeId, load: &Load) -> ChunkSet {
         let idle = u32::from(load.threads).saturating_sub(load.queued + load.running);
         let idle = u64::from(idle).min(self.upload_room());
-        let Some(author) = &mut self.author else { return false };
+        let Some(author) = &mut self.author else { return ChunkSet::new() };
         if idle == 0 || self.chunks.queued() > 0 {
-            return false;
+            return ChunkSet::new();
         }
         let mut chunks = author.verification.stragglers(&self.ctx, to, idle);
         if chunks.is_empty() {
@@ -85,12 +95,19 @@ impl Member {
             let barred = work_stealing::barred(&self.ctx, to, &ChunkSet::new());
             chunks = work_stealing::duplicates(&self.ctx, &mut self.chunks, load, &barred);
         }
-        if chunks.is_empty() {
-            return false;
+        if !chunks.is_empty() {
+            author.verification.lease(self.ctx.now, to, &chunks);
         }
-        author.verification.lease(self.ctx.now, to, &chunks);
-        self.ctx.send(to, Message::Duplicate { ask, chunks });
-        true
+        chunks
+    }
+
+    /// Returns the load of a member by its leases, which are more recent than its record.
+    pub(super) fn leased_load(&self, node: &NodeId) -> Load {
+        let load = self.ctx.peers.get(node).map(|peer| peer.load).unwrap_or_default();
+        let leased = self.author.as_ref().and_then(|author| author.verification.leased_to(node));
+        let leased = leased.map_or(0, ChunkSet::len) as u32;
+        let running = leased.min(load.threads.into());
+        Load { queued: leased - running, running, blocked: 0, ..load }
     }
 
     /// Gives chunks to members whose earlier requests for work could not be met.
@@ -104,15 +121,24 @@ impl Member {
         // If the queue was empty, everybody may be served now; otherwise only members that may have
         // more than before.
         let had_chunks = std::mem::replace(&mut self.had_chunks, true);
-        let may = |(node, _): &(&NodeId, &u64)| !had_chunks || grown.contains(node);
-        let waiting: Vec<(NodeId, u64)> =
-            self.waiting.iter().filter(may).map(|(node, ask)| (*node, *ask)).collect();
-        for (node, ask) in waiting {
-            let Some(peer) = self.ctx.peers.get(&node).filter(|peer| peer.holds()) else {
+        if !had_chunks || !grown.is_empty() {
+            self.serve(|node| !had_chunks || grown.contains(node));
+        }
+    }
+
+    /// Gives their shares of the author's queue to the waiting members that meet the condition.
+    pub(super) fn serve(&mut self, condition: impl Fn(&NodeId) -> bool) {
+        let may = |(node, _): &(&NodeId, &u64)| condition(node);
+        let mut waiting: Vec<(NodeId, u64, Load)> = (self.waiting.iter().filter(may))
+            .map(|(node, ask)| (*node, *ask, self.leased_load(node)))
+            .collect();
+        // Members with an idle thread come first.
+        waiting.sort_by_key(|(.., load)| load.running >= load.threads.into());
+        for (node, ask, load) in waiting {
+            if !self.ctx.holds(&node) || load.threads == 0 {
                 self.waiting.remove(&node);
                 continue;
-            };
-            let load = Load { queued: 0, running: 0, ..peer.load };
+            }
             if self.chunks.grants().get(&node).is_some() {
                 continue;
             }
@@ -155,6 +181,9 @@ impl Member {
 
     /// Takes a member's share of chunks out of the author's queue.
     fn take_share(&mut self, to: NodeId, load: &Load) -> ChunkSet {
+        if self.is_balancing() {
+            return self.take_spare(to, load).0;
+        }
         let upload_room = self.upload_room();
         let Some(author) = &mut self.author else { return ChunkSet::new() };
         let queued = self.chunks.queued();
@@ -218,20 +247,30 @@ impl Member {
         if let Some(peer) = self.ctx.peers.get_mut(&from)
             && ask > 0
         {
+            if peer.requests.has_taken(ask) {
+                // This is a repetition, and the chunks may have been returned since.
+                return self.ctx.send(from, Message::Taken { ask });
+            }
             peer.requests.take(ask);
             // The author has chunks again: the next request need not wait.
             peer.requests.allow();
             self.stealing.retry(self.ctx.now);
         }
         self.ctx.send(from, Message::Taken { ask });
+        self.grant_used(from, chunks);
         let chunks = chunks.difference(self.ctx.ledger.sealed());
         // A result that this member has only kept for another one checks nothing.
         self.outbox.drop_foreign(&chunks);
         // The author may have lost the results of chunks that this member has run.
         let known = self.outbox.kept(&chunks);
         self.outbox.resend(self.ctx.now, &known);
-        for chunk in chunks.difference(&known).iter() {
-            self.chunks.run_first(chunk);
+        let chunks = chunks.difference(&known);
+        if ask > 0 && !self.ctx.config.are_results_checked() {
+            // The author may request these back.
+            self.chunks.forgive(&chunks);
+            self.take_over(&chunks, false);
+        } else {
+            chunks.iter().for_each(|chunk| self.chunks.run_first(chunk));
         }
         self.gossip.lease_moved();
         if self.chunks.is_leaving() {
@@ -297,7 +336,10 @@ impl Member {
         let Some(author) = &mut self.author else { return };
         author.verification.measure_pace(&self.ctx, own);
         author.verification.look_after_checks(&mut self.ctx);
-        let ended = author.verification.end_overdue_leases(&self.ctx);
+        let ended = match self.ctx.config.are_results_checked() {
+            true => author.verification.end_overdue_leases(&self.ctx),
+            false => author.verification.end_stalled_leases(&mut self.ctx),
+        };
         let lost = author.verification.end_lost_leases(&self.ctx);
         self.ctx.decisions.of_chunks(
             None,

@@ -133,6 +133,12 @@ impl Member {
         open.iter().take(most).collect()
     }
 
+    /// True if the author's node hands out all work, and members talk to it alone.
+    #[must_use]
+    pub fn is_dispatched(&self) -> bool {
+        self.ctx.is_dispatched()
+    }
+
     /// Returns the current workload of this member.
     #[must_use]
     pub fn load(&self) -> Load {

@@ -56,7 +56,6 @@ impl Member {
         let config = &self.ctx.config;
         let mine = self.chunks.load();
         let living = || self.ctx.peers.values().filter(|peer| peer.alive());
-        // If results are checked, only the author gives chunks away.
         let waiting = if self.ctx.is_supervised() {
             mine.queued
         } else {

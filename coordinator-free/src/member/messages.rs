@@ -1,5 +1,7 @@
 //! Checks messages from other members, and passes them to the components that handle them.
 
+use std::time::Duration;
+
 use essaim_jobs::{ChunkSet, NodeId, Signed};
 
 use super::Member;
@@ -9,6 +11,7 @@ use crate::ledger::Rejection;
 use crate::message::{Ban, Close, Contact, Initials, Message, Record, Seal};
 use crate::peer::Peer;
 use crate::seals;
+use crate::takeover;
 
 impl Member {
     pub(super) fn on_message(&mut self, from: NodeId, message: Message) -> Result<(), Rejection> {
@@ -30,7 +33,8 @@ impl Member {
             return Err(Rejection::Chunks);
         }
         match message {
-            Message::Record(record) => self.on_record(from, &record),
+            Message::Record(record) => self.on_sent_record(from, &record, Some(now)),
+            Message::Report(record) => self.on_sent_record(from, &record, None),
             Message::Seal(seal) => self.on_seal(&seal),
             Message::Close(close) => self.on_close(&close),
             Message::Ban(ban) => self.on_ban(&ban),
@@ -43,6 +47,7 @@ impl Member {
                 bans.iter().try_for_each(|ban| self.on_ban(ban))?;
                 if from == self.ctx.config.author_node {
                     self.takeover.answered(self.ctx.now);
+                    self.following.on_answer();
                 }
                 records.iter().try_for_each(|record| self.on_record(from, record))
             }
@@ -81,13 +86,32 @@ impl Member {
                 Ok(())
             }
             Message::Refused { chunks } => self.on_refused(from, &chunks),
+            Message::Heartbeat(heartbeat) => self.on_heartbeat(from, &heartbeat),
         }
+    }
+
+    /// Handles a record that a member has sent unasked. `gossiped_at` is the present time if that member gossips.
+    fn on_sent_record(
+        &mut self,
+        from: NodeId,
+        record: &Signed<Record>,
+        gossiped_at: Option<Duration>,
+    ) -> Result<(), Rejection> {
+        self.on_record(from, record)?;
+        if let Some(peer) = self.ctx.peers.get_mut(&from) {
+            peer.gossiped_at = gossiped_at;
+        }
+        Ok(())
     }
 
     /// Merges a member's published state into the replicated ledger. A record is a sign of its
     /// owner's life if it is new: always if it comes from the owner itself, otherwise as long as
     /// nothing speaks against it.
-    fn on_record(&mut self, from: NodeId, record: &Signed<Record>) -> Result<(), Rejection> {
+    pub(super) fn on_record(
+        &mut self,
+        from: NodeId,
+        record: &Signed<Record>,
+    ) -> Result<(), Rejection> {
         let owner = NodeId(record.signer);
         let fresh = owner == from;
         if owner == self.ctx.config.me {
@@ -120,6 +144,7 @@ impl Member {
             peer.set_load(now, record.body.load);
             if fresh {
                 peer.liveness.meet();
+                peer.reported_at = now;
             }
             let doubted = peer.liveness.is_down() || peer.liveness.dead_since().is_some();
             if fresh || !doubted {
@@ -129,21 +154,35 @@ impl Member {
                 self.stealing.retry(now);
             }
         }
-        if first && !self.ctx.is_author() && owner != self.ctx.config.author_node {
+        let is_gossiping = !self.ctx.is_author() && !self.ctx.is_dispatched();
+        if first && is_gossiping && owner != self.ctx.config.author_node {
             self.gossip.introduce(&mut self.ctx, &self.chunks, owner);
         }
-        if let Some(grant) = self.chunks.grants().get(&owner) {
-            let body = &record.body;
-            let shown = intervals::union([&body.held, &body.done, self.ctx.ledger.sealed()]);
-            if grant.chunks.difference(&shown).is_empty() {
-                self.grant_taken(owner);
-            }
-        }
+        self.on_holdings(owner, &record.body);
         self.inherit_from_leaver(owner, &old);
         if self.ctx.holds(&owner) {
             self.settle_conflict(owner);
+            takeover::see_estate_held(&mut self.ctx, &record.body.held);
         }
         Ok(())
+    }
+
+    /// Draws the conclusions from the chunks that a new record of the member `owner` shows.
+    fn on_holdings(&mut self, owner: NodeId, record: &Record) {
+        if let Some(grant) = self.chunks.grants().get(&owner) {
+            let shown = intervals::union([&record.held, &record.done, self.ctx.ledger.sealed()]);
+            // The record of an author that hands out all work shows the chunks of its members, too.
+            if grant.chunks.difference(&shown).is_empty() && !self.ctx.is_following() {
+                self.grant_taken(owner);
+            }
+        }
+        if let Some(author) = &mut self.author
+            && !self.ctx.is_in_multicast(&owner)
+        {
+            // Sealed chunks that it still holds are sealed without its knowledge.
+            author.seals.owe(owner, &record.held.intersection(self.ctx.ledger.sealed()));
+        }
+        self.follow_record(owner);
     }
 
     /// True if this member trusts `from` to report the existence of the member `owner`. Keys cost
@@ -167,20 +206,25 @@ impl Member {
             self.ctx.ledger.moved(&owner, record.body.seq);
         }
         self.groups.contacts_mut().note(&self.ctx, Contact::of(owner, &record.body));
-        let Some(author) = &mut self.author else { return Ok(()) };
-        // Sealed chunks that it still holds are sealed without its knowledge.
-        let sealed = record.body.held.intersection(self.ctx.ledger.sealed());
-        author.seals.owe(owner, &sealed);
+        if !self.ctx.is_author() {
+            return Ok(());
+        }
         let now = self.ctx.now;
         let old = self.ctx.directory.insert(now, owner, record.clone());
         if self.ctx.learn(owner) {
             self.ctx.heard(owner);
             if let Some(peer) = self.ctx.peers.get_mut(&owner) {
                 peer.set_load(now, record.body.load);
+                peer.reported_at = now;
             }
         }
         let old = old.map_or_else(|| Record::empty(self.ctx.config.job), |signed| signed.body);
         self.detector.note_progress(&mut self.ctx, owner, &old);
+        self.on_holdings(owner, &record.body);
+        if self.ctx.is_supervised() {
+            self.take_back_from_leaver(owner);
+            return Ok(());
+        }
         let found = self.takeover.found_again(&self.ctx, owner);
         self.yield_chunks(&found);
         Ok(())
@@ -200,7 +244,7 @@ impl Member {
         Ok(())
     }
 
-    fn on_seal(&mut self, seal: &Signed<Seal>) -> Result<(), Rejection> {
+    pub(super) fn on_seal(&mut self, seal: &Signed<Seal>) -> Result<(), Rejection> {
         if self.ctx.is_author() {
             // The author's own seals come back.
             return Ok(());
@@ -217,7 +261,7 @@ impl Member {
     /// author tells only the members that ran the chunks, and their fellows may be about to run
     /// them.
     fn forward_seal(&mut self, seal: &Signed<Seal>, new: &ChunkSet) {
-        if self.ctx.group == FIRST_GROUP {
+        if self.ctx.group == FIRST_GROUP || self.ctx.is_dispatched() {
             return;
         }
         let records = self.ctx.ledger.records().iter();
@@ -283,8 +327,13 @@ impl Member {
         if peer.is_some_and(|peer: &mut Peer| !peer.may_compare(now, gap)) {
             return;
         }
+        self.send_heartbeat(from);
         let seals = self.seals_for(from, term, sealed);
         self.gossip.answer_digest(&mut self.ctx, &self.chunks, from, banned, known, seals);
+        if self.ctx.is_author() && self.ctx.is_dispatched() && !self.ctx.is_fellow(&from) {
+            // Without the author, the member must find the group that inherits the queue.
+            self.groups.answer_look(&mut self.ctx, &self.chunks, from);
+        }
     }
 
     /// Returns the seals (the author's notices of final outputs) that the member `from` lacks. They
@@ -321,10 +370,11 @@ impl Member {
             // The author may have been away, or may have lost what it knew.
             self.outbox.resend_all(self.ctx.now);
             self.chunks.forgive_failures();
+            self.stealing.end_waiting(&mut self.ctx);
         }
         if is_author && !self.ctx.is_author() {
             self.gossip.hello(&mut self.ctx, &self.chunks);
-        } else if self.ctx.ledger.record(&peer).is_some() {
+        } else if self.ctx.is_fellow(&peer) && !self.ctx.is_dispatched() {
             self.gossip.send_digest(&mut self.ctx, &self.chunks, peer);
         }
     }

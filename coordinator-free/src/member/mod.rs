@@ -5,10 +5,12 @@
 //! what these return.
 
 mod assigning;
+mod balancing;
 mod chunk_map;
 mod inspect;
 mod inviting;
 mod messages;
+mod modes;
 mod overtaking;
 mod pulse;
 mod results;
@@ -30,12 +32,14 @@ use crate::gossip::Gossip;
 use crate::groups::Groups;
 use crate::io::{Input, Output};
 use crate::message::{Close, Message, Reason};
+use crate::mode::Following;
 use crate::outbox::Outbox;
 use crate::replication::Replication;
 use crate::takeover::Takeover;
 use crate::verification::Stranger;
 use crate::work_stealing::WorkStealing;
 use assigning::Orders;
+use balancing::Balancing;
 
 pub use chunk_map::Cell;
 
@@ -59,6 +63,8 @@ pub struct Member {
     takeover: Takeover,
     groups: Groups,
     replication: Replication,
+    following: Following,
+    balancing: Balancing,
     /// State kept only by the author's node; `None` at every other node.
     author: Option<Author>,
     /// Author's orders for each member, collected during the current call.
@@ -111,6 +117,8 @@ impl Member {
             takeover: Takeover::new(now),
             groups: Groups::new(now),
             replication: Replication::default(),
+            following: Following::default(),
+            balancing: Balancing::default(),
             author: config.author_key.is_some().then(|| Author::new(&config, now)),
             orders: BTreeMap::new(),
             waiting: BTreeMap::new(),
@@ -186,7 +194,12 @@ impl Member {
             }
             Input::Collected { chunk, worker, safe } => self.on_collected(chunk, worker, safe),
             Input::Up(peer) => self.on_up(peer),
-            Input::Down(peer) => self.ctx.disconnected(peer),
+            Input::Down(peer) => {
+                self.ctx.disconnected(peer);
+                if peer == self.ctx.config.author_node {
+                    self.detector.check_soon(&self.ctx);
+                }
+            }
             Input::Origin { peer, place, is_own } => {
                 self.ctx.note_origin(peer, place, is_own);
                 if is_own && let Some(author) = &mut self.author {
@@ -196,7 +209,11 @@ impl Member {
             Input::Threads(threads) => {
                 self.set_threads(threads, self.helpers);
                 self.gossip.lease_moved();
-                self.offer_seats();
+                // A member of an open job, or one without threads, sends no request that would say so.
+                let is_open = self.ctx.config.tuning.is_open && !self.ctx.is_author();
+                if is_open || self.ctx.is_following() && threads == 0 {
+                    self.report();
+                }
             }
             Input::Helpers(cores) => {
                 self.set_threads(self.own_threads(), cores);
@@ -311,15 +328,13 @@ impl Member {
             self.outbox.deadline(urgent),
             seals,
             overtake,
+            self.balancing.deadline(),
+            self.gossip.compare_at(&self.ctx),
+            self.groups.look_at(&self.ctx),
         ]
         .into_iter()
         .flatten()
-        .chain([
-            self.gossip.announce_at(&self.ctx, &self.chunks),
-            self.gossip.compare_at(),
-            self.detector.pulse_at(),
-            self.groups.look_at(),
-        ])
+        .chain([self.gossip.announce_at(&self.ctx, &self.chunks), self.detector.pulse_at()])
         .min()
     }
 
@@ -347,7 +362,7 @@ impl Member {
         if self.ended {
             return;
         }
-        self.follow_author();
+        self.follow_mode();
         if self.ctx.is_author() && self.ctx.config.are_results_checked() {
             self.help_others();
         }
@@ -368,6 +383,7 @@ impl Member {
             self.overtake();
         }
         self.serve_waiting();
+        self.balance();
         self.follow_votes();
         if self.ended {
             return;
@@ -400,17 +416,6 @@ impl Member {
         }
     }
 
-    /// Gives back all unstarted chunks when the author has returned and assigns chunks itself.
-    fn follow_author(&mut self) {
-        let supervised = self.ctx.is_supervised();
-        if supervised && !std::mem::replace(&mut self.supervised, true) && !self.ctx.is_author() {
-            let (_, stop) = self.chunks.give_up(&self.chunks.unstarted());
-            self.ctx.stop(stop);
-            self.gossip.lease_moved();
-        }
-        self.supervised = supervised;
-    }
-
     fn on_finished(&mut self, results: Vec<(ChunkIndex, Leaf)>, cpu_micros: u64, wall_micros: u64) {
         let count = results.len().max(1);
         self.chunks.measure(count, wall_micros);
@@ -435,6 +440,10 @@ impl Member {
             }
         }
         self.gossip.load_changed();
+        if self.ctx.config.are_results_checked() && self.chunks.has_idle_thread() {
+            // Copies of late chunks are given on request.
+            self.stealing.end_waiting(&mut self.ctx);
+        }
     }
 
     /// Records the author's move to another node, and sends all kept results there.
@@ -443,6 +452,7 @@ impl Member {
         if config.author_key.is_some() || node == config.author_node {
             return;
         }
+        self.following = Following::default();
         config.author_node = node;
         if self.ctx.author_was_here() {
             self.ctx.author_absent_since = self.ctx.now;
@@ -478,6 +488,9 @@ impl Member {
             self.hand_back();
         }
         self.gossip.lease_moved();
+        if self.ctx.is_following() {
+            self.report();
+        }
     }
 
     /// Hands back all unstarted chunks, because this member is leaving.

@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::directory::FIRST_GROUP;
 use crate::io::Notice;
 use crate::message::{Contact, Message, Reason, Record};
+use crate::mode::Mode;
 use crate::takeover;
 
 impl Member {
@@ -36,6 +37,14 @@ impl Member {
         for node in &dead {
             self.dies(*node);
         }
+        self.follow_mode();
+        self.beat();
+        if self.ctx.is_following()
+            && self.following.begin_question(self.ctx.now, &self.ctx.config.tuning)
+        {
+            let author = self.ctx.config.author_node;
+            self.gossip.send_digest(&mut self.ctx, &self.chunks, author);
+        }
         for node in self.detector.find_forgotten(&self.ctx) {
             self.grant_failed(node);
             self.waiting.remove(&node);
@@ -44,7 +53,8 @@ impl Member {
         for node in self.detector.find_silent(&mut self.ctx) {
             self.gossip.send_digest(&mut self.ctx, &self.chunks, node);
         }
-        let stalled = self.detector.find_stalled(&mut self.ctx, &self.chunks);
+        let elsewhere = self.chunk_time_elsewhere();
+        let stalled = self.detector.find_stalled(&mut self.ctx, &self.chunks, elsewhere);
         if stalled || !dead.is_empty() {
             self.inherit();
         }
@@ -80,8 +90,11 @@ impl Member {
         self.ctx.directory.expire(self.ctx.now);
         self.ctx.exclusions.expire(self.ctx.now);
         self.replication.replicate(&mut self.ctx, &self.chunks, &self.outbox);
-        if self.ctx.is_author() && self.ctx.config.are_results_checked() {
+        if self.ctx.is_author() && self.ctx.config.are_results_checked() || self.is_balancing() {
             self.look_after_leases();
+        }
+        if self.ctx.is_author() && self.ctx.is_supervised() {
+            self.detector.bury_dead(&mut self.ctx);
         }
         self.look_after_failures();
         if self.ended {
@@ -93,8 +106,13 @@ impl Member {
         let is_caretaker = self.ctx.author_was_here()
             && self.ctx.group == FIRST_GROUP
             && self.groups.contacts().nodes().is_empty();
-        if !self.ctx.is_supervised() && (self.ctx.is_author() || is_caretaker) {
-            let orphans = self.takeover.find_orphans(&self.ctx, &self.chunks);
+        let is_stealing = !self.ctx.is_supervised() && (self.ctx.is_author() || is_caretaker);
+        if is_stealing || self.is_balancing() {
+            let given = match &self.author {
+                Some(author) if !is_stealing => author.verification.given(),
+                _ => ChunkSet::new(),
+            };
+            let orphans = self.takeover.find_orphans(&self.ctx, &self.chunks, &given);
             if !orphans.is_empty() {
                 self.ctx.decisions.of_chunks(
                     None,
@@ -117,11 +135,12 @@ impl Member {
     /// Handles the death of the member `node`. The author notices how many chunks are lost with it.
     fn dies(&mut self, node: NodeId) {
         self.detector.dies(&mut self.ctx, node);
+        // Chunks of a pending grant count, too: the member may have begun them.
+        let given = if self.ctx.is_supervised() { self.end_leases(node) } else { 0 };
         self.grant_failed(node);
         self.stealing.skip(&mut self.ctx, node);
         if self.ctx.is_supervised() {
             let running = self.ctx.peers.get(&node).map_or(0, |peer| peer.load.threads.into());
-            let given = self.end_leases(node);
             let rerun = given.min(running);
             if given > 0 {
                 self.ctx.notify(Notice::Lost { peer: node, held: given - rerun, rerun });
@@ -145,8 +164,8 @@ impl Member {
 
     /// Takes over this member's share of the chunks held by dead or stalled members of its group.
     pub(super) fn inherit(&mut self) {
-        if self.ctx.is_supervised() {
-            // The author gives them to others.
+        if self.ctx.is_supervised() || self.ctx.mode != Mode::Gossiping {
+            // The author gives them to others, or the fellows have not said yet what they hold.
             return;
         }
         let partitioned = self.detector.is_partitioned(&self.ctx);
@@ -209,7 +228,7 @@ impl Member {
     /// Contacts other groups, reports to the author, and leaves a group that is too large or too
     /// small.
     pub(super) fn look_around(&mut self) {
-        if self.ctx.now < self.groups.look_at() {
+        if self.groups.look_at(&self.ctx).is_none_or(|at| self.ctx.now < at) {
             return;
         }
         let hungry = self.stealing.is_hungry(&self.ctx, &self.chunks);
@@ -235,6 +254,7 @@ impl Member {
         if !self.ctx.is_author() || self.ctx.is_fellow(&newcomer) || self.ctx.group_size() < full {
             return false;
         }
+        self.send_heartbeat(newcomer);
         let Context { directory, config, now, .. } = &mut self.ctx;
         let (group, mut contacts) = directory.place(*now, newcomer, &config.tuning);
         let node = config.me;
@@ -267,6 +287,10 @@ impl Member {
         }
         self.note_contacts(contacts);
         self.gossip.lease_moved();
+        if self.ctx.is_dispatched() {
+            self.following.forget_fellows();
+            return self.gossip.hello(&mut self.ctx, &self.chunks);
+        }
         let record = Message::Record(self.gossip.sign_record(&self.ctx, &self.chunks));
         if moved {
             before.into_iter().for_each(|node| self.ctx.send(node, record.clone()));

@@ -38,14 +38,12 @@ impl Member {
             return Err(Rejection::Unasked);
         }
         self.ctx.check_results(results)?;
-        if self
-            .chunks
-            .grants()
-            .get(&from)
-            .is_some_and(|g| intervals::meet(&g.chunks, &receipt.chunks))
+        self.grant_used(from, &receipt.chunks);
+        if self.is_balancing()
+            && let Some(peer) = self.ctx.peers.get_mut(&from)
         {
-            // A member that has run granted chunks has taken the grant.
-            self.grant_taken(from);
+            // The chunks may be sealed before a record shows them.
+            peer.liveness.expect_progress(self.ctx.now);
         }
         let threads = self.ctx.peers.get(&from).map_or(1, |peer| peer.load.threads);
         if let Some(author) = &mut self.author {
@@ -241,8 +239,7 @@ impl Member {
             None => {}
             Some(Ok(Sealed { worker, holders, provers })) => {
                 for node in holders {
-                    // Members of other groups do not hear of the seal otherwise.
-                    if !self.ctx.is_fellow(&node) && node != self.ctx.config.me {
+                    if !self.ctx.is_in_multicast(&node) && node != self.ctx.config.me {
                         author.seals.owe(node, &ChunkSet::of(chunk));
                     }
                 }
@@ -330,12 +327,11 @@ impl Member {
         }
     }
 
-    /// Schedules a notice to a member of another group that its outputs are already final.
+    /// Schedules a notice to a member that its outputs are already final.
     fn remind(&mut self, worker: NodeId, chunks: &ChunkSet) {
         let known = chunks.intersection(self.ctx.ledger.sealed());
-        let fellow = self.ctx.is_fellow(&worker);
         if let Some(author) = self.author.as_mut()
-            && !fellow
+            && !self.ctx.is_in_multicast(&worker)
         {
             author.seals.owe(worker, &known);
         }

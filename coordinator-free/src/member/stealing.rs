@@ -1,14 +1,19 @@
 //! Handles the messages of work stealing: requests for work, grants of chunks, and
 //! acknowledgements.
 
+use std::time::Duration;
+
 use essaim_jobs::{ChunkSet, NodeId};
 
 use super::Member;
+use super::assigning::MOST;
 use crate::chunks::Grant;
+use crate::intervals;
 use crate::io::Output;
 use crate::ledger::Rejection;
 use crate::load::clamp;
 use crate::message::{Load, Message};
+use crate::mode::Mode;
 use crate::work_stealing;
 
 impl Member {
@@ -34,6 +39,12 @@ impl Member {
             }
             if taken == Some(grant.ask) {
                 self.grant_taken(from);
+            } else if grant.ask < ask && self.is_balancing() {
+                // The request may have crossed the grant, whose chunks must not run twice.
+                let chunks = grant.chunks.clone();
+                self.reserve(from, ask, chunks.clone());
+                self.ctx.send(from, Message::Grant { ask, chunks });
+                return Ok(());
             } else if grant.ask < ask {
                 // A new request: the thief has given up waiting for the grant.
                 self.grant_failed(from);
@@ -43,7 +54,13 @@ impl Member {
         if !peer.requests.is_new(ask) {
             return Ok(());
         }
-        peer.set_load(now, load);
+        let is_from_author = from == self.ctx.config.author_node;
+        // The author of an unchecked job requests chunks back, and names the load of their next holder.
+        let is_recall = is_from_author && !self.ctx.config.are_results_checked();
+        let is_following = self.ctx.mode == Mode::Dispatched && self.author.is_none();
+        if !(is_recall && is_following) {
+            peer.set_load(now, load);
+        }
         let gives = !self.ctx.config.tuning.is_open && !self.chunks.is_leaving();
         let welcome = peer.holds() && load.threads > 0 && gives;
         let has_room = self.upload_room() > 0;
@@ -54,7 +71,7 @@ impl Member {
             author.upload.probe(&mut self.ctx, from);
         }
         let given = welcome
-            && match self.ctx.is_supervised() {
+            && match self.ctx.is_supervised() && !is_recall {
                 true => self.assign(from, ask, &load),
                 false => self.give(from, ask, &load, has_room),
             };
@@ -75,18 +92,43 @@ impl Member {
 
     /// Answers a request for work with a share of the queue, or with copies of chunks that run too
     /// long. The copies are given if the queue is empty. Returns false if there is nothing to give.
-    /// Unless the upload `has_room`, the member gets only chunks whose inputs it holds.
+    /// Copies are given only if the upload `has_room`.
     fn give(&mut self, to: NodeId, ask: u64, load: &Load, has_room: bool) -> bool {
-        if !has_room && !self.has_holders() {
+        let (chunks, barred) = self.take_spare(to, load);
+        if !chunks.is_empty() {
+            self.reserve(to, ask, chunks.clone());
+            self.ctx.send(to, Message::Grant { ask, chunks });
+            return true;
+        }
+        // An author that hands out all work chooses the copies itself.
+        if !has_room || self.ctx.is_dispatched() {
             return false;
         }
-        let fresh = self.chunks.fresh(self.ctx.now);
-        let mut barred = work_stealing::barred(&self.ctx, to, &fresh);
-        if self.ctx.is_author() && self.chunks.threads() > 0 && load.chunk_micros == 0 {
+        let chunks = work_stealing::duplicates(&self.ctx, &mut self.chunks, load, &barred);
+        if !chunks.is_empty() {
+            self.ctx.send(to, Message::Duplicate { ask, chunks });
+            return true;
+        }
+        false
+    }
+
+    /// Takes the share of a member whose results are not checked out of the queue. Also returns the
+    /// chunks that the member must not get. Unless the upload has room, it gets only chunks whose
+    /// inputs it holds.
+    pub(super) fn take_spare(&mut self, to: NodeId, load: &Load) -> (ChunkSet, ChunkSet) {
+        let mut barred = work_stealing::barred(&self.ctx, to, &self.chunks.fresh(self.ctx.now));
+        if self.upload_room() == 0 && !self.has_holders() {
+            return (ChunkSet::new(), barred);
+        }
+        if let Some(author) = &self.author
+            && self.chunks.threads() > 0
+            && load.chunk_micros == 0
+        {
             // The author's node has taken these chunks because their inputs travel too slowly.
-            barred.union(&fresh.difference(self.chunks.failed()));
+            barred.union(&author.taken_home.difference(self.chunks.failed()));
         }
         let (most, is_front) = work_stealing::from_front(&self.ctx, &self.chunks, to, load);
+        let most = if self.is_balancing() { most.min(MOST) } else { most };
         let wanted = self.stealing.share(&self.ctx, &self.chunks, to, load).min(most);
         let mut chunks = ChunkSet::new();
         if let Some(author) = &mut self.author {
@@ -102,28 +144,18 @@ impl Member {
             self.ctx.stop(stop);
             chunks = tail;
         }
-        if let Some(peer) = self.ctx.peers.get_mut(&to)
-            && !chunks.is_empty()
-        {
+        if let Some(peer) = self.ctx.peers.get_mut(&to) {
             peer.requests.granted += chunks.len();
-            self.reserve(to, ask, chunks.clone());
-            self.ctx.send(to, Message::Grant { ask, chunks });
-            return true;
         }
-        if !has_room {
-            return false;
-        }
-        let chunks = work_stealing::duplicates(&self.ctx, &mut self.chunks, load, &barred);
-        if !chunks.is_empty() {
-            self.ctx.send(to, Message::Duplicate { ask, chunks });
-            return true;
-        }
-        false
+        (chunks, barred)
     }
 
     /// Reserves granted chunks for a member until it acknowledges them.
     pub(super) fn reserve(&mut self, to: NodeId, ask: u64, chunks: ChunkSet) {
-        let until = self.ctx.now + self.stealing.patience(&self.ctx);
+        // A trusted member that is merely slow must not lose chunks that it has begun.
+        let is_trusted = self.ctx.is_dispatched() && !self.ctx.config.are_results_checked();
+        let more = if is_trusted { self.ctx.config.tuning.silence.end } else { Duration::ZERO };
+        let until = self.ctx.now + self.stealing.patience(&self.ctx) + more;
         self.chunks.grant(to, Grant { ask, chunks, until });
         self.gossip.load_changed();
         if let Some(author) = &mut self.author {
@@ -146,8 +178,10 @@ impl Member {
         self.stealing.on_answer(&mut self.ctx, from, ask)?;
         self.stealing.note_grant(&mut self.ctx, from, ask, chunks.len());
         self.ctx.send(from, Message::Taken { ask });
+        self.grant_used(from, chunks);
         let chunks = chunks.difference(self.ctx.ledger.sealed());
-        if self.ctx.is_supervised() {
+        self.on_recalled(from, &chunks);
+        if self.ctx.is_supervised() && !self.ctx.is_author() {
             // The author may have lost the results of chunks that this member has run.
             self.outbox.resend(self.ctx.now, &chunks.intersection(self.chunks.done()));
             // The author knows which chunks this member must not run, and nobody else takes any.
@@ -201,7 +235,7 @@ impl Member {
             }
         }
         self.groups.contacts_mut().note_left(now, from, 0);
-        self.stealing.note_nothing(&mut self.ctx, from);
+        self.stealing.note_nothing(&mut self.ctx, &self.chunks, from);
         Ok(())
     }
 
@@ -220,6 +254,15 @@ impl Member {
     pub(super) fn grant_taken(&mut self, by: NodeId) {
         if self.chunks.grant_taken(&by) {
             self.gossip.lease_moved();
+        }
+    }
+
+    /// Counts a grant as acknowledged if its receiver has run or passed on some of its `chunks`. A late
+    /// acknowledgement would otherwise take away those that have come back.
+    pub(super) fn grant_used(&mut self, by: NodeId, chunks: &ChunkSet) {
+        if self.chunks.grants().get(&by).is_some_and(|grant| intervals::meet(&grant.chunks, chunks))
+        {
+            self.grant_taken(by);
         }
     }
 

@@ -37,14 +37,6 @@ impl Member {
             && !chunks.is_leaving()
     }
 
-    /// Tells the author of an open job at once how many threads this member has. It asks for no chunks, which would say so.
-    pub(super) fn offer_seats(&mut self) {
-        if self.ctx.config.tuning.is_open && !self.ctx.is_author() {
-            let author = self.ctx.config.author_node;
-            self.gossip.introduce(&mut self.ctx, &self.chunks, author);
-        }
-    }
-
     pub(super) fn on_step(&mut self, chunk: ChunkIndex) {
         if self.takes_step(chunk) {
             self.chunks.run_first(chunk);
@@ -62,7 +54,7 @@ impl Member {
             for seal in seals::sign(&self.ctx, &chunks) {
                 self.ctx.send(worker, Message::Seal(seal));
             }
-        } else if is_peer && !self.ctx.is_fellow(&worker) {
+        } else if is_peer && !self.ctx.is_in_multicast(&worker) {
             author.seals.owe(worker, &chunks);
         }
         self.ctx.run_reports.sealed(chunk);

@@ -21,6 +21,13 @@ impl Inherited {
         self.at = now;
     }
 
+    /// Adds `chunks` unless all of them are known already.
+    pub(crate) fn add_new(&mut self, now: Duration, chunks: &ChunkSet) {
+        if !chunks.difference(&self.chunks).is_empty() {
+            self.add(now, chunks);
+        }
+    }
+
     /// Returns the chunks taken over from the peer if that was less than `age` ago.
     pub(crate) fn within(&self, now: Duration, age: Duration) -> Option<&ChunkSet> {
         (now < self.at + age).then_some(&self.chunks)

@@ -100,16 +100,16 @@ impl Liveness {
     }
 
     /// True if the peer counts as alive, but has been disconnected for `patience` or silent for
-    /// `more` than its limit. A fellow gets `patience` to answer a request for a sign of life.
+    /// `more` than its limit. If it `is_probed`, it gets `patience` to answer a request for a sign of life.
     pub(crate) fn is_overdue(
         &self,
         now: Duration,
         patience: Duration,
         more: Duration,
-        is_fellow: bool,
+        is_probed: bool,
     ) -> bool {
         let down = self.down.is_some_and(|since| now >= since + patience);
-        let asked = is_fellow && now < self.probed + patience;
+        let asked = is_probed && now < self.probed + patience;
         self.is_alive() && (down || (now >= self.heard + self.limit + more && !asked))
     }
 
@@ -117,9 +117,10 @@ impl Liveness {
         self.dead = Some(now);
     }
 
-    /// True if the peer has been silent for so long that it is to be asked for a sign of life.
-    pub(crate) fn needs_probe(&self, now: Duration) -> bool {
-        let due = now >= self.heard.max(self.probed) + PROBE_AFTER.min(self.limit * 3 / 4);
+    /// True if the peer has been silent for so long that it is to be asked for a sign of life. It may be silent for
+    /// `more` than usual.
+    pub(crate) fn needs_probe(&self, now: Duration, more: Duration) -> bool {
+        let due = now >= self.heard.max(self.probed) + PROBE_AFTER.min(self.limit * 3 / 4) + more;
         self.is_alive() && self.down.is_none() && due
     }
 

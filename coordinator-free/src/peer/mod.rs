@@ -28,6 +28,10 @@ pub(crate) struct Peer {
     /// Workload last reported by the peer, and the time of that report.
     pub(crate) load: Load,
     pub(crate) load_at: Duration,
+    /// Time at which the peer itself last sent a new record.
+    pub(crate) reported_at: Duration,
+    /// Time at which the peer last sent its record as gossip; `None` if it talks to the author alone.
+    pub(crate) gossiped_at: Option<Duration>,
     /// Number of messages that the peer may still send (token bucket).
     tokens: f64,
     /// Time of the last refill of `tokens`.
@@ -45,6 +49,8 @@ impl Peer {
             requests: Requests::default(),
             load: Load::default(),
             load_at: now,
+            reported_at: Duration::ZERO,
+            gossiped_at: None,
             tokens: BURST,
             refilled_at: now,
             compared: None,

@@ -7,10 +7,12 @@ use std::time::Duration;
 pub(crate) struct Requests {
     /// Earliest time at which this member may request work from the peer again.
     pub(crate) skip_until: Duration,
-    /// Number of consecutive requests that the peer has refused although it has queued chunks.
+    /// Number of consecutive requests that the peer has refused.
     pub(crate) refusals: u32,
     /// Identifier and time of the unanswered request for work sent to the peer.
     pub(crate) sent: Option<(u64, Duration)>,
+    /// True if the latest request to the peer was for another member.
+    pub(crate) is_for_another: bool,
     /// Identifier of the latest request to the peer that was answered with a grant of chunks.
     pub(crate) taken: Option<u64>,
     /// Identifier of the peer's latest request answered by this member.

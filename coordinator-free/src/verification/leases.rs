@@ -7,6 +7,7 @@ use essaim_jobs::{ChunkIndex, ChunkSet, NodeId};
 use super::{Rule, Verification};
 use crate::context::Context;
 use crate::intervals;
+use crate::work_stealing::is_late;
 
 /// Maximum ratio between the speed claimed by a member and its measured speed. A member that
 /// answers within 0.8 s gets more chunks each time, until it is busy.
@@ -19,6 +20,8 @@ const THREADS: u16 = 64;
 /// Period without new chunks for a member that did not acknowledge the previous ones. It doubles
 /// each time.
 const UNACKNOWLEDGED: Duration = Duration::from_millis(500);
+/// Assumed maximum time for a grant to reach a member, and for its next record to come back.
+const ON_ITS_WAY: Duration = Duration::from_secs(1);
 
 impl Verification {
     /// True if `worker` is entitled to return a result for the chunk. The worker was given the
@@ -101,9 +104,6 @@ impl Verification {
     /// Records that the author has given `chunks` to a member. Its results for them count from now
     /// on.
     pub(crate) fn lease(&mut self, now: Duration, node: NodeId, chunks: &ChunkSet) {
-        if self.rule == Rule::Own {
-            return;
-        }
         for chunk in chunks.iter() {
             let given = &mut self.ballots.entry(chunk).or_default().given;
             if !given.contains(&node) {
@@ -202,6 +202,33 @@ impl Verification {
         self.members.iter().map(|(node, member)| (node, &member.leased))
     }
 
+    /// Returns the chunks that are leased to a member, or have a result.
+    pub(crate) fn given(&self) -> ChunkSet {
+        let answered = self.answered_chunks();
+        intervals::union(self.leased().map(|(_, chunks)| chunks).chain([&answered]))
+    }
+
+    /// Returns the chunks for which `node` still owes a result, if it has ever had any.
+    pub(crate) fn leased_to(&self, node: &NodeId) -> Option<&ChunkSet> {
+        self.members.get(node).map(|member| &member.leased)
+    }
+
+    /// Returns those of `chunks` that were once given to `node`, are not leased to it any more, and have no result.
+    pub(crate) fn ended_leases(&self, node: &NodeId, chunks: &ChunkSet) -> ChunkSet {
+        let Some(leased) = self.leased_to(node) else { return ChunkSet::new() };
+        let others = chunks.difference(leased);
+        let ballots = others.ranges().flat_map(|range| self.ballots.range(range));
+        let ended =
+            ballots.filter(|(_, ballot)| ballot.votes.is_empty() && ballot.given.contains(node));
+        ended.map(|(chunk, _)| *chunk).collect()
+    }
+
+    /// True if all chunks of a member have failed elsewhere. Another member might only fail again.
+    pub(crate) fn is_retrying(&self, node: &NodeId) -> bool {
+        let has_only_retries = |leased: &ChunkSet| leased.difference(&self.doubted).is_empty();
+        !self.doubted.is_empty() && self.leased_to(node).is_some_and(has_only_retries)
+    }
+
     /// Ends all leases of a member that is gone. Returns the chunks that others are to run.
     pub(crate) fn gone(&mut self, ctx: &mut Context, node: NodeId) -> ChunkSet {
         let Some(member) = self.members.get_mut(&node) else { return ChunkSet::new() };
@@ -228,7 +255,9 @@ impl Verification {
 
     /// Returns the chunks in `chunks` without any result.
     pub(crate) fn unanswered(&self, chunks: &ChunkSet) -> ChunkSet {
-        chunks.iter().filter(|chunk| !self.has_vote(*chunk)).collect()
+        let ballots = chunks.ranges().flat_map(|range| self.ballots.range(range));
+        let answered = ballots.filter(|(_, ballot)| !ballot.votes.is_empty());
+        chunks.difference(&answered.map(|(chunk, _)| *chunk).collect())
     }
 
     /// Ends the leases of members that have returned no results for a long time. Returns the chunks
@@ -258,15 +287,22 @@ impl Verification {
         ended
     }
 
+    /// Ends the leases of members whose records show no progress. Returns the chunks that others are to run.
+    pub(crate) fn end_stalled_leases(&mut self, ctx: &mut Context) -> ChunkSet {
+        let stalled = self.leased().filter(|(node, leased)| !leased.is_empty() && !ctx.holds(node));
+        let stalled: Vec<NodeId> = stalled.map(|(node, _)| *node).collect();
+        let ended: Vec<ChunkSet> = stalled.into_iter().map(|node| self.gone(ctx, node)).collect();
+        intervals::union(&ended)
+    }
+
     /// Ends leases that are unknown to their holders. A message was lost, or the member has
     /// restarted. Returns the chunks that others are to run.
     pub(crate) fn end_lost_leases(&mut self, ctx: &Context) -> ChunkSet {
         let mut lost = ChunkSet::new();
         for (node, member) in &mut self.members {
-            let tuning = &ctx.config.tuning;
-            let reported_by =
-                if ctx.is_fellow(node) { Duration::ZERO } else { 2 * tuning.tell_gap };
-            if ctx.now < member.recent_since + tuning.fresh + reported_by {
+            let reported_at = ctx.peers.get(node).map_or(ctx.now, |peer| peer.reported_at);
+            let is_due = ctx.now >= member.recent_since + ctx.config.tuning.fresh;
+            if !is_due || reported_at < member.recent_since + ON_ITS_WAY {
                 continue;
             }
             let recent = std::mem::take(&mut member.recent);
@@ -286,6 +322,8 @@ impl Verification {
     /// Chooses chunks of a busy member for an idle member to run as well. They are taken from the
     /// tail of the member that will be busy longest, because nothing else is left.
     pub(crate) fn stragglers(&self, ctx: &Context, thief: NodeId, most: u64) -> ChunkSet {
+        let thief_micros = ctx.peers.get(&thief).map_or(0, |peer| peer.load.chunk_micros);
+        let has_lease = |chunk| self.leased_to(&thief).is_some_and(|leased| leased.contains(chunk));
         let limit = 1 + usize::from(ctx.config.tuning.duplicators);
         let mut best: Option<(f64, ChunkSet)> = None;
         for (node, member) in self.members.iter().filter(|(node, _)| **node != thief) {
@@ -295,8 +333,13 @@ impl Verification {
             let Some(peer) = ctx.peers.get(node) else { continue };
             let open = |chunk: &ChunkIndex| {
                 self.ballots.get(chunk).is_some_and(|ballot| {
+                    // A trusted member may have returned the chunk unstarted.
+                    let is_barred = match self.rule {
+                        Rule::Own => ctx.exclusions.contains(&thief, *chunk) || has_lease(*chunk),
+                        _ => ballot.given.contains(&thief),
+                    };
                     ballot.votes.is_empty()
-                        && !ballot.given.contains(&thief)
+                        && !is_barred
                         && (thief == self.me || self.others_running(thief, *chunk).len() < limit)
                 })
             };
@@ -304,13 +347,20 @@ impl Verification {
             if best.as_ref().is_some_and(|(most, _)| left <= *most) {
                 continue;
             }
-            let chunks: Vec<ChunkIndex> = member.leased.iter().filter(open).collect();
             // A member that ends soon is left alone.
-            let waited = ctx.now.saturating_sub(member.progress).as_secs_f64();
-            let is_slow = left > 1.0 || waited > 2.0 * self.pace.max(0.01);
-            if !chunks.is_empty() && is_slow {
+            let waited = ctx.now.saturating_sub(member.progress);
+            let is_slow = match self.rule {
+                // Waiting chunks are requested back instead, and the members' own times count.
+                Rule::Own => is_late(ctx, &peer.load, waited, left <= 1.0, thief_micros),
+                _ => left > 1.0 || waited.as_secs_f64() > 2.0 * self.pace.max(0.01),
+            };
+            if !is_slow {
+                continue;
+            }
+            let chunks: Vec<ChunkIndex> = member.leased.iter().filter(open).collect();
+            if !chunks.is_empty() {
                 // Of a member that answers nothing, half is run elsewhere.
-                let is_stuck = waited > 1.0 + 4.0 * self.pace;
+                let is_stuck = waited.as_secs_f64() > 1.0 + 4.0 * self.pace;
                 let part = if is_stuck { chunks.len() / 2 } else { 0 };
                 let keep = chunks.len().saturating_sub(part.max(most as usize));
                 best = Some((left, chunks[keep..].iter().copied().collect()));

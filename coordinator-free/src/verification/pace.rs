@@ -110,7 +110,7 @@ impl Verification {
     }
 
     /// Returns the estimated time for one thread to run `chunks` chunks in sequence.
-    pub(super) fn time_of(&self, chunks: f64) -> Duration {
+    pub(crate) fn time_of(&self, chunks: f64) -> Duration {
         Duration::from_secs_f64((chunks * self.pace).min(86_400.0))
     }
 }

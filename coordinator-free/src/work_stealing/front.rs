@@ -1,7 +1,7 @@
 //! Grants from the front of the author's queue, so that ordered output flows.
 //!
 //! Halves from the tail need the fewest messages, but most of their outputs can be printed only at
-//! the end. While all members form one group, the author's node can serve each of them, and gives
+//! the end. While the author's node hands out all work, it gives
 //! small shares of the next chunks.
 
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::load::{UNKNOWN_MICROS, rate};
 use crate::message::Load;
 
-/// Least running time of a share. It limits the rate of requests.
+/// Least running time of a share, unless that is more than the member's part of the queue. It limits the rate of requests.
 const LEAST: Duration = Duration::from_millis(200);
 /// Maximum size of a share, as a divisor of the chunks that the member has had before. A share
 /// thus takes about this part of the job's time so far, however slow the member's line is.
@@ -26,9 +26,8 @@ const ROUNDS: f64 = 2.0;
 /// the front of the queue.
 pub(crate) fn from_front(ctx: &Context, own: &Chunks, thief: NodeId, load: &Load) -> (u64, bool) {
     let mine = own.load();
-    let is_one_group = ctx.peers.len() < ctx.config.tuning.group.full;
     // Chunks that have failed here are shared among all idle members at once.
-    let applies = ctx.is_author() && is_one_group && mine.blocked == 0;
+    let applies = ctx.is_author() && ctx.is_dispatched() && mine.blocked == 0;
     let peer = match ctx.peers.get(&thief) {
         Some(peer) if applies => peer,
         _ => return (u64::MAX, false),
@@ -37,7 +36,7 @@ pub(crate) fn from_front(ctx: &Context, own: &Chunks, thief: NodeId, load: &Load
     let rate = |load: &Load| rate(load, known.unwrap_or(UNKNOWN_MICROS));
     let peers = ctx.peers.values().filter(|peer| peer.holds()).map(|peer| rate(&peer.load));
     let part = f64::from(mine.queued) * rate(load) / (ROUNDS * (rate(&mine) + peers.sum::<f64>()));
-    let least = (rate(load) * LEAST.as_secs_f64()).ceil() as u64;
+    let least = (rate(load) * LEAST.as_secs_f64()).min(ROUNDS * part).ceil() as u64;
     let most =
         (peer.requests.granted / GROWTH).min(part as u64).max(least).max(load.threads.into());
     // Chunks from the front hold up the output if their inputs or outputs take long to travel.

@@ -23,7 +23,8 @@ use crate::config::Config;
 use crate::context::Context;
 
 pub(crate) use front::from_front;
-pub(crate) use victim::{barred, duplicates};
+pub(crate) use thief::is_for_here;
+pub(crate) use victim::{barred, duplicates, is_late};
 
 /// Minimum speed ratio at which an idle member may copy any running chunk of a slower member.
 const FASTER: f64 = 1.5;

@@ -16,18 +16,33 @@ use crate::message::{Load, Message};
 
 /// Number of times that the pause after a refusal of the author doubles.
 const MOST_DOUBLINGS: u32 = 2;
+/// The same number for an author that has no chunks left. It serves waiting members by itself.
+const WAITING_DOUBLINGS: u32 = 5;
+/// Number of times that the timeout doubles if the author does not answer. A busy author gets fewer requests.
+const TIMEOUT_DOUBLINGS: u32 = 4;
+/// Maximum number of round trips by which a member requests work early. Longer chunks lose little by one.
+const RESERVE_TRIPS: u32 = 20;
 
 impl WorkStealing {
     /// Returns the time at which the current request for work expires or the next one is due.
     pub(crate) fn deadline(&self, ctx: &Context, chunks: &Chunks) -> Option<Duration> {
         match self.asking {
             Some(asking) => Some(asking.since + self.timeout(ctx)),
-            None => self.hungry_at(ctx, chunks).map(|at| at.max(self.next)),
+            None => self.hungry_at(ctx, chunks).map(|at| at.max(self.next_request(ctx))),
         }
     }
 
     fn timeout(&self, ctx: &Context) -> Duration {
-        self.patience(ctx) * (1 << self.timeouts.min(1))
+        let most = if ctx.is_dispatched() { TIMEOUT_DOUBLINGS } else { 1 };
+        self.patience(ctx) * (1 << self.timeouts.min(most))
+    }
+
+    /// Returns the earliest time of this member's next request for work.
+    fn next_request(&self, ctx: &Context) -> Duration {
+        match ctx.peers.get(&ctx.config.author_node) {
+            Some(author) if ctx.is_supervised() => author.requests.skip_until.max(self.next),
+            _ => self.next,
+        }
     }
 
     /// Allows an immediate request for work, because another member may have chunks to give.
@@ -52,7 +67,9 @@ impl WorkStealing {
     fn hungry_at(&self, ctx: &Context, chunks: &Chunks) -> Option<Duration> {
         // The first input must arrive, too. On a slow line, more inputs would only wait longer.
         let ahead = self.round_trip.mul_f64(1.5) + chunks.fetch_time().min(3 * self.round_trip);
-        let may_ask = !ctx.config.tuning.is_open && !chunks.is_leaving() && chunks.threads() > 0;
+        let ahead = ahead + self.reserve(ctx, chunks);
+        let has_victim = !(ctx.config.tuning.is_open || ctx.is_author() && ctx.is_supervised());
+        let may_ask = has_victim && !chunks.is_leaving() && chunks.threads() > 0;
         if !may_ask || chunks.own_time() >= ahead {
             return None;
         }
@@ -60,9 +77,21 @@ impl WorkStealing {
         Some(if free_at < ctx.now + ahead { ctx.now } else { free_at - ahead })
     }
 
+    /// Returns the further time by which this member requests work early, because its running chunk
+    /// may end sooner than most. Small shares make requests frequent, and each late one costs a round
+    /// trip. An author that checks no results requests the chunk back if another member is idle.
+    fn reserve(&self, ctx: &Context, chunks: &Chunks) -> Duration {
+        if !ctx.is_following() || ctx.config.are_results_checked() {
+            return Duration::ZERO;
+        }
+        let chunk = Duration::from_micros(chunks.chunk_micros().into());
+        (chunk / u32::from(chunks.threads().max(1))).min(self.round_trip * RESERVE_TRIPS)
+    }
+
     /// Requests work from another member, if a request is due.
     pub(crate) fn ask(&mut self, ctx: &mut Context, chunks: &Chunks, groups: &mut Groups) {
-        if self.asking.is_some() || ctx.now < self.next || !self.is_hungry(ctx, chunks) {
+        let is_early = ctx.now < self.next_request(ctx);
+        if self.asking.is_some() || is_early || !self.is_hungry(ctx, chunks) {
             return;
         }
         let Some((victim, race)) = self.choose_victim(ctx, chunks, groups) else {
@@ -74,15 +103,50 @@ impl WorkStealing {
     }
 
     fn send_request(&mut self, ctx: &mut Context, chunks: &Chunks, victim: NodeId, race: bool) {
+        let ask = self.send_split(ctx, victim, chunks.load(), false);
+        self.asking = Some(Asking { victim, ask, since: ctx.now, race });
+    }
+
+    /// Requests waiting chunks back from a member, for an idle one with the given `load`. That is
+    /// this member if `is_for_here`. The author's member can have many such requests open.
+    pub(crate) fn recall(
+        &mut self,
+        ctx: &mut Context,
+        from: NodeId,
+        load: Load,
+        is_for_here: bool,
+    ) {
+        self.send_split(ctx, from, load, !is_for_here);
+        let until = ctx.now + ctx.config.tuning.silence.start;
+        if let Some(peer) = ctx.peers.get_mut(&from) {
+            peer.requests.skip_until = until;
+        }
+    }
+
+    /// True if this member still expects an answer to its [`WorkStealing::recall`] from `node`.
+    pub(crate) fn is_recalling(&self, ctx: &Context, node: &NodeId) -> bool {
+        let sent = ctx.peers.get(node).and_then(|peer| peer.requests.sent);
+        sent.is_some_and(|(_, at)| ctx.now < at + self.patience(ctx))
+    }
+
+    /// Sends a request for work, and returns its identifier.
+    fn send_split(
+        &mut self,
+        ctx: &mut Context,
+        to: NodeId,
+        load: Load,
+        is_for_another: bool,
+    ) -> u64 {
         self.ask += 1;
         let ask = self.ask;
-        self.asking = Some(Asking { victim, ask, since: ctx.now, race });
         let mut taken = None;
-        if let Some(peer) = ctx.peers.get_mut(&victim) {
+        if let Some(peer) = ctx.peers.get_mut(&to) {
             peer.requests.sent = Some((ask, ctx.now));
+            peer.requests.is_for_another = is_for_another;
             taken = peer.requests.taken;
         }
-        ctx.send(victim, Message::Split { ask, taken, load: chunks.load() });
+        ctx.send(to, Message::Split { ask, taken, load });
+        ask
     }
 
     /// Balances the load between groups long before one of them runs out of chunks. All members of
@@ -127,12 +191,8 @@ impl WorkStealing {
         groups: &mut Groups,
     ) -> Option<(NodeId, bool)> {
         if ctx.is_supervised() {
-            if ctx.is_author() {
-                return None;
-            }
             let author = ctx.config.author_node;
-            let peer = ctx.peers.get(&author)?;
-            return (peer.requests.skip_until <= ctx.now).then_some((author, false));
+            return ctx.peers.contains_key(&author).then_some((author, false));
         }
         let mine = chunks.load();
         let least = (self.round_trip + chunks.own_time()).as_secs_f64();
@@ -234,31 +294,57 @@ impl WorkStealing {
     pub(crate) fn note_grant(&mut self, ctx: &mut Context, from: NodeId, ask: u64, chunks: u64) {
         if let Some(peer) = ctx.peers.get_mut(&from) {
             peer.requests.take(ask);
+            if ctx.config.author_key.is_some() {
+                // The request may have been a recall.
+                peer.requests.allow();
+            }
             peer.load.queued = peer.load.queued.saturating_sub(chunks as u32);
         }
         self.idle = 0;
     }
 
     /// Records that the member `from` has no chunks to give. Other groups have many members, so
-    /// they are asked one after the other. An author that keeps its chunks for its own threads is
-    /// asked less and less often.
-    pub(crate) fn note_nothing(&mut self, ctx: &mut Context, from: NodeId) {
+    /// they are asked one after the other. An author that keeps its chunks for its own threads, or
+    /// that hands out all work and has none left, is asked less and less often.
+    pub(crate) fn note_nothing(&mut self, ctx: &mut Context, chunks: &Chunks, from: NodeId) {
         if !ctx.is_fellow(&from) {
             self.next = self.next.max(ctx.now + ctx.config.tuning.idle_gap);
         }
         self.skip(ctx, from);
-        let now = ctx.now;
-        let skip = ctx.config.tuning.skip;
-        if from == ctx.config.author_node
-            && let Some(author) = ctx.peers.get_mut(&from)
-            && author.load.queued > 0
-            && author.load.threads > 0
-        {
-            let requests = &mut author.requests;
-            requests.skip_until = now + skip * (1 << requests.refusals);
-            requests.refusals = MOST_DOUBLINGS.min(requests.refusals + 1);
+        if from != ctx.config.author_node {
+            return;
+        }
+        let is_following = ctx.is_following();
+        let Context { peers, config, now, .. } = ctx;
+        let Some(author) = peers.get_mut(&from) else { return };
+        let requests = &mut author.requests;
+        let doublings = match author.load {
+            Load { queued: 0, .. } if is_following && !chunks.has_idle_thread() => {
+                WAITING_DOUBLINGS
+            }
+            Load { queued: 0, .. } if is_following => requests.refusals.min(WAITING_DOUBLINGS),
+            Load { queued: 1.., threads: 1.., .. } => requests.refusals.min(MOST_DOUBLINGS),
+            _ => return,
+        };
+        requests.skip_until = *now + config.tuning.skip * (1 << doublings);
+        requests.refusals = requests.refusals.saturating_add(1);
+    }
+
+    /// Lets this member ask the author again at once, if the author had no chunks left. The member
+    /// has a further idle thread, or the author may have forgotten that it waits.
+    pub(crate) fn end_waiting(&self, ctx: &mut Context) {
+        let is_following = ctx.is_following();
+        let author = ctx.peers.get_mut(&ctx.config.author_node);
+        if let Some(author) = author.filter(|author| is_following && author.load.queued == 0) {
+            author.requests.allow();
+            author.requests.refusals = 0;
         }
     }
+}
+
+/// True if this member's latest request to `node` was for its own threads.
+pub(crate) fn is_for_here(ctx: &Context, node: &NodeId) -> bool {
+    ctx.peers.get(node).is_some_and(|peer| !peer.requests.is_for_another)
 }
 
 /// True if `node` holds a chunk that has failed at this member, and can spare no other. The node

@@ -16,6 +16,9 @@ use crate::peer::Peer;
 /// member may then run a copy of it.
 const OVERDUE: u32 = 3;
 
+/// Time by which the author's node may hear of a result after its chunk has ended.
+const REPORTING: Duration = Duration::from_millis(300);
+
 impl WorkStealing {
     /// Returns the number of chunks to give to a thief, so that both finish at the same time.
     pub(crate) fn share(&self, ctx: &Context, chunks: &Chunks, thief: NodeId, load: &Load) -> u64 {
@@ -51,8 +54,9 @@ impl WorkStealing {
 /// Returns the thief's share of chunks that this member will not run itself. All idle members share
 /// them in proportion to their threads.
 fn share_among_idle(ctx: &Context, own: &Chunks, thief: NodeId, load: &Load, chunks: u32) -> u64 {
-    if chunks == 0 {
-        return 0;
+    if chunks == 0 || ctx.is_following() {
+        // The author shares them out.
+        return chunks.into();
     }
     let idle = |(node, peer): (&NodeId, &Peer)| {
         let record = ctx.record_of(node).filter(|record| record.leaving.is_none())?;
@@ -89,13 +93,35 @@ pub(crate) fn duplicates(
     chunks.duplicate(ctx.now, u64::from(idle), barred, &stragglers)
 }
 
+/// True if an idle member should copy the chunks of a member with the given `load`, which has
+/// returned no result for the time `waited`. A chunk takes `thief_micros` at the idle member, or 0 if
+/// that is unknown. `runs_all` is true if none of the chunks is waiting.
+pub(crate) fn is_late(
+    ctx: &Context,
+    load: &Load,
+    waited: Duration,
+    runs_all: bool,
+    thief_micros: u32,
+) -> bool {
+    let is_slower =
+        thief_micros > 0 && f64::from(load.chunk_micros) >= FASTER * f64::from(thief_micros);
+    let patience = match [load.chunk_micros, thief_micros].into_iter().find(|micros| *micros > 0) {
+        Some(micros) => Duration::from_micros(micros.into()) * OVERDUE + REPORTING,
+        None => 2 * ctx.stall(),
+    };
+    (runs_all && is_slower) || waited > patience
+}
+
 /// Returns the chunks that `node` must not receive: those that it holds, has run or has failed at.
 /// Its record may still show `fresh` chunks that it has just given to this member.
 pub(crate) fn barred(ctx: &Context, node: NodeId, fresh: &ChunkSet) -> ChunkSet {
     let none = ChunkSet::new();
     let excluded = ctx.exclusions.of(&node).unwrap_or(&none);
+    // The record of an author that hands out all work shows the chunks of its members, too.
     match ctx.record_of(&node) {
-        Some(record) => intervals::union([&record.held.difference(fresh), &record.done, excluded]),
-        None => excluded.clone(),
+        Some(record) if !ctx.is_following() => {
+            intervals::union([&record.held.difference(fresh), &record.done, excluded])
+        }
+        _ => excluded.clone(),
     }
 }

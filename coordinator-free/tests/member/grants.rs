@@ -41,12 +41,17 @@ fn the_next_request_acknowledges_a_grant() {
 
 #[test]
 fn a_grant_that_is_not_acknowledged_is_taken_back() {
-    let mut author = member(0, 0, CHUNKS);
-    say(&mut author, MS, 1, split(5));
-    author.tick(MS * 800);
-    drain(&mut author);
-    let again = granted(&say(&mut author, MS * 801, 2, split(9)));
-    assert_eq!(again, Some((9, set(&[(0, 1)]))));
+    // A trusted member may be slow, and has perhaps begun the chunk.
+    for (trust, after, first) in
+        [(Trust::Audit, 800, 0), (Trust::Own, 800, 1), (Trust::Own, 3_500, 0)]
+    {
+        let mut author = Member::new(Config { trust, ..config(0, 0, CHUNKS) }, Duration::ZERO);
+        say(&mut author, MS, 1, split(5));
+        author.tick(MS * after);
+        drain(&mut author);
+        let again = granted(&say(&mut author, MS * (after + 1), 2, split(9)));
+        assert_eq!(again, Some((9, set(&[(first, first + 1)]))), "{trust:?} {after}");
+    }
 }
 
 #[test]

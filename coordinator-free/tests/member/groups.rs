@@ -14,9 +14,11 @@ use super::support::{
 /// Interval between the author's looks at its job.
 const PULSE: Duration = Duration::from_millis(250);
 
-/// Returns the member of an author without threads, which sends every newcomer to another group.
+/// Returns the member of an author without threads, which sends every newcomer to another group, and
+/// leaves the sharing of work to the members.
 fn author() -> Member {
-    let tuning = Tuning { group: GroupSize { least: 1, full: 1, most: 2 }, ..Tuning::default() };
+    let group = GroupSize { least: 1, full: 1, most: 2 };
+    let tuning = Tuning { group, dispatched: 0, ..Tuning::default() };
     Member::new(Config { tuning, ..config(0, 0, CHUNKS) }, Duration::ZERO)
 }
 

@@ -87,7 +87,7 @@ fn a_chunk_that_cannot_arrive_in_time_is_sent_only_on_a_fast_line() {
 fn members_that_cannot_help_seldom_disturb_the_author() {
     for trust in [Trust::Own, Trust::Audit] {
         let outcome = run(scenario(HOME, 8, trust, (12, 0.8)), HOME, [20.0, 0.0]);
-        let requests = outcome.kinds["split"] + outcome.kinds["look"];
+        let requests = outcome.kinds["split"] + outcome.kinds.get("look").unwrap_or(&0);
         let per_second = requests as f64 / 8.0 / outcome.makespan.as_secs_f64();
         assert!(outcome.uploaded == 0 && per_second < 1.2, "{trust:?}: {:?}", outcome.kinds);
     }

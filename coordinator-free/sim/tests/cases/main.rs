@@ -2,4 +2,5 @@
 
 mod forecast;
 mod lines;
+mod modes;
 mod newcomers;

@@ -276,6 +276,8 @@ impl Attack {
             faults,
             heal: Duration::from_secs_f64(deadline),
             group: Tuning::default().group,
+            dispatched: Tuning::default().dispatched,
+            gossipers: Vec::new(),
             rest: Duration::ZERO,
         }
     }

@@ -69,6 +69,8 @@ pub fn draw(seed: u64, menu: &Menu) -> Scenario {
         } else {
             Tuning::default().group
         },
+        dispatched: Tuning::default().dispatched,
+        gossipers: Vec::new(),
         rest: Duration::ZERO,
     };
     scenario.faults.push((Duration::ZERO, Fault::Join(0)));

@@ -62,6 +62,8 @@ pub const MENU: &[Kind] = &[
     Kind { name: "sybils", chance: 0.2, survived: true, mild: false, fires: &["final output compared"], plan: sybils },
     Kind { name: "tabs", chance: 0.06, survived: true, mild: false, fires: &["result of a tab", "lie of a tab"], plan: tabs },
     Kind { name: "asked", chance: 0.2, survived: true, mild: false, fires: &[], plan: asked },
+    Kind { name: "crowded", chance: 0.3, survived: true, mild: true, fires: &["too many members"], plan: crowded },
+    Kind { name: "gossipers", chance: 0.15, survived: true, mild: true, fires: &["heartbeat ignored"], plan: gossipers },
 ];
 
 /// Selection of the kinds of faults that are simulated.
@@ -439,4 +441,16 @@ fn asked(world: &mut Scenario, rng: &mut Rng) -> bool {
     let may_ask = world.is_checked() && world.peers[0].threads > 0;
     world.wrong_below = may_ask.then(|| [0.2, 0.05, 0.01][rng.below(3) as usize]);
     may_ask
+}
+
+/// Lets the author's node serve fewer members than the job gets. They then change to work stealing.
+fn crowded(world: &mut Scenario, rng: &mut Rng) -> bool {
+    world.dispatched = rng.below(world.peers.len() as u64 - 1) as usize;
+    true
+}
+
+/// Makes some members gossip although the author's node hands out all work.
+fn gossipers(world: &mut Scenario, rng: &mut Rng) -> bool {
+    world.gossipers = (1..world.peers.len()).filter(|_| rng.chance(0.5)).collect();
+    !world.gossipers.is_empty()
 }

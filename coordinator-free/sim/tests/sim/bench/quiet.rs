@@ -76,6 +76,8 @@ fn scenario(seed: u64, workers: usize, wan: bool, chunks_a_thread: u32, mean: f6
         faults,
         heal: Duration::ZERO,
         group: Tuning::default().group,
+        dispatched: Tuning::default().dispatched,
+        gossipers: Vec::new(),
         rest: Duration::ZERO,
     }
 }

@@ -107,6 +107,8 @@ pub fn run(
         faults,
         heal: Duration::from_secs_f64(LIMIT * setting.ideal(copies)),
         group: Tuning::default().group,
+        dispatched: Tuning::default().dispatched,
+        gossipers: Vec::new(),
         rest: Duration::ZERO,
     };
     let outcome =

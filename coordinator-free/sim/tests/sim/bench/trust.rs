@@ -187,6 +187,8 @@ fn scenario(seed: u64, case: &Case, (trust, copies): (Trust, u8)) -> (Scenario, 
         faults,
         heal: Duration::from_secs_f64(LIMIT * ideal),
         group: Tuning::default().group,
+        dispatched: Tuning::default().dispatched,
+        gossipers: Vec::new(),
         rest: Duration::ZERO,
     };
     (scenario, ideal)

@@ -1,0 +1,93 @@
+//! Modes of a job: members talk to the author's node alone, or to one another.
+//!
+//! While the author's node is there, it hands out all work, and its [`Heartbeat`] says so. A member that gets no such
+//! heartbeat gossips with its group: the author is gone, has more members than it can serve, or runs a version that
+//! sends none. `member/modes.rs` carries out the changes.
+
+use std::time::Duration;
+
+use crate::config::Tuning;
+use crate::message::Heartbeat;
+
+/// Time by which a heartbeat may be late before the member asks for one.
+const LATE: Duration = Duration::from_millis(1_500);
+/// Number of intervals between heartbeats for which one of them holds. The author may have returned with another version.
+const VALID_HEARTBEATS: u32 = 5;
+/// Number of times that the pause between unanswered questions to the author doubles.
+const MOST_DOUBLINGS: u32 = 3;
+
+/// Way in which a member takes part in its job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// The author's node hands out all work. A member sends to it alone, and watches nobody else.
+    Dispatched,
+    /// Dispatching has just ended. Nobody takes chunks over until the fellows have said what they hold.
+    Meeting { since: Duration },
+    /// Members send their records to their groups, and watch one another.
+    Gossiping,
+}
+
+/// Latest heartbeat of the author's node.
+#[derive(Clone, Copy, Debug)]
+struct Latest {
+    /// Version number of the record in it.
+    seq: u64,
+    arrived: Duration,
+    fellows: u64,
+    is_dispatching: bool,
+}
+
+/// Knowledge of a member from the heartbeats of the author's node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Following {
+    latest: Option<Latest>,
+    /// Value of [`Heartbeat::fellows`] when the author last sent the records of the group.
+    known_fellows: Option<u64>,
+    /// Earliest time of the next question to the author.
+    ask_at: Duration,
+    /// Number of consecutive questions without an answer.
+    unanswered: u32,
+}
+
+impl Following {
+    /// Records a heartbeat. Returns false if a later one has arrived before.
+    pub(crate) fn on_heartbeat(&mut self, now: Duration, heartbeat: &Heartbeat) -> bool {
+        let seq = heartbeat.record.body.seq;
+        if self.latest.is_some_and(|latest| latest.seq > seq) {
+            return false;
+        }
+        let Heartbeat { fellows, is_dispatching, .. } = *heartbeat;
+        self.latest = Some(Latest { seq, arrived: now, fellows, is_dispatching });
+        true
+    }
+
+    /// Records that the author has answered a digest with the records of this member's group.
+    pub(crate) fn on_answer(&mut self) {
+        self.known_fellows = self.latest.map(|latest| latest.fellows);
+        self.unanswered = 0;
+    }
+
+    /// Records that this member lacks records of its group.
+    pub(crate) fn forget_fellows(&mut self) {
+        self.known_fellows = None;
+    }
+
+    /// True if a recent heartbeat has said that the author's node hands out all work.
+    pub(crate) fn is_dispatched(&self, now: Duration, tuning: &Tuning) -> bool {
+        let valid_for = tuning.author_heartbeat * VALID_HEARTBEATS;
+        self.latest.is_some_and(|latest| latest.is_dispatching && now < latest.arrived + valid_for)
+    }
+
+    /// True if this member should send the author a digest now: its heartbeat is late, or the group has changed.
+    pub(crate) fn begin_question(&mut self, now: Duration, tuning: &Tuning) -> bool {
+        let Some(latest) = self.latest else { return false };
+        let is_late = now >= latest.arrived + tuning.author_heartbeat + LATE;
+        let has_changed = self.known_fellows != Some(latest.fellows);
+        let is_due = (is_late || has_changed) && now >= self.ask_at;
+        if is_due {
+            self.ask_at = now + tuning.digest_gap * (1 << self.unanswered.min(MOST_DOUBLINGS));
+            self.unanswered += 1;
+        }
+        is_due
+    }
+}
