@@ -222,6 +222,13 @@ impl Handle {
         self.client.tell(Command::Unsubscribe(topic)).await;
     }
 
+    /// Says whether this node takes part in jobs of others. It then looks after its connections as a
+    /// subscriber of a job's topic does.
+    #[doc(hidden)]
+    pub async fn set_has_jobs(&self, has_jobs: bool) {
+        self.client.tell(Command::HasJobs(has_jobs)).await;
+    }
+
     /// Publishes a message to all subscribers of a gossip topic. The publisher need not be a
     /// subscriber.
     ///

@@ -15,7 +15,7 @@ use super::connecting::commands;
 use super::connecting::listening::{NetError, listen};
 use super::connecting::membership::Membership;
 use super::connecting::nat::keep_forwarded;
-use super::connecting::ordered::Heard;
+use super::connecting::watched::Heard;
 use super::counters::Counters;
 use super::finding::internet::{self, Internet};
 use super::finding::{namesake, rendezvous};

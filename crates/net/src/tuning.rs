@@ -58,11 +58,13 @@ pub struct Connections {
     /// Interval at which a node asks each peer again for its addresses and protocols. A peer also
     /// reports changes of its addresses at once.
     pub identify: Duration,
-    /// Interval between the questions to a peer if it is still there, while both take part in a
-    /// job.
+    /// Duration of a peer's silence after which it is asked if it is still there, while both take
+    /// part in a job. The heartbeats of a job's members and of its author come sooner.
     pub probe: Duration,
     /// Time in which the peer has to answer. Otherwise, its connections are closed.
     pub probe_answer: Duration,
+    /// Time within which two nodes that dial each other at once get all of their connections.
+    pub simultaneous: Duration,
     /// Time for which a node keeps each new connection.
     pub new_link: Duration,
     /// Interval at which a node looks after its connections, and adapts its DHT keys to the size of
@@ -78,6 +80,8 @@ pub struct Connections {
     pub close: Duration,
     /// Maximum time to wait for connections to close when a node shuts down.
     pub farewell: Duration,
+    /// Pause after the connections have closed. QUIC sends its last packets from tasks of its own.
+    pub last_packets: Duration,
 }
 
 pub static CONNECTIONS: LazyLock<Connections> = timers!(Connections {
@@ -94,14 +98,16 @@ pub static CONNECTIONS: LazyLock<Connections> = timers!(Connections {
     ping: secs(120),
     ping_answer: secs(10),
     identify: mins(60),
-    probe: secs(2),
+    probe: ms(3_500),
     probe_answer: secs(5),
+    simultaneous: secs(1),
     new_link: secs(60),
     check: ms(500),
     idle_check: secs(2),
     settled: secs(60),
     close: secs(1),
     farewell: ms(200),
+    last_packets: ms(1),
 });
 
 /// Timers of the roll call before a machine is removed from a private swarm.
@@ -265,6 +271,9 @@ pub struct Dht {
     /// tens of connections. A node draws its interval, so that nodes that start together fall out
     /// of step.
     pub provide: Interval,
+    /// Pause after which a node repeats its announcements because the swarm has grown. The longest
+    /// one applies while it takes part in a job.
+    pub grown_pause: Interval,
     /// Lifetime of an announcement on the DHT. A vanished worker is forgotten after this time.
     pub provided_for: Duration,
 }
@@ -279,6 +288,7 @@ pub static DHT: LazyLock<Dht> = timers!(Dht {
     seek_pause: Interval { shortest: secs(5), longest: secs(600) },
     announce_again: Interval { shortest: secs(5), longest: secs(240) },
     provide: Interval { shortest: mins(10), longest: mins(20) },
+    grown_pause: Interval { shortest: mins(1), longest: mins(10) },
     provided_for: mins(45),
 });
 
@@ -310,6 +320,11 @@ pub struct Transfers {
     /// Maximum time to wait until the peer has read all messages on a connection that is replaced
     /// by a better one.
     pub moving: Duration,
+    /// The same time if no message is [`Transfers::recent`]. The end of the stream should still reach
+    /// the peer before the new stream does.
+    pub moving_idle: Duration,
+    /// Time for which a message may be on its way.
+    pub recent: Duration,
     /// Maximum time that a peer's new message stream waits for the previous one to end.
     pub take_over: Duration,
     /// Maximum time to wait for sent messages to arrive when a node shuts down.
@@ -345,6 +360,8 @@ pub static TRANSFERS: LazyLock<Transfers> = timers!(Transfers {
     stall: secs(30),
     outbox_idle: secs(120),
     moving: secs(5),
+    moving_idle: ms(200),
+    recent: secs(1),
     take_over: secs(1),
     flush: ms(500),
     grace: secs(10),

@@ -121,6 +121,8 @@ pub enum Command {
     DialBack(PeerId, Multiaddr),
     Subscribe(Topic),
     Unsubscribe(Topic),
+    /// Says whether this node takes part in jobs of others, to whose topics it need not subscribe.
+    HasJobs(bool),
     Publish(Topic, Bytes, oneshot::Sender<Result<(), PublishError>>),
     Greetings(Vec<Bytes>),
     Advertise(Advert),

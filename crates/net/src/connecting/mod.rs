@@ -3,7 +3,7 @@
 //!
 //! A connection is accepted (`listening`, `connection_limits`) or dialled (`hints`, `nat`), is encrypted
 //! (`tls`), proves the swarm's key (`swarm_proof`), and carries streams (`multiplexer`, `streams`,
-//! `framing`). It ends if it is dead (`probe`, `ordered`) or needless (`trimming`). Other tasks get
+//! `framing`). It ends if it is dead (`probe`, `watched`) or needless (`trimming`). Other tasks get
 //! streams by `commands`.
 
 pub mod commands;
@@ -15,10 +15,10 @@ pub mod listening;
 pub mod membership;
 mod multiplexer;
 pub mod nat;
-pub mod ordered;
 pub mod probe;
 pub mod streams;
 pub mod swarm_proof;
 pub mod tether;
 mod tls;
 pub mod trimming;
+pub mod watched;

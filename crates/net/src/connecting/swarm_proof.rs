@@ -35,8 +35,8 @@ use super::framing::{read_untimed, send_untimed};
 use super::membership::Membership;
 use super::multiplexer::Yamux;
 use super::nat::OwnPort;
-use super::ordered::{Heard, Ordered};
 use super::tls::Encryption;
+use super::watched::{Heard, Sender, Watched};
 use crate::naming::pass::Edition;
 use crate::naming::swarm_key::Purpose;
 use crate::naming::{addr, reach};
@@ -67,16 +67,18 @@ pub fn transport(
         .upgrade(Version::V1Lazy)
         .authenticate(Encryption::new(key)?)
         .multiplex(Yamux);
-    let tcp = relayed.boxed().or_transport(direct.boxed()).map(move |connected, _| {
-        let (peer, muxer) = connected.into_inner();
-        (peer, StreamMuxerBox::new(Ordered::new(muxer, peer, heard)))
-    });
+    let tcp =
+        relayed.boxed().or_transport(direct.boxed()).map(|connected, _| connected.into_inner());
     let mut config = quic::Config::new(key);
     config.max_idle_timeout = CONNECTIONS.silence.as_millis() as u32;
     config.keep_alive_interval = CONNECTIONS.keep_alive;
     let quic = quic::tokio::Transport::new(config)
         .map(|(peer, connection), _| (peer, StreamMuxerBox::new(connection)));
-    let both = tcp.or_transport(quic).map(|connected, _| connected.into_inner());
+    let both = tcp.or_transport(quic).map(move |connected, _| {
+        let is_ordered = matches!(connected, futures::future::Either::Left(_));
+        let (peer, muxer) = connected.into_inner();
+        (peer, StreamMuxerBox::new(Watched::new(muxer, Sender { peer, is_ordered }, heard)))
+    });
     let both = OwnPort::new(both.boxed())
         .and_then(|connected, endpoint| ready(as_dialled(connected, &endpoint)))
         .boxed();

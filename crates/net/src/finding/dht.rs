@@ -5,10 +5,14 @@
 //!
 //! A new node may also postpone these dials. Joining the DHT takes tens of connections, which cost
 //! more than a short job.
+//!
+//! While it knows fewer than 20 peers, `libp2p-kad` explores the whole DHT again for each new one, and
+//! that cannot be turned off. Each new author would cause hundreds of requests at every node of a small
+//! swarm, so these requests are dropped here.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::{Deref, DerefMut};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use libp2p::core::Endpoint;
@@ -20,14 +24,18 @@ use libp2p::swarm::{
     THandlerInEvent, THandlerOutEvent, ToSwarm,
 };
 use libp2p::{Multiaddr, PeerId};
+use tokio::time::Instant;
 
 use super::provider_store::ProviderStore;
 use crate::limits;
 use crate::naming::reach;
+use crate::tuning::DHT;
 
 type Kademlia = kad::Behaviour<ProviderStore>;
 /// Message from a peer, decoded by `libp2p-kad`, which does not export the enum's name.
 type Received = THandlerOutEvent<Kademlia>;
+/// Message to a peer, which `libp2p-kad` will encode.
+type Sent = THandlerInEvent<Kademlia>;
 
 /// The Kademlia behaviour. It ignores addresses that the sender of a message could not know.
 pub struct Dht {
@@ -41,6 +49,8 @@ pub struct Dht {
     may_dial: bool,
     /// Dials that wait for this permission. A query waits for only a few peers at a time.
     postponed: VecDeque<DialOpts>,
+    /// Latest exploration of the DHT (bootstrap) that was let through, with the time of its start.
+    explored: Option<(kad::QueryId, Instant)>,
 }
 
 impl Dht {
@@ -53,6 +63,7 @@ impl Dht {
             own: ListenAddresses::default(),
             may_dial: false,
             postponed: VecDeque::new(),
+            explored: None,
         }
     }
 
@@ -79,6 +90,27 @@ impl Dht {
             peers.extend(bucket.iter().map(|entry| *entry.node.key.preimage()));
         }
         peers
+    }
+
+    /// Ends the queries that explore the DHT for nothing: this node knows enough peers, and its
+    /// regular refresh is not due. Returns true if there were any.
+    fn end_needless_explorations(&mut self) -> bool {
+        let latest = self.explored.map(|(id, _)| id);
+        let explorations: Vec<kad::QueryId> = (self.kademlia.iter_queries())
+            .filter(|query| matches!(query.info(), kad::QueryInfo::Bootstrap { .. }))
+            .map(|query| query.id())
+            .filter(|id| Some(*id) != latest)
+            .collect();
+        let Some(first) = explorations.first() else { return false };
+        let is_due = self.explored.is_none_or(|(_, began)| began.elapsed() >= DHT.refresh / 2);
+        if is_due || self.peers().len() < limits::MEMBERS_LOW {
+            self.explored = Some((*first, Instant::now()));
+            return false;
+        }
+        for id in explorations {
+            self.kademlia.query_mut(&id).iter_mut().for_each(kad::QueryMut::finish);
+        }
+        true
     }
 
     /// Returns the address of the peer at the other end of `connection`.
@@ -192,12 +224,17 @@ impl NetworkBehaviour for Dht {
         {
             return Poll::Ready(ToSwarm::Dial { opts });
         }
+        let mut has_ended = false;
         loop {
-            match self.kademlia.poll(context) {
-                Poll::Ready(ToSwarm::Dial { opts }) if !self.may_dial => {
-                    self.postponed.push_back(opts);
-                }
-                other => return other,
+            let action = ready!(self.kademlia.poll(context));
+            // A new query has already queued its first requests and dials.
+            has_ended |= self.end_needless_explorations();
+            match action {
+                ToSwarm::Dial { .. } if has_ended && self.kademlia.iter_queries().count() == 0 => {}
+                ToSwarm::Dial { opts } if !self.may_dial => self.postponed.push_back(opts),
+                ToSwarm::NotifyHandler { event: Sent::FindNodeReq { query_id, .. }, .. }
+                    if self.kademlia.query(&query_id).is_none() => {}
+                other => return Poll::Ready(other),
             }
         }
     }
@@ -217,8 +254,7 @@ mod tests {
     use super::*;
     use crate::naming::addr::tests::addrs;
 
-    /// Message to a peer, which `libp2p-kad` will encode.
-    type Sent = THandlerInEvent<Kademlia>;
+    const OWN: &str = "/ip4/10.0.0.2/tcp/1";
 
     fn named(node_id: PeerId, addresses: &[&str]) -> KadPeer {
         KadPeer { node_id, multiaddrs: addrs(addresses), connection_ty: ConnectionType::Connected }
@@ -233,17 +269,22 @@ mod tests {
     fn connected(peer: PeerId, end: &str) -> Dht {
         let me = PeerId::random();
         let mut dht = Dht::new(Kademlia::new(me, ProviderStore::new(me)));
-        let [own, end] = ["/ip4/10.0.0.2/tcp/1", end].map(|text| addrs(&[text]).remove(0));
+        let own = addrs(&[OWN]).remove(0);
         let listener_id = ListenerId::next();
         dht.on_swarm_event(FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr: &own }));
+        connect(&mut dht, peer, end);
+        dht
+    }
+
+    fn connect(dht: &mut Dht, peer: PeerId, end: &str) {
+        let [local_addr, send_back_addr] = [OWN, end].map(|text| addrs(&[text]).remove(0));
         dht.on_swarm_event(FromSwarm::ConnectionEstablished(ConnectionEstablished {
             peer_id: peer,
             connection_id: connection(),
-            endpoint: &ConnectedPoint::Listener { local_addr: own.clone(), send_back_addr: end },
+            endpoint: &ConnectedPoint::Listener { local_addr, send_back_addr },
             failed_addresses: &[],
             other_established: 0,
         }));
-        dht
     }
 
     /// Returns the addresses at which `dht` would dial `peer`.
@@ -317,6 +358,35 @@ mod tests {
         dht.allow_dials();
         assert_eq!(dialled(&mut dht), [other]);
         assert_eq!(dialled(&mut dht), []);
+    }
+
+    #[tokio::test]
+    async fn only_a_node_with_few_peers_explores_the_dht_again() {
+        let peer = PeerId::random();
+        let end = "/ip4/198.51.100.7/tcp/1";
+        let explores = |dht: &mut Dht| {
+            dht.bootstrap().expect("a known peer");
+            let mut is_sent = false;
+            while let Poll::Ready(action) = dht.poll(&mut Context::from_waker(Waker::noop())) {
+                is_sent |= matches!(
+                    action,
+                    ToSwarm::NotifyHandler { event: Sent::FindNodeReq { .. }, .. }
+                );
+            }
+            is_sent
+        };
+        let mut dht = connected(peer, end);
+        dht.add_address(&peer, addrs(&[end]).remove(0));
+        assert!(explores(&mut dht) && explores(&mut dht));
+        for _ in 1..limits::MEMBERS_LOW {
+            let other = PeerId::random();
+            connect(&mut dht, other, end);
+            dht.add_address(&other, addrs(&[end]).remove(0));
+        }
+        assert!(!explores(&mut dht));
+        tokio::time::pause();
+        tokio::time::advance(DHT.refresh).await;
+        assert!(explores(&mut dht));
     }
 
     /// True if `dht` now sends an announcement to a peer.

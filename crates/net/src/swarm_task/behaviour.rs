@@ -12,7 +12,7 @@ use crate::connecting::counted::Counted;
 use crate::connecting::listening::NetError;
 use crate::connecting::membership::Membership;
 use crate::connecting::nat::Protocols;
-use crate::connecting::ordered::Heard;
+use crate::connecting::watched::Heard;
 use crate::connecting::{connection_limits, streams, swarm_proof};
 use crate::counters::Counters;
 use crate::finding::dht::Dht;
@@ -143,6 +143,9 @@ pub fn gossip_config(name: &SwarmName) -> Result<gossipsub::Config, &'static str
         .flood_publish(true)
         .heartbeat_initial_delay(GOSSIP.first_heartbeat)
         .heartbeat_interval(GOSSIP.heartbeat)
+        // Each message is named once, to six peers outside the mesh. Announcements are repeated anyway.
+        .history_gossip(1)
+        .gossip_factor(0.0)
         .mesh_n(6)
         .mesh_n_low(4)
         .mesh_n_high(12)

@@ -35,7 +35,7 @@ use crate::naming::reach::{self, Reach};
 use crate::naming::{addr, versions};
 use crate::transferring::event_queue::Event;
 use crate::transferring::{blob_fetch, direct_messages, holders};
-use crate::tuning::TRANSFERS;
+use crate::tuning::{CONNECTIONS, TRANSFERS};
 use crate::{limits, removal};
 
 impl SwarmTask {
@@ -171,6 +171,10 @@ impl SwarmTask {
         let address = reach::far_end(endpoint).clone();
         let dialled = endpoint.is_dialer();
         tracing::debug!(parent: &span(node), %address, dialled, "connected");
+        // A peer that connects once more has probably started anew, and its earlier connection is dead.
+        if peer.since.elapsed() >= CONNECTIONS.simultaneous && !reach::is_relayed(&address) {
+            self.parts.outboxes.reopen(node);
+        }
         let state = Connection { address, dialled, is_own_port };
         peer.connections.insert(connection, state);
         if !peer.member && !self.greetings.is_empty() {

@@ -170,15 +170,17 @@ impl PeerState {
         self.connections.values().any(|end| can_vanish(&end.address))
     }
 
-    /// Takes bytes that have arrived on an ordered connection for the answer to the question, which
-    /// may wait behind a file. They say nothing about a connection by QUIC, nor about one that the peer
-    /// has replaced by a later one.
-    pub fn on_heard(&mut self, now: Instant) {
+    /// Takes bytes that have arrived on an ordered connection (`is_ordered`), or on one by QUIC, for
+    /// the answer to the question. They say nothing about a connection of the other kind, nor about
+    /// one that the peer has replaced by a later one.
+    pub fn on_heard(&mut self, now: Instant, is_ordered: bool) {
         let asked_on = self.probe.connection.or_else(|| self.latest_connection());
-        let end = asked_on.and_then(|id| self.connections.get(&id)).map(|end| &end.address);
-        let is_ordered = |end: &Multiaddr| reach::is_tcp(end) || reach::is_relayed(end);
+        let is_of_kind = |end: &Connection| {
+            is_ordered == (reach::is_tcp(&end.address) || reach::is_relayed(&end.address))
+        };
+        let end = asked_on.and_then(|id| self.connections.get(&id));
         let mut later = self.connections.iter().filter(|(id, _)| Some(**id) > asked_on);
-        if end.is_some_and(is_ordered) && !later.any(|(_, end)| is_ordered(&end.address)) {
+        if end.is_some_and(is_of_kind) && !later.any(|(_, end)| is_of_kind(end)) {
             self.probe = Probe { asked: Some(now), ..Probe::default() };
         }
     }
@@ -232,17 +234,19 @@ pub mod tests {
         let relayed = format!("/ip4/203.0.113.9/udp/1/quic-v1/{relay}");
         let quic = "/ip4/203.0.113.8/udp/1/quic-v1";
         let tcp = "/ip4/203.0.113.8/tcp/1";
-        for (ends, next) in [
-            (&[&*relayed][..], ProbeAction::Wait),
-            (&[tcp], ProbeAction::Wait),
-            (&[quic], ProbeAction::Close),
-            (&[tcp, &relayed], ProbeAction::Close),
+        for (ends, is_ordered, next) in [
+            (&[&*relayed][..], true, ProbeAction::Wait),
+            (&[tcp], true, ProbeAction::Wait),
+            (&[quic], true, ProbeAction::Close),
+            (&[tcp, &relayed], true, ProbeAction::Close),
+            (&[quic], false, ProbeAction::Wait),
+            (&[quic, tcp], false, ProbeAction::Close),
         ] {
             let mut peer = member(ends);
             let began = Instant::now();
             let (_reply, answered) = oneshot::channel();
             peer.probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
-            peer.on_heard(began + CONNECTIONS.probe_answer);
+            peer.on_heard(began + CONNECTIONS.probe_answer, is_ordered);
             assert_eq!(peer.probe.poll(began + CONNECTIONS.probe_answer, true), next, "{ends:?}");
         }
     }

@@ -21,8 +21,8 @@ use super::peer::PeerState;
 use crate::callbacks::{Serve, Validate};
 use crate::connecting::commands::{Client, Command, Dialled, PublishError, View};
 use crate::connecting::membership::Membership;
-use crate::connecting::ordered::Heard;
 use crate::connecting::streams::dial_error_text;
+use crate::connecting::watched::Heard;
 use crate::counters::{Counters, Direction};
 use crate::finding::candidates::Candidates;
 use crate::finding::cpu_adverts;
@@ -40,7 +40,7 @@ use crate::transferring::pieces::Exchanges;
 use crate::transferring::quotas::ServingPlaces;
 use crate::transferring::shared_files::SharedFiles;
 use crate::transferring::upload_limit::UploadLimit;
-use crate::tuning::{CONNECTIONS, DHT};
+use crate::tuning::{CONNECTIONS, DHT, Interval};
 
 /// Components needed to create the task that owns the libp2p swarm.
 pub struct Parts {
@@ -90,12 +90,15 @@ pub struct SwarmTask {
     pub routed: usize,
     /// Gossip topics to which this node subscribes, at most [`limits::TOPICS`].
     pub topics: HashMap<TopicHash, Topic>,
+    /// True if this node takes part in jobs of others.
+    pub has_jobs: bool,
     pub advert: Option<Bytes>,
     lends: bool,
     /// DHT keys under which this node announces its blobs, at most [`limits::BLOBS_PROVIDED`].
     blobs: HashSet<kad::RecordKey>,
     provided: HashSet<kad::RecordKey>,
-    provided_at: usize,
+    /// Latest announcement of all keys.
+    announced: Option<Announced>,
     pub failed_announcements: FailedAnnouncements,
     pub greetings: Vec<Bytes>,
     pub nat: Nat,
@@ -122,6 +125,16 @@ pub enum Query {
     Locate(oneshot::Sender<()>),
 }
 
+/// State of the swarm when this node last announced all of its keys on the DHT.
+#[derive(Clone, Copy)]
+struct Announced {
+    at: Instant,
+    /// Value of [`SwarmTask::routed`].
+    routed: usize,
+    /// Prefix length of the keys for spare CPU.
+    level: u8,
+}
+
 /// An event or a stream waiting for space in the event queue.
 pub enum Deferred {
     Event(Event),
@@ -141,11 +154,12 @@ impl SwarmTask {
             joining: None,
             routed: 0,
             topics: HashMap::new(),
+            has_jobs: false,
             advert: None,
             lends: false,
             blobs: HashSet::new(),
             provided: HashSet::new(),
-            provided_at: 0,
+            announced: None,
             failed_announcements: FailedAnnouncements::default(),
             greetings: Vec::new(),
             nat: Nat::new(),
@@ -211,10 +225,14 @@ impl SwarmTask {
 
     /// Closes all connections cleanly.
     async fn disconnect_all(&mut self) {
+        if self.peers.is_empty() {
+            return;
+        }
         self.execute(Command::KeepOnly(HashSet::new()));
         while self.parts.swarm.connected_peers().next().is_some() {
             self.parts.swarm.select_next_some().await;
         }
+        tokio::time::sleep(CONNECTIONS.last_packets).await;
     }
 
     fn execute(&mut self, command: Command) {
@@ -230,6 +248,7 @@ impl SwarmTask {
             Command::Try(addresses) => self.try_addresses(addresses),
             Command::Forwarded(addresses) => self.nat.traversal.on_forwarded(addresses),
             Command::DialBack(peer, address) => self.dial_back(peer, address),
+            Command::HasJobs(has_jobs) => self.has_jobs = has_jobs,
             Command::Subscribe(topic) => self.subscribe(topic),
             Command::Unsubscribe(topic) => {
                 let name = topic.name(&self.parts.name);
@@ -363,15 +382,32 @@ impl SwarmTask {
         View { size, known }
     }
 
+    /// True if this node should announce all of its keys anew: it has just joined the DHT, or so many
+    /// more peers are known that others are responsible for the keys. Each announcement costs tens
+    /// of requests, and all nodes of a growing swarm make them. So they are rare, and give way to jobs.
+    fn has_outgrown_announcements(&self) -> bool {
+        let Some(announced) = self.announced else {
+            let dht = &self.parts.swarm.behaviour().dht;
+            return self.joining.is_some_and(|joining| dht.query(&joining).is_none());
+        };
+        let Interval { shortest, longest } = DHT.grown_pause;
+        let pause = if self.is_working() { longest } else { shortest };
+        self.routed > announced.routed + announced.routed / 4 && announced.at.elapsed() >= pause
+    }
+
     /// Announces this node's spare CPU and its blobs on the DHT. Spare CPU is announced under the
-    /// keys of the swarm's current level. Announces again once the level has changed, or once so
-    /// many more peers are known that others are responsible for the keys, or once a failed
+    /// keys of the swarm's level. Announces again once the swarm has grown, or once a failed
     /// announcement is due for another attempt.
     fn provide(&mut self) {
+        let grown = self.has_outgrown_announcements();
         let dht = &mut self.parts.swarm.behaviour_mut().dht;
+        if grown {
+            let level = cpu_adverts::level(behaviour::estimate(dht));
+            self.announced = Some(Announced { at: Instant::now(), routed: self.routed, level });
+        }
         let mut keys = HashSet::new();
         if self.lends {
-            let level = cpu_adverts::level(behaviour::estimate(dht));
+            let level = self.announced.map_or(0, |announced| announced.level);
             let spare = cpu_adverts::keys_of(self.parts.node, level).into_iter();
             keys.extend(spare.map(|key| self.parts.name.record_key(key)));
         }
@@ -379,7 +415,6 @@ impl SwarmTask {
         for key in self.provided.difference(&keys) {
             dht.stop_providing(key);
         }
-        let grown = self.routed > self.provided_at + self.provided_at / 4;
         let due = self.failed_announcements.take_due(&keys, Instant::now());
         let is_needed =
             |key: &&kad::RecordKey| grown || !self.provided.contains(*key) || due.contains(*key);
@@ -389,9 +424,6 @@ impl SwarmTask {
             }
         }
         self.parts.announced.send_replace(!self.failed_announcements.are_serious());
-        if grown {
-            self.provided_at = self.routed;
-        }
         self.provided = keys;
     }
 

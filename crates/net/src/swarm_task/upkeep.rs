@@ -15,6 +15,7 @@ use super::state::{Query, SwarmTask};
 use crate::connecting::probe::{Probe, ProbeAction};
 use crate::connecting::streams::{Kind, OpenError, Opening};
 use crate::connecting::trimming::{Link, missing, surplus};
+use crate::connecting::watched::Sender;
 use crate::finding::candidates::sample;
 use crate::limits;
 use crate::naming::peer_names::span;
@@ -23,8 +24,8 @@ use crate::naming::{addr, reach};
 use crate::tuning::{CONNECTIONS, DHT};
 
 impl SwarmTask {
-    /// Does what is due for the connections to members. Called several times per second, or every
-    /// two seconds if this node is idle.
+    /// Does what is due for the connections to members. Called twice per second, and up to four
+    /// times less often if this node is idle, only follows an author, or has many peers.
     pub fn tend(&mut self) {
         let now = Instant::now();
         let heard = self.parts.heard.take();
@@ -41,12 +42,27 @@ impl SwarmTask {
 
     /// Returns the time until the next call of [`SwarmTask::tend`].
     pub fn check_interval(&self) -> Duration {
-        let is_quiet = !self.is_working() && self.moved.elapsed() >= CONNECTIONS.settled;
-        if is_quiet { CONNECTIONS.idle_check } else { CONNECTIONS.check }
+        let shortest = if self.has_job_topics() {
+            CONNECTIONS.check
+        } else if self.has_jobs {
+            CONNECTIONS.idle_check / 2
+        } else if self.moved.elapsed() < CONNECTIONS.settled {
+            CONNECTIONS.check
+        } else {
+            CONNECTIONS.idle_check
+        };
+        // A check takes time for each peer.
+        let crowded = CONNECTIONS.check * self.peers.len() as u32 / limits::MEMBERS_HIGH as u32;
+        crowded.min(CONNECTIONS.idle_check).max(shortest)
     }
 
     /// True if this node takes part in a job.
-    fn is_working(&self) -> bool {
+    pub fn is_working(&self) -> bool {
+        self.has_jobs || self.has_job_topics()
+    }
+
+    /// True if this node is the author's node of a job, or talks to the other members of one.
+    fn has_job_topics(&self) -> bool {
         self.topics.values().any(|topic| matches!(topic, Topic::Job(_)))
     }
 
@@ -221,15 +237,22 @@ impl SwarmTask {
 
     /// Finds dead connections. It would take long to notice them otherwise. Bytes have just
     /// arrived from the peers in `heard`.
-    fn probe_members(&mut self, now: Instant, heard: &HashSet<PeerId>) {
+    fn probe_members(&mut self, now: Instant, heard: &HashSet<Sender>) {
         let relays: HashSet<PeerId> = self.nat.relays().copied().collect();
         let mut dead = Vec::new();
         let members = self.peers.iter_mut().filter(|(_, peer)| peer.member);
         for (id, peer) in members.filter(|(_, peer)| peer.can_vanish()) {
-            if heard.contains(id) {
-                peer.on_heard(now);
+            for is_ordered in [true, false] {
+                if heard.contains(&Sender { peer: *id, is_ordered }) {
+                    peer.on_heard(now, is_ordered);
+                }
             }
-            let is_used = peer.has_streams() || relays.contains(id);
+            let is_used =
+                peer.has_streams() || relays.contains(id) || self.parts.outboxes.is_open(peer.node);
+            // Only a node that announces jobs needs its other connections, which may have died unnoticed.
+            if !is_used && peer.probe.answer.is_none() && self.greetings.is_empty() {
+                continue;
+            }
             match peer.probe.poll(now, is_used) {
                 ProbeAction::Wait => {}
                 ProbeAction::Ask => {

@@ -16,7 +16,7 @@ use futures::io::{
 };
 use libp2p::Stream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tracing::Instrument;
 
 use super::event_queue::{Event, EventQueue};
@@ -166,6 +166,11 @@ impl Outboxes {
         let _ = self.outbox(to);
     }
 
+    /// True if there is a stream of messages to the peer, or one is being opened.
+    pub fn is_open(&self, to: NodeId) -> bool {
+        self.0.state.locked().boxes.contains_key(&to)
+    }
+
     /// Continues the messages to a peer on the best connection to it. Intended for a peer with a
     /// new connection that is better than the previous ones.
     pub fn reopen(&self, to: NodeId) {
@@ -255,6 +260,7 @@ impl Writer {
         let (mut back, out) = stream.split();
         let mut out = BufWriter::with_capacity(64 << 10, out);
         let mut byte = [0];
+        let mut written: Option<Instant> = None;
         loop {
             let frame = tokio::select! {
                 frame = self.frames.recv() => frame,
@@ -262,9 +268,11 @@ impl Writer {
                 // connection has closed it.
                 _ = back.read(&mut byte) => return Err(io::ErrorKind::ConnectionReset.into()),
                 () = self.moved.notified() => {
-                    // The previous connection may be dead. Then the messages on it are lost.
-                    let arrived = timeout(TRANSFERS.moving, arrived(out, back)).await;
-                    if !matches!(arrived, Ok(Ok(()))) {
+                    // The previous connection may be dead. Then recent messages on it are lost.
+                    let is_recent = written.is_some_and(|at| at.elapsed() < TRANSFERS.recent);
+                    let patience = if is_recent { TRANSFERS.moving } else { TRANSFERS.moving_idle };
+                    let arrived = timeout(patience, arrived(out, back)).await;
+                    if is_recent && !matches!(arrived, Ok(Ok(()))) {
                         self.shared.events.put(Event::Unreachable(self.node)).await;
                     }
                     return Ok(End::Moved);
@@ -283,6 +291,7 @@ impl Writer {
                 put(&mut out, frame).await?;
             }
             with_stall_timeout(out.flush()).await?;
+            written = Some(Instant::now());
         }
     }
 
@@ -387,7 +396,30 @@ pub async fn read(stream: Stream, from: NodeId, events: EventQueue) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::Node;
+    use crate::Config;
+    use crate::tests::{Node, config, eventually};
+    use crate::tuning::CONNECTIONS;
+
+    #[tokio::test]
+    async fn messages_follow_a_peer_that_has_started_anew_without_closing_its_connection() {
+        let mut one = Node::new(config()).await;
+        let peer = || Config { seed: [7; 32], peers: vec![one.addr()], ..config() };
+        let [first, second] = [peer(), peer()];
+        let mut before = Node::new(first).await;
+        one.up(before.id()).await;
+        one.net.send(before.id(), Bytes::from_static(b"first")).await.unwrap();
+        before.direct().await;
+        tokio::time::sleep(CONNECTIONS.simultaneous).await;
+        let mut anew = Node::new(second).await;
+        anew.up(one.id()).await;
+        let repeat = eventually("a message arrives", || async {
+            one.net.send(before.id(), Bytes::from_static(b"again")).await.is_err()
+        });
+        tokio::select! {
+            (from, _) = anew.direct() => assert_eq!(from, one.id()),
+            () = repeat => panic!("the peer cannot be reached"),
+        }
+    }
 
     #[tokio::test]
     async fn the_stream_for_an_answer_is_opened_before_the_question_is_read() {

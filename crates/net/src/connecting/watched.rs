@@ -1,11 +1,9 @@
-//! Connections that are one ordered stream of bytes: those over TCP, and those through a relay.
-//! Everything that is sent on such a connection waits behind the bytes before it, for a long time
-//! if the line is slow or dead (head-of-line blocking). QUIC has neither of the two consequences:
+//! Connections on which every byte from the peer counts as a sign of life ([`Heard`]). A peer that
+//! sends anything need not be asked if it is there, and its answer could wait behind a file.
 //!
-//! - The answer to a question can be late although the peer is there. So every byte from the peer
-//!   counts as a sign of life ([`Heard`]).
-//! - The goodbye may never leave. So closing has a time limit. libp2p has none, and would take the
-//!   peer for connected until the system gives up, which takes a quarter of an hour.
+//! Closing has a time limit. On a connection that is one ordered stream of bytes (over TCP, or
+//! through a relay), the goodbye may never leave. libp2p has no limit, and would take the peer for
+//! connected until the system gives up, which takes a quarter of an hour.
 
 use std::collections::HashSet;
 use std::io::{self, ErrorKind};
@@ -22,46 +20,54 @@ use tokio::time::{Sleep, sleep};
 use crate::limits;
 use crate::tuning::CONNECTIONS;
 
-/// Peers from which bytes have arrived on an ordered connection since the latest [`Heard::take`].
-/// All clones share the same set.
+/// Peer at the other end of a connection, and the kind of that connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Sender {
+    pub peer: PeerId,
+    /// True for a connection over TCP or through a relay; false for one by QUIC.
+    pub is_ordered: bool,
+}
+
+/// Senders from which bytes have arrived since the latest [`Heard::take`]. All clones share the same
+/// set.
 #[derive(Clone, Debug, Default)]
-pub struct Heard(Arc<Mutex<HashSet<PeerId>>>);
+pub struct Heard(Arc<Mutex<HashSet<Sender>>>);
 
 impl Heard {
-    /// Returns the peers, and forgets them.
-    pub fn take(&self) -> HashSet<PeerId> {
+    /// Returns the senders, and forgets them.
+    pub fn take(&self) -> HashSet<Sender> {
         std::mem::take(&mut self.0.locked())
     }
 
-    fn add(&self, peer: PeerId) {
-        let mut peers = self.0.locked();
-        if peers.len() < limits::CONNECTIONS {
-            peers.insert(peer);
+    fn add(&self, sender: Sender) {
+        let mut senders = self.0.locked();
+        if senders.len() < limits::CONNECTIONS {
+            senders.insert(sender);
         }
     }
 }
 
-/// Ordered connection to a peer.
-pub struct Ordered {
+/// Connection whose bytes are signs of life.
+pub struct Watched {
     muxer: StreamMuxerBox,
-    peer: PeerId,
+    sender: Sender,
     heard: Heard,
     /// End of the time for closing. `None` until the connection is being closed.
     closing: Option<Pin<Box<Sleep>>>,
 }
 
-impl Ordered {
-    /// Wraps a connection to `peer`, which is added to `heard` whenever bytes arrive.
-    pub fn new(muxer: StreamMuxerBox, peer: PeerId, heard: Heard) -> Ordered {
-        Ordered { muxer, peer, heard, closing: None }
+impl Watched {
+    /// Wraps a connection to `sender`, which is added to `heard` whenever bytes arrive.
+    pub fn new(muxer: StreamMuxerBox, sender: Sender, heard: Heard) -> Watched {
+        Watched { muxer, sender, heard, closing: None }
     }
 
     fn watched(&self, stream: SubstreamBox) -> Substream {
-        Substream { stream, peer: self.peer, heard: self.heard.clone() }
+        Substream { stream, sender: self.sender, heard: self.heard.clone() }
     }
 }
 
-impl StreamMuxer for Ordered {
+impl StreamMuxer for Watched {
     type Substream = Substream;
     type Error = io::Error;
 
@@ -89,10 +95,10 @@ impl StreamMuxer for Ordered {
     }
 }
 
-/// Stream on an ordered connection.
+/// Stream on a watched connection.
 pub struct Substream {
     stream: SubstreamBox,
-    peer: PeerId,
+    sender: Sender,
     heard: Heard,
 }
 
@@ -104,7 +110,7 @@ impl AsyncRead for Substream {
     ) -> Poll<io::Result<usize>> {
         let len = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
         if len > 0 {
-            self.heard.add(self.peer);
+            self.heard.add(self.sender);
         }
         Poll::Ready(Ok(len))
     }
@@ -145,13 +151,15 @@ mod tests {
     use crate::SwarmName;
     use crate::connecting::swarm_proof::{Connected, next_stream, transport};
 
-    /// Returns the two ends of a connection over TCP. The second one reports to `heard`.
-    async fn connection(heard: &Heard) -> (Connected, Connected) {
+    const TCP: &str = "/ip4/127.0.0.1/tcp/0";
+
+    /// Returns the two ends of a connection to `address`. The second one reports to `heard`.
+    async fn connection(address: &str, heard: &Heard) -> (Connected, Connected) {
         let new =
             |heard| transport(&Keypair::generate_ed25519(), &SwarmName::default(), None, heard);
         let mut dialler = new(Heard::default()).unwrap();
         let mut listener = new(heard.clone()).unwrap();
-        listener.listen_on(ListenerId::next(), "/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
+        listener.listen_on(ListenerId::next(), address.parse().unwrap()).unwrap();
         let at = listener.select_next_some().await.into_new_address().unwrap();
         let options = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
         let accepted =
@@ -167,21 +175,26 @@ mod tests {
 
     #[tokio::test]
     async fn each_byte_from_a_peer_is_a_sign_of_life() {
-        let heard = Heard::default();
-        let ((_, mut sending), (sender, mut receiving)) = connection(&heard).await;
-        let mut stream = next_stream(&mut sending, Endpoint::Dialer).await.unwrap();
-        tokio::spawn(async move { next_stream(&mut sending, Endpoint::Listener).await.is_ok() });
-        stream.write_all(b"x").await.unwrap();
-        let mut received = next_stream(&mut receiving, Endpoint::Listener).await.unwrap();
-        assert_eq!(heard.take(), HashSet::new());
-        let driven = Box::pin(next_stream(&mut receiving, Endpoint::Listener));
-        select(received.read_exact(&mut [0]), driven).await;
-        assert_eq!([heard.take(), heard.take()], [HashSet::from([sender]), HashSet::new()]);
+        for (address, is_ordered) in [(TCP, true), ("/ip4/127.0.0.1/udp/0/quic-v1", false)] {
+            let heard = Heard::default();
+            let ((_, mut sending), (peer, mut receiving)) = connection(address, &heard).await;
+            let mut stream = next_stream(&mut sending, Endpoint::Dialer).await.unwrap();
+            tokio::spawn(
+                async move { next_stream(&mut sending, Endpoint::Listener).await.is_ok() },
+            );
+            stream.write_all(b"x").await.unwrap();
+            let mut received = next_stream(&mut receiving, Endpoint::Listener).await.unwrap();
+            assert_eq!(heard.take(), HashSet::new());
+            let driven = Box::pin(next_stream(&mut receiving, Endpoint::Listener));
+            select(received.read_exact(&mut [0]), driven).await;
+            let sender = Sender { peer, is_ordered };
+            assert_eq!([heard.take(), heard.take()], [HashSet::from([sender]), HashSet::new()]);
+        }
     }
 
     #[tokio::test]
     async fn a_connection_closes_although_the_peer_reads_nothing() {
-        let ((_, mut muxer), _deaf) = connection(&Heard::default()).await;
+        let ((_, mut muxer), _deaf) = connection(TCP, &Heard::default()).await;
         // These are more bytes than the system's buffers hold.
         let mut streams = Vec::new();
         for _ in 0..200 {
