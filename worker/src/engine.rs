@@ -28,6 +28,9 @@ const REVISION: u32 = 8;
 /// Interval between checks of a running program for exceeded limits and stop requests. The interval
 /// is one tick of the epoch; a limit or a stop takes effect at most one tick late.
 pub const TURN: Duration = Duration::from_millis(10);
+/// Longest interval between the ticks for programs without checks in their loops. There, a tick only
+/// passes on what a program has reported, so the ticks become rarer the longer it has run.
+const LONGEST_TURN: Duration = Duration::from_millis(200);
 /// Number of idle ticks before the engine's timer thread goes to sleep. A tick is idle if no
 /// program runs.
 const IDLE_TURNS: u32 = 20;
@@ -194,6 +197,7 @@ impl Engine {
             if self.0.config.interrupt == Interrupt::Process { on_turn.cloned() } else { None };
         self.0.timer.watched().extend(on_turn.clone());
         self.0.timer.running.fetch_add(1, Ordering::SeqCst);
+        self.0.timer.has_begun.store(true, Ordering::SeqCst);
         if self.0.timer.asleep.load(Ordering::SeqCst) {
             self.0.ticker.unpark();
         }
@@ -246,7 +250,8 @@ impl Unstarted {
             .spawn({
                 let timer = timer.clone();
                 let wasmtime = self.wasmtime.clone();
-                move || timer.tick(&wasmtime)
+                let has_checks = self.config.interrupt == Interrupt::Checks;
+                move || timer.tick(&wasmtime, has_checks)
             })
             .map_err(|e| EngineError::Thread { message: e.to_string() })?
             .thread()
@@ -383,6 +388,9 @@ fn pooled_config(engine: &EngineConfig) -> Config {
 #[derive(Default)]
 struct EpochTimer {
     running: AtomicUsize,
+    /// True if a program has begun since the latest tick.
+    has_begun: AtomicBool,
+    /// True if the timer waits for longer than [`TURN`], so that a new program must wake it.
     asleep: AtomicBool,
     quit: AtomicBool,
     /// Functions called at each timer tick, at most one per running program.
@@ -394,22 +402,25 @@ impl EpochTimer {
         self.watched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn tick(&self, engine: &wasmtime::Engine) {
+    fn tick(&self, engine: &wasmtime::Engine, has_checks: bool) {
         let mut idle = 0;
+        // Time since the latest start of a program.
+        let mut age = Duration::ZERO;
         while !self.quit.load(Ordering::SeqCst) {
-            if idle < IDLE_TURNS {
-                thread::sleep(TURN);
-            } else {
-                // A guest that starts from here on sees `asleep`, or the second look sees the
-                // guest.
-                self.asleep.store(true, Ordering::SeqCst);
-                if self.running.load(Ordering::SeqCst) == 0 && !self.quit.load(Ordering::SeqCst) {
-                    thread::park();
-                }
-                self.asleep.store(false, Ordering::SeqCst);
+            if self.has_begun.swap(false, Ordering::SeqCst) {
+                age = Duration::ZERO;
                 idle = 0;
+            }
+            let pause = if has_checks { TURN } else { age.clamp(TURN, LONGEST_TURN) };
+            if idle >= IDLE_TURNS {
+                self.sleep(None);
+                continue;
+            } else if pause == TURN {
+                thread::sleep(TURN);
+            } else if !self.sleep(Some(pause)) {
                 continue;
             }
+            age += pause;
             if self.running.load(Ordering::SeqCst) == 0 {
                 idle += 1;
             } else {
@@ -419,6 +430,18 @@ impl EpochTimer {
                 watched.iter().for_each(|on_turn| on_turn());
             }
         }
+    }
+
+    /// Waits for the given time, or without a limit. Returns false, and does so at once, if a
+    /// program begins.
+    fn sleep(&self, time: Option<Duration>) -> bool {
+        // A guest that starts from here on sees `asleep`, or the second look sees the guest.
+        self.asleep.store(true, Ordering::SeqCst);
+        if !self.has_begun.load(Ordering::SeqCst) && !self.quit.load(Ordering::SeqCst) {
+            time.map_or_else(thread::park, thread::park_timeout);
+        }
+        self.asleep.store(false, Ordering::SeqCst);
+        !self.has_begun.load(Ordering::SeqCst)
     }
 }
 
