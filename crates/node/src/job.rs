@@ -251,6 +251,8 @@ pub struct AuthorSide {
     pub holders: Vec<(NodeId, ChunkSet)>,
     /// Members that have received the addresses of others.
     pub acquainted: BTreeSet<NodeId>,
+    /// Those of them whose addresses the earlier ones have not got yet.
+    pub newcomers: BTreeSet<NodeId>,
     /// Mean size of the inputs that members must fetch for a chunk, in bytes.
     pub input_bytes: u64,
     pub defaults: DefaultLimits,

@@ -15,6 +15,8 @@ pub struct Tuning {
     pub find_workers_every: Duration,
     /// Interval between updates of the node's published status.
     pub report_every: Duration,
+    /// The same interval while the node only runs the chunks of one job of another person.
+    pub calm_report_every: Duration,
     /// Interval between writes of the workers' reputation and work to the disk. They are also
     /// written at the end of each job.
     pub record_every: Duration,
@@ -51,7 +53,7 @@ pub struct Tuning {
     /// Maximum time to wait for the announcement of a job.
     pub announced_within: Duration,
     /// Time to wait for later announcements of a job that was found. A running author announces
-    /// each job every two seconds.
+    /// each job to its connected peers every two seconds.
     pub announced_again_within: Duration,
     /// Maximum time to wait for the first confirmation that a job has ended.
     pub first_confirmation_within: Duration,
@@ -133,6 +135,7 @@ pub static TUNING: LazyLock<Tuning> = timers!(Tuning {
     announce_every: Duration::from_secs(2),
     find_workers_every: Duration::from_secs(15),
     report_every: Duration::from_millis(100),
+    calm_report_every: Duration::from_secs(1),
     record_every: Duration::from_secs(30),
     leave_within: Duration::from_secs(10),
     forward_again_after: Duration::from_secs(3),

@@ -1,7 +1,7 @@
 //! Announcer: tells peers about unfinished jobs of this node's user and of absent authors. Peers
 //! that connect are greeted with the announcements. It also subscribes to the topics of the jobs.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,6 +34,36 @@ const ANNOUNCED: usize = 128;
 /// Mean size of a job's inputs up to which the author's upload always has room for one, in bytes.
 const SMALL_INPUT: u64 = 256 << 10;
 
+/// Most rounds from one announcement of a job to the whole swarm to the next.
+const MOST_ROUNDS: u32 = 8;
+
+/// Schedule by which a job is announced to the whole swarm. Every node receives several copies of each
+/// announcement, so the pauses double as long as the job's members stay the same.
+#[derive(Default)]
+struct Backoff {
+    members: usize,
+    /// Length of the present pause, and the part of it that is over, in rounds.
+    pause: u32,
+    waited: u32,
+}
+
+impl Backoff {
+    /// Counts a round in which the job has the given number of living members. Returns true if the
+    /// job is to be announced.
+    fn is_due(&mut self, members: usize) -> bool {
+        self.waited += 1;
+        if members == 0 || std::mem::replace(&mut self.members, members) != members {
+            self.pause = 1;
+        } else if self.waited >= self.pause {
+            self.pause = (2 * self.pause).min(MOST_ROUNDS);
+        } else {
+            return false;
+        }
+        self.waited = 0;
+        true
+    }
+}
+
 /// Record of the jobs and blobs that this node announces.
 #[derive(Default)]
 pub(super) struct Announcer {
@@ -45,8 +75,12 @@ pub(super) struct Announcer {
     unheard: BTreeSet<JobId>,
     /// Jobs of this node's user to whose topics the node subscribes, at most [`OWN_TOPICS`].
     subscribed: BTreeSet<JobId>,
+    /// Jobs of other people to whose topics the node subscribes.
+    listened: BTreeSet<JobId>,
     /// Job of this node's user that was last announced in a round.
     announced: Option<JobId>,
+    /// Schedules of the jobs of this node's user.
+    backoffs: BTreeMap<JobId, Backoff>,
     /// Waiting job that was last offered to the members of an ended one.
     offered: Option<JobId>,
     /// Jobs of this node's user that are not announced yet, because no peer could help.
@@ -58,9 +92,33 @@ pub(super) struct Announcer {
 }
 
 impl Announcer {
-    /// Subscribes to the topic of a job that is being opened, unless this node's user has many.
-    pub(super) async fn subscribe(&mut self, ctx: &Context, job: JobId, is_own: bool) {
-        if !is_own || self.subscribed.len() < OWN_TOPICS && self.subscribed.insert(job) {
+    /// Subscribes to the topic of a job of this node's user, unless the user has many.
+    pub(super) async fn subscribe(&mut self, ctx: &Context, job: JobId) {
+        if self.subscribed.len() < OWN_TOPICS && self.subscribed.insert(job) {
+            ctx.node.net.subscribe(Topic::Job(job)).await;
+        }
+    }
+
+    /// Notes a job of another person that is being opened, whose author's node is `author`.
+    pub(super) async fn on_joined(&mut self, ctx: &Context, job: JobId, author: NodeId) {
+        ctx.node.net.set_has_jobs(true).await;
+        if !ctx.peers.is_connected(&author) {
+            self.listen(ctx, job).await;
+        }
+    }
+
+    /// Subscribes to the topics of other people's jobs whose members talk to one another. Until then,
+    /// the author's node says all that a member must know, and each subscription would go to all peers.
+    pub(super) async fn listen_to_fellows(&mut self, ctx: &Context) {
+        let others = ctx.jobs.states().filter(|state| state.author.is_none());
+        let gossiping = others.filter(|state| !state.member.is_dispatched());
+        for job in gossiping.map(|state| state.location.job).collect::<Vec<_>>() {
+            self.listen(ctx, job).await;
+        }
+    }
+
+    async fn listen(&mut self, ctx: &Context, job: JobId) {
+        if self.listened.insert(job) {
             ctx.node.net.subscribe(Topic::Job(job)).await;
         }
     }
@@ -69,11 +127,13 @@ impl Announcer {
     /// may take its place.
     pub(super) async fn unsubscribe(&mut self, ctx: &Context, job: JobId) {
         ctx.node.net.unsubscribe(Topic::Job(job)).await;
+        ctx.node.net.set_has_jobs(ctx.jobs.states().any(|state| state.author.is_none())).await;
+        self.listened.remove(&job);
         if self.subscribed.remove(&job)
             && let Some(next) =
                 ctx.jobs.own().into_iter().find(|own| !self.subscribed.contains(own))
         {
-            self.subscribe(ctx, next, true).await;
+            self.subscribe(ctx, next).await;
         }
     }
 
@@ -166,14 +226,27 @@ impl Announcer {
             own.split_at(own.partition_point(|job| Some(*job) <= self.announced));
         for job in later.iter().chain(earlier).take(ANNOUNCED) {
             self.announced = Some(*job);
-            self.announce(ctx, *job).await;
+            self.repeat(ctx, *job).await;
         }
+        self.backoffs.retain(|job, _| ctx.jobs.contains(job));
         if !own.is_empty() {
             // The invitations have changed.
             self.greet(ctx).await;
         }
         self.announce_for_absent(ctx).await;
         self.provide(ctx).await;
+    }
+
+    /// Announces a job of this node's user again. If the whole swarm's turn has not come, only the
+    /// connected peers that are no members hear of it.
+    async fn repeat(&mut self, ctx: &Context, job: JobId) {
+        let Some(state) = ctx.jobs.get(&job) else { return };
+        let members = ctx.peers.connected_members(state);
+        if self.backoffs.entry(job).or_default().is_due(members.len()) {
+            return self.announce(ctx, job).await;
+        }
+        let peers = self.only.as_ref().unwrap_or(ctx.peers.connected()).iter();
+        self.announce_to(ctx, peers.filter(|peer| !members.contains(peer)), job);
     }
 
     /// Announces a job of this node's user to the swarm.
@@ -248,9 +321,12 @@ impl Announcer {
     /// Sends the announcement of a new job directly to connected peers. Gossip would reach them
     /// later.
     pub(super) fn announce_directly(&self, ctx: &Context, connected: &HashSet<NodeId>, job: JobId) {
+        self.announce_to(ctx, self.only.as_ref().unwrap_or(connected).iter(), job);
+    }
+
+    fn announce_to<'a>(&self, ctx: &Context, peers: impl Iterator<Item = &'a NodeId>, job: JobId) {
         let Some(announcement) = self.announcement(ctx, job) else { return };
         let message = Direct::Announce(Box::new(announcement));
-        let peers = self.only.as_ref().unwrap_or(connected).iter();
         peers.take(DIRECT_ANNOUNCEMENTS).for_each(|peer| ctx.node.post(*peer, &message));
     }
 
@@ -294,6 +370,17 @@ fn are_far(round_trips: impl Iterator<Item = Option<Duration>>, near: Duration) 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_job_is_announced_ever_less_often_while_its_members_stay_the_same() {
+        let mut backoff = Backoff::default();
+        let mut due = |members, rounds| -> Vec<u32> {
+            (1..=rounds).filter(|_| backoff.is_due(members)).collect()
+        };
+        assert_eq!(due(0, 3), [1, 2, 3]);
+        assert_eq!(due(5, 30), [1, 2, 4, 8, 16, 24]);
+        assert_eq!(due(4, 4), [1, 2, 4]);
+    }
 
     #[test]
     fn one_near_peer_or_no_measurement_lets_a_job_be_announced() {

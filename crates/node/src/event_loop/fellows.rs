@@ -1,6 +1,8 @@
 //! Addresses of a job's members. The author's node passes them on, so that members need not search
 //! the DHT for one another. It also remembers them, and dials them when it next starts.
 
+use std::collections::BTreeSet;
+
 use essaim_jobs::bounds::Text;
 use essaim_jobs::{JobId, NodeId};
 use essaim_net::PeerInfo;
@@ -14,26 +16,46 @@ use crate::write_to_disk;
 /// Maximum number of a job's members that the next node in this home dials at its start.
 const REMEMBERED: usize = 32;
 
-/// Tells a new member of a job of this node's user where the earlier ones are, and the reverse.
-/// This is done for the first [`FELLOWS`] members.
+/// Tells a new member of a job of this node's user where the earlier ones are. This is done for the
+/// first [`FELLOWS`] members.
 pub(super) async fn acquaint(ctx: &mut Context, job: JobId, newcomer: NodeId) {
     let Some(author) = ctx.jobs.author_mut(&job) else { return };
     if author.acquainted.len() >= FELLOWS || !author.acquainted.insert(newcomer) {
         return;
     }
-    let mut peers = ctx.node.net.peers().await;
-    // Until a peer has described itself, nobody can dial its address.
-    peers.retain(|peer| author.acquainted.contains(&peer.node) && !peer.agent.is_empty());
-    let (new, earlier): (Vec<_>, Vec<_>) =
-        peers.iter().map(fellow).partition(|fellow| fellow.node == newcomer);
-    let post = |to, fellows| ctx.node.post_added(to, &Added::Fellows { job, fellows });
-    if !new.is_empty() {
-        for to in &earlier {
-            post(to.node, new.clone());
+    author.newcomers.insert(newcomer);
+    let earlier = described(&ctx.node.net.peers().await, &author.acquainted);
+    tell(ctx, job, newcomer, &earlier);
+}
+
+/// Tells the members of this node's jobs where those are that have joined since the last call.
+pub(super) async fn introduce_newcomers(ctx: &mut Context) {
+    for job in ctx.jobs.own() {
+        let Some(author) = ctx.jobs.author_mut(&job).filter(|author| !author.newcomers.is_empty())
+        else {
+            continue;
+        };
+        let newcomers = std::mem::take(&mut author.newcomers);
+        let members = author.acquainted.clone();
+        let newcomers = described(&ctx.node.net.peers().await, &newcomers);
+        for member in members.into_iter().filter(|member| ctx.peers.is_connected(member)) {
+            tell(ctx, job, member, &newcomers);
         }
     }
-    if !earlier.is_empty() {
-        post(newcomer, earlier);
+}
+
+/// Returns the addresses of those `members` that are among the connected `peers`.
+fn described(peers: &[PeerInfo], members: &BTreeSet<NodeId>) -> Vec<Fellow> {
+    // Until a peer has described itself, nobody can dial its address.
+    let peers = peers.iter().filter(|peer| members.contains(&peer.node) && !peer.agent.is_empty());
+    peers.map(fellow).collect()
+}
+
+/// Sends a member the addresses of all `fellows` except itself.
+fn tell(ctx: &Context, job: JobId, to: NodeId, fellows: &[Fellow]) {
+    let fellows: Vec<Fellow> = fellows.iter().filter(|fellow| fellow.node != to).cloned().collect();
+    if !fellows.is_empty() {
+        ctx.node.post_added(to, &Added::Fellows { job, fellows });
     }
 }
 

@@ -116,6 +116,11 @@ impl Logs {
         }
     }
 
+    /// True if an author is reading the logs of chunks that run here.
+    pub(super) fn is_watched(&self) -> bool {
+        !self.watched.is_empty()
+    }
+
     /// Takes a request for the logs of a job, if it is from its author's node.
     pub(super) fn on_watch(&mut self, ctx: &Context, from: NodeId, job: JobId) {
         if ctx.jobs.get(&job).is_some_and(|state| state.author_node == Some(from)) {

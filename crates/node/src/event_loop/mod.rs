@@ -275,7 +275,7 @@ impl EventLoop {
         self.cores.advertise(&self.ctx, &self.status).await;
         self.restore().await;
         let mut announce = timer(TUNING.announce_every);
-        let mut report = timer(TUNING.report_every);
+        let mut reported: Option<Instant> = None;
         let mut record = timer(TUNING.record_every);
         let mut find_workers = timer(TUNING.find_workers_every);
         // The first tick would come at once, but a new job decides itself if it needs a search.
@@ -291,8 +291,8 @@ impl EventLoop {
                 || Instant::now() + Duration::from_secs(3_600),
                 |at| self.ctx.node.started + at,
             );
-            // The status of a node without jobs changes only with an event.
-            let needs_report = !self.ctx.jobs.is_empty() || !is_current;
+            let pause = self.pause_before_report(is_current);
+            let report_at = reported.zip(pause).map_or_else(Instant::now, |(at, pause)| at + pause);
             is_current = false;
             tokio::select! {
                 event = events.recv() => match event {
@@ -326,7 +326,8 @@ impl EventLoop {
                     self.search.find_workers(&self.ctx, &self.ends);
                     restoring::seek_former_members(&self.ctx);
                 }
-                _ = report.tick(), if needs_report => {
+                () = sleep_until(report_at), if pause.is_some() => {
+                    reported = Some(Instant::now());
                     self.on_report_timer().await;
                     is_current = true;
                 }
@@ -363,6 +364,19 @@ impl EventLoop {
         }
     }
 
+    /// Returns the time from one report of the status to the next, or `None` if only an event can
+    /// change the status. `is_current` is true if nothing has happened since the latest report.
+    fn pause_before_report(&self, is_current: bool) -> Option<Duration> {
+        let is_routine = |state: &JobState| {
+            state.author.is_none() && state.member.is_dispatched() && state.member.own_threads() > 0
+        };
+        let jobs = &self.ctx.jobs;
+        if jobs.len() == 1 && jobs.states().all(is_routine) && !self.logs.is_watched() {
+            return Some(TUNING.calm_report_every);
+        }
+        (!is_current || !jobs.is_empty()).then_some(TUNING.report_every)
+    }
+
     /// Returns the jobs that this node has from the gate of a link, as [`visit::Visit::jobs`] does.
     fn visited(&self) -> impl Iterator<Item = (&Manifest, u32, usize)> {
         self.helping.iter().flat_map(|helping| &helping.visit).flat_map(|visit| visit.jobs())
@@ -395,6 +409,8 @@ impl EventLoop {
             helping.search(&self.ctx, &mut self.programs).await;
         }
         self.announcer.announce_all(&mut self.ctx).await;
+        self.announcer.listen_to_fellows(&self.ctx).await;
+        fellows::introduce_newcomers(&mut self.ctx).await;
         self.ends.repeat(&self.ctx).await;
         self.standby.send_all(&mut self.ctx);
         self.programs.forget_idle(&self.ctx, self.cores.lent().cores);

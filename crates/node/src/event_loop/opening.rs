@@ -140,7 +140,10 @@ impl EventLoop {
         let role = manifest.role.as_str();
         let by = manifest.author;
         info!(name, role, chunks = manifest.chunks, author = %by, "job opened");
-        self.announcer.subscribe(&self.ctx, job, author.is_some()).await;
+        match author {
+            Some(_) => self.announcer.subscribe(&self.ctx, job).await,
+            None => self.announcer.on_joined(&self.ctx, job, location.node).await,
+        }
         let mut dormant = self.dormant.take(job);
         let safekeeping =
             author.is_none().then(|| safekeeping(&self.ctx, &manifest, &assets, dormant.as_ref()));

@@ -8,6 +8,11 @@ use super::ends::Ends;
 use crate::tuning::TUNING;
 use crate::wire::VerifiedAnnouncement;
 
+/// Number of connected peers through which an announcement reaches the whole swarm.
+const ENOUGH_PEERS: usize = 8;
+/// Number of turns after which a node with that many peers searches all the same. Networks may have been joined.
+const SKIPPED: u32 = 8;
+
 /// Planned and ongoing searches of a node.
 #[derive(Default)]
 pub(super) struct Search {
@@ -16,6 +21,8 @@ pub(super) struct Search {
     wanted: Option<(String, mpsc::Sender<VerifiedAnnouncement>)>,
     /// Time of the next search for workers for a new job, if one is planned.
     planned: Option<Instant>,
+    /// Number of turns with a job of this node's user since the latest regular search.
+    skipped: u32,
 }
 
 impl Search {
@@ -57,10 +64,13 @@ impl Search {
     }
 
     /// Searches the DHT for peers that lend cores. A query connects this node to them, and a peer
-    /// that connects is greeted.
-    pub(super) fn find_workers(&self, ctx: &Context, ends: &Ends) {
+    /// that connects is greeted. A node with enough peers to pass its announcements on searches seldom.
+    pub(super) fn find_workers(&mut self, ctx: &Context, ends: &Ends) {
         let is_searching = self.wanted.as_ref().is_some_and(|(_, found)| !found.is_closed());
-        if !ctx.jobs.own().is_empty() || is_searching || ends.is_revoking() {
+        self.skipped = if ctx.jobs.own().is_empty() { 0 } else { self.skipped + 1 };
+        let is_due = ctx.peers.count() < ENOUGH_PEERS || self.skipped >= SKIPPED;
+        if is_due && self.skipped > 0 || is_searching || ends.is_revoking() {
+            self.skipped = 0;
             let net = ctx.node.net.clone();
             ctx.tasks.spawn(async move { drop(net.find_spare().await) });
         }

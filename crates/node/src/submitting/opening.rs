@@ -169,6 +169,7 @@ impl Node {
             work: Default::default(),
             usage: Default::default(),
             acquainted: Default::default(),
+            newcomers: Default::default(),
             input_bytes,
             defaults: DefaultLimits {
                 is_unbounded: outputs.runs().is_unbounded(),
