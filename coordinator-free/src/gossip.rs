@@ -333,8 +333,10 @@ impl Gossip {
             };
             announced.is_none_or(|at| at <= moment)
         };
+        // A member that talks to the author alone needs only to know who its fellows are.
+        let is_follower = ctx.is_author() && fellow && !ctx.is_in_multicast(&from);
         let lacks = move |node: &NodeId, seq: u64| {
-            version(node).is_none_or(|known| known < seq && (!fellow || old(node)))
+            version(node).is_none_or(|known| known < seq && !is_follower && (!fellow || old(node)))
         };
         let all = [(&ctx.config.me, mine)].into_iter().chain(ctx.ledger.records());
         let newer = all.filter(move |(node, signed)| told(node) && lacks(node, signed.body.seq));
