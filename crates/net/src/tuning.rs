@@ -65,6 +65,9 @@ pub struct Connections {
     pub probe_answer: Duration,
     /// Time within which two nodes that dial each other at once get all of their connections.
     pub simultaneous: Duration,
+    /// Time, beyond four round trips, in which a peer that has connected anew has to answer on its
+    /// earlier connections.
+    pub doubt: Duration,
     /// Time for which a node keeps each new connection.
     pub new_link: Duration,
     /// Interval at which a node looks after its connections, and adapts its DHT keys to the size of
@@ -101,6 +104,7 @@ pub static CONNECTIONS: LazyLock<Connections> = timers!(Connections {
     probe: ms(3_500),
     probe_answer: secs(5),
     simultaneous: secs(1),
+    doubt: ms(500),
     new_link: secs(60),
     check: ms(500),
     idle_check: secs(2),

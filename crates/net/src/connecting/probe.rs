@@ -1,8 +1,8 @@
 //! Probes, by which a node notices within seconds that a connection is dead.
 
 use futures::channel::oneshot;
-use libp2p::Stream;
 use libp2p::swarm::ConnectionId;
+use libp2p::{PeerId, Stream};
 use tokio::time::Instant;
 
 use super::streams::OpenError;
@@ -17,6 +17,14 @@ pub struct Probe {
     pub answer: Option<oneshot::Receiver<Result<Stream, OpenError>>>,
     /// Time of the latest poll.
     pub polled: Option<Instant>,
+}
+
+/// Connection that is probably dead, because its peer has made another one.
+#[derive(Clone, Copy, Debug)]
+pub struct Doubt {
+    pub peer: PeerId,
+    pub doubted: ConnectionId,
+    pub replacement: ConnectionId,
 }
 
 /// Next action of a [`Probe`].

@@ -143,8 +143,7 @@ pub fn gossip_config(name: &SwarmName) -> Result<gossipsub::Config, &'static str
         .flood_publish(true)
         .heartbeat_initial_delay(GOSSIP.first_heartbeat)
         .heartbeat_interval(GOSSIP.heartbeat)
-        // Each message is named once, to six peers outside the mesh. Announcements are repeated anyway.
-        .history_gossip(1)
+        // Messages are named to six peers outside the mesh, however many there are.
         .gossip_factor(0.0)
         .mesh_n(6)
         .mesh_n_low(4)

@@ -35,7 +35,7 @@ use crate::naming::reach::{self, Reach};
 use crate::naming::{addr, versions};
 use crate::transferring::event_queue::Event;
 use crate::transferring::{blob_fetch, direct_messages, holders};
-use crate::tuning::{CONNECTIONS, TRANSFERS};
+use crate::tuning::TRANSFERS;
 use crate::{limits, removal};
 
 impl SwarmTask {
@@ -155,6 +155,7 @@ impl SwarmTask {
             is_chosen: false,
             since: Instant::now(),
             connections: HashMap::new(),
+            has_lost_connection: false,
             tunnel: None,
             claimed: Vec::new(),
             is_relay: false,
@@ -171,14 +172,15 @@ impl SwarmTask {
         let address = reach::far_end(endpoint).clone();
         let dialled = endpoint.is_dialer();
         tracing::debug!(parent: &span(node), %address, dialled, "connected");
-        // A peer that connects once more has probably started anew, and its earlier connection is dead.
-        if peer.since.elapsed() >= CONNECTIONS.simultaneous && !reach::is_relayed(&address) {
-            self.parts.outboxes.reopen(node);
-        }
+        let may_have_restarted = peer.may_have_restarted() && !reach::is_relayed(&address);
         let state = Connection { address, dialled, is_own_port };
         peer.connections.insert(connection, state);
         if !peer.member && !self.greetings.is_empty() {
             self.parts.outboxes.prepare(node);
+        }
+        if may_have_restarted {
+            self.parts.outboxes.reopen(node);
+            self.doubt_other_connections(id, connection);
         }
     }
 

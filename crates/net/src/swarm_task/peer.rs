@@ -19,6 +19,7 @@ use crate::connecting::probe::Probe;
 use crate::limits;
 use crate::naming::addr;
 use crate::naming::reach::{self, Reach, is_relayed};
+use crate::tuning::CONNECTIONS;
 
 /// State of a connected peer.
 pub struct PeerState {
@@ -29,6 +30,8 @@ pub struct PeerState {
     /// Time at which the peer first connected.
     pub since: Instant,
     pub connections: HashMap<ConnectionId, Connection>,
+    /// True if one of its connections has ended while another one stayed.
+    pub has_lost_connection: bool,
     /// Connection that could not be made again. Only its tether decides if it is dead.
     pub tunnel: Option<ConnectionId>,
     /// Addresses announced by the peer.
@@ -128,11 +131,24 @@ impl PeerState {
     /// first to end, as a direct connection replaces them.
     pub fn on_closed(&mut self, connection: ConnectionId) -> Vec<ConnectionId> {
         let ended = self.connections.remove(&connection);
+        self.has_lost_connection = true;
         self.tunnel.take_if(|tunnel| *tunnel == connection);
         let was_direct = ended.is_some_and(|end| !is_relayed(&end.address));
         let is_lost = was_direct && self.is_relayed();
         let earlier = self.connections.keys().filter(|other| is_lost && **other < connection);
         earlier.copied().collect()
+    }
+
+    /// True if a further connection may come from a new process of the peer. Otherwise, both sides have
+    /// just dialled each other.
+    pub fn may_have_restarted(&self) -> bool {
+        self.has_lost_connection || self.since.elapsed() >= CONNECTIONS.simultaneous
+    }
+
+    /// Returns the direct connections by QUIC, whose end the peer's system does not report.
+    pub fn quic_connections(&self) -> impl Iterator<Item = ConnectionId> {
+        let is_quic = |end: &Multiaddr| !reach::is_tcp(end) && !is_relayed(end);
+        self.connections.iter().filter(move |(_, end)| is_quic(&end.address)).map(|(id, _)| *id)
     }
 
     pub fn as_relay(&self, peer: PeerId) -> Option<Relay> {
@@ -201,7 +217,6 @@ pub mod tests {
     use super::*;
     use crate::connecting::probe::ProbeAction;
     use crate::naming::addr::tests::addrs;
-    use crate::tuning::CONNECTIONS;
 
     /// Creates a member that was dialled at the given addresses. The connections have the numbers
     /// 0, 1, and so on.
@@ -216,6 +231,7 @@ pub mod tests {
             is_chosen: false,
             since: Instant::now(),
             connections: connections.collect(),
+            has_lost_connection: false,
             tunnel: None,
             claimed: Vec::new(),
             is_relay: false,

@@ -21,6 +21,7 @@ use super::peer::PeerState;
 use crate::callbacks::{Serve, Validate};
 use crate::connecting::commands::{Client, Command, Dialled, PublishError, View};
 use crate::connecting::membership::Membership;
+use crate::connecting::probe::Doubt;
 use crate::connecting::streams::dial_error_text;
 use crate::connecting::watched::Heard;
 use crate::counters::{Counters, Direction};
@@ -112,6 +113,8 @@ pub struct SwarmTask {
     pub serving: ServingPlaces,
     /// Tasks that answer requests from peers. Their number is bounded by the streams per peer.
     pub tasks: JoinSet<()>,
+    /// Questions on connections that may be dead. Each returns its connection if there is no answer.
+    pub doubts: JoinSet<Option<Doubt>>,
 }
 
 /// A DHT query with a caller waiting for the result.
@@ -170,6 +173,7 @@ impl SwarmTask {
             deferred: VecDeque::new(),
             serving: ServingPlaces::new(),
             tasks: JoinSet::new(),
+            doubts: JoinSet::new(),
         }
     }
 
@@ -196,6 +200,11 @@ impl SwarmTask {
                 () = self.parts.events.room(), if !self.deferred.is_empty() => {}
                 () = self.parts.events.deserted() => return,
                 Some(_) = self.tasks.join_next() => {}
+                Some(ended) = self.doubts.join_next() => {
+                    if let Ok(Some(doubt)) = ended {
+                        self.close_replaced(doubt);
+                    }
+                }
                 _ = check.tick() => {
                     self.disconnect_unproven();
                     if *self.parts.membership.outdated.borrow() {

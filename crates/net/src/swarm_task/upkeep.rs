@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use futures::channel::oneshot;
 use libp2p::core::transport::PortUse;
+use libp2p::swarm::ConnectionId;
 use libp2p::{Multiaddr, PeerId, Stream};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::peer::PeerState;
 use super::state::{Query, SwarmTask};
-use crate::connecting::probe::{Probe, ProbeAction};
+use crate::connecting::probe::{Doubt, Probe, ProbeAction};
 use crate::connecting::streams::{Kind, OpenError, Opening};
 use crate::connecting::trimming::{Link, missing, surplus};
 use crate::connecting::watched::Sender;
@@ -232,6 +233,35 @@ impl SwarmTask {
             peer.upgrade.is_near_tried = true;
             let near = reach::in_subnets(&peer.claimed, &self.parts.addresses.borrow());
             self.dial_again(id, near, PortUse::New);
+        }
+    }
+
+    /// Asks the peer for a sign of life on each of its connections by QUIC, except the new `replacement`.
+    /// Streams to a process that has ended would wait for long, as the new one answers all other probes.
+    pub fn doubt_other_connections(&mut self, peer: PeerId, replacement: ConnectionId) {
+        let Some(state) = self.peers.get(&peer) else { return };
+        let patience = CONNECTIONS.doubt + 4 * state.rtt.unwrap_or_default();
+        for doubted in state.quic_connections().filter(|other| *other != replacement) {
+            if self.doubts.len() >= limits::CONNECTIONS {
+                return;
+            }
+            let (reply, answer) = oneshot::channel();
+            let opening = Opening { kind: Kind::Hello, reply };
+            self.parts.swarm.behaviour_mut().streams.open_on(peer, doubted, opening);
+            self.doubts.spawn(async move {
+                let is_silent = timeout(patience, answer).await.is_err();
+                is_silent.then_some(Doubt { peer, doubted, replacement })
+            });
+        }
+    }
+
+    /// Closes a connection on which the peer has not answered, unless its replacement is gone, too.
+    pub fn close_replaced(&mut self, doubt: Doubt) {
+        if let Some(peer) = self.peers.get(&doubt.peer)
+            && peer.connections.contains_key(&doubt.replacement)
+            && self.parts.swarm.close_connection(doubt.doubted)
+        {
+            tracing::debug!(parent: &span(peer.node), "a connection is closed: the peer has replaced it");
         }
     }
 

@@ -5,8 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_jobs::BlobRef;
+use futures::AsyncReadExt;
 
 use super::*;
+use crate::connecting::streams::Kind;
+use crate::naming::addr;
+use crate::tuning::CONNECTIONS;
 use crate::{FetchError, PublishError, SendError, Topic};
 
 fn numbered(n: u32) -> Bytes {
@@ -261,4 +265,23 @@ async fn quic_alone_suffices() {
     other.up(one.id()).await;
     one.net.send(other.id(), Bytes::from_static(b"x")).await.unwrap();
     assert_eq!(other.direct().await, (one.id(), Bytes::from_static(b"x")));
+}
+
+#[tokio::test]
+async fn streams_to_a_process_that_has_ended_unnoticed_end_when_the_next_one_connects() {
+    let quic =
+        || Config { listen: vec!["/ip4/127.0.0.1/udp/0/quic-v1".parse().unwrap()], ..config() };
+    let mut one = Node::new(quic()).await;
+    let peer = || Config { seed: [8; 32], peers: vec![one.addr()], ..quic() };
+    let [first, second] = [peer(), peer()];
+    let process = tokio::runtime::Runtime::new().unwrap();
+    let before = process.spawn(Node::new(first)).await.unwrap();
+    one.up(before.id()).await;
+    let mut stream = one.net.client.open(addr::peer_id(before.id()), Kind::Blob).await.unwrap();
+    // Without its runtime, the node sends no packet any more.
+    process.shutdown_background();
+    sleep(CONNECTIONS.simultaneous).await;
+    let _anew = Node::new(second).await;
+    let read = timeout(CONNECTIONS.silence / 2, stream.read(&mut [0])).await;
+    assert!(matches!(read, Ok(Ok(0) | Err(_))), "{read:?}");
 }
