@@ -125,12 +125,17 @@ impl Host {
         Ok(host)
     }
 
-    /// Returns the encoded reply to any call but [`Call::Open`], [`Call::Step`] and [`Call::Reserve`].
+    /// Returns the encoded reply to any call that needs no connection of its own.
     pub async fn answer(&self, call: Call) -> Vec<u8> {
         let node = &self.node;
         let net = self.node.net();
         match call {
-            Call::About | Call::Open(..) | Call::Step(..) | Call::Reserve => {
+            Call::About
+            | Call::Open(..)
+            | Call::Step(..)
+            | Call::Reserve
+            | Call::Guest(_)
+            | Call::Invitation(_) => {
                 reply(Ok(About { invites: node.tabs().status().is_invited, ..self.about.clone() }))
             }
             Call::Control(request) => reply(Ok(json!(self.respond(request).await).to_string())),

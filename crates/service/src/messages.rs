@@ -103,6 +103,10 @@ pub enum Call {
     /// Keeps the node from leaving for lack of work until the connection closes. The reply is false if it is leaving.
     Reserve,
     Traffic,
+    /// Request for a job or for the page, in JSON. The command that runs the node answers it in JSON.
+    Guest(String),
+    /// Request about the link for browsers, which that command answers likewise.
+    Invitation(String),
 }
 
 /// Part of a step that is not in its [`NewJob`]. That has one chunk, with a tree, and neither arguments nor output files.

@@ -11,7 +11,7 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 
 use super::blocking;
-use super::host::Host;
+use super::host::{Guest, Host};
 use super::messages::{
     Call, Continuing, OpenedJob, Opening, PROTOCOL, Update, receive, reply, send, unpack,
 };
@@ -21,28 +21,44 @@ use crate::report::Error;
 
 /// Answers a connection that has begun with `line`.
 pub async fn serve(host: Arc<Host>, line: String, mut client: Connection) -> io::Result<()> {
-    // The node of a single command only answers for its home and its logs.
-    let is_embedded = host.about.network.is_none();
-    let response = match (Line::parse(&line), host.inviter.get()) {
-        (Line::Calls(protocol), _) if protocol != PROTOCOL => return Ok(()),
-        (Line::Calls(_), _) => return answer(host, client, is_embedded).await,
-        (Line::Request(request), _) => host.respond(request).await,
-        (Line::Invitation(line), Some(to)) => {
-            return to.send((line, client)).await.map_err(io::Error::other);
+    let call = match Line::parse(&line) {
+        Line::Calls(protocol) if protocol != PROTOCOL => return Ok(()),
+        Line::Calls(_) => {
+            let call = receive(&mut client).await?;
+            decode(&call, call.len()).map_err(io::Error::other)?
         }
-        (Line::Guest(line), _) if !is_embedded => {
-            return host.guests.send((line, client)).await.map_err(io::Error::other);
+        // Any version may send these, and reads a line of JSON as the response.
+        Line::Request(request) => {
+            return control::respond(&mut client, &host.respond(request).await).await;
         }
-        (Line::Invitation(_) | Line::Guest(_), _) => Response::NotApplicable,
-        (Line::Wrong(response), _) => response,
+        Line::Guest => Call::Guest(line),
+        Line::Invitation => Call::Invitation(line),
+        Line::Wrong(response) => return control::respond(&mut client, &response).await,
     };
-    control::respond(&mut client, &response).await
+    answer(host, call, client).await
+}
+
+/// Passes a request in JSON on to the command that runs the node, if that answers such requests.
+async fn pass_on(
+    request: &str,
+    mut client: Connection,
+    to: Option<&mpsc::Sender<Guest>>,
+) -> io::Result<()> {
+    match to {
+        Some(to) => to.send((request.parse()?, client)).await.map_err(io::Error::other),
+        None => control::respond(&mut client, &Response::NotApplicable).await,
+    }
 }
 
 /// Answers the call of a client.
-async fn answer(host: Arc<Host>, mut client: Connection, is_embedded: bool) -> io::Result<()> {
-    let call = receive(&mut client).await?;
-    let (opening, cores) = match decode(&call, call.len()).map_err(io::Error::other)? {
+async fn answer(host: Arc<Host>, call: Call, mut client: Connection) -> io::Result<()> {
+    // The node of a single command only answers for its home, its logs and its link.
+    let is_embedded = host.about.network.is_none();
+    let (opening, cores) = match call {
+        Call::Invitation(request) => return pass_on(&request, client, host.inviter.get()).await,
+        Call::Guest(request) => {
+            return pass_on(&request, client, (!is_embedded).then_some(&host.guests)).await;
+        }
         call if is_embedded && !matches!(call, Call::Home(_) | Call::Logs(_)) => return Ok(()),
         Call::Open(opening, cores) => (opening, cores),
         Call::Step(parcel, order, cores) => {

@@ -19,9 +19,9 @@ pub enum Line {
     /// Released request, which gets one line as its response.
     Request(Request),
     /// Request about the link for browsers, for the command that runs the node.
-    Invitation(Value),
+    Invitation,
     /// Request for a job or for the page, for that command, too.
-    Guest(Value),
+    Guest,
     /// The line is no request, and gets this response.
     Wrong(Response),
 }
@@ -33,9 +33,9 @@ impl Line {
             Err(error) => error,
         };
         match serde_json::from_str::<Value>(line).unwrap_or_default() {
-            line if line.get("invite").is_some() => Line::Invitation(line),
+            line if line.get("invite").is_some() => Line::Invitation,
             line if line.get("client").is_some() => Line::Calls(line["client"].clone()),
-            line if line.get("run").or(line.get("page")).is_some() => Line::Guest(line),
+            line if line.get("run").or(line.get("page")).is_some() => Line::Guest,
             _ => Line::Wrong(Response::Malformed { message: error.to_string() }),
         }
     }
