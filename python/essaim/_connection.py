@@ -16,7 +16,7 @@ import sys
 import sysconfig
 import threading
 import weakref
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -40,25 +40,18 @@ _connections: weakref.WeakSet[Connection] = weakref.WeakSet()
 
 @dataclass(frozen=True)
 class JobRequest:
-    """Description of a job, without its inputs. `memory` (bytes) and `seconds` (processor time) limit each chunk."""
+    """Description of a job, without its inputs. `options` has the names and the values of `essaim run`."""
 
     name: str
     program: str | None
     data: Iterable[DataFile]
-    memory: int
-    seconds: float
-    invoke: str | None = None
+    options: Mapping[str, object]
     argv: Sequence[str] = ()
-    retries: int = 0
-    copies: int = 1
-    trust: str = "own"
-    wrong_below: float | None = None
-    cache: bool = False
     # True if peers continue the job after the end of this process.
     keep: bool = False
     # Command and environment that take the place of `program`; see `_native/environment.py`.
     native: dict | None = None
-    # Further files of each chunk, if any has some, and true if `memory` is only a first guess.
+    # Further files of each chunk, if any has some, and true if the option `memory` is only a first guess.
     trees: Sequence[Sequence[tuple[str, str]]] = ()
     grows: bool = False
 
@@ -141,9 +134,8 @@ class Connection:
         self, job: JobRequest, inputs: Sequence[Sequence[bytes]], folder: str | None = None, verb: str = "submit"
     ) -> int:
         """Submits a job, and returns the tag of its events. Each input is given in parts. Long outputs go to `folder`."""
-        fields = {**vars(job), "data": sorted(job.data), "trust": job.trust.title()}
+        fields = {**vars(job), "data": sorted(job.data)}
         del fields["program" if job.native else "native"]
-        fields["millis"] = max(1, round(fields.pop("seconds") * 1_000))
         fields["inputs"] = [sum(map(len, parts)) for parts in inputs]
         return self.request(verb, itertools.chain.from_iterable(inputs), job=fields, folder=folder)
 

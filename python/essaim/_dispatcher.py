@@ -5,6 +5,7 @@ All state belongs to this thread. Other threads pass it functions by `Dispatcher
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import queue
 import threading
@@ -314,13 +315,7 @@ class Dispatcher:
         job = JobRequest(
             batches[0].calls.name,
             data=data,
-            memory=options.memory,
-            seconds=kind.seconds,
-            retries=retries,
-            copies=options.copies,
-            trust=options.trust,
-            wrong_below=options.wrong_below,
-            cache=options.cache,
+            options=dataclasses.replace(options, timeout=kind.seconds, retries=retries).of_job(),
             keep=bool(journal),
             trees=[sorted({one.name: one.path for one in own}.items()) for own in values] if any(values) else [],
             grows=kind.settings.grows,

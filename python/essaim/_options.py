@@ -13,6 +13,8 @@ from ._guest.paths import OWN, is_below
 
 _UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
 _MOST_SECONDS = 7 * 24 * 3_600
+# Maximum of the option `retries` of `essaim run`.
+_MOST_RETRIES = 100
 
 
 @dataclasses.dataclass(frozen=True)
@@ -32,8 +34,8 @@ class Options:
         512 MiB, 1 GiB for the scientific Python, and 2 GiB for the native one. The interpreter's own memory counts.
         In a private swarm, and in the native Python, the default grows as far as a call needs.
     retries : int, default 1
-        Number of further attempts, on other machines, after a call has failed because of its machine or its time limit. An
-        exception is a result, and would be the same again.
+        Number of further attempts, on up to 100 other machines, after a call has failed because of its machine or its time
+        limit. An exception is a result, and would be the same again.
     trust : {"audit", "quorum", "own"}, optional
         Results that are computed a second time and compared: some, all, or none. The default is "own" in a private swarm,
         and "audit" elsewhere.
@@ -137,6 +139,18 @@ class Options:
         memory = _bytes(new.memory, self._MOST_GIB)
         return dataclasses.replace(new, memory=memory, data=dict(new.data), env=dict(new.env), **paths)
 
+    def of_job(self) -> dict[str, object]:
+        """Returns the options that concern the node, with the names and the values of `essaim run`."""
+        bound = {"wrong-below": f"{100 * self.wrong_below}%"} if self.wrong_below else {}
+        return bound | {
+            "timeout": f"{max(1, round(self.timeout * 1_000))}ms",
+            "memory": self.memory,
+            "retries": min(int(self.retries), _MOST_RETRIES),
+            "trust": self.trust,
+            "copies": int(self.copies),
+            "no-cache": not self.cache,
+        }
+
     def _refuse_foreign(self) -> None:
         """Raises `ValueError` if an option is set that only the other kind of interpreter has."""
         for name in ["cores", "needs", "speculate", "gpus"]:
@@ -148,6 +162,10 @@ class NativeOptions(Options):
     """Options of calls in the user's own interpreter."""
 
     _MOST_GIB = 1 << 16
+
+    def of_job(self) -> dict[str, object]:
+        machine = {"cores": int(self.cores), "needs": self.needs, "gpus": float(self.gpus)}
+        return super().of_job() | machine | {"native": True, "speculate": self.speculate, "cache": bool(self.cache)}
 
     def _refuse_foreign(self) -> None:
         unequal = "native results can differ from run to run, so they are never compared"

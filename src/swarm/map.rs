@@ -2,13 +2,13 @@
 
 use std::future::IntoFuture;
 use std::marker::PhantomData;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Weak;
 use std::time::Duration;
 
-use essaim_jobs::{Halt, JobOptions, Trust};
-use essaim_run::Choices;
+use essaim_jobs::{Halt, Trust};
+use essaim_run::{Choices, RunOptions};
 use essaim_store::Draft;
 use futures::TryStreamExt;
 use serde::de::DeserializeOwned;
@@ -23,7 +23,7 @@ use super::{Error, Program, Reduced, Results, Shared, SwarmRef, job};
 
 /// Number of seconds that peers keep a job after its host program has disappeared. Only
 /// `essaim attach` can continue such a job.
-const KEEP_SECONDS: u32 = 60;
+const KEEP: Duration = Duration::from_secs(60);
 
 /// A job that runs a program on a list of inputs, and has not started yet.
 ///
@@ -61,45 +61,46 @@ impl<O> Map<O> {
     /// Sets the rule for checking results from other people's machines. Without a setting, it is
     /// [`Trust::Audit`], and [`Trust::Own`] in a private swarm.
     pub fn trust(mut self, trust: Trust) -> Self {
-        self.options.job.trust = trust;
+        self.options.choices.trust = trust;
         self
     }
 
     /// Sets the number of peers that must agree on each output, from 1 to 8. The default is 1: the
     /// rule set by [`trust`](Map::trust) decides.
     pub fn copies(mut self, copies: u8) -> Self {
-        self.options.job.copies = copies;
+        self.options.choices.copies = copies;
         self
     }
 
     /// Sets the maximum processor time of a chunk. The default is 60 seconds.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.options.job.limits.millis = timeout.as_millis().try_into().unwrap_or(u64::MAX);
+        self.options.choices.limits.millis = timeout.as_millis().try_into().unwrap_or(u64::MAX);
         self
     }
 
     /// Sets the maximum memory of a chunk, in bytes. The default is 512 MiB.
     pub fn memory(mut self, bytes: u64) -> Self {
-        self.options.job.limits.memory_bytes = bytes;
+        self.options.choices.limits.memory_bytes = bytes;
+        self.options.choices.more.limits_memory = true;
         self
     }
 
     /// Sets the maximum number of retries for a failed chunk. Each retry runs at another peer. The
     /// default is 1.
     pub fn retries(mut self, retries: u32) -> Self {
-        self.options.job.retries = retries;
+        self.options.choices.retries = retries;
         self
     }
 
     /// Appends command-line arguments for the program.
     pub fn args(mut self, args: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.options.argv.extend(args.into_iter().map(Into::into));
+        self.options.choices.args.extend(args.into_iter().map(Into::into));
         self
     }
 
     /// Adds an environment variable for the program.
     pub fn env(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        self.options.env.push((name.into(), value.into()));
+        self.options.choices.env.push((name.into(), value.into()));
         self
     }
 
@@ -113,7 +114,7 @@ impl<O> Map<O> {
     /// Disables the result cache for the job. Every chunk runs, even if an earlier job of this home
     /// has run an equal one, and no output is cached.
     pub fn no_cache(mut self) -> Self {
-        self.options.reuse = false;
+        self.options.choices.cache = false;
         self
     }
 
@@ -147,7 +148,7 @@ impl<O> Map<O> {
     /// ```
     pub fn open(self) -> (Feed, Results<Event>) {
         let Map { shared, runtime, program, inputs, mut options, .. } = self;
-        options.job.halt = Halt::Never;
+        options.choices.halt = Halt::Never;
         let next = inputs.as_ref().map_or(0, |draft| draft.chunks() as usize);
         let (pushed, arriving) = mpsc::channel(feed::WAITING);
         let feed = Feed { inputs: pushed, are_parts: program.has_split(), next };
@@ -167,18 +168,21 @@ impl<O> Map<O> {
         inputs: Result<Draft, Error>,
         defaults: &Choices,
     ) -> Map<O> {
-        let options = Options {
-            argv: Vec::new(),
-            env: Vec::new(),
-            data: Vec::new(),
-            job: JobOptions {
-                keep_seconds: KEEP_SECONDS,
-                halt: Halt::default(),
-                ..defaults.of_job()
-            },
-            reuse: defaults.cache,
-            wrong_below: defaults.more.wrong_below,
-        };
+        // The settings on a command's input, output and variables do not concern a map.
+        let mut choices = Choices::from(RunOptions::new(PathBuf::new()));
+        choices.limits = defaults.limits;
+        choices.strict = defaults.strict;
+        choices.ok = defaults.ok;
+        choices.trust = defaults.trust;
+        choices.copies = defaults.copies;
+        choices.retries = defaults.retries;
+        choices.cache = defaults.cache;
+        choices.keep = KEEP;
+        choices.more.wrong_below = defaults.more.wrong_below;
+        choices.more.limits_memory = defaults.more.limits_memory;
+        // Each output is decoded in memory.
+        choices.more.limits_output = true;
+        let options = Options { choices, data: Vec::new() };
         Map { shared, runtime, program, inputs, options, output: PhantomData }
     }
 

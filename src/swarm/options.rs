@@ -5,23 +5,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use essaim_base::blob::HEAVY_BYTES;
-use essaim_base::description::Description;
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::{BlobRef, JobOptions, Mount, bounds};
+use essaim_jobs::{BlobRef, Mount, bounds};
 use essaim_node::NewJob;
-use essaim_store::{Demands, Draft};
+use essaim_run::Choices;
+use essaim_store::Draft;
 
 use super::{Error, Program};
 
 /// Options of a job.
 #[derive(Clone, Debug)]
 pub struct Options {
-    pub argv: Vec<String>,
-    pub env: Vec<(String, String)>,
+    pub choices: Choices,
     pub data: Vec<(String, PathBuf)>,
-    pub job: JobOptions,
-    pub reuse: bool,
-    pub wrong_below: Option<f64>,
 }
 
 impl Options {
@@ -40,17 +36,10 @@ impl Options {
             .iter()
             .map(|(name, path)| mount(name, path, &mut draft))
             .collect::<Result<_, _>>()?;
-        draft.set_demands(Demands { wrong_below: self.wrong_below, ..Demands::default() });
-        let description = Description {
-            name: program.name.clone(),
-            argv: self.argv,
-            env: self.env,
-            data,
-            options: JobOptions { reduces, ..self.job },
-            ..Description::default()
-        };
-        let work =
-            NewJob { description, program: program.bytes.clone().into(), draft, reuse: self.reuse };
+        let mut description = self.choices.describe(program.name.clone(), None);
+        description.data = data;
+        description.options.reduces = reduces;
+        let work = self.choices.job(description, program.bytes.clone().into(), draft);
         Ok((program, work))
     }
 }

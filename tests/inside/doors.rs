@@ -203,10 +203,12 @@ fn python(world: &World, home: &Path, spec: &Value) -> Answer {
     let values = texts(&spec["values"][0]);
     assert_eq!(options["trust"], "quorum");
     let job = json!({
-        "name": "call", "program": spec["program"], "argv": [], "data": [], "copies": 1,
+        "name": "call", "program": spec["program"], "argv": [], "data": [], "keep": true,
         "inputs": values.iter().map(|value| value.len()).collect::<Vec<_>>(),
-        "memory": options["memory"], "millis": (options["timeout"].as_f64().unwrap() * 1e3) as u64,
-        "retries": options["retries"], "trust": "Quorum", "cache": true, "keep": true,
+        "options": {
+            "memory": options["memory"], "timeout": format!("{}s", options["timeout"]),
+            "retries": options["retries"], "trust": options["trust"],
+        },
     });
     let request = json!({ "request": "submit", "tag": 1, "job": job }).to_string();
     let len = (request.len() as u32).to_le_bytes();

@@ -6,26 +6,28 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
 use essaim_base::saved::whole;
-use essaim_jobs::extras::Extras;
 use essaim_jobs::native::ENVIRONMENT;
 use essaim_jobs::tree::{BLOBS, Content, Entry, Kind, Tree};
-use essaim_jobs::{BlobRef, Halt, JobOptions, Limits, Mount, bounds};
+use essaim_jobs::{BlobRef, Mount, bounds};
+use essaim_net::SwarmName;
 use essaim_node::NewJob;
 use essaim_os::file::{Stamp, stamp};
+use essaim_run::{Choices, Given, JobSpec, Settings};
 use essaim_service::Storage;
-use essaim_store::{Code, Demands, Draft, StoreError};
+use essaim_store::{Code, Draft, StoreError};
 use essaim_worker::{Engine, EngineConfig};
 
 use super::frames::{JobRequest, NativeRequest};
 use crate::fail::Fail;
 use crate::format::size;
 
-/// Number of seconds after which peers drop a job without `keep` if this node disappears.
-const UNKEPT_SECONDS: u32 = 60;
+/// Time after which peers drop a job without `keep` if this node disappears.
+const UNKEPT: Duration = Duration::from_secs(60);
 /// Maximum number of files whose hashes are remembered.
 const REMEMBERED: usize = 1_024;
 /// Beginning of the names of large values. A lasting record of such a hash is not worth writing its file to the disk.
@@ -45,26 +47,26 @@ impl KnownFiles {
     /// failed chunks.
     ///
     /// # Errors
-    /// Returns an error if a file cannot be used, or if the disk is full.
+    /// Returns an error if an option is wrong, if a file cannot be used, or if the disk is full.
     pub fn submission(
         &mut self,
         home: &Storage,
+        swarm: &SwarmName,
         job: JobRequest,
         inputs: &[Vec<u8>],
     ) -> Result<NewJob, Fail> {
+        let mut choices = choices(&job, swarm)?;
         let mut draft = home.draft().map_err(unwritten)?;
         let mut trees = job.trees.iter();
         for input in inputs {
             trees.next().map_or(Ok(()), |files| self.add_tree(files, &mut draft))?;
             draft.push_copy(input).map_err(unwritten)?;
         }
-        let gpus = job.native.as_ref().map_or(0, |native| native.gpus);
         let mut files = job.data;
-        let mut env = Vec::new();
-        let native = job.native.as_ref().map(NativeRequest::described);
+        let native = job.native.as_ref().map(NativeRequest::program);
         let program = match job.native {
             Some(native) => {
-                env.extend(native.variables);
+                choices.env.extend(native.variables);
                 for (layer, parts) in native.environment.into_iter().enumerate() {
                     let name = |part| format!("{ENVIRONMENT}{layer}/{part}");
                     files.extend((0..).map(name).zip(parts));
@@ -74,29 +76,12 @@ impl KnownFiles {
             None => Code::File(job.program.clone(), self.program(&job.program)?),
         };
         let data = files.into_iter().map(|(name, path)| self.mount(name, &path, &mut draft));
-        let data = data.collect::<Result<_, _>>()?;
-        let JobRequest { memory, millis, retries, copies, trust, .. } = job;
-        let output_bytes = bounds::BLOB_BYTES;
-        let limits = Limits { memory_bytes: memory, millis, output_bytes, fuel: None };
-        let usual = JobOptions { halt: Halt::Never, ..JobOptions::default() };
-        let keep_seconds = if job.keep { usual.keep_seconds } else { UNKEPT_SECONDS };
         let description = Description {
-            name: job.name,
-            native,
-            argv: job.argv,
-            invoke: job.invoke,
-            env,
-            data,
-            options: JobOptions { limits, retries, copies, trust, keep_seconds, ..usual },
+            data: data.collect::<Result<_, _>>()?,
             has_trees: !job.trees.is_empty(),
-            extras: Extras { gpus, ..Extras::default() },
-            ..Description::default()
+            ..choices.describe(job.name, native)
         };
-        let is_unbounded = !description.options.are_results_checked();
-        let wrong_below = job.wrong_below;
-        let grows = job.grows && is_unbounded;
-        draft.set_demands(Demands { wrong_below, is_unbounded, grows, ..Demands::default() });
-        Ok(NewJob { description, program, draft, reuse: job.cache })
+        Ok(choices.job(description, program, draft))
     }
 
     /// Gives the next chunk of a draft some files of its own.
@@ -164,6 +149,19 @@ impl KnownFiles {
         let name = name.try_into().map_err(|error| Fail::of(&error, "choose a shorter name"))?;
         Ok(Mount { name, blob })
     }
+}
+
+/// Returns all options of a job.
+fn choices(job: &JobRequest, swarm: &SwarmName) -> Result<Choices, Fail> {
+    let mut spec = JobSpec::default().args(&job.argv).option("halt", "never");
+    spec.options.extend(job.options.clone());
+    let mut choices = Settings::default().choose(spec, Given::default(), swarm)?;
+    choices.limits.output_bytes = bounds::BLOB_BYTES;
+    choices.more.limits_memory = !job.grows;
+    if !job.keep {
+        choices.keep = UNKEPT;
+    }
+    Ok(choices)
 }
 
 fn unwritten(error: io::Error) -> Fail {

@@ -8,8 +8,9 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use essaim_jobs::bounds;
 use essaim_jobs::native::{Native, Origin};
-use essaim_jobs::{Trust, bounds};
+use essaim_run::Options;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -53,7 +54,6 @@ pub struct JobRequest {
     #[serde(default)]
     pub program: PathBuf,
     pub native: Option<NativeRequest>,
-    pub invoke: Option<String>,
     pub argv: Vec<String>,
     /// Data files: the name that the program sees, and the path on this machine.
     pub data: Vec<(String, PathBuf)>,
@@ -62,20 +62,11 @@ pub struct JobRequest {
     /// Further files of each chunk, in the form of `data`. The list is empty if no chunk has any.
     #[serde(default)]
     pub trees: Vec<Vec<(String, PathBuf)>>,
-    /// Limit on the memory of a chunk, in bytes.
-    pub memory: u64,
-    /// True if that is only a first guess.
+    /// Options by the names of `essaim run`. The client has applied the user's settings.
+    pub options: Options,
+    /// True if the option `memory` is only a first guess.
     #[serde(default)]
     pub grows: bool,
-    /// Limit on the CPU time of a chunk, in milliseconds.
-    pub millis: u64,
-    pub retries: u32,
-    pub copies: u8,
-    pub trust: Trust,
-    /// Share of the strangers' results that the wrong ones must be shown to stay below.
-    pub wrong_below: Option<f64>,
-    /// True if the job may use and keep results for other jobs.
-    pub cache: bool,
     /// True if peers continue the job after the end of the client. Otherwise it is cancelled then.
     pub keep: bool,
 }
@@ -89,19 +80,12 @@ pub struct NativeRequest {
     /// Layers of the environment, each as the paths of its parts on this machine.
     pub environment: Vec<Vec<PathBuf>>,
     pub variables: Vec<(String, String)>,
-    pub cores: u16,
-    /// Number of GPUs, in hundredths.
-    #[serde(default)]
-    pub gpus: u16,
-    pub needs: Vec<String>,
-    pub speculate: bool,
 }
 
 impl NativeRequest {
-    /// Returns the description of the program for the workers.
-    pub fn described(&self) -> Native {
-        let usual = Native::new(Origin::Environment, self.command.clone());
-        Native { cores: self.cores, tags: self.needs.clone(), speculates: self.speculate, ..usual }
+    /// Describes the program, without the options of its job.
+    pub fn program(&self) -> Native {
+        Native::new(Origin::Environment, self.command.clone())
     }
 }
 
@@ -185,8 +169,8 @@ mod tests {
 
     fn submit(inputs: &[u64], rest: &[u8]) -> Vec<u8> {
         let job = json!({
-            "name": "", "program": "", "argv": [], "data": [], "inputs": inputs, "memory": 1,
-            "millis": 1, "retries": 0, "copies": 1, "trust": "Own", "cache": false, "keep": false,
+            "name": "", "program": "", "argv": [], "data": [], "inputs": inputs, "options": {},
+            "keep": false,
         });
         frame(&json!({ "request": "submit", "tag": 1, "job": job }), rest)
     }

@@ -238,13 +238,16 @@ impl Server {
     }
 
     fn work(&mut self, job: JobRequest, inputs: &[Vec<u8>]) -> Result<NewJob, Fail> {
+        let home = self.service.home();
+        let work =
+            block_in_place(|| self.files.submission(&home, &self.options.swarm, job, inputs))?;
         if self.is_alone
             && let Some(node) = self.service.node()
-            && let Some(native) = &job.native
+            && let Some(native) = &work.description.native
         {
-            crate::native::check_alone(node, &native.described(), &[], native.gpus)?;
+            crate::native::check_alone(node, native, &[], work.description.extras.gpus)?;
         }
-        block_in_place(|| self.files.submission(&self.service.home(), job, inputs))
+        Ok(work)
     }
 
     fn push(&mut self, tag: u64, mut job: JobRequest, inputs: &[Vec<u8>], folder: PathBuf) {

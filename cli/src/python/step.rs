@@ -32,7 +32,7 @@ pub fn order_of(job: &mut JobRequest) -> StepOrder {
     let step = Step { argv: std::mem::take(&mut job.argv), ..Step::default() };
     job.trees.resize(1, Vec::new());
     let name = std::mem::replace(&mut job.name, "python".to_owned());
-    StepOrder { name, step, retries: Some(job.retries), group }
+    StepOrder { name, step, retries: None, group }
 }
 
 impl PushedStep {

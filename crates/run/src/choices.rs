@@ -7,11 +7,15 @@ use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use essaim_base::description::is_command_line;
+use essaim_base::description::{Description, is_command_line};
 use essaim_jobs::Limits;
+use essaim_jobs::extras::Extras;
+use essaim_jobs::native::Native;
+use essaim_node::NewJob;
 use essaim_service::report::Error;
+use essaim_store::{Code, Demands, Draft};
 
-use crate::options::RunOptions;
+use crate::options::{NativeOptions, RunOptions};
 
 /// All options of a run.
 #[derive(Clone, Debug)]
@@ -78,6 +82,46 @@ impl Choices {
         !self.more.inputs.is_empty()
             || !self.more.with.is_empty()
             || self.input.per_file && self.input.values_per_chunk.is_some()
+    }
+
+    /// Describes a job of the program `name`, as far as its options decide that. Every door begins with this, and
+    /// adds what it has read from files. Of a `native` program, only its origin and its command count.
+    #[must_use]
+    pub fn describe(&self, name: String, native: Option<Native>) -> Description {
+        let NativeOptions { cores, tags, speculates, .. } = self.native.clone();
+        Description {
+            name,
+            native: native.map(|program| Native { cores, tags, speculates, ..program }),
+            argv: self.args.clone(),
+            invoke: self.invoke.clone(),
+            env: self.env.clone(),
+            out_files: self.out_files.clone(),
+            has_trees: self.more.has_trees,
+            extras: Extras { gpus: self.more.gpus, ..Extras::default() },
+            options: self.of_job(),
+            ..Description::default()
+        }
+    }
+
+    /// True if the limit on a chunk's memory is only a first guess. Checked results must not depend on the machine.
+    pub(crate) fn memory_grows(&self) -> bool {
+        !self.more.limits_memory && !self.of_job().are_results_checked()
+    }
+
+    /// Completes a job with these options, whose chunks are in `draft`.
+    #[must_use]
+    pub fn job(&self, description: Description, program: Code, mut draft: Draft) -> NewJob {
+        let options = &description.options;
+        let is_bounded =
+            self.more.limits_output || options.reduces || options.are_results_checked();
+        draft.set_demands(Demands {
+            is_fresh: self.is_fresh(),
+            wrong_below: self.more.wrong_below,
+            serves: None,
+            is_unbounded: !is_bounded,
+            grows: self.memory_grows(),
+        });
+        NewJob { description, program, draft, reuse: self.cache }
     }
 }
 

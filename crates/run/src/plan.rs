@@ -80,7 +80,7 @@ impl Plan {
     ) -> Result<Plan, Error> {
         let Invocation { program, script, args, data, files, method, sources, mut used, .. } =
             invocation;
-        let options = &invocation.options;
+        let options = &Choices { released: invocation.options, more: invocation.more };
         let reporter = &invocation.reporter;
         let mut program = match &invocation.native {
             Some(native) => CheckedProgram::native(reporter, program, native)?,
@@ -113,7 +113,7 @@ impl Plan {
             && values > 0
             && (has_other_files || files.iter().any(may_run));
         let returns_tree = options.is_native && !options.out_files.is_empty();
-        let has_trees = invocation.more.has_trees || has_other_files || has_input || returns_tree;
+        let has_trees = options.more.has_trees || has_other_files || has_input || returns_tree;
         let spec = ProgramSpec {
             name: program.name.clone(),
             argv: args.clone(),
@@ -155,7 +155,7 @@ impl Plan {
             home: Some(home),
             work,
             ends_at_failure,
-            may_grow: !invocation.more.limits_memory && !options.of_job().are_results_checked(),
+            may_grow: options.memory_grows(),
         };
         let own_files = OwnFiles {
             paths: &invocation.in_paths.own,
@@ -179,27 +179,22 @@ impl Plan {
                 &method,
                 &files,
                 draft.chunks() as u32,
-                invocation.more.has_trees,
+                options.more.has_trees,
             )?;
         }
-        if let Some(chunk) = invocation.more.repeated {
+        if let Some(chunk) = options.more.repeated {
             keep_only(&mut draft, chunk, &cut)?;
         }
         let notes = notes(&sources, &draft, &cut, &options.output);
         let description = Description {
-            name: program.name.clone(),
-            native: invocation.native,
             argv: args,
             values,
-            invoke: options.invoke.clone(),
-            env: options.env.clone(),
             chunk_env: invocation.chunk_env,
             data: data.mounts.clone(),
-            out_files: options.out_files.clone(),
             has_trees,
             extras: invocation.extras,
             options: JobOptions { reduces: folds, ..options.of_job() },
-            ..Description::default()
+            ..options.describe(program.name.clone(), invocation.native)
         };
         let template = JobTemplate {
             description,
@@ -213,7 +208,7 @@ impl Plan {
             } else {
                 None
             },
-            options: Choices { released: invocation.options, more: invocation.more },
+            options: options.clone(),
             data,
             folds,
         };

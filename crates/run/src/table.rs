@@ -56,8 +56,8 @@ pub static TABLE: &[Row] = rows! {
     // because they change the defaults of later ones.
     "native": Switch, switch => |run, on| if on { native::set_defaults(run) };
     "cores": Number [fits: |job| job.is_native],
-        |word| number(word, 1..=u8::MAX) => |run, cores| {
-            run.native.cores = cores.into();
+        |word| number(word, 1..=1_024) => |run, cores| {
+            run.native.cores = cores;
             run.limits.memory_bytes *= u64::from(cores);
         };
     /// Give each chunk N GPUs, or a part of one, such as 0.5
@@ -250,7 +250,7 @@ pub static TABLE: &[Row] = rows! {
     "wall": Text "TIME" [conflicts: &["detach"]], wall_time => |run, time| run.wall = Some(time);
     /// Retry a failed chunk of the input up to N times, each time on another machine
     "retries": Number "N" [heading: "Failures and wrong results", default: "1"],
-        |word| number(word, 0..=100) => |run, count| run.retries = count.into();
+        |word| number(word, 0..=100) => |run, count| run.retries = count;
     /// Treat these exit statuses of the program as success, such as 0,1 for `grep`
     ///
     /// `grep` ends with status 1 if it finds nothing, and `diff` if there are differences. By

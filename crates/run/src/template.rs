@@ -44,38 +44,26 @@ impl JobTemplate {
         if let Some(cutting) = &self.cutting {
             draft.set_cutting(serde_json::to_vec(cutting).unwrap_or_default());
         }
-        self.describe(draft, first_chunk, None)
+        self.describe(draft, first_chunk)
     }
 
-    fn describe(&self, mut draft: Draft, first_chunk: u32, serves: Option<JobId>) -> NewJob {
+    fn describe(&self, mut draft: Draft, first_chunk: u32) -> NewJob {
         if let Some(notes) = &self.notes {
             draft.set_notes(notes.clone());
         }
-        let options = &self.options;
-        let is_fresh = options.is_fresh();
-        let wrong_below = options.more.wrong_below;
-        let is_bounded = options.more.limits_output
-            || self.folds
-            || self.description.options.are_results_checked();
-        let grows = !options.more.limits_memory && !self.description.options.are_results_checked();
-        draft.set_demands(Demands {
-            is_fresh,
-            wrong_below,
-            serves,
-            is_unbounded: !is_bounded,
-            grows,
-        });
-        if !options.command.is_empty() {
-            draft.set_command(&options.command);
+        if !self.options.command.is_empty() {
+            draft.set_command(&self.options.command);
         }
         let description = Description { first_chunk, ..self.description.clone() };
-        NewJob { description, program: self.program.clone().into(), draft, reuse: self.reuse }
+        let work = self.options.job(description, self.program.clone().into(), draft);
+        NewJob { reuse: self.reuse, ..work }
     }
 
     /// Creates a job that combines the outputs of the run. `draft` contains the chunks, which are
     /// numbered from `first_chunk` on. The job is of use only to the run of the job that it `serves`.
     pub fn combine_submission(&self, draft: Draft, first_chunk: u32, serves: JobId) -> NewJob {
-        let work = self.describe(draft, first_chunk, Some(serves));
+        let mut work = self.describe(draft, first_chunk);
+        work.draft.set_demands(Demands { serves: Some(serves), ..work.draft.demands() });
         let options =
             JobOptions { halt: Halt::default(), reduces: false, ..work.description.options };
         let description = Description {

@@ -1,6 +1,6 @@
 //! Parsers for the values of a job's options. Each returns an error that says what to write.
 
-use std::fmt::Display;
+use std::fmt::{Debug, Display};
 use std::num::NonZeroU64;
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
@@ -255,7 +255,10 @@ pub fn variable(text: &str) -> Result<(String, String), Error> {
 }
 
 /// Parses a small whole number, and checks that it is within `bounds`.
-pub(super) fn number(text: &str, bounds: RangeInclusive<u8>) -> Result<u8, Error> {
+pub(super) fn number<T>(text: &str, bounds: RangeInclusive<T>) -> Result<T, Error>
+where
+    T: TryFrom<i64> + PartialOrd + Display + Debug,
+{
     let unknown =
         |_| wrong(format!("write a whole number from {} to {}", bounds.start(), bounds.end()));
     let number: i64 = text.parse().map_err(unknown)?;

@@ -7,9 +7,10 @@ use std::ffi::OsString;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
+use essaim_base::description::Description;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::replace_in_path;
-use essaim_jobs::{ChunkInput, OutFile, ability, bounds};
+use essaim_jobs::{ChunkInput, OutFile, bounds};
 use essaim_node::{ChunkLabel, ChunkLabels, Segment};
 use essaim_os::file::{caseless, is_pipe};
 use essaim_os::stdio::{stdin_file, stdout_file};
@@ -135,7 +136,7 @@ pub fn check_stored(
         let input = input.unwrap_or_default().to_vec();
         Chunk { number: labels.number(chunk), input, name: labels.short_name(chunk) }
     });
-    let has_trees = manifest.needs().contains(&ability::TREES);
+    let has_trees = Description::of(&manifest).has_trees;
     let writes =
         Writes { out_files: &manifest.out_files, values: manifest.values, has_trees, ..writes };
     writes.check(sources, chunks)

@@ -133,13 +133,12 @@ class Environment:
             "LD_LIBRARY_PATH": ":".join(libraries),
         }
         native = {"command": interpreter.executable()[1:], "environment": self._layers, "variables": list(environment.items())}
-        native |= {name: getattr(options, name) for name in ["cores", "needs", "speculate"]}
         # The token would keep a later run from finding the results.
         argv = [*["-O"] * sys.flags.optimize, "-u", "-c", _SERVE, *([] if options.cache else [self._token])]
         return {
             "program": None,
             "argv": argv,
-            "native": {**native, "gpus": int(100 * options.gpus + 1e-6)},
+            "native": native,
             "data": self._initializer.files if self._initializer else frozenset(),
         }
 

@@ -102,8 +102,8 @@ pub(crate) fn native_refusal(
     cores: u16,
     is_own: bool,
 ) -> Option<StandbyNotice> {
-    let native = manifest.native()?;
-    let Description { env, extras, .. } = Description::of(manifest);
+    let Description { native, env, extras, .. } = Description::of(manifest);
+    let native = native?;
     let Some(host) = host.filter(|host| is_own || host.terms.lends) else {
         let hint = "its owner can allow native programs with `essaim join --native`";
         return Some(StandbyNotice::of(Cause::Refuses, "it runs no native programs", hint));

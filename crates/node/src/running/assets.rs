@@ -7,7 +7,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
-use essaim_jobs::extras::Extras;
 use essaim_jobs::native::layer_of;
 use essaim_jobs::{BlobId, BlobRef, Manifest, encode};
 use essaim_store::CachedBlob;
@@ -146,7 +145,7 @@ pub fn unpacked(manifest: &Manifest, host: Option<&Host>, is_checked: bool) -> B
 }
 
 fn has_software(manifest: &Manifest) -> bool {
-    Extras::of(manifest).is_some_and(|extras| !extras.software.is_empty())
+    !Description::of(manifest).extras.software.is_empty()
 }
 
 /// Returns the part of a job's manifest needed by the worker pool. The author counts as a stranger.

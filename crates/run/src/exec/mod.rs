@@ -11,13 +11,12 @@ use std::time::SystemTime;
 
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
-use essaim_jobs::extras::Extras;
 use essaim_jobs::step::{Step, WORDS};
 use essaim_jobs::{Diagnostic, FailureKind, FailureNote, printable_line};
 use essaim_node::{NewJob, StepEnd, StepNews};
 use essaim_service::report::{Error, Event, Observer, Reporter};
 use essaim_service::{RunningStep, Service, StepOrder, StepUpdate, Storage};
-use essaim_store::{Demands, Draft, SealedOutput};
+use essaim_store::{Draft, SealedOutput};
 
 use self::outputs::Target;
 use self::streams::Streams;
@@ -107,15 +106,12 @@ impl Exec {
         let mut listing = files.listing(options.is_native)?;
         let (targets, returns_rest) = files.targets(&mut listing, options.is_native)?;
         files::warn_of_paths(&options.args, &listing, &reporter);
-        let description = Description {
-            name: program.name.clone(),
-            native,
-            env: options.env.clone(),
-            has_trees: true,
-            extras: Extras { gpus: more.gpus, software: software.folders(), ..Extras::default() },
-            options: options.of_job(),
-            ..Description::default()
-        };
+        let mut description = choices.describe(program.name.clone(), native);
+        // Each step brings its own arguments and files.
+        description.argv.clear();
+        description.out_files.clear();
+        description.has_trees = true;
+        description.extras.software = software.folders();
         let name =
             name.or_else(|| files.outputs.first().cloned()).unwrap_or_else(|| program.name.clone());
         let name = printable_line(&essaim_jobs::bounds::cut(name, essaim_jobs::bounds::NAME_BYTES));
@@ -144,21 +140,9 @@ impl Exec {
         let has_read = push(stdin, &mut draft).map_err(|error| {
             Error::new(format!("cannot copy standard input: {error}"), "-n leaves it unread")
         })?;
-        let more = &self.choices.more;
-        let is_checked = self.description.options.are_results_checked();
-        let is_unbounded = !more.limits_output && !is_checked;
-        let grows = !more.limits_memory && !is_checked;
-        draft.set_demands(Demands {
-            wrong_below: more.wrong_below,
-            is_unbounded,
-            grows,
-            ..Demands::default()
-        });
         let description = Description { data: data.mounts, ..self.description.clone() };
-        Ok((
-            NewJob { description, program: self.program.bytes.clone().into(), draft, reuse: false },
-            has_read,
-        ))
+        let work = self.choices.job(description, self.program.bytes.clone().into(), draft);
+        Ok((NewJob { reuse: false, ..work }, has_read))
     }
 
     /// Runs the step through the node of another process, and prints its streams. Returns `None` if that node takes no

@@ -7,7 +7,7 @@ use std::thread::{Builder, JoinHandle};
 use std::{io, iter};
 
 use essaim_base::blob::Blob;
-use essaim_jobs::extras::Extras;
+use essaim_base::description::Description;
 use essaim_jobs::logs::{FIRST_FILE, Piece};
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_node::{ChunkLabels, ChunkRun, Excerpt, LogReader, Lost, Segment};
@@ -77,7 +77,7 @@ impl Arrivals {
 
     /// Saves the log files of the chunks that have failed. An error is only a warning: the failures matter more.
     fn save_logs(&self, segment: &Segment, labels: &mut ChunkLabels) {
-        let paths = Extras::of(&segment.manifest).unwrap_or_default().logs;
+        let paths = Description::of(&segment.manifest).extras.logs;
         let Some(logs) = &self.logs else { return };
         let Some(to) = &self.out_files else { return };
         if paths.is_empty() {

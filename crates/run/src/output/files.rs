@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use essaim_base::blob::{Blob, PIECE};
+use essaim_base::description::Description;
 use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::output::archive_path;
 use essaim_jobs::tree::{Entry, Kind, Tree, is_inner};
-use essaim_jobs::{OutFile, ability, bounds};
+use essaim_jobs::{OutFile, bounds};
 use essaim_node::{ChunkLabels, Segment};
 use essaim_os::file::{hand_on, identify, persist, set_executable, symlink};
 use essaim_service::report::Error;
@@ -121,8 +122,7 @@ impl ChunkFiles {
                 )?;
             } else if path.ends_with('/') || tree.entries.iter().any(is_there) {
                 self.write_tree(&destination, &inside, files, tree, now)?;
-            } else if tree.entries.is_empty() && !segment.manifest.needs().contains(&ability::TREES)
-            {
+            } else if tree.entries.is_empty() && !Description::of(&segment.manifest).has_trees {
                 return Err(unreadable(&malformed()));
             }
         }
