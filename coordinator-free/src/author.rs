@@ -1,6 +1,6 @@
 //! Job state that is kept only at the author's node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use essaim_jobs::{ChunkIndex, ChunkSet, Leaf, NodeId};
@@ -26,8 +26,10 @@ pub(crate) struct Author {
     pub(crate) holders: Holders,
     /// Chunks whose accepted outputs are being stored.
     pub(crate) collecting: BTreeSet<ChunkIndex>,
-    /// Last output of the job with its worker, while it waits for the sample.
-    pub(crate) last: Option<(ChunkIndex, NodeId, Leaf)>,
+    /// Accepted outputs that wait for the sample, each with its worker: the job's last one, or any of an open job.
+    pub(crate) held_back: BTreeMap<ChunkIndex, (NodeId, Leaf)>,
+    /// True if further chunks may be appended.
+    pub(crate) may_grow: bool,
     /// Final chunks whose outputs are being compared with this node's own.
     pub(crate) comparing: ChunkSet,
     /// Chunks that this node has taken from members for its own idle threads.
@@ -48,16 +50,12 @@ impl Author {
             upload: Upload::default(),
             holders: Holders::default(),
             collecting: BTreeSet::new(),
-            last: None,
+            held_back: BTreeMap::new(),
+            may_grow: config.is_open(),
             comparing: ChunkSet::new(),
             taken_home: ChunkSet::new(),
             heartbeat_at: now + config.tuning.author_heartbeat,
         }
-    }
-
-    /// True if the output of the chunk is the job's last one, and waits for the sample.
-    pub(crate) fn is_last(&self, chunk: ChunkIndex) -> bool {
-        self.last.as_ref().is_some_and(|(last, ..)| *last == chunk)
     }
 
     /// Returns the number of results, checks and failures that the author's node remembers.

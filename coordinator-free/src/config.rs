@@ -10,7 +10,7 @@ use essaim_jobs::{AuthorId, ChunkIndex, ChunkSet, JobId, Keypair, Leaf, NodeId, 
 pub struct Config {
     /// Job in which the node takes part.
     pub job: JobId,
-    /// Number of chunks in the job.
+    /// Number of chunks in the job. For an open job, it is the highest possible number.
     pub chunks: u32,
     /// Identity of this node: its public key.
     pub me: NodeId,
@@ -177,9 +177,20 @@ pub struct Tuning {
     /// True if a chunk's result is the same on every machine. Otherwise a failure at the author's
     /// node is retried like any other.
     pub is_reproducible: bool,
-    /// True if a member runs only the chunks that its node gives it ([`Input::Step`](crate::Input::Step)). The author's
-    /// member passes each result on, and leaves all else to a [`Placer`](crate::placement::Placer).
-    pub is_open: bool,
+    /// Way in which the job gets its chunks, and in which they reach its members.
+    pub supply: Supply,
+}
+
+/// Way in which a job gets its chunks, and in which they reach its members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Supply {
+    /// All chunks are known from the start. Members request them.
+    Table,
+    /// The job is open: its author [appends](crate::Input::Append) chunks, up to [`Config::chunks`]. Members request them.
+    Appended,
+    /// The job is open, and a [`Placer`](crate::placement::Placer) chooses the member for each chunk. It goes by what
+    /// members say that they hold, so their results must need no checks.
+    Placed,
 }
 
 impl Config {
@@ -187,6 +198,29 @@ impl Config {
     /// itself.
     pub(crate) fn are_results_checked(&self) -> bool {
         self.trust != Trust::Own || self.copies > 1
+    }
+
+    /// True if the author appends chunks while the job runs.
+    pub(crate) fn is_open(&self) -> bool {
+        self.tuning.supply != Supply::Table
+    }
+
+    /// True if no member requests chunks, because they are placed.
+    pub(crate) fn is_placed(&self) -> bool {
+        self.tuning.supply == Supply::Placed
+    }
+}
+
+impl Tuning {
+    /// Returns the defaults for a job with this supply. Whoever has appended a chunk waits for it, so no result is held back.
+    #[must_use]
+    pub fn of(supply: Supply) -> Tuning {
+        let table = Tuning::default();
+        match supply {
+            Supply::Table => table,
+            Supply::Appended => Tuning { supply, flush: Duration::ZERO, ..table },
+            Supply::Placed => Tuning { supply, flush: Duration::ZERO, duplicators: 0, ..table },
+        }
     }
 }
 
@@ -228,7 +262,7 @@ impl Default for Tuning {
             tell_gap: ms(5_000),
             duplicators: 2,
             is_reproducible: true,
-            is_open: false,
+            supply: Supply::Table,
         }
     }
 }

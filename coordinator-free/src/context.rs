@@ -74,11 +74,16 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub(crate) fn new(config: Config, now: Duration) -> Context {
+    pub(crate) fn new(mut config: Config, now: Duration) -> Context {
+        let ledger = Ledger::new(config.job, config.author, config.chunks, config.resume.term);
+        // Only the author knows how many chunks an open job has so far.
+        if config.is_open() && config.author_key.is_some() {
+            config.chunks = 0;
+        }
         Context {
             now,
             mode: if config.author_key.is_some() { Mode::Dispatched } else { Mode::Gossiping },
-            ledger: Ledger::new(config.job, config.author, config.chunks, config.resume.term),
+            ledger,
             peers: BTreeMap::new(),
             author_absent_since: now,
             input_bytes: 0,
@@ -131,7 +136,7 @@ impl Context {
     /// whenever the author is present, even if the members gossip.
     pub(crate) fn is_supervised(&self) -> bool {
         self.is_dispatched()
-            || self.config.tuning.is_open
+            || self.config.is_open()
             || self.config.are_results_checked() && (self.is_author() || !self.is_author_away())
     }
 

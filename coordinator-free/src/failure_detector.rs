@@ -244,7 +244,8 @@ impl FailureDetector {
         chunks: &Chunks,
         elsewhere: Duration,
     ) -> bool {
-        if ctx.is_following() {
+        // A placed chunk may wait for its inputs, or behind one of another job, for any time.
+        if ctx.is_following() || ctx.config.is_placed() {
             return false;
         }
         let now = ctx.now;

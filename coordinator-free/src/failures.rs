@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use essaim_jobs::{ChunkIndex, FailureKind, FailureNote, NodeId};
+use essaim_jobs::{ChunkIndex, ChunkSet, FailureKind, FailureNote, NodeId};
 
 use crate::chunks::Chunks;
 use crate::context::Context;
@@ -78,11 +78,25 @@ pub(crate) struct Failures {
     has_advanced: bool,
     /// True if a chunk that exceeds a limit does not count among those given up.
     pub(crate) bears_limits: bool,
+    /// True if a further member is on its way. Only placed chunks go by that.
+    pub(crate) expects_member: bool,
+    /// Placed chunks that have shared a machine with others.
+    pub(crate) crowded: ChunkSet,
+    /// Those of them that have lacked room there, and need a machine for themselves.
+    pub(crate) alone: ChunkSet,
 }
 
 impl Failures {
     pub(crate) fn new(given_up: u32) -> Failures {
-        Failures { failures: BTreeMap::new(), given_up, has_advanced: false, bears_limits: false }
+        Failures {
+            failures: BTreeMap::new(),
+            given_up,
+            has_advanced: false,
+            bears_limits: false,
+            expects_member: false,
+            crowded: ChunkSet::new(),
+            alone: ChunkSet::new(),
+        }
     }
 
     /// Returns the chunks that have failed and have no final output yet.
@@ -103,7 +117,20 @@ impl Failures {
     /// that it fails everywhere.
     pub(crate) fn sealed(&mut self, chunk: ChunkIndex) -> Vec<NodeId> {
         self.has_advanced |= !self.gives_up(chunk);
+        self.crowded.discard(chunk);
+        self.alone.discard(chunk);
         self.failures.remove(&chunk).map(|failure| failure.sure().collect()).unwrap_or_default()
+    }
+
+    /// True if a failure does not count, because the chunk may have room on a machine that it has for itself.
+    pub(crate) fn pardon(&mut self, chunk: ChunkIndex, note: &FailureNote) -> bool {
+        let is_pardoned = self.crowded.contains(chunk)
+            && !self.alone.contains(chunk)
+            && Blame::of(note, false) == Blame::Machine;
+        if is_pardoned {
+            self.alone.add(chunk);
+        }
+        is_pardoned
     }
 
     /// True if the chunk has already failed at the node.
@@ -198,7 +225,11 @@ impl Failures {
             failure.alone = if waits { None } else { failure.alone.or(Some(ctx.now)) };
             let recurs = |note: &FailureNote| note.deterministic || note.kind == FailureKind::Limit;
             let is_sure = is_decided && failure.reports.iter().all(|(_, note)| recurs(note));
-            let patience = if is_sure { SURE } else { ctx.config.tuning.lone_failure };
+            let patience = match is_sure {
+                _ if ctx.config.is_placed() && !self.expects_member => Duration::ZERO,
+                true => SURE,
+                false => ctx.config.tuning.lone_failure,
+            };
             if failure.alone.is_some_and(|since| ctx.now >= since + patience) {
                 hopeless.push(chunk);
             }

@@ -107,17 +107,21 @@ pub enum Input {
     /// The job's author has moved to the given node. The caller has checked the author's signature
     /// on that.
     Author(NodeId),
-    /// The author has placed a run of a step at this member of an open job.
-    Step(ChunkIndex),
-    /// The author needs no more of the run of a step. Only the author's member receives this.
-    Settled {
-        /// Number of the run.
+    /// An open job has gained this chunk, and all before it. Only the author's member receives this and the next four.
+    Append(ChunkIndex),
+    /// A [`Placer`](crate::placement::Placer) has chosen a node for a chunk. Any other node drops it, unless it has begun.
+    Place {
+        /// Chunk that is to run.
         chunk: ChunkIndex,
-        /// Node at which it was placed.
-        worker: NodeId,
-        /// True if its result has not arrived. The worker is then told at once.
-        is_running: bool,
+        /// Member that runs it, which may be the author's.
+        node: NodeId,
     },
+    /// A placed chunk shares its machine with others. If it lacks room there, it may try again alone.
+    Crowded(ChunkIndex),
+    /// The author needs no result for a chunk of an open job any more. The chunk is sealed, and its runs end.
+    Withdraw(ChunkIndex),
+    /// An open job gains no further chunks, and is done when all are sealed.
+    Complete,
     /// The author cancels the job. Only the author's member receives this.
     Cancel,
     /// No member can get the input of a chunk any more, so the author ends the job with this failure.

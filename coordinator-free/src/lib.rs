@@ -10,7 +10,8 @@
 //! hands out all chunks, and the others talk to it alone (`mode`). Results go to the author
 //! (`outbox`), which has some of them checked by others (`verification`), makes their outputs safe
 //! and seals the chunks (`seals`), and gives up chunks that fail everywhere (`failures`). The author
-//! invites as many idle peers as the job is worth ([`invitation`]).
+//! invites as many idle peers as the job is worth ([`invitation`]). The chunks of an open job are appended
+//! while it runs, and take the same path. Among trusted members, [`placement`] chooses where they run.
 //!
 //! Without the author, or if they are too many for it, members share the work themselves. A member
 //! that runs out of chunks asks another one for a part of what that one holds (`work_stealing`). A
@@ -58,7 +59,7 @@ mod upload;
 mod verification;
 mod work_stealing;
 
-pub use config::{Config, GroupSize, Resume, Tuning};
+pub use config::{Config, GroupSize, Resume, Supply, Tuning};
 pub use decisions::Decision;
 pub use invitation::Invitation;
 pub use io::{Checks, ChunkView, Holder, Input, MemberView, Notice, Output, RunReport, View};

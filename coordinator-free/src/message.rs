@@ -300,19 +300,26 @@ impl Message {
         }
     }
 
+    /// Returns the chunks that the message tells its receiver to run. They are not validated.
+    #[must_use]
+    pub fn ordered(&self) -> Option<&ChunkSet> {
+        match self {
+            Message::Grant { chunks, .. }
+            | Message::Assign { chunks, .. }
+            | Message::Duplicate { chunks, .. } => Some(chunks),
+            _ => None,
+        }
+    }
+
     /// Returns the unvalidated chunk numbers in a message, if there are any. Those in records and
     /// seals are validated with the signature.
     pub(crate) fn chunks(&self) -> Option<&ChunkSet> {
         match self {
-            Message::Grant { chunks, .. }
-            | Message::Assign { chunks, .. }
-            | Message::Duplicate { chunks, .. }
-            | Message::Counted { chunks }
-            | Message::Refused { chunks } => Some(chunks),
+            Message::Counted { chunks } | Message::Refused { chunks } => Some(chunks),
             Message::Results(results) | Message::Deposit(results) => {
                 Some(&results.receipt.body.chunks)
             }
-            _ => None,
+            _ => self.ordered(),
         }
     }
 }

@@ -16,6 +16,8 @@ pub const MANIFEST_2: &str = "manifest-2";
 /// Ability to understand jobs with a native program ([`crate::native`]).
 pub const NATIVE: &str = "exe";
 /// Ability to work on an open job, whose chunks are [steps](crate::step).
+pub const OPEN: &str = "open";
+/// Ability to work on an open job of the release 69f0fbff, whose chunks are numbers for runs of steps. No later node has it.
 pub const STEPS: &str = "steps";
 /// Ability to give chunks trees of files, and to return such trees.
 pub const TREES: &str = "trees";
@@ -27,4 +29,4 @@ pub const ALL: [&str; 5] = [NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD];
 /// Abilities of this version of essaim. A new one comes last: nodes of 069a2dda read only the first
 /// 96 characters of the version text.
 pub const KNOWN: &[&str] =
-    &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES, EXTRAS, STEPS, ENV];
+    &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES, EXTRAS, ENV, OPEN];

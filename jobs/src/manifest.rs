@@ -159,8 +159,16 @@ impl Manifest {
     #[must_use]
     pub fn is_auxiliary(&self) -> bool {
         self.role == Role::Combine
+            || self.is_open()
             || self.needs().contains(&ability::STEPS)
             || (self.first_chunk >= FIRST_PART && self.options.keep_seconds == 0)
+    }
+
+    /// True if the job's chunks are [steps](crate::step), which its author appends while it runs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.needs().contains(&ability::OPEN)
     }
 
     /// Returns the names of the optional abilities that a node needs to work on the job.

@@ -1,7 +1,8 @@
 //! Steps: chunks with a command line and files of their own, which an author pushes into an open job.
 //!
-//! An open job needs the ability [`crate::ability::STEPS`], and only private swarms have one. Its manifest has all that its steps share:
-//! the program, its software and its resources. Its chunks are numbers for runs of steps, and its table means nothing.
+//! An open job needs the ability [`crate::ability::OPEN`]. Its manifest has all that its steps share: the program, its software
+//! and its resources. Each step is a further chunk, whose [`Entry`] the author sends with the order to run it. The table has
+//! one empty chunk, which means nothing: nodes of the releases do not answer a manifest without any.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,11 @@ use crate::placeholder::escape;
 use crate::tree::TreeRef;
 use crate::{ChunkInput, OutFile};
 
-/// Number of the chunks of an open job.
+/// Maximum number of the steps of an open job.
+#[doc(hidden)]
+pub const STEPS_PER_JOB: u32 = 1 << 20;
+/// Number of the chunks of an open job of the release 69f0fbff.
+#[doc(hidden)]
 pub const RUNS: u32 = bounds::PAGE_CHUNKS as u32;
 /// Maximum length of an encoded [`Entry`], in bytes.
 pub const ENTRY_BYTES: usize = 1 << 20;

@@ -16,6 +16,12 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 /// Time that a process has for its answer. It may be stopped.
 const ANSWER: Duration = Duration::from_millis(500);
 
+/// Returns the user's other default homes. A node in a home that the user has named shows only its own work.
+pub fn other_homes(own: &Home) -> Vec<PathBuf> {
+    let homes = Home::defaults().ok().filter(|all| all.iter().any(|home| home == own.dir()));
+    homes.into_iter().flatten().filter(|home| home != own.dir()).collect()
+}
+
 /// Running jobs in the other default homes, each with its home.
 #[derive(Debug, Default)]
 pub struct Elsewhere {
@@ -24,14 +30,12 @@ pub struct Elsewhere {
 }
 
 impl Elsewhere {
-    /// Asks the other processes, unless that was done lately. A node in a home that the user has
-    /// named shows only its own jobs.
+    /// Asks the other processes, unless that was done lately.
     pub async fn update(&mut self, own: &Home) {
         if self.asked.is_some_and(|asked| asked.elapsed() < ASK_EVERY) {
             return;
         }
-        let homes = Home::defaults().ok().filter(|all| all.iter().any(|home| home == own.dir()));
-        let others = homes.into_iter().flatten().filter(|home| home != own.dir());
+        let others = other_homes(own).into_iter();
         let ask = async |home: PathBuf| {
             let jobs = timeout(ANSWER, control::jobs(&home)).await.ok()?.ok()??;
             Some(jobs.into_iter().filter(|job| job.followed).map(move |job| (job, home.clone())))

@@ -32,7 +32,7 @@ pub fn order_of(job: &mut JobRequest) -> StepOrder {
     let step = Step { argv: std::mem::take(&mut job.argv), ..Step::default() };
     job.trees.resize(1, Vec::new());
     let name = std::mem::replace(&mut job.name, "python".to_owned());
-    StepOrder { name, step, retries: None, group }
+    StepOrder { name, step, group }
 }
 
 impl PushedStep {
@@ -76,6 +76,9 @@ fn on_news(news: StepNews, client: &Client) -> Option<Value> {
     if let StepNews::Shrunk(cores) = news {
         let message = format!("a call gets only {cores} of its cores: no machine has more");
         client.send("warning", 0, json!(Diagnostic::new(message, "lower the option `cores`")), &[]);
+    }
+    if let StepNews::Doubt(text) = &news {
+        client.send("warning", 0, json!(text), &[]);
     }
     let StepNews::Waiting { reasons, .. } = news else { return None };
     let Diagnostic { message, hint } = StepNews::with_reasons("calls wait for a machine", &reasons);

@@ -139,9 +139,7 @@ async fn ask(home: PathBuf) -> Option<Observation> {
     match timeout(ANSWER_TIMEOUT, control::snapshot(&home)).await {
         Ok(Ok(None)) => None,
         Ok(Ok(Some(snapshot))) => {
-            let steps = essaim_service::timeline(&home)
-                .await
-                .filter(|steps| steps.waiting > 0 || !steps.runs.is_empty());
+            let steps = essaim_service::timeline(&home).await;
             let lends = lends(&home).await;
             Some(Observation::Node(Box::new(Node { home, snapshot, lends, steps })))
         }

@@ -208,7 +208,7 @@ impl Checks {
         }
     }
 
-    fn seal(&mut self, chunk: ChunkIndex) {
+    pub fn seal(&mut self, chunk: ChunkIndex) {
         if self.sealed.contains(chunk) {
             self.fail(format!("chunk {chunk} is sealed twice"));
         }
@@ -285,6 +285,13 @@ impl Checks {
         }
         if aim.is_some_and(|aim| share.unwrap_or(1.0) > aim) {
             self.fail(format!("the job has not earned {aim:?}: {bound}"));
+        }
+    }
+
+    /// Checks that an open job with an `aim` has no wrong result. Each of its chunks must earn that by itself.
+    pub fn bound_of_steps(&mut self, aim: Option<f64>) {
+        if aim.is_some() && self.wrong > 0 {
+            self.fail(format!("{} steps are wrong, although each was to be proved", self.wrong));
         }
     }
 }

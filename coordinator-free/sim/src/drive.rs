@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator_free::message::{Heartbeat, MESSAGE_BYTES, Record};
-use coordinator_free::{Input, Load, Member, Message, Notice, Output, Reason};
+use coordinator_free::{Input, Load, Member, Message, Notice, Output, Reason, Supply};
 use essaim_jobs::{
     BlobRef, ChunkIndex, ChunkSet, FailureKind, FailureNote, Leaf, Signed, decode, encode,
 };
@@ -123,8 +123,10 @@ impl World {
             Event::Transfers => self.transfers_arrive(),
             Event::Tab { life, .. } if life != self.nodes[0].starts || !self.is_author_here() => {}
             Event::Tab { tab, chunk, .. } => self.tab_answers(tab, chunk),
+            Event::Place => self.tend_steps(),
         }
         self.audit_tabs();
+        self.place_steps();
     }
 
     fn is_author_here(&self) -> bool {
@@ -309,9 +311,16 @@ impl World {
                     self.diary.sealed.insert(*chunk, worker);
                     self.diary.sealed_at.push((self.now, *chunk));
                 }
-                if let Notice::GivenUp { chunk, .. } = &notice {
+                if let Notice::Sealed { chunk, .. } | Notice::GivenUp { chunk, .. } = &notice {
+                    self.end_step(*chunk);
+                }
+                if let Notice::GivenUp { chunk, note, .. } = &notice {
                     self.count("given up");
-                    if !self.scenario.is_doomed(*chunk) {
+                    // An open job gives up an output that its sample has refuted.
+                    let is_refuted = note.kind == FailureKind::Disagreement
+                        && self.scenario.counts_wrong
+                        && self.scenario.supply != Supply::Table;
+                    if !self.scenario.is_doomed(*chunk) && !is_refuted {
                         self.checks.fail(format!(
                             "chunk {chunk} is given up, but does not fail on every node"
                         ));
@@ -420,6 +429,7 @@ impl World {
             if let Some(member) = &mut node.member {
                 member.handle(now, Input::Started { chunk });
             }
+            self.start_step(number, chunk);
             let end = self.now + Duration::from_secs_f64(cost);
             self.queue.at(end, Event::Finish { node: number, chunk, run });
         }
@@ -470,7 +480,9 @@ impl World {
             Nature::Flaky(share) if dice("flaky").chance(share) => {
                 self.count("failed chunk");
                 self.excuses.lost += self.cost(chunk);
-                Leaf::Failed(FailureNote::new(FailureKind::Worker, "flaky", ""))
+                let lacks_room = self.scenario.supply == Supply::Placed && dice("room").chance(0.5);
+                let kind = if lacks_room { FailureKind::DiskFull } else { FailureKind::Worker };
+                Leaf::Failed(FailureNote::new(kind, "flaky", ""))
             }
             Nature::Hostile(Plot { lie: Lie::Invention, .. }) if self.scenario.is_doomed(chunk) => {
                 self.count("lie");

@@ -76,6 +76,8 @@ pub(crate) enum Event {
         chunk: ChunkIndex,
         life: u64,
     },
+    /// The author's node looks at the steps that wait.
+    Place,
 }
 
 /// Fault or other change in a simulated swarm, such as a crash.
@@ -108,6 +110,10 @@ pub enum Fault {
     Forge,
     /// All network faults end.
     Heal,
+    /// The author appends chunks to an open job, until it has this many.
+    Append(u32),
+    /// The author withdraws a chunk of an open job.
+    Withdraw,
 }
 
 /// Network failure in which some links between nodes deliver no messages.

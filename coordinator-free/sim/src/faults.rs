@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator_free::{Config, Input, Member, Resume, Tuning};
+use coordinator_free::{Config, Input, Member, Resume, Supply, Tuning};
 use essaim_jobs::{AuthorId, BlobId, ChunkIndex, ChunkSet, Keypair, NodeId};
 
 use crate::attack;
@@ -81,6 +81,8 @@ impl World {
                 attack::forge(self);
             }
             Fault::Heal => self.heal(),
+            Fault::Append(count) => self.append(count),
+            Fault::Withdraw => self.withdraw(),
         }
     }
 
@@ -212,10 +214,12 @@ impl World {
             tuning: Tuning {
                 group: self.scenario.group,
                 dispatched: self.scenario.dispatched,
-                ..Tuning::default()
+                ..Tuning::of(self.scenario.supply)
             },
         };
-        if number == 0 {
+        if self.scenario.supply != Supply::Table {
+            config.bears = u32::MAX;
+        } else if number == 0 {
             let chunks = (0..self.scenario.chunks).map(ChunkIndex);
             config.bears = chunks.filter(|chunk| self.scenario.is_doomed(*chunk)).count() as u32;
         }
@@ -228,6 +232,8 @@ impl World {
             self.transfers.as_ref().map_or(0, |transfers| transfers.lines.input as u64),
         );
         hints.into_iter().for_each(|(holder, chunks)| member.add_holder(holder, chunks));
+        // A member that is gone may return at any time.
+        member.expect_member(self.scenario.supply == Supply::Placed);
         node.ended = None;
         node.leaving = false;
         self.checks.begins(number);

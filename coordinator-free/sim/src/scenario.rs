@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator_free::{GroupSize, Tuning};
+use coordinator_free::{GroupSize, Supply, Tuning};
 use essaim_jobs::{ChunkIndex, Trust};
 
 use crate::event::Fault;
@@ -155,6 +155,8 @@ pub struct Scenario {
     pub mild: bool,
     /// Number of chunks in the job.
     pub chunks: u32,
+    /// Way in which the job gets them. The faults append those of an open job.
+    pub supply: Supply,
     /// Rule for selecting the results to be checked by another node.
     pub trust: Trust,
     /// Number of different nodes that must return the same result for a chunk. It is 1 if `trust`
@@ -210,6 +212,7 @@ impl Scenario {
             kinds: Vec::new(),
             mild: true,
             chunks: costs.len() as u32,
+            supply: Supply::Table,
             trust,
             copies: 1,
             peers,

@@ -61,6 +61,8 @@ pub(crate) struct Chunks {
     window_time: Duration,
     /// True if two members may run the same chunk at the same time.
     may_copy: bool,
+    /// True if this member runs only urgent chunks. The others in its queue wait to be placed.
+    is_placing: bool,
     window_chunks: u32,
 }
 
@@ -87,6 +89,7 @@ impl Chunks {
             fetch: Duration::ZERO,
             window_time: config.tuning.window_time,
             may_copy: config.tuning.duplicators > 0,
+            is_placing: config.is_placed() && config.author_key.is_some(),
             window_chunks: config.tuning.window_chunks,
         }
     }
@@ -221,6 +224,11 @@ impl Chunks {
     /// already.
     pub(crate) fn is_urgent(&self, chunk: ChunkIndex) -> bool {
         self.urgent.contains(chunk)
+    }
+
+    /// Returns the chunks that are urgent, or at the worker.
+    pub(crate) fn taken_up(&self) -> ChunkSet {
+        intervals::union([&self.urgent, &self.flight.keys().copied().collect()])
     }
 
     /// Puts a chunk back into the queue, so that this member or another one runs it again.

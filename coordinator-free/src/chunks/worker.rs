@@ -86,7 +86,8 @@ impl Chunks {
         let free = window.saturating_sub(self.flight.len() as u32);
         let urgent = self.urgent.intersection(&self.queue);
         let least = if urgent.is_empty() { (window / 4).max(1) } else { 1 };
-        if self.threads == 0 || self.queue.is_empty() || free < least {
+        let waiting = if self.is_placing { &urgent } else { &self.queue };
+        if self.threads == 0 || waiting.is_empty() || free < least {
             return Vec::new();
         }
         let chunks = if !urgent.is_empty() {

@@ -36,7 +36,7 @@ impl Member {
     /// True if this is the author's member, and it moves chunks between the others.
     pub(super) fn is_balancing(&self) -> bool {
         let config = &self.ctx.config;
-        let is_unchecked = !config.are_results_checked() && !config.tuning.is_open;
+        let is_unchecked = !config.are_results_checked() && !config.is_placed();
         self.ctx.is_author() && self.ctx.is_dispatched() && is_unchecked
     }
 
@@ -130,7 +130,7 @@ impl Member {
     /// Compares the latest record of a member with its leases. The member may still hold chunks that were taken back
     /// when it seemed dead. If it has stopped running chunks, it is asked for them.
     pub(super) fn follow_record(&mut self, node: NodeId) {
-        if !self.is_balancing() {
+        if !self.is_balancing() && !self.ctx.config.is_placed() {
             return;
         }
         let Some(record) = self.ctx.record_of(&node) else { return };
@@ -144,7 +144,7 @@ impl Member {
             author.verification.lease(self.ctx.now, node, &kept);
             self.yield_chunks(&kept);
         }
-        if is_paused && !self.stealing.is_recalling(&self.ctx, &node) {
+        if is_paused && self.is_balancing() && !self.stealing.is_recalling(&self.ctx, &node) {
             let load = Load { threads: 1, ..Load::default() };
             self.stealing.recall(&mut self.ctx, node, load, false);
         }

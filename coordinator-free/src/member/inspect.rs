@@ -49,7 +49,7 @@ impl Member {
         let checks = self.author.as_ref().map(|author| author.verification.checks());
         let checks = checks.unwrap_or_default();
         // The job's last result waits for the whole sample.
-        let waiting = self.author.as_ref().filter(|author| author.last.is_some());
+        let waiting = self.author.as_ref().filter(|author| !author.held_back.is_empty());
         let drawn = waiting.map_or(0, |author| author.verification.backlog() as u64);
         let kept = [
             self.chunks.in_flight(),

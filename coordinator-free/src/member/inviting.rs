@@ -72,7 +72,7 @@ impl Member {
             let longest = living().map(|peer| peer.load.chunk_micros).max();
             longest.filter(|known| *known > 0).map(|known| micros(known).min(open))
         };
-        let needed = if config.tuning.is_open {
+        let needed = if config.is_placed() {
             // Nobody knows how many steps will come.
             u16::MAX.into()
         } else if !runs_chunks && (config.trust == Trust::Quorum || config.copies > 1) {

@@ -4,6 +4,7 @@
 //! private. The modules of this folder pass inputs and messages to the components and carry out
 //! what these return.
 
+mod appending;
 mod assigning;
 mod balancing;
 mod chunk_map;
@@ -16,7 +17,6 @@ mod pulse;
 mod results;
 mod sampling;
 mod stealing;
-mod steps;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -134,10 +134,8 @@ impl Member {
         member.ban_known();
         member.resume();
         member.gossip.lease_moved();
-        if member.ctx.is_author() && member.is_sealed() {
-            // The job was finished before this node was stopped, and others may not know.
-            member.close(Reason::Done);
-        }
+        // The job may have been finished before this node was stopped, and others may not know.
+        member.close_if_done();
         member.settle();
         member
     }
@@ -155,7 +153,7 @@ impl Member {
                 // Members send their results first, and give back what they have not started.
                 self.chunks.adopt(&open, again);
                 self.takeover.wait_until(self.ctx.now + RETURN);
-            } else if !again && !self.ctx.config.tuning.is_open {
+            } else if !again {
                 self.chunks.adopt(&open, false);
             }
             self.ctx.ledger.seal(&sealed);
@@ -209,9 +207,9 @@ impl Member {
             Input::Threads(threads) => {
                 self.set_threads(threads, self.helpers);
                 self.gossip.lease_moved();
-                // A member of an open job, or one without threads, sends no request that would say so.
-                let is_open = self.ctx.config.tuning.is_open && !self.ctx.is_author();
-                if is_open || self.ctx.is_following() && threads == 0 {
+                // A member whose chunks are placed, or one without threads, sends no request that would say so.
+                let is_placed = self.ctx.config.is_placed() && !self.ctx.is_author();
+                if is_placed || self.ctx.is_following() && threads == 0 {
                     self.report();
                 }
             }
@@ -234,9 +232,15 @@ impl Member {
             Input::Compared { chunk, is_equal } => self.on_compared(chunk, is_equal),
             Input::Kept { chunk, leaf } => self.on_kept(chunk, leaf),
             Input::Author(node) => self.author_moves(node),
-            Input::Step(chunk) => self.on_step(chunk),
-            Input::Settled { chunk, worker, is_running } => {
-                self.on_settled(chunk, worker, is_running);
+            Input::Append(chunk) => self.on_append(chunk),
+            Input::Place { chunk, node } => self.on_placed(chunk, node),
+            Input::Crowded(chunk) => {
+                self.author.iter_mut().for_each(|author| author.failures.crowded.add(chunk));
+            }
+            Input::Withdraw(chunk) => self.on_withdraw(chunk),
+            Input::Complete => {
+                self.author.iter_mut().for_each(|author| author.may_grow = false);
+                self.close_if_done();
             }
             Input::Cancel => self.close(Reason::Cancelled),
             Input::Unobtainable(chunk, note) => self.fail_job(chunk, self.ctx.config.me, note),
@@ -288,7 +292,8 @@ impl Member {
     pub fn upload_room(&self) -> u64 {
         self.author.as_ref().map_or(u64::MAX, |author| {
             let answered = author.verification.checks().held + author.holders.open(&self.ctx);
-            author.upload.room(&self.ctx, &self.chunks, answered)
+            let room = author.upload.room(&self.ctx, &self.chunks, answered);
+            if self.is_open() { room.min(appending::PER_ORDER) } else { room }
         })
     }
 
@@ -519,10 +524,5 @@ impl Member {
         if !released.is_empty() {
             self.ctx.emit(Output::Release(released));
         }
-    }
-
-    /// True if the output of every chunk of the job is final.
-    fn is_sealed(&self) -> bool {
-        self.ctx.ledger.sealed().len() == u64::from(self.ctx.config.chunks)
     }
 }

@@ -90,7 +90,9 @@ impl Member {
         self.ctx.directory.expire(self.ctx.now);
         self.ctx.exclusions.expire(self.ctx.now);
         self.replication.replicate(&mut self.ctx, &self.chunks, &self.outbox);
-        if self.ctx.is_author() && self.ctx.config.are_results_checked() || self.is_balancing() {
+        let config = &self.ctx.config;
+        let keeps_leases = config.are_results_checked() || config.is_open();
+        if self.ctx.is_author() && keeps_leases || self.is_balancing() {
             self.look_after_leases();
         }
         if self.ctx.is_author() && self.ctx.is_supervised() {

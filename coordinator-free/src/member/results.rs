@@ -110,11 +110,7 @@ impl Member {
             return;
         }
         let Some(author) = &mut self.author else { return };
-        if self.ctx.config.tuning.is_open {
-            let leaf = leaf.clone();
-            let run = self.ctx.run_reports.of(chunk, worker);
-            return self.ctx.emit(Output::Collect { chunk, worker, leaf, run });
-        } else if let Leaf::Failed(note) = leaf {
+        if let Leaf::Failed(note) = leaf {
             return self.on_failure(worker, chunk, note);
         }
         if self.ctx.exclusions.contains(&worker, chunk) {
@@ -156,6 +152,9 @@ impl Member {
         let Some(author) = self.author.as_mut().filter(is_new) else {
             return;
         };
+        if author.failures.pardon(chunk, note) {
+            return self.try_alone(worker, chunk, note);
+        }
         let config = &self.ctx.config;
         let is_checked = config.are_results_checked();
         let is_own = worker == config.me;
@@ -176,7 +175,8 @@ impl Member {
         }
         let config = &self.ctx.config;
         // A member that has never heard of another one does not wait for any.
-        let nobody = self.ctx.peers.is_empty() && !config.resume.again;
+        let nobody =
+            self.ctx.peers.is_empty() && !config.resume.again && !author.failures.expects_member;
         let may_decide = is_checked && !is_own && author.verification.can_decide(chunk);
         // Without a run of its own, the author needs many strangers to believe that a chunk fails.
         let is_doubtful =
@@ -219,7 +219,7 @@ impl Member {
     }
 
     /// Lets any member run a chunk again.
-    fn reopen(&mut self, chunk: ChunkIndex) {
+    pub(super) fn reopen(&mut self, chunk: ChunkIndex) {
         self.chunks.reopen(chunk);
         self.chunks.mark_fresh(self.ctx.now + self.ctx.config.tuning.fresh, chunk);
         self.gossip.lease_moved();
@@ -347,7 +347,11 @@ impl Member {
         let Some(author) = &mut self.author else { return };
         let sure = author.failures.sealed(chunk);
         author.verification.sealed(chunk);
-        author.verification.seal_sample(chunk);
+        if self.ctx.config.is_open() {
+            author.verification.forget(chunk);
+        } else {
+            author.verification.seal_sample(chunk);
+        }
         if !provers.is_empty() {
             // The chunk does not fail everywhere.
             author.verification.strike_all(&mut self.ctx, chunk, &sure, provers);
@@ -357,7 +361,13 @@ impl Member {
         self.ctx.ledger.seal(&chunks);
         self.drop_sealed(&chunks);
         self.ctx.notify(notice);
-        if self.ctx.ledger.sealed().len() == u64::from(self.ctx.config.chunks) {
+        self.close_if_done();
+    }
+
+    /// Ends the job if this is the author's member, and the output of every chunk is final.
+    pub(super) fn close_if_done(&mut self) {
+        let is_whole = self.author.as_ref().is_some_and(|author| !author.may_grow);
+        if is_whole && self.ctx.ledger.sealed().len() == u64::from(self.ctx.config.chunks) {
             self.close(Reason::Done);
         }
     }
@@ -396,8 +406,11 @@ impl Member {
         self.end(reason, Some(close));
     }
 
-    /// Ends the job because of a failure at `worker` that no other run can mend.
+    /// Ends the job because of a failure at `worker` that no other run can mend. An open job loses only the chunk.
     pub(super) fn fail_job(&mut self, chunk: ChunkIndex, worker: NodeId, note: FailureNote) {
+        if self.ctx.config.is_open() {
+            return self.give_up(chunk, worker, note);
+        }
         self.ctx.notify(Notice::Failed { chunk, worker, note, retried: false });
         self.close(Reason::Failed);
     }
@@ -465,8 +478,9 @@ impl Member {
         }
     }
 
-    fn give_up(&mut self, chunk: ChunkIndex, worker: NodeId, note: FailureNote) {
+    pub(super) fn give_up(&mut self, chunk: ChunkIndex, worker: NodeId, note: FailureNote) {
         let Some(author) = &mut self.author else { return };
+        author.held_back.remove(&chunk);
         author.verification.give_up(chunk);
         author.failures.give_up(chunk, worker, &note);
         self.write_off(chunk, worker, note);

@@ -11,14 +11,14 @@ impl Member {
     /// Has the author's threads run the drawn chunks, and stores the job's last output once they have.
     pub(super) fn run_sample(&mut self) {
         let Some(author) = &mut self.author else { return };
-        if let Some((chunk, worker, leaf)) = author.last.take() {
+        for (chunk, (worker, leaf)) in std::mem::take(&mut author.held_back) {
             self.collect(chunk, worker, leaf);
         }
         let Some(author) = &mut self.author else { return };
         let mut again = Vec::new();
         let mut failed = Vec::new();
         for chunk in author.verification.draw_sample(self.chunks.chunk_micros()) {
-            if self.ctx.ledger.sealed().contains(chunk) || author.is_last(chunk) {
+            if self.ctx.ledger.sealed().contains(chunk) || author.held_back.contains_key(&chunk) {
                 let is_new = !author.comparing.contains(chunk);
                 again.extend(
                     (is_new && self.chunks.run_again(self.ctx.now, chunk)).then_some(chunk),
@@ -44,13 +44,20 @@ impl Member {
     }
 
     /// Requests the storage of a chunk's accepted output, or of its failure. The last one of a job
-    /// waits for the sample, so that no job looks complete before it has earned its bound.
+    /// waits for the sample, so that no job looks complete before it has earned its bound. In an open
+    /// job, any may be the last.
     pub(super) fn collect(&mut self, chunk: ChunkIndex, worker: NodeId, leaf: Leaf) {
         let Some(author) = &mut self.author else { return };
         let others = self.ctx.ledger.sealed().len() + author.collecting.len() as u64;
-        let is_last = others + 1 == u64::from(self.ctx.config.chunks);
-        if is_last && !author.collecting.contains(&chunk) && !author.verification.may_end() {
-            author.last = Some((chunk, worker, leaf));
+        let waits = match self.ctx.config.is_open() {
+            _ if author.collecting.contains(&chunk) => false,
+            true => !author.verification.may_end_with(chunk),
+            false => {
+                others + 1 == u64::from(self.ctx.config.chunks) && !author.verification.may_end()
+            }
+        };
+        if waits {
+            author.held_back.insert(chunk, (worker, leaf));
             return;
         }
         author.collecting.insert(chunk);

@@ -61,7 +61,7 @@ impl Member {
         if !(is_recall && is_following) {
             peer.set_load(now, load);
         }
-        let gives = !self.ctx.config.tuning.is_open && !self.chunks.is_leaving();
+        let gives = !self.ctx.config.is_placed() && !self.chunks.is_leaving();
         let welcome = peer.holds() && load.threads > 0 && gives;
         let has_room = self.upload_room() > 0;
         if let Some(author) = self.author.as_mut()

@@ -369,6 +369,11 @@ impl Verification {
         best.map_or_else(ChunkSet::new, |(_, chunks)| chunks)
     }
 
+    /// Returns the members that were given a chunk.
+    pub(crate) fn given_to(&self, chunk: ChunkIndex) -> Vec<NodeId> {
+        self.ballots.get(&chunk).map(|ballot| ballot.given.clone()).unwrap_or_default()
+    }
+
     /// Returns the members, except `worker`, that still owe a result for a chunk.
     pub(crate) fn others_running(&self, worker: NodeId, chunk: ChunkIndex) -> Vec<NodeId> {
         let Some(ballot) = self.ballots.get(&chunk) else { return Vec::new() };

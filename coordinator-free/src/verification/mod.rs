@@ -171,10 +171,12 @@ impl Verification {
         // Without checks, members give chunks to one another: then all must know the same bans.
         let is_checked = rule != Rule::Own;
         let liars = config.distrusted.iter().filter(|node| is_checked && **node != config.me);
+        // Each result of an open job is used by itself, and needs the evidence of a job of its own.
+        let chunks = if config.is_open() { 1 } else { config.chunks };
         let mut verification = Verification {
             rule,
             me: config.me,
-            chunks: config.chunks,
+            chunks,
             threads: config.threads,
             is_judge,
             can_prove: is_judge,
@@ -183,7 +185,7 @@ impl Verification {
             members: BTreeMap::new(),
             auditor: Auditor::at(level, seed("auditor")),
             proven: BTreeSet::new(),
-            sample: Sample::new(aim, config.chunks, seed("sample")),
+            sample: Sample::new(aim, chunks, seed("sample")),
             ahead: 0,
             accepted: BTreeMap::new(),
             known_liars: liars.copied().collect(),

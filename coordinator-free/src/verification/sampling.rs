@@ -187,6 +187,21 @@ impl Verification {
         !(self.can_prove || self.sample.is_asked()) || self.sample.is_complete()
     }
 
+    /// True if the sample does not wait for the author's run of one chunk, whose result has had its draw.
+    pub(crate) fn may_end_with(&mut self, chunk: ChunkIndex) -> bool {
+        if !self.sample.is_unproven(chunk) || !(self.can_prove || self.sample.is_asked()) {
+            return true;
+        }
+        self.sample.draw_rest();
+        !self.sample.is_due(chunk)
+    }
+
+    /// Forgets a chunk of an open job, which cannot run again once it is final.
+    pub(crate) fn forget(&mut self, chunk: ChunkIndex) {
+        self.sample.prove(chunk);
+        self.give_up(chunk);
+    }
+
     /// Returns the evidence about the strangers' results. Linear in their number.
     pub(crate) fn bound(&self) -> Bound {
         self.sample.bound()

@@ -68,7 +68,7 @@ impl WorkStealing {
         // The first input must arrive, too. On a slow line, more inputs would only wait longer.
         let ahead = self.round_trip.mul_f64(1.5) + chunks.fetch_time().min(3 * self.round_trip);
         let ahead = ahead + self.reserve(ctx, chunks);
-        let has_victim = !(ctx.config.tuning.is_open || ctx.is_author() && ctx.is_supervised());
+        let has_victim = !(ctx.config.is_placed() || ctx.is_author() && ctx.is_supervised());
         let may_ask = has_victim && !chunks.is_leaving() && chunks.threads() > 0;
         if !may_ask || chunks.own_time() >= ahead {
             return None;

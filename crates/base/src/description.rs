@@ -90,7 +90,7 @@ impl Description {
             name: manifest.program_name().to_owned(),
             purpose: match manifest.role {
                 Role::Combine => Purpose::Combine,
-                _ if manifest.needs().contains(&ability::STEPS) => Purpose::Steps,
+                _ if manifest.is_open() => Purpose::Steps,
                 _ if manifest.is_auxiliary() => Purpose::Part,
                 _ => Purpose::User,
             },
@@ -123,7 +123,7 @@ impl Description {
         let optional = [
             self.has_trees.then_some(ability::TREES),
             extras.as_ref().map(|_| ability::EXTRAS),
-            (self.purpose == Purpose::Steps).then_some(ability::STEPS),
+            (self.purpose == Purpose::Steps).then_some(ability::OPEN),
             (searches_path || !self.chunk_env.is_empty()).then_some(ability::ENV),
         ];
         let chunk_env =

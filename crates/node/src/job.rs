@@ -272,15 +272,19 @@ impl AuthorSide {
     /// output finds the bound that `member` has earned.
     pub fn seal(&mut self, chunk: ChunkIndex, member: &Member) {
         self.sealed += 1;
+        for name in self.collecting.end(chunk) {
+            let outputs = Arc::clone(&self.outputs);
+            tokio::task::spawn_blocking(move || outputs.discard(name));
+        }
+        if member.is_open() {
+            // The output of a step goes to its client.
+            return;
+        }
         let bound = (self.sealed == self.manifest.body.chunks).then(|| member.bound());
         if let Some(bound) = bound.filter(|bound| *bound != Bound::default()) {
             self.outputs.runs().set_evidence(&bound);
         }
         self.outputs.seal(chunk.0);
-        for name in self.collecting.end(chunk) {
-            let outputs = Arc::clone(&self.outputs);
-            tokio::task::spawn_blocking(move || outputs.discard(name));
-        }
     }
 
     /// Counts the work of the node whose output was accepted. `me` is the author's node.
@@ -291,7 +295,11 @@ impl AuthorSide {
         {
             self.usage.downloaded += output.bytes.len();
         }
-        let reported = output.and_then(|output| output.cpu).unwrap_or_default();
+        self.count_time(worker, output.and_then(|output| output.cpu).unwrap_or_default());
+    }
+
+    /// Counts the processor time that a node has `reported` for an accepted output.
+    pub fn count_time(&mut self, worker: NodeId, reported: Duration) {
         let limit = Duration::from_millis(self.manifest.body.options.limits.millis);
         self.work.add(worker, reported.min(limit));
     }
@@ -364,7 +372,7 @@ impl AuthorSide {
         Progress {
             sealed: self.sealed,
             given_up: self.given_up,
-            chunks: self.manifest.body.chunks,
+            chunks: member.chunk_count(),
             by,
             checks: view.checks,
             view: Some(view),

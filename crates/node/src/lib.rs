@@ -42,7 +42,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use essaim_base::machine;
-use essaim_jobs::{AuthorId, JobId, Keypair, NodeId};
+use essaim_jobs::{AuthorId, JobId, Keypair, Manifest, NodeId};
 use essaim_net as net;
 use essaim_net::{Internet, KeyFolder};
 use essaim_store::{BlobCache, Blobs, Home, SavedJob, StoreError};
@@ -382,6 +382,12 @@ impl Node {
         self.ask(|reply| Command::OpenJobs(cells.max(1), reply)).await.unwrap_or_default()
     }
 
+    /// Returns the open jobs in which the steps of this node's user run, with their progress.
+    #[doc(hidden)]
+    pub async fn step_jobs(&self) -> Vec<(Manifest, Progress)> {
+        self.ask(Command::StepJobs).await.unwrap_or_default()
+    }
+
     /// Explains why a job or one of its chunks is not finished. The most immediate cause comes
     /// first. Returns none if there is no such job or chunk.
     pub async fn diagnose(&self, job: JobId, chunk: Option<u32>) -> Option<Vec<Finding>> {
@@ -389,7 +395,9 @@ impl Node {
         let me = self.net.node();
         let names = self.net.names().clone();
         let complete = move || {
-            ChunkLabels::new(segment).complete(&mut findings, me);
+            if let Some(segment) = segment {
+                ChunkLabels::new(segment).complete(&mut findings, me);
+            }
             findings.into_iter().map(|found| found.with_names(&names)).collect()
         };
         tokio::task::spawn_blocking(complete).await.ok()

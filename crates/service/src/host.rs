@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use coordinator_free::message::Reason;
 use essaim_jobs::{BlobId, JobId};
 use essaim_net::{Found, SwarmName};
-use essaim_node::{CoreClaim, JOBS_PER_AUTHOR, Job, NewJob, Node, SubmitError, Whose, runs_here};
+use essaim_node::{CoreClaim, Job, NewJob, Node, SubmitError, Whose, runs_here};
 use essaim_store::SavedJob;
 use futures::future::{BoxFuture, Either};
 use serde_json::{Value, json};
-use tokio::sync::{RwLock, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{RwLock, mpsc, oneshot, watch};
 
 use super::messages::{About, Call, Continuing, Lender, reply};
 use super::opened::Opened;
@@ -72,8 +72,6 @@ pub struct Host {
     hosts: Mutex<Vec<Hosts>>,
     /// Open jobs, oldest first, each behind the hash of all that its steps share. The list is locked while one is opened.
     pub open_jobs: Arc<tokio::sync::Mutex<Vec<(BlobId, JobId)>>>,
-    /// Places for the steps that are jobs of their own.
-    pub single_steps: Semaphore,
 }
 
 impl Host {
@@ -111,7 +109,6 @@ impl Host {
             socket: Mutex::default(),
             hosts: Mutex::default(),
             open_jobs: Default::default(),
-            single_steps: Semaphore::new(JOBS_PER_AUTHOR.into()),
         });
         let weak = Arc::downgrade(&host);
         let answer = move |line, client| match weak.upgrade() {

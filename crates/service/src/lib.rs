@@ -400,9 +400,11 @@ pub async fn logs(home: &Path, reader: &mut LogReader) -> Vec<Excerpt> {
     }
 }
 
-/// Returns the latest steps of the node in a home folder, if it runs any for other processes.
+/// Returns the latest steps in a home folder: those of its node, or else those that an earlier node has saved.
 pub async fn timeline(home: &Path) -> Option<Timeline> {
-    tokio::time::timeout(messages::GREETING, client::ask(home, &Call::Timeline)).await.ok()?.ok()
+    let asked = tokio::time::timeout(messages::GREETING, client::ask(home, &Call::Timeline)).await;
+    let live = asked.ok().and_then(Result::ok).filter(|live: &Timeline| live.age().is_some());
+    live.or_else(|| blocking(|| Timeline::saved(home)))
 }
 
 /// Calls a function that blocks. Other tasks go on meanwhile, if the runtime has other threads.

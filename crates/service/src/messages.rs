@@ -21,7 +21,7 @@ use crate::control::Request;
 use crate::report::{Error, ErrorKind};
 
 /// Version of essaim, and revision of the messages within it. It is the first line of a connection.
-pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/10");
+pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/11");
 
 /// Description of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -115,8 +115,6 @@ pub struct StepOrder {
     /// Name of the step for people.
     pub name: String,
     pub step: Step,
-    /// Number of the further runs after failures that may be the step's own fault, if its user has chosen one.
-    pub retries: Option<u32>,
     /// Key that all steps of an open job have in common, beside their [`NewJob`].
     pub group: Option<BlobId>,
 }

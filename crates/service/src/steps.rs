@@ -1,14 +1,13 @@
-//! Node's side of a step. Steps that differ only in their arguments and files share an open job. A step whose results
-//! strangers may return is a job of its own, because only such a job checks them.
+//! Node's side of a step. Steps that differ only in their arguments and files share an open job.
 
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
 use essaim_base::description::{Description, Purpose};
-use essaim_jobs::step::{ENTRY_BYTES, Entry, RUNS};
-use essaim_jobs::{BlobId, JobId, encode};
-use essaim_node::{NewJob, NewStep, StepEnd, StepNews, SubmitError, save_output};
+use essaim_jobs::step::{ENTRY_BYTES, Entry};
+use essaim_jobs::{BlobId, Halt, JobId, encode};
+use essaim_node::{NewJob, NewStep, StepEnd, StepNews, SubmitError};
 use essaim_store::{Draft, Inputs, StoreError};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
@@ -66,20 +65,6 @@ pub async fn answer(
     client.read_u8().await.map(drop)
 }
 
-/// Runs a step. The returned draft has its output.
-pub(super) async fn run(
-    host: &Arc<Host>,
-    work: NewJob,
-    order: StepOrder,
-    cores: u16,
-    news: mpsc::Sender<StepNews>,
-) -> Result<(StepEnd, Draft), Error> {
-    match host.node.net().swarm().is_private() && !work.description.options.are_results_checked() {
-        true => push(host, work, order, cores, news).await,
-        false => run_alone(host, work, order, cores).await,
-    }
-}
-
 /// Returns the error for a step that all machines refuse.
 fn refusal(news: &StepNews) -> Option<Error> {
     let StepNews::Waiting { reasons, is_refused: true, .. } = news else { return None };
@@ -88,10 +73,10 @@ fn refusal(news: &StepNews) -> Option<Error> {
 }
 
 /// Runs a step in the open job of its kind. The returned draft has its output.
-async fn push(
+pub(super) async fn run(
     host: &Arc<Host>,
     mut work: NewJob,
-    StepOrder { name, step, retries, group }: StepOrder,
+    StepOrder { name, step, group }: StepOrder,
     cores: u16,
     news: mpsc::Sender<StepNews>,
 ) -> Result<(StepEnd, Draft), Error> {
@@ -136,7 +121,7 @@ async fn push(
         let name = name.clone();
         let entry = entry.clone();
         host.node
-            .push_step(NewStep { job, name, entry, retries, inputs, blobs, folder, news: to, end })
+            .push_step(NewStep { job, name, entry, inputs, blobs, folder, news: to, end })
             .await;
         match follow(host, heard, &news, ended).await {
             Ok(Some(end)) => return Ok((end, work.draft)),
@@ -199,10 +184,12 @@ async fn open(
             let number = draft.file(&path, Arc::new(File::open(&path)?))?;
             draft.data(mount.blob, number);
         }
-        (0..RUNS).try_for_each(|_| draft.push_inline(&[])).map(|()| draft)
+        draft.push_inline(&[]).map(|()| draft)
     };
     let draft = blocking(fill).map_err(StoreError::from)?;
-    let description = Description { purpose: Purpose::Steps, ..work.description.clone() };
+    let mut description = Description { purpose: Purpose::Steps, ..work.description.clone() };
+    // Each step has a client of its own, which decides what a failure means.
+    description.options.halt = Halt::Never;
     let work = NewJob { description, program: work.program.clone(), draft, reuse: false };
     let host = Arc::clone(host);
     // The job must not be left half open if the client leaves.
@@ -219,54 +206,4 @@ async fn open(
         Ok(job)
     });
     opening.await.map_err(|_| Error::from(SubmitError::Gone))?
-}
-
-/// Runs a step as a job of its own. The returned draft has its output.
-async fn run_alone(
-    host: &Arc<Host>,
-    mut work: NewJob,
-    order: StepOrder,
-    cores: u16,
-) -> Result<(StepEnd, Draft), Error> {
-    work.description.out_files = order.step.out_files().map_err(SubmitError::from)?;
-    work.description.argv = order.step.argv;
-    let host = Arc::clone(host);
-    let (mut end, ended) = oneshot::channel();
-    tokio::spawn(async move {
-        let _place = host.single_steps.acquire().await;
-        if end.is_closed() {
-            return;
-        }
-        let mut opened = match host.submit(work, Continuing::Transient, cores).await {
-            Ok(opened) => opened,
-            Err(error) => return drop(end.send(Err(error))),
-        };
-        tokio::select! {
-            _ = &mut opened.job.ended => {}
-            () = end.closed() => return host.park(opened, true).await,
-        }
-        let saved = blocking(|| {
-            let draft = host.node.draft().map_err(StoreError::from)?;
-            let end = match (opened.outputs.get(0), opened.outputs.runs().fatal()) {
-                (Some(output), _) if !output.failed => StepEnd::Output(
-                    host.node.net().names().label(&output.worker),
-                    save_output(&output.bytes, draft.folder()).map_err(StoreError::from)?.into(),
-                ),
-                (_, Some(fatal)) => {
-                    StepEnd::Failed(Some(host.node.net().names().label(&fatal.worker)), fatal.note)
-                }
-                _ => {
-                    return Err(Error::new(
-                        "the job of the step has ended without an output",
-                        "run the command again",
-                    ));
-                }
-            };
-            Ok((end, draft))
-        });
-        host.forget(opened.id);
-        // The client may be gone.
-        let _ = end.send(saved);
-    });
-    ended.await.map_err(|_| Error::from(SubmitError::Gone))?
 }

@@ -47,8 +47,10 @@ pub(super) const SLURM: &str = "slurm";
 pub(super) const HISTORY: &str = "history";
 /// Name of the folder with the link for volunteers, and with what is known of other people.
 pub(super) const PEOPLE: &str = "people";
+/// Name of the file with the timeline of the latest steps.
+pub(super) const TIMELINE: &str = "timeline";
 /// Names of all files and folders that essaim creates in a home folder.
-pub(super) const NAMES: [&str; 24] = [
+pub(super) const NAMES: [&str; 25] = [
     STORE,
     LOCK,
     TURN,
@@ -71,6 +73,7 @@ pub(super) const NAMES: [&str; 24] = [
     SLURM,
     HISTORY,
     PEOPLE,
+    TIMELINE,
     "node.key",
     "author.key",
 ];
@@ -82,6 +85,12 @@ pub(super) const ARRIVING: &str = "arriving";
 /// Name of the file that contains the seed of the author's key. The file exists only if the job was
 /// submitted with another key than the home's own.
 pub(super) const AUTHOR_KEY: &str = "author.key";
+
+/// Returns the path of the file with the timeline of the latest steps in the home folder `home`.
+#[must_use]
+pub fn timeline_file(home: &Path) -> PathBuf {
+    home.join(TIMELINE)
+}
 
 /// Returns the folder of one of the author's unfinished jobs in the home folder `home`.
 pub(super) fn job_dir(home: &Path, job: JobId) -> PathBuf {

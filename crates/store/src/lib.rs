@@ -75,7 +75,7 @@ pub use job_outcomes::{OUTCOME_BYTES, StoredOutcome};
 pub use keepers::{read_keepers, write_keepers};
 pub use kept_job::KeptJob;
 pub use kept_log::{KeptResult, KeptRun};
-pub use layout::COMPILED;
+pub use layout::{COMPILED, timeline_file};
 pub use logs::{read_logs, write_logs};
 pub use new_output::NewOutput;
 pub use output_index::{IndexPart, Output};

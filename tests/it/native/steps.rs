@@ -367,7 +367,61 @@ fn many_steps_share_one_node_and_fill_each_core_once() {
     for pair in names.windows(2) {
         assert_ne!(machine(&pair[0]), machine(&pair[1]), "{pair:?}");
     }
-    assert_eq!(pipeline.world.jobs(&pipeline.home()), [Value::Null; 0]);
+    let jobs = pipeline.world.jobs(&pipeline.home());
+    assert_eq!(Vec::from_iter(jobs.iter().map(|job| &job["sealed"])), [STEPS / 2; 2]);
+}
+
+#[test]
+fn steps_are_listed_and_explained_also_after_their_node_has_ended() {
+    let pipeline = Pipeline::new(0);
+    pipeline.run(&["--step", "good"], "true").well();
+    assert_eq!(pipeline.run(&["--step", "bad"], "exit 7").status, 7);
+    let ask = |verb, words: &[&str]| {
+        let ran = run(pipeline.world.at(&pipeline.home(), verb).args(words), b"");
+        String::from_utf8(ran.stdout).unwrap() + &ran.stderr
+    };
+    let check = |state: &str| {
+        let [job] = &pipeline.world.jobs(&pipeline.home())[..] else { panic!("not one job") };
+        assert_eq!([&job["chunks"], &job["failed"]], [2, 1], "{job}");
+        assert_eq!(job["state"], state);
+        let explained = ask("explain", &[job["job"].as_str().unwrap()]);
+        assert!(explained.contains("bad") && explained.contains("status 7"), "{explained}");
+        assert!(!explained.contains("good"), "{explained}");
+    };
+    check("followed");
+    ask("stop", &[]);
+    until("the node has ended", || pipeline.nodes().is_empty());
+    check("ended");
+    let _later = Worker::start(pipeline.world.at(&pipeline.home(), "join"));
+    let timeline = pipeline.timeline();
+    let names = timeline["runs"].as_array().unwrap().iter().map(|run| &run["name"]);
+    assert_eq!(Vec::from_iter(names), ["good", "bad"]);
+}
+
+#[test]
+fn checked_steps_share_one_job_and_each_runs_twice() {
+    let mut pipeline = Pipeline::in_world(World::new("steps"), 0, &[]);
+    let homes = ["one", "two"].map(|name| pipeline.world.dir.path().join(name));
+    let join = |home: &PathBuf| Worker::start(pipeline.world.at(home, "join"));
+    pipeline.workers = homes.iter().map(join).collect();
+    let program = guest("args");
+    let start = |number: usize| {
+        let words = ["-n", "--copies", "2", "--", program.to_str().unwrap(), &number.to_string()];
+        pipeline.exec(&words).stdout(Stdio::piped()).spawn().unwrap()
+    };
+    for (number, step) in Vec::from_iter((0..30).map(start)).into_iter().enumerate() {
+        let printed = step.wait_with_output().unwrap().stdout;
+        assert_eq!(String::from_utf8(printed).unwrap(), format!("args\n{number}\n"));
+    }
+    let [job] = &pipeline.world.jobs(&pipeline.home())[..] else { panic!("not one job") };
+    assert_eq!([&job["chunks"], &job["sealed"]], [30, 30]);
+    let top = |home: &Path| {
+        let top = run(pipeline.world.at(home, "top").arg("--json"), b"").well();
+        serde_json::from_slice::<Value>(&top.stdout).unwrap()["nodes"][0].take()
+    };
+    for home in &homes {
+        until("the worker has run each step", || top(home)["chunks_run"].as_u64() >= Some(30));
+    }
 }
 
 #[test]

@@ -2,12 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use crate::http::elsewhere::other_homes;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use essaim_node::{Timeline, WorkReport, own_peers, reputations, runs_here};
 use essaim_service::control::{self, LendingRequest};
+use futures::future::join_all;
 
 use super::{Reply, Shared};
 use crate::http::api::Api;
@@ -45,13 +47,18 @@ pub async fn show_work(State(api): Shared) -> Json<WorkReport> {
     Json(api.monitor.node.work().await)
 }
 
-/// Returns the latest steps of `essaim exec` that have used this node.
+/// Returns the latest steps of `essaim exec`, also if their node has ended, or is another one of the user.
 #[utoipa::path(
     get, path = "/steps", tag = "node",
     responses((status = 200, description = "Runs of the steps, and what limits them.", body = Timeline))
 )]
 pub async fn show_steps(State(api): Shared) -> Json<Timeline> {
-    Json(api.monitor.node.timeline().await)
+    let own = api.monitor.node.home();
+    let homes = other_homes(own).into_iter().chain([own.dir().to_owned()]);
+    let all = join_all(homes.map(async |home| essaim_service::timeline(&home).await)).await;
+    let aged = all.into_iter().flatten().filter_map(|steps| Some((steps.age()?, steps)));
+    let latest = aged.min_by(|one, other| one.0.total_cmp(&other.0));
+    Json(latest.map(|(_, steps)| steps).unwrap_or_default())
 }
 
 /// Suspends all chunks that run on this machine, except those of the user's other commands.

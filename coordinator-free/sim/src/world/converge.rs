@@ -90,7 +90,7 @@ impl World {
             return;
         }
         let Some(author) = &self.nodes[0].member else { return };
-        let mut nobodys = ChunkSet::from(0..self.scenario.chunks).difference(author.sealed());
+        let mut nobodys = ChunkSet::from(0..self.chunks()).difference(author.sealed());
         for (_, member) in self.honest() {
             nobodys = nobodys.difference(member.held());
         }

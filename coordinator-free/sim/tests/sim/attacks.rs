@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use coordinator_free::Supply;
 use coordinator_free::{Reason, Tuning};
 use essaim_jobs::Trust;
 use essaim_sim::event::Fault;
@@ -257,6 +258,7 @@ impl Attack {
             (0..peers.len()).map(|node| (Duration::ZERO, Fault::Join(node))).collect();
         faults.push((Duration::ZERO, Fault::Heal));
         Scenario {
+            supply: Supply::Table,
             kinds: Vec::new(),
             mild: false,
             chunks: self.chunks,

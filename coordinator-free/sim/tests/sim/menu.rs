@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use coordinator_free::Supply;
 use essaim_jobs::Trust;
 use essaim_sim::event::{Cut, Fault};
 use essaim_sim::net::Rng;
@@ -64,6 +65,7 @@ pub const MENU: &[Kind] = &[
     Kind { name: "asked", chance: 0.2, survived: true, mild: false, fires: &[], plan: asked },
     Kind { name: "crowded", chance: 0.3, survived: true, mild: true, fires: &["too many members"], plan: crowded },
     Kind { name: "gossipers", chance: 0.15, survived: true, mild: true, fires: &["heartbeat ignored"], plan: gossipers },
+    Kind { name: "steps", chance: 0.35, survived: true, mild: true, fires: &["chunks appended", "chunk placed", "chunk withdrawn"], plan: steps },
 ];
 
 /// Selection of the kinds of faults that are simulated.
@@ -453,4 +455,30 @@ fn crowded(world: &mut Scenario, rng: &mut Rng) -> bool {
 fn gossipers(world: &mut Scenario, rng: &mut Rng) -> bool {
     world.gossipers = (1..world.peers.len()).filter(|_| rng.chance(0.5)).collect();
     !world.gossipers.is_empty()
+}
+
+/// Makes the job an open one, whose chunks come in bursts. It ends with its author, and the releases and tabs take no part.
+fn steps(world: &mut Scenario, rng: &mut Rng) -> bool {
+    const MOST: u32 = 400;
+    let unfit = ["author-restart", "author-moves", "detached", "gossipers", "tabs"];
+    if world.kinds.iter().any(|kind| unfit.contains(kind)) {
+        return false;
+    }
+    let is_trusted = |peer: &Peer| matches!(peer.nature, Nature::Honest | Nature::Flaky(_));
+    let may_place = !world.is_checked() && world.peers.iter().all(is_trusted);
+    world.supply = if may_place && rng.chance(0.8) { Supply::Placed } else { Supply::Appended };
+    let chunks = world.chunks.min(MOST);
+    world.mean *= f64::from(world.chunks) / f64::from(chunks);
+    world.chunks = chunks;
+    let bursts = chunks.min([1, 5, 40, MOST][rng.below(4) as usize]);
+    let mut times: Vec<Duration> = (0..bursts).map(|_| world.early(rng)).collect();
+    times.sort();
+    for (burst, at) in (1..).zip(times) {
+        world.fault(at, Fault::Append(chunks * burst / bursts));
+    }
+    for _ in 0..rng.below(4) {
+        let at = world.early(rng);
+        world.fault(at, Fault::Withdraw);
+    }
+    true
 }

@@ -1,6 +1,5 @@
 //! Step of this node's user: its handle, and the way of its output to a file.
 
-use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,16 +7,14 @@ use std::sync::Arc;
 use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::Entry;
-use essaim_jobs::{BlobRef, Diagnostic, FailureNote, JobId, Leaf, NodeId};
+use essaim_jobs::{BlobRef, Diagnostic, FailureNote, JobId};
 use essaim_os::file::copy_range;
 use essaim_store::Inputs;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::spawn_blocking;
 
 use crate::observing::diagnosis::standby::StandbyNotice;
-use crate::running::source::{BlobError, BlobSource};
 
 /// Function that returns the names of the hosts whose workers are still starting.
 pub type StartingHosts = Box<dyn Fn() -> Vec<String> + Send + Sync>;
@@ -29,8 +26,6 @@ pub struct NewStep {
     /// Name of the step for people.
     pub name: String,
     pub entry: Entry,
-    /// Number of the further runs after failures that may be the step's own fault, if its user has chosen one.
-    pub retries: Option<u32>,
     /// Files of the step.
     pub inputs: Arc<Inputs>,
     /// Blobs in the step's files that a member fetches.
@@ -54,6 +49,8 @@ pub enum StepNews {
     Shrunk(u16),
     /// The step has run on this machine, because the others are still joining.
     Joining(Diagnostic),
+    /// Earlier steps may have wrong outputs.
+    Doubt(Diagnostic),
     /// No machine takes the steps of the job.
     Waiting {
         /// Label of each machine that has told its reason, with that.
@@ -102,28 +99,4 @@ pub fn save_output(output: &Blob, folder: &Path) -> io::Result<PathBuf> {
         .step_by(PIECE)
         .try_for_each(|at| file.write_all(&output.read(at, PIECE)?))?;
     Ok(file.keep()?.1)
-}
-
-/// Fetches an output from the node of `source`, which is `worker`, to a new file in `folder`. Returns its path.
-pub async fn fetch_output(
-    source: BlobSource,
-    worker: NodeId,
-    leaf: Leaf,
-    folder: PathBuf,
-) -> Result<PathBuf, BlobError> {
-    let output = match leaf {
-        Leaf::Inline(bytes) => Blob::Memory(bytes),
-        Leaf::Blob(name) if worker == source.net.node() => source.find(name).await?.0,
-        Leaf::Blob(name) => {
-            let (file, path): (File, _) =
-                NamedTempFile::new_in(folder).map_err(BlobError::Disk)?.into_parts();
-            let fetched =
-                source.net.fetch_to(worker, name, Arc::new(file)).await.map_err(BlobError::Disk)?;
-            fetched.map_err(|error| BlobError::Missing(error.to_string()))?;
-            return path.keep().map_err(|error| BlobError::Disk(error.error));
-        }
-        Leaf::Failed(note) => return Err(BlobError::Missing(note.message)),
-    };
-    let saved = spawn_blocking(move || save_output(&output, &folder)).await;
-    saved.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(BlobError::Disk)
 }

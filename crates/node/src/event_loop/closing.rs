@@ -17,7 +17,7 @@ use super::{EventLoop, fellows, saving, stepping};
 use crate::authoring::handover::{Answer, Handover, HandoverEnd};
 use crate::authoring::job_handle::End;
 use crate::job::JobState;
-use crate::observing::outcome::{self, LocalEnd};
+use crate::observing::outcome::{self, JobOutcome, LocalEnd};
 use crate::running::prefetch::ticket;
 use crate::spans;
 use crate::tuning::TUNING;
@@ -56,11 +56,7 @@ impl EventLoop {
         let tickets = state.member.at_worker().map(|chunk| ticket(state.number, chunk)).collect();
         self.ctx.node.pool.submit(Request::Stop { tickets });
         self.quota_owners.remove(state.number);
-        self.steps.on_close(
-            &mut self.ctx,
-            job,
-            state.author.as_ref().and_then(|author| author.trouble.as_deref()),
-        );
+        self.close_steps(&state).await;
         self.ctx.node.input_watch.end_job(state.number);
         self.programs.release(&self.ctx, &state);
         self.tabs.on_close(&mut self.ctx, state.number);
@@ -118,6 +114,19 @@ impl EventLoop {
             self.announcer.greet(&self.ctx).await;
         }
         self.cores.share_threads(&mut self.ctx, &self.accounts);
+    }
+
+    /// Ends the steps of an open job that has left the table. Saves its outcome, and the timeline.
+    pub(super) async fn close_steps(&mut self, state: &JobState) {
+        let job = state.location.job;
+        let trouble = state.author.as_ref().and_then(|author| author.trouble.as_deref());
+        let tally = self.steps.on_close(&mut self.ctx, job, trouble);
+        if let Some(tally) = tally.filter(|tally| tally.count > 0) {
+            let node = &self.ctx.node;
+            let outcome = JobOutcome::of_steps(&state.manifest, &tally, node.net.names());
+            outcome::record_steps(&node.store, job, outcome).await;
+            self.steps.timeline(&self.ctx).save(&node.home).await;
+        }
     }
 
     /// Ends a job on all its members, using a statement signed by the author. The job need not be

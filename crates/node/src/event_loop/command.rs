@@ -13,6 +13,7 @@ use tracing::Instrument;
 
 use super::EventLoop;
 use crate::authoring::job_handle::OpenJob;
+use crate::authoring::job_handle::Progress;
 use crate::authoring::step::{NewStep, StartingHosts};
 use crate::job::AuthorSide;
 use crate::lending::people::Person;
@@ -25,6 +26,10 @@ use crate::running::assets::Assets;
 use crate::segment::Segment;
 use crate::spans;
 use crate::wire::VerifiedAnnouncement;
+use essaim_jobs::Manifest;
+
+/// Findings about a job, with its inputs and outputs if these have further details.
+type Diagnosed = (Vec<Finding>, Option<Segment>);
 
 /// Command to the event loop of a node.
 pub enum Command {
@@ -43,14 +48,16 @@ pub enum Command {
     /// their announcements, until it is closed.
     Find(String, mpsc::Sender<VerifiedAnnouncement>),
     /// Explains why a job or one of its chunks is not finished. The answer contains the job's
-    /// inputs and outputs, too. It is none if there is no such job or chunk.
-    Diagnose(JobId, Option<u32>, oneshot::Sender<Option<(Vec<Finding>, Segment)>>),
+    /// inputs and outputs, too, unless it is an open one. It is none if there is no such job or chunk.
+    Diagnose(JobId, Option<u32>, oneshot::Sender<Option<Diagnosed>>),
     /// Asks for the bottleneck of a job.
     Bottleneck(JobId, oneshot::Sender<Option<Bottleneck>>),
     /// Reads the logs of a job. The answer is none if the node has nothing of the job.
     Logs(LogReader, oneshot::Sender<Option<(Vec<Excerpt>, LogReader)>>),
     /// Pushes a step into an open job of this node's user.
     Step(Box<NewStep>),
+    /// Asks for the open jobs of this node's user, with their progress.
+    StepJobs(oneshot::Sender<Vec<(Manifest, Progress)>>),
     /// Names hosts that will take steps.
     ExpectHosts(StartingHosts),
     /// Asks for the latest steps of this node's user.
@@ -75,6 +82,21 @@ pub enum Command {
 }
 
 impl EventLoop {
+    async fn diagnose(&mut self, job: JobId, chunk: Option<u32>) -> Option<Diagnosed> {
+        if let Some(findings) = self.steps.explain_end(&self.ctx, job, chunk) {
+            return Some((findings, None));
+        }
+        let connected = self.ctx.node.net.peers().await;
+        let cores = self.cores.own(&self.ctx);
+        let (mut findings, segment) =
+            self.diagnoses.diagnose(&self.ctx, cores, job, chunk, &connected)?;
+        if segment.manifest.is_open() {
+            self.steps.name(job, &mut findings);
+            return Some((findings, None));
+        }
+        Some((findings, Some(segment)))
+    }
+
     pub(super) async fn on_command(&mut self, command: Command) {
         match command {
             Command::Open(author, assets) => {
@@ -91,19 +113,16 @@ impl EventLoop {
                 self.search.want(prefix, reply);
                 self.search.find_workers(&self.ctx, &self.ends);
             }
-            Command::Diagnose(job, chunk, reply) => {
-                let connected = self.ctx.node.net.peers().await;
-                let cores = self.cores.own(&self.ctx);
-                answer(reply, self.diagnoses.diagnose(&self.ctx, cores, job, chunk, &connected));
-            }
+            Command::Diagnose(job, chunk, reply) => answer(reply, self.diagnose(job, chunk).await),
+            Command::StepJobs(reply) => answer(reply, self.steps.progress(&self.ctx)),
             Command::Bottleneck(job, reply) => {
                 answer(reply, self.diagnoses.bottleneck(&self.ctx, self.cores.own(&self.ctx), job));
             }
             Command::Logs(mut reader, reply) => {
                 answer(reply, self.logs.read(&self.ctx, &mut reader).map(|read| (read, reader)));
             }
-            Command::Step(step) => self.steps.push(&self.ctx, *step),
-            Command::ExpectHosts(hosts) => self.steps.latecomers.hosts.push(hosts),
+            Command::Step(step) => self.steps.push(&mut self.ctx, *step),
+            Command::ExpectHosts(hosts) => self.steps.expect_hosts(hosts),
             Command::Timeline(reply) => answer(reply, self.steps.timeline(&self.ctx)),
             Command::OnlyWith(peers) => self.announcer.only = Some(peers),
             Command::Revoke(statement, told) => {

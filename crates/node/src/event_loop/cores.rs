@@ -29,7 +29,7 @@ struct Need {
     /// True if the members have all results, and wait for the author to collect them.
     is_over: bool,
     /// True if the job is open. Its author shares a machine among all such jobs.
-    is_open: bool,
+    is_placed: bool,
 }
 
 /// Cores that this node lends, and their distribution.
@@ -127,7 +127,7 @@ fn need(ctx: &Context, state: &JobState, lent: u16, claimed: u16) -> Need {
         chunks: load.running + load.queued.saturating_sub(load.blocked),
         fitting: fitting_chunks(ctx.node.memory_bytes, limit).min(at_once),
         is_over: state.is_author_absent() && state.member.has_all_results(),
-        is_open: state.is_open(),
+        is_placed: state.member.is_placed(),
     }
 }
 
@@ -140,11 +140,12 @@ fn shares(lent: u16, claimed: u16, needs: &[Need], weights: &BTreeMap<AuthorId, 
     let cores = lent.max(claimed);
     let mut jobs_of: BTreeMap<Option<AuthorId>, u16> = BTreeMap::new();
     // Other people's jobs request chunks only after they have got cores.
-    let counts =
-        |need: &&Need| !need.is_over && (need.author.is_some() && !need.is_open || need.chunks > 0);
+    let counts = |need: &&Need| {
+        !need.is_over && (need.author.is_some() && !need.is_placed || need.chunks > 0)
+    };
     let mut with_steps = BTreeSet::new();
     for need in
-        needs.iter().filter(counts).filter(|need| !need.is_open || with_steps.insert(need.author))
+        needs.iter().filter(counts).filter(|need| !need.is_placed || with_steps.insert(need.author))
     {
         *jobs_of.entry(need.author).or_default() += 1;
     }
@@ -186,7 +187,7 @@ mod tests {
     /// Returns the need of a job. The author 0 is this node's user.
     fn need(author: u8, chunks: u32, fitting: u16) -> Need {
         let author = (author > 0).then_some(AuthorId([author; 32]));
-        Need { author, chunks, fitting, is_over: false, is_open: false }
+        Need { author, chunks, fitting, is_over: false, is_placed: false }
     }
 
     #[test]

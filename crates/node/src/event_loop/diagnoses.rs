@@ -71,7 +71,6 @@ impl Diagnoses {
         let half_heard: Vec<_> = half_heard.map(|(chunk, voters)| (chunk.0, voters)).collect();
         let open =
             |node| state.member.open_of(node, MAX_CHUNKS).into_iter().map(u32::from).collect();
-        let sealed = author.outputs.sealed();
         let given_up = author.outputs.given_up();
         let diagnosis = Diagnosis {
             me: ctx.node.me,
@@ -84,7 +83,7 @@ impl Diagnoses {
             members: &view.members,
             half_heard: &half_heard,
             open: &open,
-            sealed: &|chunk| sealed.contains(chunk),
+            sealed: &|chunk| state.member.sealed().contains(ChunkIndex(chunk)),
             given_up: &|chunk| given_up.contains(chunk),
             needs: &state.manifest.needs(),
             connected,

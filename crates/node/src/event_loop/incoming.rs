@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use coordinator_free::io::Input;
 use coordinator_free::message::{MESSAGE_BYTES, Message};
+use coordinator_free::placement::StepId;
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::ENTRY_BYTES;
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, decode};
@@ -15,7 +16,6 @@ use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, info, warn};
 
 use super::context::TaskEvent;
-use super::steps::RunId;
 use super::visit::Output;
 use super::{
     EventLoop, absent_author, accounts, diagnoses, fellows, files, joining, outputs, restoring,
@@ -106,10 +106,11 @@ impl EventLoop {
                 return self.logs.on_excerpts(&self.ctx, from, job, &excerpts);
             }
             Some(Added::Step { job, chunk, entry }) if message.len() <= ENTRY_BYTES => {
-                return stepping::on_order(&mut self.ctx, from, job, chunk, *entry);
+                let id = StepId { job, chunk };
+                return stepping::on_entry(&self.ctx, from, id, *entry, message.len());
             }
             Some(Added::Stepping { job, chunk, pieces }) => {
-                return self.steps.on_running(&self.ctx, from, RunId { job, chunk }, pieces);
+                return self.steps.on_running(&self.ctx, from, StepId { job, chunk }, pieces);
             }
             Some(Added::Step { .. }) | None => {}
         }
@@ -169,6 +170,9 @@ impl EventLoop {
         if let Some(state) = self.ctx.jobs.get_mut(&job) {
             state.traffic.messages_in += 1;
             state.traffic.bytes_in += bytes as u64;
+            if stepping::lacks_entries(state, &message) {
+                return;
+            }
             if let Message::Refused { chunks } = &message
                 && let Some(keeping) = &mut state.safekeeping
                 && state.author_node == Some(from)
@@ -256,7 +260,7 @@ impl EventLoop {
                 {
                     let input = state.prefetch.input_bytes(chunk);
                     let shortage = NoRoom { bytes: error.bytes + input, left: error.left + input };
-                    if state.is_open() {
+                    if state.member.is_placed() {
                         return self.on_input_lost(LostInput {
                             number,
                             chunk,
@@ -292,7 +296,7 @@ impl EventLoop {
     /// Tells the author of an open job that a step is running here, and what it has printed.
     fn tell_of_step(&mut self, job: JobId, chunk: ChunkIndex, pieces: Pieces) {
         if let Some(own) = stepping::tell(&self.ctx, job, chunk, pieces) {
-            self.steps.on_running(&self.ctx, self.ctx.node.me, RunId { job, chunk }, own);
+            self.steps.on_running(&self.ctx, self.ctx.node.me, StepId { job, chunk }, own);
         }
     }
 
@@ -368,8 +372,8 @@ impl EventLoop {
             TaskEvent::HandedOver { job, outcome } => self.on_handed_over(job, outcome).await,
             TaskEvent::Parted { job } => self.end(job, None, None).await,
             TaskEvent::Stored { job, stored } => self.on_stored(job, stored).await,
-            TaskEvent::StepOutput { job, chunk, saved } => {
-                self.steps.on_output(&mut self.ctx, RunId { job, chunk }, saved);
+            TaskEvent::StepOutput { job, chunk, worker, saved } => {
+                self.steps.on_output(&mut self.ctx, StepId { job, chunk }, worker, saved);
             }
             TaskEvent::Offered { number, assets } => {
                 if let Some(visit) =
@@ -405,8 +409,8 @@ impl EventLoop {
         let Some(job) = self.ctx.jobs.by_number(number) else { return };
         if let BlobError::Disk(error) = &error
             && let Some(error) = NoRoom::of(error)
-            // A step does not wait for room: its author knows if another machine is free.
-            && let Some(state) = self.ctx.jobs.get_mut(&job).filter(|state| !state.is_open())
+            // A placed step does not wait for room: its author knows if another machine is free.
+            && let Some(state) = self.ctx.jobs.get_mut(&job).filter(|state| !state.member.is_placed())
         {
             let bytes = error.bytes.max(state.prefetch.input_bytes(chunk));
             let _job = spans::job(job).entered();

@@ -1,7 +1,7 @@
 //! Joins the jobs that peers announce: decides if this node takes part, and fetches the files.
 
 use coordinator_free::invitation::{Candidate, joining_time, lot};
-use essaim_jobs::{AuthorId, BlobRef, Diagnostic, JobId, ManifestError, NodeId, ability};
+use essaim_jobs::{AuthorId, BlobRef, Diagnostic, JobId, ManifestError, NodeId};
 use essaim_store::NoRoom;
 use libp2p::Multiaddr;
 use tracing::{debug, info, warn};
@@ -43,13 +43,8 @@ impl EventLoop {
             }
             Err(error) => return debug!(%error, "announcement refused"),
         };
-        let is_open = announcement.manifest().needs().contains(&ability::STEPS);
-        if (announcement.manifest().is_native() || is_open)
-            && !self.ctx.node.net.swarm().is_private()
-        {
-            return debug!(
-                "announcement refused: a public swarm has no native jobs, and no open ones"
-            );
+        if announcement.manifest().is_native() && !self.ctx.node.net.swarm().is_private() {
+            return debug!("announcement refused: a public swarm has no native jobs");
         } else if self.search.answer(&announcement) {
             return;
         }

@@ -34,13 +34,13 @@ mod cores;
 mod diagnoses;
 mod ends;
 mod fellows;
+mod fetching;
 mod files;
 mod helping;
 mod history;
 mod incoming;
 mod joining;
 mod kept;
-mod latecomers;
 mod logs;
 mod opening;
 mod outputs;
@@ -65,6 +65,7 @@ use announcer::Announcer;
 use context::{BackgroundTasks, Context, JobTable, LocalNode, MAX_JOBS, Peers};
 use coordinator_free::io::Output;
 use coordinator_free::message::{Close, Reason};
+use coordinator_free::placement::StepId;
 use cores::Cores;
 use diagnoses::Diagnoses;
 use ends::Ends;
@@ -476,6 +477,7 @@ impl EventLoop {
         self.tabs.publish(&mut self.ctx);
         for job in self.ctx.jobs.ids() {
             if let Some(mut state) = self.ctx.jobs.remove(&job) {
+                self.close_steps(&state).await;
                 saving::save_finally(&self.ctx, &mut state).await;
             }
         }
@@ -504,7 +506,10 @@ impl EventLoop {
         };
         while let Some(output) = self.ctx.jobs.get_mut(&job).and_then(next) {
             match output {
-                Output::Send { to, message } => self.ctx.send(job, to, message),
+                Output::Send { to, message } => {
+                    stepping::send_entries(&self.ctx, job, to, &message);
+                    self.ctx.send(job, to, message);
+                }
                 Output::Gossip(message) => {
                     let bytes = encode(&message);
                     self.ctx.count_sent(job, bytes.len());
@@ -515,10 +520,10 @@ impl EventLoop {
                     self.announcer.greet(&self.ctx).await;
                 }
                 Output::Ended { reason, word } => return Some((reason, word)),
-                Output::Collect { chunk, worker, leaf, .. }
+                Output::Collect { chunk, worker, leaf, run }
                     if self.ctx.jobs.get(&job).is_some_and(JobState::is_open) =>
                 {
-                    self.steps.on_result(&mut self.ctx, steps::RunId { job, chunk }, worker, leaf);
+                    self.steps.collect(&mut self.ctx, StepId { job, chunk }, worker, leaf, &run);
                 }
                 other => {
                     if let Output::Stop(chunks) = &other
@@ -530,6 +535,9 @@ impl EventLoop {
                             job,
                             chunks.iter().map(|chunk| (*chunk, false)),
                         );
+                    }
+                    if let Output::Notice(notice) = &other {
+                        self.steps.on_notice(&mut self.ctx, job, notice);
                     }
                     outputs::carry_out(&mut self.ctx, job, other);
                 }

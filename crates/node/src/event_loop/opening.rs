@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_free::io::Input;
-use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Tuning};
-use essaim_base::description::Description;
-use essaim_jobs::native::{Native, layer_of};
-use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed, ability};
+use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Supply, Tuning};
+use essaim_base::description::{Description, Purpose};
+use essaim_jobs::native::layer_of;
+use essaim_jobs::step::STEPS_PER_JOB;
+use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed};
 use essaim_store::KeptJob;
 use essaim_worker::Author;
 use tokio::sync::watch;
@@ -149,7 +150,6 @@ impl EventLoop {
             author.is_none().then(|| safekeeping(&self.ctx, &manifest, &assets, dormant.as_ref()));
         let cores = self.cores.own(&self.ctx).max(self.ctx.node.cpus);
         let description = Description::of(&manifest);
-        let native = description.native.as_ref();
         let refusal =
             native_refusal(self.ctx.node.native.as_deref(), &manifest, cores, author.is_some());
         let will_run = self.ctx.node.cpus > 0 && refusal.is_none();
@@ -172,7 +172,7 @@ impl EventLoop {
         let node = dormant.as_ref().map_or(location.node, Dormant::stand_in);
         let copies = dormant.as_mut().map(Dormant::take_copies).unwrap_or_default();
         let mut member =
-            new_member(&self.ctx, &manifest, native, node, author.as_ref(), copies, will_run);
+            new_member(&self.ctx, &manifest, &description, node, author.as_ref(), copies, will_run);
         if self.tabs.are_trusted() {
             member.trust_helpers();
         }
@@ -262,28 +262,27 @@ fn safekeeping(
 fn new_member(
     ctx: &Context,
     manifest: &Manifest,
-    native: Option<&Native>,
+    description: &Description,
     author_node: NodeId,
     author: Option<&AuthorSide>,
     copies: Vec<(ChunkIndex, Leaf)>,
     will_run: bool,
 ) -> Member {
-    let chunks = manifest.chunks;
+    let is_trusted = ctx.node.net.swarm().is_private() && !manifest.options.are_results_checked();
+    let (supply, chunks) = match description.purpose {
+        Purpose::Steps if is_trusted => (Supply::Placed, STEPS_PER_JOB),
+        Purpose::Steps => (Supply::Appended, STEPS_PER_JOB),
+        _ => (Supply::Table, manifest.chunks),
+    };
     let author_silence = ctx.node.admission.keep(&manifest.options);
     let longest_chunk = Duration::from_millis(manifest.options.limits.millis);
     // This node may have dropped the job before. Its peers ignore numbers that they have seen,
     // and get less than one message per millisecond from it.
     let uptime_ms = ctx.node.now().as_millis().min(u32::MAX.into()) as u64;
-    let mut tuning = Tuning { author_silence, longest_chunk, ..Tuning::default() };
-    if let Some(native) = native {
+    let mut tuning = Tuning { author_silence, longest_chunk, ..Tuning::of(supply) };
+    if let Some(native) = &description.native {
         tuning.is_reproducible = false;
         tuning.duplicators *= u8::from(native.speculates);
-    }
-    if manifest.needs().contains(&ability::STEPS) {
-        // Whoever has started a step waits for it.
-        tuning.is_open = true;
-        tuning.duplicators = 0;
-        tuning.flush = Duration::ZERO;
     }
     let own_copies = Resume { results: copies, ..Resume::default() };
     let config = MemberConfig {

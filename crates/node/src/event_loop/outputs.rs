@@ -6,28 +6,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_free::io::{Input, Notice, Output, RunReport};
-use essaim_base::blob::{Blob, HEAVY_BYTES};
-use essaim_jobs::{
-    BlobId, BlobRef, ChunkIndex, FailureKind, FailureNote, JobId, Leaf, Limits, NodeId, Receipt,
-    bounds, encode,
-};
-use essaim_net::SLOWEST;
-use essaim_store::{Blobs, KeptResult, KeptRun, Output as Collected, Outputs, Written};
+use essaim_jobs::{BlobId, ChunkIndex, FailureKind, FailureNote, JobId, Leaf, NodeId, Receipt};
+use essaim_store::{Blobs, KeptResult, KeptRun, Outputs};
 use essaim_worker::Request;
-use futures::future::Abortable;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::accounts;
 use super::context::{Context, TaskEvent};
+use super::fetching::{Destination, fetch, is_promised};
 use crate::authoring::handover;
 use crate::failure::NodeFailure;
 use crate::job::JobState;
 use crate::running::prefetch::ticket;
 use crate::running::reports::Finished;
-use crate::running::source::{BlobError, BlobSource};
-use crate::tuning::TUNING;
+use crate::running::source::BlobSource;
 
 /// Carries out an action that concerns the chunks or outputs of a job.
 pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {
@@ -70,7 +64,9 @@ fn on_notice(state: &mut JobState, me: NodeId, notice: Notice) {
             *author.by.entry(*worker).or_default() += 1;
             author.evidence.on_sealed(*worker, now);
             author.seal(*chunk, member);
-            author.count_work(*chunk, *worker, me);
+            if !member.is_open() {
+                author.count_work(*chunk, *worker, me);
+            }
             // The progress shows sealed chunks.
             return;
         }
@@ -140,7 +136,7 @@ fn copy(ctx: &mut Context, job: JobId, chunk: ChunkIndex, worker: NodeId, leaf: 
     });
 }
 
-/// Fetches the output of a chunk, and stores it for this node's user.
+/// Stores the accepted output of a chunk for this node's user, or its failure.
 fn collect(
     ctx: &mut Context,
     job: JobId,
@@ -149,7 +145,7 @@ fn collect(
     leaf: Leaf,
     run: &RunReport,
 ) {
-    let Some(JobState { author: Some(author), spec, .. }) = ctx.jobs.get_mut(&job) else { return };
+    let Some(author) = ctx.jobs.author(&job) else { return };
     if author.handing.is_some() {
         // The outputs that are being handed over must not change. The members keep this one,
         // too.
@@ -161,71 +157,9 @@ fn collect(
         outputs.runs().add_limited(chunk.0);
     }
     let engine = limited.unwrap_or(&run.engine);
-    let again = author.reusable.as_ref().is_some_and(|kind| kind.includes(engine));
-    let cpu_micros = run.cpu_micros;
-    let output = move |bytes, failed, turn| Collected {
-        chunk: chunk.0,
-        worker,
-        bytes,
-        failed,
-        cpu_micros,
-        cacheable: again,
-        permit: turn,
-    };
-    match leaf {
-        Leaf::Inline(bytes) if Written::of(&Blob::Memory(bytes.clone())).is_err() => {
-            ctx.input(job, Input::Collected { chunk, worker, safe: false });
-        }
-        Leaf::Inline(bytes) => outputs.put(output(Blob::Memory(bytes), false, None)),
-        Leaf::Failed(note) => {
-            outputs.put(output(Blob::Memory(encode(&note).into()), true, None));
-        }
-        Leaf::Blob(name) if !is_promised(&spec.limits, name) => {
-            ctx.input(job, Input::Collected { chunk, worker, safe: false });
-        }
-        Leaf::Blob(name) => {
-            let (own, all) = author.collecting.of(worker, ctx.node.me);
-            let is_far = worker != ctx.node.me && !ctx.node.net.is_local(&worker);
-            let in_pieces = (is_far && name.len >= HEAVY_BYTES).then_some(name);
-            let stopped = author.collecting.begin(chunk, in_pieces);
-            let net = ctx.node.net.sharing(Arc::clone(&all));
-            let source = BlobSource::only(&ctx.node.blobs, &net, worker, None);
-            let fetch = async move {
-                // The worker's own place comes first: while its outputs wait for one, they use no
-                // place of the others.
-                let _own = own.acquire_owned().await;
-                let permit = all.acquire_owned().await.ok();
-                let slowest = TUNING.collected_within + Duration::from_secs(name.len / SLOWEST);
-                let late = || BlobError::Missing("it sends its output too slowly".to_owned());
-                let fetched = async {
-                    if in_pieces.is_none() {
-                        return Ok(source.find(name).await?.0);
-                    }
-                    source.download_output(&outputs, name).await
-                };
-                let found = timeout(slowest, fetched).await.unwrap_or_else(|_| Err(late()));
-                let found = match found {
-                    Ok(bytes) => checked(bytes).await,
-                    error => error,
-                };
-                match found {
-                    Ok(bytes) => {
-                        outputs.put(output(bytes, false, permit));
-                        None
-                    }
-                    Err(BlobError::Missing(reason) | BlobError::InputFile(reason)) => {
-                        Some(TaskEvent::Uncollected { job, chunk, worker, reason })
-                    }
-                    Err(BlobError::Disk(error)) => {
-                        let stored = (Vec::new(), Err(outputs.refused(error)));
-                        Some(TaskEvent::Stored { job, stored })
-                    }
-                }
-            };
-            let _chunk = crate::spans::chunk(None, chunk).entered();
-            ctx.tasks.spawn_event(async { Abortable::new(fetch, stopped).await.ok()? });
-        }
-    }
+    let cacheable = author.reusable.as_ref().is_some_and(|kind| kind.includes(engine));
+    let destination = Destination::Store { outputs, cpu_micros: run.cpu_micros, cacheable };
+    fetch(ctx, job, chunk, worker, leaf, destination);
 }
 
 /// Starts the thread that writes a job's outputs to disk. The thread runs until the job ends.
@@ -299,48 +233,5 @@ fn stored_blob(leaf: &Leaf) -> Option<BlobId> {
     match leaf {
         Leaf::Blob(name) => Some(name.id),
         Leaf::Inline(_) | Leaf::Failed(_) => None,
-    }
-}
-
-/// True if a job's limits allow an output of this length. A longer one is not fetched.
-fn is_promised(limits: &Limits, output: BlobRef) -> bool {
-    output.len <= limits.output_bytes.min(bounds::FILE_BYTES)
-}
-
-/// Returns an output that a worker has sent, unless no program can have such an output. The author
-/// could not save the files in it.
-async fn checked(output: Blob) -> Result<Blob, BlobError> {
-    let check = move || Written::of(&output).map(|_| output);
-    match spawn_blocking(check).await {
-        Ok(Ok(output)) => Ok(output),
-        _ => Err(BlobError::Missing("it sends nonsense instead of files".to_owned())),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use essaim_jobs::output::to_tail;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn an_output_that_no_program_can_have_is_not_collected() {
-        let output = |bytes: Vec<u8>| Blob::Memory(bytes.into());
-        assert!(checked(output(b"a text".to_vec())).await.is_ok());
-        // The last four bytes of the text are no list of files.
-        let nonsense = [&b"a text"[..], &to_tail(2)].concat();
-        assert!(checked(output(nonsense)).await.is_err());
-    }
-
-    #[test]
-    fn an_output_longer_than_the_job_allows_is_not_fetched() {
-        let limits = Limits { output_bytes: 5_000, ..Limits::default() };
-        let output = |len| BlobRef { len, ..BlobRef::of(b"an output") };
-        assert!(is_promised(&limits, output(5_000)));
-        for len in [5_001, bounds::FILE_BYTES, 1 << 50] {
-            assert!(!is_promised(&limits, output(len)), "{len}");
-        }
-        let unlimited = Limits { output_bytes: u64::MAX, ..limits };
-        assert!(!is_promised(&unlimited, output(bounds::FILE_BYTES + 1)));
     }
 }

@@ -1,8 +1,9 @@
-//! Member's side of an open job: it takes the steps that the author has placed here, and passes on what they print.
+//! Messages of an open job: the entries of its steps travel ahead of each order, and what the steps print comes back.
 
 use std::time::Duration;
 
-use coordinator_free::io::Input;
+use coordinator_free::Message;
+use coordinator_free::placement::StepId;
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::Entry;
 use essaim_jobs::{ChunkIndex, JobId, NodeId};
@@ -39,22 +40,39 @@ pub(super) fn forgotten(ctx: &Context) -> Vec<JobId> {
         .collect()
 }
 
-/// Takes an order to run a step, if it is from the author's node.
-pub(super) fn on_order(
-    ctx: &mut Context,
-    from: NodeId,
-    job: JobId,
-    chunk: ChunkIndex,
-    entry: Entry,
-) {
-    if let Some(state) = ctx
-        .jobs
-        .get(&job)
-        .filter(|state| state.author_node == Some(from) && state.member.takes_step(chunk))
-    {
-        state.prefetch.add_step(chunk, entry);
-        ctx.input(job, Input::Step(chunk));
+/// Sends the entries of the steps that a message orders a member to run. The message is to follow.
+pub(super) fn send_entries(ctx: &Context, job: JobId, to: NodeId, message: &Message) {
+    let is_own = |state: &&JobState| state.is_open() && state.author.is_some();
+    let Some((state, chunks)) = ctx.jobs.get(&job).filter(is_own).zip(message.ordered()) else {
+        return;
+    };
+    for chunk in chunks.iter() {
+        if let Some(entry) = state.prefetch.entries.get(chunk) {
+            ctx.node.post_added(to, &Added::Step { job, chunk, entry: Box::new(entry) });
+        }
     }
+}
+
+/// Takes the entry of a step, if it is from the author's node. Its message had `len` bytes.
+pub(super) fn on_entry(
+    ctx: &Context,
+    from: NodeId,
+    StepId { job, chunk }: StepId,
+    entry: Entry,
+    len: usize,
+) {
+    let is_its = |state: &&JobState| state.is_open() && state.author_node == Some(from);
+    if let Some(state) = ctx.jobs.get(&job).filter(is_its) {
+        state.prefetch.entries.add(chunk, entry, len, state.member.sealed());
+    }
+}
+
+/// True if a message orders steps whose entries were lost. It is then treated as lost, too, and its sender repeats both.
+pub(super) fn lacks_entries(state: &JobState, message: &Message) -> bool {
+    let Some(chunks) = message.ordered() else { return false };
+    state.is_open()
+        && state.author.is_none()
+        && state.prefetch.entries.awaits(&chunks.difference(state.member.sealed()))
 }
 
 /// Tells the author's node that a chunk is running, if it is a step. Returns the pieces if that node is this one.
@@ -64,12 +82,14 @@ pub(super) fn tell(
     chunk: ChunkIndex,
     mut pieces: Pieces,
 ) -> Option<Pieces> {
-    let author = ctx.jobs.get(&job).filter(|state| state.is_open())?.author_node?;
+    let state = ctx.jobs.get(&job).filter(|state| state.is_open())?;
+    let author = state.author_node?;
     let has_printed = !pieces.0.is_empty();
     if author == ctx.node.me {
         return Some(pieces);
     }
-    pieces.0.retain(|piece| piece.at < LIVE_BYTES);
+    // What a stranger prints is shown only after its check.
+    pieces.0.retain(|piece| piece.at < LIVE_BYTES && state.member.is_placed());
     if !has_printed || !pieces.0.is_empty() {
         ctx.node.post_added(author, &Added::Stepping { job, chunk, pieces });
     }

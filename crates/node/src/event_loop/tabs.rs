@@ -84,7 +84,9 @@ impl Tabs {
     ) {
         let manifest = &state.manifest;
         let is_own = state.author.is_some() || manifest.author == ctx.node.owner();
-        if is_own || ctx.node.net.swarm().is_private() && state.description.allows_browsers() {
+        let is_allowed =
+            is_own || ctx.node.net.swarm().is_private() && state.description.allows_browsers();
+        if is_allowed && !state.is_open() {
             let obstacle = offer::obstacle(&state.description);
             self.candidates.insert(state.number, Candidate { program, spec, obstacle });
         }

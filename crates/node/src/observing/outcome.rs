@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coordinator_free::message::Reason;
-use essaim_jobs::{FailureNote, IntervalSet, JobId, NodeId};
+use essaim_jobs::{ChunkIndex, FailureNote, IntervalSet, JobId, Manifest, NodeId};
 use essaim_net::PeerNames;
 use essaim_store::{Home, OUTCOME_BYTES, Outputs, SavedJob, Store, StoreError, StoredOutcome};
 use serde::{Deserialize, Serialize};
@@ -83,6 +83,35 @@ impl JobOutcome {
             is_handed_over,
             command,
             findings: findings.into_iter().map(|found| found.with_names(&names)).collect(),
+        }
+    }
+
+    /// Creates the outcome of an open job, all of whose steps have ended.
+    pub(crate) fn of_steps(
+        manifest: &Manifest,
+        tally: &StepsTally,
+        names: &PeerNames,
+    ) -> JobOutcome {
+        let StepsTally { count, failed, cancelled, findings } = tally;
+        let end = match cancelled.is_empty() || !failed.is_empty() {
+            true => Finding::of_success(failed.len() as u64),
+            false => Finding::of(Cause::Cancelled),
+        };
+        let findings = std::iter::once(end).chain(findings.iter().cloned());
+        let set = |chunks: &[u32]| Some(chunks.iter().copied().collect()).filter(is_short);
+        JobOutcome {
+            job: manifest.id().to_string(),
+            name: manifest.name.as_str().to_owned(),
+            chunks: *count,
+            first_chunk: 0,
+            sealed: count - cancelled.len() as u32,
+            failed: failed.len() as u32,
+            failed_chunks: set(failed),
+            unfinished_chunks: set(cancelled),
+            ended_ms: since_1970().as_millis() as u64,
+            is_handed_over: false,
+            command: None,
+            findings: findings.map(|found| found.with_names(names)).collect(),
         }
     }
 
@@ -168,6 +197,29 @@ fn is_short(chunks: &IntervalSet) -> bool {
     chunks.spans().len() <= INTERVALS
 }
 
+/// What has become of the steps of an open job.
+#[derive(Debug, Default)]
+pub(crate) struct StepsTally {
+    /// Number of all steps.
+    pub count: u32,
+    /// Steps that have ended without an output, or with another exit status than 0.
+    pub failed: Vec<u32>,
+    /// Steps for which nobody has waited to their end.
+    pub cancelled: Vec<u32>,
+    /// Reasons for the latest failures, the newest first.
+    findings: Vec<Finding>,
+}
+
+impl StepsTally {
+    /// Notes the reason why a step with a `name` has failed.
+    pub fn add_failure(&mut self, chunk: ChunkIndex, name: &str, reason: Finding) {
+        self.failed.push(chunk.0);
+        let input = Some(name.to_owned());
+        self.findings.insert(0, Finding { chunk: Some(chunk.0), input, given_up: true, ..reason });
+        self.findings.truncate(FINDINGS - 1);
+    }
+}
+
 /// End of a job at its author's node.
 pub(crate) struct LocalEnd {
     /// Reason why the job has ended. `None` if only this node has left the job.
@@ -190,6 +242,13 @@ pub(crate) async fn record(store: &Arc<Store>, segment: Segment, end: LocalEnd) 
         let job = segment.manifest.id();
         store.put_outcome(&StoredOutcome { job, payload: JobOutcome::now(segment, end).encode() })
     };
+    write_to_disk("the outcome of a job was not recorded", write).await;
+}
+
+/// Saves the outcome of an open job that closes now. An error is only logged.
+pub(crate) async fn record_steps(store: &Arc<Store>, job: JobId, outcome: JobOutcome) {
+    let store = Arc::clone(store);
+    let write = move || store.put_outcome(&StoredOutcome { job, payload: outcome.encode() });
     write_to_disk("the outcome of a job was not recorded", write).await;
 }
 

@@ -1,13 +1,20 @@
 //! Timeline of the user's latest steps, and what limits them.
 
 use std::collections::VecDeque;
+use std::path::Path;
 use std::time::Duration;
 
+use essaim_base::{private_files, saved};
+use essaim_store::timeline_file;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::write_to_disk;
+
 /// Maximum number of the ended runs in a timeline.
 const RUNS: usize = 500;
+/// Maximum length of a saved timeline, in bytes.
+const SAVED_BYTES: u64 = 16 << 20;
 /// Share of the cores' time in which they must compute to be the limit.
 const BUSY: f64 = 0.75;
 /// Time after which the use of the cores counts half for the limit.
@@ -32,6 +39,37 @@ pub struct Timeline {
     pub limit: String,
     /// The latest runs that have ended, and then those that go on.
     pub runs: Vec<StepRun>,
+}
+
+impl Timeline {
+    /// Saves the timeline in a home folder, in the place of an earlier one. An error is only logged.
+    pub(crate) async fn save(self, home: &Path) {
+        let path = timeline_file(home);
+        let bytes = serde_json::to_vec(&self).unwrap_or_default();
+        let write = move || private_files::replace(&path, &bytes);
+        write_to_disk("the timeline of the steps was not saved", write).await;
+    }
+
+    /// Returns the timeline that a node has saved in a home folder, as it is now: what went on then has ended. Blocks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn saved(home: &Path) -> Option<Timeline> {
+        let path = timeline_file(home);
+        let mut saved: Timeline =
+            serde_json::from_slice(&saved::whole::read(&path, SAVED_BYTES).ok()?).ok()?;
+        saved.runs.retain(|run| run.ended.is_some());
+        let age = path.metadata().ok()?.modified().ok()?.elapsed().unwrap_or_default();
+        Some(Timeline { now: saved.now + age.as_secs_f64(), is_open: false, waiting: 0, ..saved })
+    }
+
+    /// Returns the time since the last step has ended, in seconds. Returns `None` if there were no steps.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn age(&self) -> Option<f64> {
+        let ends = self.runs.iter().map(|run| run.ended.unwrap_or(self.now));
+        let last = ends.chain((self.waiting > 0).then_some(self.now)).reduce(f64::max)?;
+        Some(self.now - last)
+    }
 }
 
 /// Run of a step on one machine.

@@ -3,6 +3,7 @@
 
 pub mod assets;
 mod budget;
+pub mod entries;
 pub mod input_watch;
 pub mod postponed;
 pub mod prefetch;

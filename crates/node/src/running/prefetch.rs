@@ -11,14 +11,14 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use essaim_base::locking::Locking;
 use essaim_jobs::extras::Extras;
 use essaim_jobs::placeholder::replace_in_path;
-use essaim_jobs::step::Entry;
-use essaim_jobs::{ChunkIndex, Manifest, ability};
+use essaim_jobs::{ChunkIndex, Manifest};
 use essaim_worker::{Chunk, Input, Request, Workers};
 use futures::future::{AbortHandle, AbortRegistration, Abortable, OptionFuture};
 use futures::{StreamExt, stream};
 use tokio::sync::mpsc;
 use tracing::Instrument;
 
+use super::entries::Entries;
 use super::input_watch::InputWatch;
 use super::source::{BlobError, BlobSource};
 use super::table::{FETCHES, Fetched, InputBudgets, Table};
@@ -41,9 +41,6 @@ impl Wanted {
 /// Disk space of the inputs of each chunk that has any there, in bytes, until the chunk is dropped.
 type Sizes = Arc<Mutex<HashMap<ChunkIndex, u64>>>;
 
-/// Steps of an open job whose inputs are still to be fetched.
-type Entries = Arc<Mutex<HashMap<ChunkIndex, Entry>>>;
-
 /// Channel that receives the chunks of a job instead of the worker pool, once tabs work on the job.
 type Detour = Arc<OnceLock<mpsc::Sender<TabEvent>>>;
 
@@ -54,7 +51,8 @@ pub struct Prefetch {
     batches: mpsc::Sender<Vec<(ChunkIndex, AbortRegistration)>>,
     wanted: Wanted,
     sizes: Sizes,
-    entries: Entries,
+    /// Steps of the job, if it is an open one.
+    pub entries: Entries,
     detour: Detour,
     task: tokio::task::JoinHandle<()>,
 }
@@ -122,11 +120,6 @@ impl Prefetch {
         Prefetch { batches, wanted, sizes, entries, detour, task }
     }
 
-    /// Remembers the step that a chunk of an open job stands for.
-    pub fn add_step(&self, chunk: ChunkIndex, entry: Entry) {
-        self.entries.locked().insert(chunk, entry);
-    }
-
     /// Sends all further chunks to the node's tabs, which pass some on to the worker pool.
     pub fn divert(&self, tabs: mpsc::Sender<TabEvent>) {
         self.detour.get_or_init(|| tabs);
@@ -163,7 +156,6 @@ impl Prefetch {
         chunks.iter().filter_map(|chunk| wanted.remove(chunk)).for_each(|fetch| fetch.abort());
         let mut sizes = self.sizes.locked();
         chunks.iter().for_each(|chunk| _ = sizes.remove(chunk));
-        self.entries.locked().retain(|chunk, _| !chunks.contains(chunk));
     }
 }
 
@@ -184,7 +176,7 @@ async fn run(
     let manifest = Arc::clone(&config.manifest);
     let source = config.source.clone();
     let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
-    let is_open = config.manifest.needs().contains(&ability::STEPS);
+    let is_open = config.manifest.is_open();
     if config.manifest.pages.len() == 1 && !is_open {
         // The page travels while the member asks for chunks. After a failure, it is asked for again.
         let _ = table.page(0).await;
@@ -198,7 +190,7 @@ async fn run(
         // back.
         .then(|(chunk, stopped)| {
             let table = Arc::clone(&table);
-            let step = entries.locked().remove(&chunk);
+            let step = entries.get(chunk);
             async move {
                 let reserved = match is_open && step.is_none() {
                     true => Err(BlobError::Missing("its step is not known".to_owned())),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use essaim_base::blob::{Blob, HEAVY_BYTES, Pieces};
 use essaim_jobs::step::NEAR_BYTES;
-use essaim_jobs::{AuthorId, BlobId, BlobRef, Manifest, NodeId, ability};
+use essaim_jobs::{AuthorId, BlobId, BlobRef, Manifest, NodeId};
 use essaim_net::{self as net, FetchError};
 use essaim_store::{Blobs, CachedBlob, Outputs, PartialBlob};
 use tokio::sync::{mpsc, watch};
@@ -89,7 +89,7 @@ pub fn rank(id: &BlobId, node: &NodeId) -> [u8; 32] {
 
 /// Returns the length from which the members of a job keep a file of an output, and fetch it from one another, in bytes.
 pub fn near_bytes(manifest: &Manifest) -> u64 {
-    if manifest.needs().contains(&ability::STEPS) { NEAR_BYTES } else { HEAVY_BYTES }
+    if manifest.is_open() { NEAR_BYTES } else { HEAVY_BYTES }
 }
 
 /// Source of the blobs of one job.

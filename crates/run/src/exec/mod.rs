@@ -111,6 +111,10 @@ impl Exec {
         description.argv.clear();
         description.out_files.clear();
         description.has_trees = true;
+        if !description.options.are_results_checked() {
+            // The program that has started the step decides if a command runs again after its own failure.
+            description.options.retries = 0;
+        }
         description.extras.software = software.folders();
         let name =
             name.or_else(|| files.outputs.first().cloned()).unwrap_or_else(|| program.name.clone());
@@ -204,6 +208,7 @@ impl Exec {
                 StepUpdate::News(StepNews::Joining(text)) => {
                     self.reporter.warn(&text, "still-joining");
                 }
+                StepUpdate::News(StepNews::Doubt(text)) => self.reporter.warn(&text, "doubt"),
                 StepUpdate::News(StepNews::Waiting { reasons, is_first, .. }) => {
                     waited += 1;
                     if is_first && waited == PATIENCE {

@@ -37,9 +37,10 @@ pub async fn answer(node: &Node, request: Request) -> Response {
             let open = open_jobs(node).await;
             let summary = |(manifest, progress): &(Manifest, Progress)| {
                 let job = manifest.id();
-                JobSummary::new(job, manifest, progress, open.contains(&job))
+                let summary = JobSummary::new(job, manifest, progress, open.contains(&job));
+                JobSummary { chunks: progress.chunks, ..summary }
             };
-            Response::Jobs(saved.iter().map(summary).collect())
+            Response::Jobs(saved.iter().chain(&node.step_jobs().await).map(summary).collect())
         }
         Request::Outcomes => Response::outcomes(node.outcomes().unwrap_or_default()),
         Request::Cancel { job } if open_jobs(node).await.contains(&job) => {
@@ -52,5 +53,7 @@ pub async fn answer(node: &Node, request: Request) -> Response {
 
 /// Returns the identifiers of the user's jobs that the node works on.
 async fn open_jobs(node: &Node) -> Vec<JobId> {
-    node.open_jobs(1).await.iter().map(|job| job.segment.manifest.id()).collect()
+    let with_steps = node.step_jobs().await.into_iter().map(|(manifest, _)| manifest.id());
+    let others = node.open_jobs(1).await.into_iter().map(|job| job.segment.manifest.id());
+    others.chain(with_steps).collect()
 }

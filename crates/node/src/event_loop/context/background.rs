@@ -50,8 +50,8 @@ pub enum TaskEvent {
     HandedOver { job: JobId, outcome: Result<HandoverEnd, String> },
     /// All peers have acknowledged the author's departure, or the time limit has passed.
     Parted { job: JobId },
-    /// The output of the run of a step is in a file with this path, or could not be fetched.
-    StepOutput { job: JobId, chunk: ChunkIndex, saved: Result<PathBuf, BlobError> },
+    /// The output of a step is in a file with this path, or this node has no room for it.
+    StepOutput { job: JobId, chunk: ChunkIndex, worker: NodeId, saved: std::io::Result<PathBuf> },
     /// The program and data of a job from a link's gate were fetched, or the fetch failed.
     Offered { number: u32, assets: Result<Assets, BlobError> },
     /// The input of a chunk could not be fetched.

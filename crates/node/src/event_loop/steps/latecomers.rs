@@ -2,8 +2,8 @@
 
 use essaim_jobs::{Diagnostic, JobId};
 
-use super::context::Context;
 use crate::authoring::step::{NewStep, StartingHosts, StepNews};
+use crate::event_loop::context::Context;
 use crate::observing::diagnosis::Cause;
 
 /// Maximum number of the machines that a message names.
@@ -21,7 +21,7 @@ impl Latecomers {
     /// Describes each machine that is still joining a job. Returns none once any peer takes its steps.
     pub(super) fn of(&self, ctx: &Context, job: &JobId) -> Vec<String> {
         let Some(state) = ctx.jobs.get(job) else { return Vec::new() };
-        if state.member.seats().keys().any(|node| *node != ctx.node.me) {
+        if state.member.seating().takers().any(|(node, _)| *node != ctx.node.me) {
             return Vec::new();
         }
         let hosts = self.hosts.iter().flat_map(|starting| starting());

@@ -1,0 +1,521 @@
+//! Author's side of the open jobs. Each step is appended to its job as a chunk, and its client hears what becomes of it.
+
+mod latecomers;
+mod open_job;
+mod runs;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator_free::io::{Input, Notice, RunReport};
+use coordinator_free::placement::{Inputs, Placer, Seatings, StepId};
+use essaim_jobs::logs::Pieces;
+use essaim_jobs::step::{NEAR_BYTES, STEPS_PER_JOB};
+use essaim_jobs::{
+    ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, Manifest, NodeId, encode,
+};
+use essaim_store::SealedOutput;
+use tracing::debug;
+
+use self::latecomers::Latecomers;
+use self::open_job::OpenJob;
+use self::runs::{Run, Runs};
+use super::context::Context;
+use super::fetching::{Destination, fetch};
+use crate::authoring::job_handle::Progress;
+use crate::authoring::step::{NewStep, StartingHosts, StepEnd, StepNews};
+use crate::observing::diagnosis::Finding;
+use crate::observing::outcome::{JobOutcome, StepsTally};
+use crate::observing::timeline::{Delay, StepRun, Timeline};
+use crate::running::input_watch;
+use crate::spans;
+
+/// Time for which a job stays open without steps.
+const IDLE: Duration = Duration::from_secs(30);
+/// Number of open jobs above which an idle one closes soon. A peer takes 16 jobs of an author.
+const OPEN_JOBS: usize = 10;
+/// Time for which a job stays open without steps then.
+const CROWDED_IDLE: Duration = Duration::from_millis(200);
+/// Longest time that one sample of the cores' use stands for.
+const SAMPLED: Duration = Duration::from_secs(2);
+
+/// Unfinished steps of this node's user.
+#[derive(Default)]
+pub(super) struct Steps {
+    placer: Placer,
+    steps: BTreeMap<StepId, Step>,
+    jobs: BTreeMap<JobId, OpenJob>,
+    runs: Runs,
+    /// Number of all steps so far.
+    pushed: u64,
+    /// States of the jobs at the latest placement.
+    seatings: Seatings,
+    /// True if a step may have become ready to be placed.
+    is_changed: bool,
+    /// Time of the latest call of [`Steps::tend`].
+    tended: Duration,
+    latecomers: Latecomers,
+}
+
+struct Step {
+    order: NewStep,
+    /// Number of its runs so far.
+    runs: u32,
+    /// Reason why its latest run has ended without an output.
+    setback: Option<Diagnostic>,
+    /// Processor time of the run whose output is collected.
+    cpu: Duration,
+    /// File with the output, which is final once the chunk is sealed.
+    output: Option<PathBuf>,
+}
+
+impl Steps {
+    /// Names hosts that will take steps.
+    pub(super) fn expect_hosts(&mut self, hosts: StartingHosts) {
+        self.latecomers.hosts.push(hosts);
+    }
+
+    /// Appends a step to its job, unless that has closed, or is full.
+    pub(super) fn push(&mut self, ctx: &mut Context, order: NewStep) {
+        let now = ctx.node.now();
+        let Some(state) = ctx.jobs.get_mut(&order.job).filter(|state| state.author.is_some())
+        else {
+            return;
+        };
+        let id = StepId { job: order.job, chunk: ChunkIndex(state.member.chunk_count()) };
+        if id.chunk.0 == STEPS_PER_JOB {
+            return;
+        }
+        let job = self.jobs.entry(id.job).or_insert(OpenJob::new(now));
+        job.steps += 1;
+        job.used = now;
+        job.tally.count += 1;
+        state.prefetch.entries.add_own(id.chunk, order.entry.clone());
+        let bytes = order.blobs.iter().map(|blob| blob.len).sum();
+        if state.member.is_placed() {
+            let mut held = BTreeMap::new();
+            for blob in order.blobs.iter().filter(|blob| blob.len >= NEAR_BYTES) {
+                for node in ctx.node.net.holdings().of(&blob.id) {
+                    *held.entry(node).or_default() += blob.len;
+                }
+            }
+            held.insert(ctx.node.me, bytes);
+            self.placer.add(id, Inputs { bytes, held }, now);
+        } else {
+            // This node may begin the step at once. A placed one is served later, so that a long queue slows no lookup.
+            ctx.node.blobs.serve(served_as(id), Arc::clone(&order.inputs));
+            state.member.set_input_bytes(bytes);
+        }
+        let step = Step { order, runs: 0, setback: None, cpu: Duration::ZERO, output: None };
+        self.steps.insert(id, step);
+        self.pushed += 1;
+        self.is_changed = true;
+        if id.chunk.0 == 0 {
+            self.expect_members(ctx, &self.seatings(ctx));
+        }
+        ctx.input(id.job, Input::Append(id.chunk));
+    }
+
+    fn seatings(&self, ctx: &Context) -> Seatings {
+        let used = self.jobs.iter().filter(|(_, job)| job.steps > 0);
+        used.filter_map(|(id, _)| Some((*id, ctx.jobs.get(id)?.member.seating()))).collect()
+    }
+
+    /// Places the steps for which members have room, and follows the runs. Returns true if the jobs may have new actions.
+    pub(super) fn advance(&mut self, ctx: &mut Context) -> bool {
+        let seatings = self.seatings(ctx);
+        if !std::mem::take(&mut self.is_changed) && seatings == self.seatings {
+            return false;
+        }
+        let now = ctx.node.now();
+        let inputs = self.placer.place(&seatings, now);
+        let placer = &self.placer;
+        for (id, node, machine) in
+            self.runs.follow(&seatings, now, |id, node| placer.has_thread(id, node))
+        {
+            ctx.node.net.holdings().forget(node);
+            if let Some(step) = self.steps.get_mut(&id) {
+                step.setback = Some(Diagnostic::new(format!("{machine} does not go on"), ""));
+            }
+        }
+        for (id, node) in self.runs.unknown(&seatings) {
+            self.begin(ctx, id, node);
+        }
+        for (job, input) in inputs {
+            if let Input::Place { chunk, node } = input {
+                let id = StepId { job, chunk };
+                self.begin(ctx, id, node);
+            }
+            ctx.input(job, input);
+        }
+        self.seatings = seatings;
+        true
+    }
+
+    /// Notes that a node has got a step, unless that is known.
+    fn begin(&mut self, ctx: &Context, id: StepId, worker: NodeId) {
+        let Some(step) = self.steps.get_mut(&id) else { return };
+        if self.runs.get_mut(id, worker).is_some() {
+            return;
+        }
+        let NewStep { name, blobs, inputs, news, .. } = &step.order;
+        ctx.node.blobs.serve(served_as(id), Arc::clone(inputs));
+        let holdings = ctx.node.net.holdings();
+        let lacking = blobs.iter().filter(|blob| {
+            worker != ctx.node.me
+                && (blob.len < NEAR_BYTES || !holdings.of(&blob.id).contains(&worker))
+        });
+        let bytes_in = lacking.map(|blob| blob.len).sum();
+        let is_queued = !self.placer.has_thread(id, &worker);
+        let _job = spans::job(id.job).entered();
+        let _chunk = spans::chunk(Some(worker), id.chunk).entered();
+        let reason = if is_queued { "it is next there" } else { "cores are free there" };
+        debug!(step = name, lacking_bytes = bytes_in, "a step goes to the peer: {reason}");
+        if let Some(reason) = step.setback.take() {
+            debug!("a step runs again: {}", reason.message);
+            // The user has seen nothing of a run that was to be checked.
+            if is_placed(ctx, &id.job) {
+                let _ = news.try_send(StepNews::Again(reason));
+            }
+        }
+        let shown = StepRun {
+            name: name.clone(),
+            machine: ctx.node.net.names().label(&worker),
+            placed: ctx.node.now().as_secs_f64(),
+            bytes_in,
+            ..StepRun::default()
+        };
+        self.runs.begin(id, worker, Run { number: step.runs, is_queued, shown });
+        step.runs += 1;
+    }
+
+    /// Takes the news that a step runs at the node `from`.
+    pub(super) fn on_running(&mut self, ctx: &Context, from: NodeId, id: StepId, pieces: Pieces) {
+        let Some(run) = self.runs.get_mut(id, from) else { return };
+        if run.shown.started.is_none() && run.shown.ran.is_none() {
+            run.take_turn(ctx.node.now());
+            run.shown.started = Some(ctx.node.now().as_secs_f64());
+            self.is_changed = true;
+            self.placer.on_start(id, from);
+        }
+        if let Some(step) = self.steps.get(&id)
+            && !pieces.0.is_empty()
+            && is_placed(ctx, &id.job)
+        {
+            let _ = step.order.news.try_send(StepNews::Printed(run.number, pieces));
+        }
+    }
+
+    /// Fetches the accepted output of a step. A failure needs no storing.
+    pub(super) fn collect(
+        &mut self,
+        ctx: &mut Context,
+        id: StepId,
+        worker: NodeId,
+        leaf: Leaf,
+        report: &RunReport,
+    ) {
+        let StepId { job, chunk } = id;
+        if matches!(leaf, Leaf::Failed(_)) {
+            return ctx.input(job, Input::Collected { chunk, worker, safe: true });
+        }
+        let Some(step) = self.steps.get_mut(&id) else { return };
+        step.cpu = Duration::from_micros(report.cpu_micros.into());
+        if let Some(run) = self.runs.get_mut(id, worker) {
+            run.finish(ctx.node.now());
+            if let Leaf::Blob(name) = leaf
+                && worker != ctx.node.me
+            {
+                run.shown.bytes_out = name.len;
+            }
+        }
+        if worker == ctx.node.me {
+            self.latecomers.on_run_here(ctx, &step.order);
+        }
+        let destination = Destination::Folder(step.order.folder.clone());
+        fetch(ctx, job, chunk, worker, leaf, destination);
+    }
+
+    /// Takes the file with the output of a step, or the reason why this node cannot keep it.
+    pub(super) fn on_output(
+        &mut self,
+        ctx: &mut Context,
+        id: StepId,
+        worker: NodeId,
+        saved: io::Result<PathBuf>,
+    ) {
+        let Some(step) = self.steps.get_mut(&id) else { return };
+        match saved {
+            Ok(path) => {
+                if let Some(Run { shown, .. }) = self.runs.get_mut(id, worker)
+                    && shown.bytes_out >= NEAR_BYTES
+                {
+                    let seconds = ctx.node.now().as_secs_f64() - shown.ran.unwrap_or_default();
+                    self.placer.measure(shown.bytes_out, Duration::from_secs_f64(seconds.max(0.0)));
+                }
+                step.output = Some(path);
+                ctx.input(id.job, Input::Collected { chunk: id.chunk, worker, safe: true });
+            }
+            Err(error) => {
+                let hint = "make room on the disk of essaim's home, or name another folder with --home DIR";
+                let message = format!("cannot keep its output: {error}");
+                self.fail(ctx, id, None, FailureNote::new(FailureKind::DiskFull, message, hint));
+            }
+        }
+    }
+
+    /// Follows a notice of an open job.
+    pub(super) fn on_notice(&mut self, ctx: &mut Context, job: JobId, notice: &Notice) {
+        let id = |chunk: &ChunkIndex| StepId { job, chunk: *chunk };
+        match notice {
+            Notice::Sealed { chunk, worker } => self.succeed(ctx, id(chunk), *worker),
+            Notice::GivenUp { chunk, worker, note } => {
+                self.fail(ctx, id(chunk), Some(*worker), note.clone());
+            }
+            Notice::Failed { chunk, worker, note, .. } => {
+                let Some(step) = self.steps.get_mut(&id(chunk)) else { return };
+                step.setback = Some(note.diagnostic());
+                if let Some(run) = self.runs.get_mut(id(chunk), *worker) {
+                    run.finish(ctx.node.now());
+                }
+                self.runs.end(id(chunk), *worker, ctx.node.now(), true);
+            }
+            Notice::Banned { peer } => self.on_banned(ctx, job, peer),
+            Notice::Disagreement { .. } | Notice::Outvoted { .. } | Notice::Lost { .. } => {}
+        }
+    }
+
+    /// Warns the user if a node that has lied has returned outputs before.
+    fn on_banned(&self, ctx: &Context, job: JobId, peer: &NodeId) {
+        let earlier = ctx.jobs.author(&job).and_then(|author| author.by.get(peer));
+        let Some((earlier, (_, step))) = earlier.zip(self.of(job).next()) else { return };
+        let machine = ctx.node.net.names().label(peer);
+        let message = format!(
+            "{machine} has returned a wrong result, and {earlier} of the earlier steps are from it"
+        );
+        let hint = "run them again; --trust quorum checks each result first";
+        let _ = step.order.news.try_send(StepNews::Doubt(Diagnostic::new(message, hint)));
+    }
+
+    /// Returns the unfinished steps of a job, the oldest first.
+    fn of(&self, job: JobId) -> impl Iterator<Item = (&StepId, &Step)> {
+        let id = |chunk| StepId { job, chunk: ChunkIndex(chunk) };
+        self.steps.range(id(0)..=id(u32::MAX))
+    }
+
+    /// Ends a step whose output is final.
+    fn succeed(&mut self, ctx: &mut Context, id: StepId, worker: NodeId) {
+        let Some(Step { order, cpu, output: Some(path), .. }) = self.steps.get(&id) else { return };
+        let path = path.clone();
+        let status = status(&path);
+        if let Some(author) = ctx.jobs.author_mut(&id.job) {
+            author.count_time(worker, *cpu);
+        }
+        if let Some(job) = self.jobs.get_mut(&id.job)
+            && status != 0
+        {
+            let message = format!("the command has ended with exit status {status}");
+            let note = FailureNote::new(FailureKind::Exit, message, "");
+            let finding = Finding::of_failure(&note).at(worker, ctx.node.me);
+            job.tally.add_failure(id.chunk, &order.name, finding);
+        }
+        let end = StepEnd::Output(ctx.node.net.names().label(&worker), path.into());
+        self.end(ctx, id, status != 0, Some(end));
+    }
+
+    /// Ends a step without an output. It has failed at `worker`, if that matters.
+    fn fail(&mut self, ctx: &mut Context, id: StepId, worker: Option<NodeId>, note: FailureNote) {
+        let Some(step) = self.steps.get(&id) else { return };
+        let _job = spans::job(id.job).entered();
+        debug!(parent: &spans::chunk(worker, id.chunk), "a step is given up: {}", note.diagnostic().inline());
+        if let Some(job) = self.jobs.get_mut(&id.job) {
+            let finding = Finding::of_failure(&note).at(worker.unwrap_or(ctx.node.me), ctx.node.me);
+            job.tally.add_failure(id.chunk, &step.order.name, finding);
+        }
+        if let Some(run) = worker.and_then(|worker| self.runs.get_mut(id, worker)) {
+            run.finish(ctx.node.now());
+        }
+        let machine = worker.map(|worker| ctx.node.net.names().label(&worker));
+        self.end(ctx, id, true, Some(StepEnd::Failed(machine, note)));
+    }
+
+    /// Ends a step, and all its runs. Without an `end`, nobody waits for it any more.
+    fn end(&mut self, ctx: &mut Context, id: StepId, has_failed: bool, end: Option<StepEnd>) {
+        let Some(step) = self.steps.remove(&id) else { return };
+        let now = ctx.node.now();
+        self.runs.end_all(id, now, has_failed);
+        self.placer.remove(id);
+        self.is_changed = true;
+        ctx.input(id.job, Input::Withdraw(id.chunk));
+        ctx.jobs.get(&id.job).inspect(|state| state.prefetch.entries.remove_own(id.chunk));
+        ctx.node.blobs.stop_serving(&served_as(id));
+        if let Some(job) = self.jobs.get_mut(&id.job) {
+            job.steps -= 1;
+            job.used = now;
+            job.tally.cancelled.extend(end.is_none().then_some(id.chunk.0));
+        }
+        // The receiver may be gone.
+        let _ = end.map(|end| step.order.end.send(end));
+    }
+
+    /// Ends the steps of a job that has closed, perhaps because of `trouble`. Returns what has become of all its steps.
+    pub(super) fn on_close(
+        &mut self,
+        ctx: &mut Context,
+        job: JobId,
+        trouble: Option<&str>,
+    ) -> Option<StepsTally> {
+        let mut tally = self.jobs.remove(&job)?.tally;
+        let message = trouble.unwrap_or("its job was cancelled, or your node has ended");
+        let note = FailureNote::new(FailureKind::Worker, message, "run the command again");
+        for id in self.of(job).map(|(id, _)| *id).collect::<Vec<_>>() {
+            tally.cancelled.push(id.chunk.0);
+            self.end(ctx, id, true, Some(StepEnd::Failed(None, note.clone())));
+        }
+        Some(tally)
+    }
+
+    /// Explains the end of a step, or of all steps of an open job. Returns `None` if that has not come.
+    pub(super) fn explain_end(
+        &self,
+        ctx: &Context,
+        job: JobId,
+        chunk: Option<u32>,
+    ) -> Option<Vec<Finding>> {
+        let (open, state) = self.jobs.get(&job).zip(ctx.jobs.get(&job))?;
+        let outcome = JobOutcome::of_steps(&state.manifest, &open.tally, ctx.node.net.names());
+        match chunk {
+            None => (open.steps == 0).then_some(outcome.findings),
+            Some(chunk) => {
+                state.member.sealed().contains(ChunkIndex(chunk)).then(|| outcome.of_chunk(chunk))
+            }
+        }
+    }
+
+    /// Adds the names of the unfinished steps to findings about their job.
+    pub(super) fn name(&self, job: JobId, findings: &mut [Finding]) {
+        for found in findings {
+            let step = |chunk| self.steps.get(&StepId { job, chunk: ChunkIndex(chunk) });
+            found.input = found.chunk.and_then(step).map(|step| step.order.name.clone());
+        }
+    }
+
+    /// Returns the open jobs that have had steps, each with its progress.
+    pub(super) fn progress(&self, ctx: &Context) -> Vec<(Manifest, Progress)> {
+        let describe = |(id, job): (&JobId, &OpenJob)| {
+            let state = ctx.jobs.get(id)?;
+            let progress = state.author.as_ref()?.progress(&state.member, ctx.peers.count());
+            let given_up = job.tally.failed.len() as u32;
+            Some((Manifest::clone(&state.manifest), Progress { given_up, ..progress }))
+        };
+        self.jobs.iter().filter(|(_, job)| job.tally.count > 0).filter_map(describe).collect()
+    }
+
+    /// Ends the steps that nobody waits for or whose inputs have changed, tells the others why they wait, and closes idle jobs.
+    pub(super) fn tend(&mut self, ctx: &mut Context) {
+        let now = ctx.node.now();
+        let passed = now - std::mem::replace(&mut self.tended, now);
+        for id in self.steps.keys().copied().collect::<Vec<_>>() {
+            let Some(Step { order, .. }) = self.steps.get(&id) else { continue };
+            if order.end.is_closed() {
+                self.end(ctx, id, true, None);
+            } else if let Some((_, message)) = order.inputs.changed_file() {
+                let note = FailureNote::new(FailureKind::InputMissing, message, input_watch::HINT);
+                self.fail(ctx, id, None, note);
+            }
+        }
+        self.close_idle(ctx);
+        if self.steps.is_empty() {
+            return;
+        }
+        let seatings = self.seatings(ctx);
+        self.expect_members(ctx, &seatings);
+        self.tell_waiting(ctx, &seatings);
+        self.sample(ctx, &seatings, passed.min(SAMPLED));
+        self.is_changed = true;
+    }
+
+    fn close_idle(&mut self, ctx: &mut Context) {
+        let now = ctx.node.now();
+        // The first step of a job may have been cancelled before it was pushed.
+        for state in ctx.jobs.states().filter(|state| state.is_open() && state.author.is_some()) {
+            self.jobs.entry(state.location.job).or_insert(OpenJob::new(now));
+        }
+        let idle = if self.jobs.len() > OPEN_JOBS { CROWDED_IDLE } else { IDLE };
+        for (id, job) in &self.jobs {
+            if job.steps == 0 && now >= job.used + idle {
+                ctx.input(*id, Input::Complete);
+            }
+        }
+    }
+
+    /// Tells each job if a step that has failed at all its members can wait for another one.
+    fn expect_members(&self, ctx: &mut Context, seatings: &Seatings) {
+        for (id, seating) in seatings {
+            let Some((job, state)) = self.jobs.get(id).zip(ctx.jobs.get(id)) else { continue };
+            let is_expected = job.expects_member(ctx, state, seating);
+            if let Some(state) = ctx.jobs.get_mut(id) {
+                state.member.expect_member(is_expected);
+            }
+        }
+    }
+
+    fn tell_waiting(&mut self, ctx: &Context, seatings: &Seatings) {
+        for (id, seating) in seatings {
+            let Some((job, state)) = self.jobs.get_mut(id).zip(ctx.jobs.get(id)) else { continue };
+            let Some(mut news) = job.waiting(ctx, state, seating) else { continue };
+            for (_, step) in self.of(*id) {
+                let _ = step.order.news.try_send(news.clone());
+                if let StepNews::Waiting { is_first, .. } = &mut news {
+                    *is_first = false;
+                }
+            }
+        }
+    }
+
+    /// Notes how the cores were used for a time.
+    fn sample(&mut self, ctx: &Context, seatings: &Seatings, time: Duration) {
+        let delay = if seatings.keys().all(|job| !self.latecomers.of(ctx, job).is_empty()) {
+            Delay::Joining
+        } else if self.waiting() > 0 {
+            Delay::Waiting
+        } else {
+            Delay::None
+        };
+        let native = |job: &JobId| ctx.jobs.get(job)?.description.native.as_ref();
+        self.runs.sample(seatings, time, delay, |job| native(job).map_or(1, |native| native.cores));
+    }
+
+    /// Returns the number of the steps that wait for a thread.
+    fn waiting(&self) -> usize {
+        self.steps.len() - self.runs.count_begun()
+    }
+
+    pub(super) fn timeline(&self, ctx: &Context) -> Timeline {
+        Timeline {
+            now: ctx.node.now().as_secs_f64(),
+            is_open: !self.jobs.is_empty(),
+            waiting: self.waiting() as u64,
+            ended: self.pushed - self.steps.len() as u64,
+            ..self.runs.timeline()
+        }
+    }
+}
+
+fn is_placed(ctx: &Context, job: &JobId) -> bool {
+    ctx.jobs.get(job).is_some_and(|state| state.member.is_placed())
+}
+
+/// Returns the name under which the store serves the inputs of a step.
+fn served_as(StepId { job, chunk }: StepId) -> JobId {
+    JobId(blake3::derive_key("essaim 2026 step v1", &encode(&(job, chunk))))
+}
+
+/// Returns the exit status in the output of a step. It has just been written, so the disk is not read.
+fn status(output: &Path) -> u8 {
+    let read = || SealedOutput::of_step(output).ok()?.ending().ok()??.read(0, 1).ok();
+    read().and_then(|status| status.first().copied()).unwrap_or(0)
+}

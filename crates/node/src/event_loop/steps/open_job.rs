@@ -1,0 +1,100 @@
+//! What the author's node knows about an open job beside its member: if machines take its steps, and which have failed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use coordinator_free::placement::Seating;
+use essaim_jobs::NodeId;
+
+use crate::authoring::step::StepNews;
+use crate::event_loop::context::Context;
+use crate::job::JobState;
+use crate::observing::diagnosis::Cause;
+use crate::observing::diagnosis::standby::StandbyNotice;
+use crate::observing::outcome::StepsTally;
+
+/// Interval between two messages to a step that no machine takes.
+const REPEAT: Duration = Duration::from_secs(2);
+/// Time in which a peer joins a job, or says why it does not.
+const ANSWERED: Duration = Duration::from_secs(15);
+
+pub(super) struct OpenJob {
+    /// Number of the unfinished steps.
+    pub(super) steps: u32,
+    pub(super) tally: StepsTally,
+    /// Time at which the job last had a step.
+    pub(super) used: Duration,
+    opened: Duration,
+    /// Time at which the job last had a member that takes steps.
+    seated: Duration,
+    /// Time at which its steps were last told that there is no such member.
+    told: Duration,
+}
+
+impl OpenJob {
+    pub(super) fn new(now: Duration) -> OpenJob {
+        let tally = StepsTally::default();
+        OpenJob { steps: 0, tally, opened: now, used: now, seated: now, told: now }
+    }
+
+    /// True if a connected peer may still become a member that takes steps.
+    pub(super) fn expects_member(
+        &self,
+        ctx: &Context,
+        state: &JobState,
+        seating: &Seating,
+    ) -> bool {
+        let is_new = ctx.node.now() < self.opened + ANSWERED;
+        let is_joining = |peer: &NodeId| {
+            let notice = state.author.as_ref().and_then(|author| author.evidence.notice_of(peer));
+            !seating.seats.contains_key(peer)
+                && notice.map_or(is_new, |notice| notice.cause == Cause::Preparing)
+        };
+        ctx.peers.connected().iter().any(is_joining)
+    }
+
+    /// Returns the news for the step that has waited longest, if no machine has taken steps for a while.
+    pub(super) fn waiting(
+        &mut self,
+        ctx: &Context,
+        state: &JobState,
+        seating: &Seating,
+    ) -> Option<StepNews> {
+        let now = ctx.node.now();
+        if seating.takers().next().is_some() {
+            self.seated = now;
+        }
+        if now < self.told.max(self.seated) + REPEAT {
+            return None;
+        }
+        self.told = now;
+        let notices = state.author.iter().flat_map(|author| author.evidence.notices()).collect();
+        let is_refused = is_refused(ctx, state, &notices, now - self.seated);
+        let labelled = |(node, notice)| (ctx.node.net.names().label(&node), notice);
+        let reasons = notices.into_iter().map(labelled).collect();
+        Some(StepNews::Waiting { reasons, is_first: true, is_refused })
+    }
+}
+
+/// True if no machine will take the steps of a job, which have waited for a time. A peer that lends nothing says nothing.
+fn is_refused(
+    ctx: &Context,
+    state: &JobState,
+    notices: &BTreeMap<NodeId, StandbyNotice>,
+    waited: Duration,
+) -> bool {
+    let refuses = |notice: &StandbyNotice| {
+        matches!(notice.cause, Cause::Refuses | Cause::ProgramRefused | Cause::OtherVersion)
+    };
+    let members = state
+        .member
+        .view()
+        .members
+        .into_iter()
+        .filter(|member| member.alive && (member.node != ctx.node.me || ctx.node.cpus > 0));
+    let has_answered = |node: NodeId| notices.contains_key(&node);
+    !notices.is_empty()
+        && notices.values().all(refuses)
+        && members.map(|member| member.node).all(has_answered)
+        && (waited >= ANSWERED || ctx.peers.connected().iter().copied().all(has_answered))
+}
