@@ -82,7 +82,8 @@ pub fn is_over(outcome: &JobOutcome) -> Fail {
         Cause::Done | Cause::Cancelled => String::new(),
         _ => format!("`essaim explain {job}` tells why\n"),
     };
-    let of_fold = failed_fold(outcome).and_then(|found| found.hint.clone());
-    let remedy = of_fold.unwrap_or_else(|| remedy(cause, outcome.command.as_deref()));
+    let has_remedy = |found: &&Finding| found.is_of_fold() || result(outcome) != "failed";
+    let own = outcome.findings.first().filter(has_remedy).and_then(|found| found.hint.clone());
+    let remedy = own.unwrap_or_else(|| remedy(cause, outcome.command.as_deref()));
     Fail::new(format!("job {job} {name}: {}", ending(outcome)), more + &remedy)
 }

@@ -142,6 +142,9 @@ pub fn write(
     reporter: &Reporter,
     rest: &str,
 ) -> Result<(), Error> {
+    if job.row().manifest.body.is_open() {
+        return Err(Error::of_open_job(job.id()));
+    }
     let output = &Remembered::of(job).form(output.clone());
     let to = destination(reporter, Some(job), output, PathBuf::new(), None)?;
     let me = home.me()?;

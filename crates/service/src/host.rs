@@ -248,7 +248,11 @@ impl Host {
     }
 
     pub async fn attach(&self, id: JobId, cores: u16) -> Result<Opened, Error> {
-        let share = self.saved(id).ok().and_then(|saved| saved.wrong_below());
+        let saved = self.saved(id).ok();
+        if saved.as_ref().is_some_and(|saved| saved.row().manifest.body.is_open()) {
+            return Err(Error::of_open_job(id));
+        }
+        let share = saved.and_then(|saved| saved.wrong_below());
         check_cores(share, cores.max(self.about.cpus))?;
         let _opening = self.admit().await?;
         let claim = Some(self.node.claim_cores(cores));

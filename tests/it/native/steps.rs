@@ -381,10 +381,17 @@ fn steps_are_listed_and_explained_also_after_their_node_has_ended() {
         String::from_utf8(ran.stdout).unwrap() + &ran.stderr
     };
     let check = |state: &str| {
-        let [job] = &pipeline.world.jobs(&pipeline.home())[..] else { panic!("not one job") };
+        let job: Value = serde_json::from_str(&ask("jobs", &["--json"])).unwrap();
         assert_eq!([&job["chunks"], &job["failed"]], [2, 1], "{job}");
         assert_eq!(job["state"], state);
-        let explained = ask("explain", &[job["job"].as_str().unwrap()]);
+        let id = [job["job"].as_str().unwrap()];
+        for said in ["results", "attach", "explain"].map(|verb| ask(verb, &id)) {
+            assert!(
+                said.contains("has given its outputs") && !said.contains("essaim run"),
+                "{said}"
+            );
+        }
+        let explained = ask("explain", &id);
         assert!(explained.contains("bad") && explained.contains("status 7"), "{explained}");
         assert!(!explained.contains("good"), "{explained}");
     };

@@ -97,6 +97,9 @@ impl JobOutcome {
             true => Finding::of_success(failed.len() as u64),
             false => Finding::of(Cause::Cancelled),
         };
+        let hint = "each step has given its outputs to the command that has started it; make and \
+                    Snakemake run again only what is missing";
+        let end = Finding { hint: Some(hint.to_owned()), ..end };
         let findings = std::iter::once(end).chain(findings.iter().cloned());
         let set = |chunks: &[u32]| Some(chunks.iter().copied().collect()).filter(is_short);
         JobOutcome {

@@ -3,7 +3,7 @@
 use std::fmt::{self, Display};
 use std::iter::successors;
 
-use essaim_jobs::Diagnostic;
+use essaim_jobs::{Diagnostic, JobId};
 use essaim_os::error::is_out_of_files;
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +39,14 @@ impl Error {
     /// object, and the hint tells the user how to go on.
     pub fn new(message: impl Display, hint: impl Display) -> Error {
         Diagnostic::new(message, hint).into()
+    }
+
+    /// Creates the error for a request for the outputs of an open job.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_open_job(job: JobId) -> Error {
+        let hint = "each step has given its outputs to the command that has started it";
+        Error::new(format!("job {} runs steps, and keeps no outputs", job.short()), hint)
     }
 
     /// Creates an error from the message of `error` and the messages of its causes. Any step can
