@@ -4,12 +4,13 @@
 //! and its resources. Each step is a further chunk, whose [`Entry`] the author sends with the order to run it. The table has
 //! one empty chunk, which means nothing: nodes of the releases do not answer a manifest without any.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::bounds::{self, TooLong};
 use crate::placeholder::escape;
 use crate::tree::TreeRef;
-use crate::{ChunkInput, OutFile};
+use crate::{BlobRef, ChunkInput, OutFile};
 
 /// Maximum number of the steps of an open job.
 #[doc(hidden)]
@@ -77,4 +78,24 @@ pub struct Entry {
     pub input: ChunkInput,
     /// Files that the step finds.
     pub tree: TreeRef,
+}
+
+/// Name and ends of a long output that is only what a step has printed. They reach the author before the output does, and a step
+/// that needs the output can then start where it was made.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Preview {
+    /// Name of the output.
+    pub output: BlobRef,
+    /// First bytes of the output.
+    pub head: Bytes,
+    /// Last bytes of the output.
+    pub tail: Bytes,
+}
+
+impl Preview {
+    /// Length of each end, in bytes.
+    pub const END_BYTES: usize = 8 << 10;
+    /// Minimum length of an output that has a preview, in bytes.
+    pub const LEAST_BYTES: u64 = 1 << 20;
 }

@@ -202,6 +202,8 @@ class Item(NamedTuple):
     future: Future
     call: Packed
     native: tuple[str, Outcome] | None
+    # The user's future, if the call is an early attempt; see `_early.py`.
+    stands_for: Future | None = None
 
 
 class Submitted(Calls):

@@ -17,7 +17,7 @@ import sysconfig
 import threading
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from . import _hints, _system
@@ -54,6 +54,8 @@ class JobRequest:
     # Further files of each chunk, if any has some, and true if the option `memory` is only a first guess.
     trees: Sequence[Sequence[tuple[str, str]]] = ()
     grows: bool = False
+    # What is known about the large values among those files, by their names.
+    values: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
 
 
 def command() -> str:

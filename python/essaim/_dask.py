@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import concurrent.futures
+import operator
 import types
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
@@ -13,7 +14,9 @@ from dask.local import get_async
 from dask.utils import key_split
 
 from ._future import Future, deferred
+from ._guest.streams import Parts
 from ._guest.tasks import Task
+from ._unpack import Deferred
 
 # Number of the tasks that are under way: per known core, and at least. A new swarm does not know its peers yet.
 _PER_CORE, _LEAST = 4, 256
@@ -23,6 +26,8 @@ _BLOCKS = 4
 _OF_TARGET = {f"dask.array.core.{name}" for name in ["store_chunk", "load_store_chunk", "load_chunk"]}
 # Function of a task that Dask has fused. Its first argument has the parts, by their keys.
 _FUSED = "dask._task_spec._execute_subgraph"
+# Function that takes a part of an array's block.
+_GETITEM = "dask.array.chunk.getitem"
 
 
 def _read(value: Any) -> Any:
@@ -77,7 +82,37 @@ def _runs_at_home(task: Any, data: dict[Any, Any]) -> bool:
     return _uses_disk(task, data) or _uses_target(task)
 
 
-def _fused(graph: Any, keys: Any, cores: int) -> Any:
+def _part(parts: Parts, number: int) -> Any:
+    """Returns an item of a result. A large one stays in its file."""
+    if type(parts[number]) is not Deferred:
+        return parts[number]
+    (future := Future[Any]()).set_result(parts[number])
+    return future
+
+
+def _split(tasks: dict[Any, Any], whole: set[Any]) -> dict[Any, Any]:
+    """Lets a task whose users only take parts of its block return those parts, unless its key is among `whole`.
+
+    Each user would otherwise be a call that loads the whole block, as in a shuffle.
+    """
+    from dask import _task_spec as spec
+
+    def takes_part(task: Any) -> bool:
+        return len(task.dependencies) == 1 and (_function(task) is operator.getitem or _name(task) == _GETITEM)
+
+    users = reverse_dict({key: task.dependencies & tasks.keys() for key, task in tasks.items()})
+    takers = {key for key, task in tasks.items() if takes_part(task)}
+    # A part of a part is taken by a call.
+    for key in tasks.keys() - whole - takers:
+        if type(key) is tuple and len(users[key]) > 1 and users[key] <= takers:
+            joined, ordered = (f"{key_split(key)}_parts", key), list(users[key])
+            gather = spec.Task(joined, Parts, spec.List(*(tasks[one] for one in ordered)))
+            tasks[joined] = spec.GraphNode.fuse(tasks.pop(key), gather)
+            tasks |= {one: spec.Task(one, _part, spec.TaskRef(joined), number) for number, one in enumerate(ordered)}
+    return tasks
+
+
+def _fused(graph: Any, keys: Any, cores: int, has_parts: bool) -> Any:
     """Makes one task of each chain, and of the work on one block if there are blocks for all cores."""
     try:
         from dask._task_spec import GraphNode, convert_legacy_graph, cull
@@ -105,17 +140,20 @@ def _fused(graph: Any, keys: Any, cores: int) -> Any:
         ends = {last[user] if belongs_to(key, user) and key not in wanted else key for user in users[key]}
         last[key] = ends.pop() if len(ends) == 1 else key
         groups.setdefault(last[key], []).append(tasks[key])
-    return {key: fuse(*group) if len(group) > 1 else group[0] for key, group in groups.items()}
+    fused = {key: fuse(*group) if len(group) > 1 else group[0] for key, group in groups.items()}
+    return _split(fused, wanted | apart) if has_parts else fused
 
 
-def compute(swarm: concurrent.futures.Executor, cores: int, graph: Any, keys: Any, keywords: dict[str, Any]) -> Any:
-    """Returns the values of some keys."""
+def compute(
+    swarm: concurrent.futures.Executor, cores: int, graph: Any, keys: Any, keywords: dict[str, Any], has_parts: bool
+) -> Any:
+    """Returns the values of some keys. With `has_parts`, a call may return `Parts`."""
     running: set[concurrent.futures.Future[Any]] = set()
 
     def submit(run: Callable[..., Any], batch: list[Any]) -> concurrent.futures.Future[Any]:
         ((key, (task, data), *rest),) = batch
         call, answer = Task(key_split(key), run, key, task, rest), concurrent.futures.Future[Any]()
-        if type(task).__name__ == "Alias":
+        if type(task).__name__ == "Alias" or _function(task) is _part:
             answer.set_result(run(batch))
             return answer
         # A future keeps its callback, which must not lead back to it.
@@ -140,7 +178,7 @@ def compute(swarm: concurrent.futures.Executor, cores: int, graph: Any, keys: An
     count = keywords.pop("num_workers", None) or max(_PER_CORE * cores, _LEAST)
     with concurrent.futures.ThreadPoolExecutor(2) as here:
         try:
-            return _read(get_async(submit, count, _fused(graph, keys, cores), keys, **keywords | {"chunksize": 1}))
+            return _read(get_async(submit, count, _fused(graph, keys, cores, has_parts), keys, **keywords | {"chunksize": 1}))
         finally:
             for future in list(running):
                 future.cancel()

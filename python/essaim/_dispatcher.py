@@ -15,7 +15,7 @@ from concurrent.futures import CancelledError, Future
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
-from . import _outputs
+from . import _early, _outputs
 from ._calls import Batch, Calls, Context, Item, Mapped, Settings, Submitted
 from ._connection import Connection, JobRequest, failure
 from ._copies import Withheld
@@ -82,6 +82,8 @@ class _Job:
     # Large arguments, whose files exist as long as this object.
     values: Sequence[set[Value | OwnFile]] = ()
     is_step: bool = False
+    # Outputs that are on their way. Their files must not be deleted as they arrive.
+    awaited: list[Value] = field(default_factory=list)
 
 
 @dataclass
@@ -140,7 +142,8 @@ class Dispatcher:
         self, key: object, name: str, settings: Settings, context: Context, seed: bytes, number: int, item: Item
     ) -> None:
         """Adds a call with a future. Calls with the same `key`, settings and needs share batches."""
-        key = key, settings, context, item.call.files, item.call.modules
+        # An early attempt may wait for ever, so no other call shares its batch.
+        key = item.future if item.stands_for else (key, settings, context, item.call.files, item.call.modules)
         if key not in self._submitted:
             self._submitted[key] = Submitted(name, settings, context, seed)
         self._submitted[key].add(number, item)
@@ -248,7 +251,8 @@ class Dispatcher:
                 batches += calls.take(*calls.sizer.plan(calls.waiting(), self.cores, now))
             for kind, batch, packed in self._packed(batches):
                 parts, values = calls.encode(batch, packed), _values_of(packed)
-                if (values or kind.settings.is_graph) and self._may_be_step(kind):
+                is_early = any(type(one) is Value and one.is_awaited for one in values)
+                if is_early or ((values or kind.settings.is_graph) and self._may_be_step(kind)):
                     self._submit(kind, [(batch, parts, values)], is_step=True)
                     continue
                 jobs.setdefault(kind, []).append((batch, parts, values))
@@ -319,6 +323,7 @@ class Dispatcher:
             keep=bool(journal),
             trees=[sorted({one.name: one.path for one in own}.items()) for own in values] if any(values) else [],
             grows=kind.settings.grows,
+            values={one.name: one.facts() for own in values for one in own if type(one) is Value},
             **runner,
         )
         tag = self._connection.submit(job, inputs, self._folder, "step" if is_step else "submit")
@@ -346,7 +351,7 @@ class Dispatcher:
         name, tag = event["event"], event.get("tag")
         if "file" in event:
             # The connection holds its latest event, which must not keep the file.
-            event = event | {"data": self._values.adopt(event["file"])}
+            event = event | {"data": self._values.adopt(event["file"], event.get("blob"))}
         if tag in self._unnoted:
             note = self._unnoted.pop(tag)
             if name == "started":
@@ -369,6 +374,8 @@ class Dispatcher:
         elif name == "printed":
             if batch := self._jobs[tag].batches.get(event["chunk"]):
                 batch.calls.settings.unpacker.printer.show(event["lines"])
+        elif name == "made":
+            self._foresee(self._jobs[tag], event)
         elif name == "error":
             self._end_job(tag, failure(event))
         else:
@@ -377,6 +384,15 @@ class Dispatcher:
             if not job.batches:
                 self._end_job(tag, None)
             self._end_batch(job, batch, event)
+
+    def _foresee(self, job: _Job, event: dict) -> None:
+        """Takes the ends of a step's output that is on its way, so that a call that needs it can start."""
+        ((calls, _, items, _),) = job.batches.values()
+        if len(items) == 1 and not (calls.outputs or items[0].native):
+            job.awaited.append(file := self._values.adopt(event["path"], event["blob"], awaited=event["bytes"]))
+            head, tail = event["data"][: event["head"]], event["data"][event["head"] :]
+            if preview := _early.preview(file, head, tail, calls.settings):
+                self.inputs.foresee(items[0].stands_for or items[0].future, preview)
 
     def _end_batch(self, job: _Job, batch: Batch, event: dict) -> None:
         calls, count = batch.calls, len(batch.numbers)

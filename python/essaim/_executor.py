@@ -11,17 +11,17 @@ import secrets
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeAlias, TypeVar, overload
 
 from . import _check, _copies
 from ._calls import Item, Mapped, Settings
 from ._check import Outcome
 from ._copies import Copy
+from ._early import Dependent
 from ._errors import CannotSend
 from ._files import Reference
 from ._future import Future
-from ._guest import copies, rebuild
+from ._guest import rebuild
 from ._job import Job, Reading
 from ._journal import Journal
 from ._options import Options
@@ -137,8 +137,8 @@ class Executor(concurrent.futures.Executor):
             if not call.futures:
                 dispatcher.post(dispatcher.submit, *how, Item(future, call, native))
                 return future
-            send = functools.partial(_send_dependent, functools.partial(dispatcher.submit, *how), future, call)
-            dispatcher.inputs.wait(call.futures, session.packer, lambda: not future.done(), send, stops_at_error=True)
+            waiting = Dependent(session, settings, functools.partial(dispatcher.submit, *how), future, call)
+            dispatcher.inputs.wait(call.futures, session.packer, lambda: not future.done(), waiting.finish, waiting.start_early)
         return future
 
     def _run_here(self, name: str, call: Callable[[], Outcome], *parts: Packed | Copy | tuple) -> tuple[str, Outcome] | None:
@@ -354,23 +354,11 @@ class Executor(concurrent.futures.Executor):
 
         executor = self.options()
         executor._settings = dataclasses.replace(executor._settings, is_graph=True)
-        return compute(executor, self._session.dispatcher.cores, graph, keys, keywords)
+        has_parts = executor._settings.options.allow_pickle and self._session.packer.values.is_private
+        return compute(executor, self._session.dispatcher.cores, graph, keys, keywords, has_parts)
 
     def __reduce__(self) -> tuple:
         raise CannotSend("a function uses the Swarm itself", "a call cannot submit further calls; return their arguments")
-
-
-def _send_dependent(send: Callable[[Item], None], future: Future, call: Packed, results: dict) -> None:
-    """Sends a call with the results of its futures, or passes on their failure."""
-    copy = Copy([(call.data,)], call.modules, call.files, tuple(one for one in call.futures if one in results))
-    copy.resolve(results)
-    if any(one.cancelled() for one in results):
-        future.cancel()
-    elif copy.error is not None:
-        with suppress(concurrent.futures.InvalidStateError):
-            future.set_exception(copy.error)
-    else:
-        send(Item(future, copy.packed(copies.load_one), None))
 
 
 def _callable(function: T) -> T:

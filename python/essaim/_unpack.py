@@ -98,6 +98,16 @@ class Unpacker:
             case ["pickle", int(at), list(modules)] if 0 <= at < len(starts) - 1:
                 result = Deferred(file, starts[at], frozenset(map(str, modules)), lambda: self._load(file, starts[at], peer))
                 return Outcome(result) if defers and starts[at + 1] - starts[at] > len(file) / 2 else result.load()
+            case ["parts", list(trees)] if defers:
+                return _joined([self._part(file, starts, one, decoder, peer) for one in trees])
+        return self._outcome(tree, decoder, peer)
+
+    def _part(self, file: Value, starts: list[int], tree: list, decoder: Decoder, peer: str) -> Outcome:
+        """Works as `_in_file` does, for an item of `Parts`. A large one is a `Deferred` with a value of its own."""
+        match tree:
+            case ["pickle", int(at), list(modules)] if 0 <= at < len(starts) - 1:
+                own, named = file.part(starts[at], starts[at + 1]), frozenset(map(str, modules))
+                return Outcome(Deferred(own, 0, named, lambda: self._load(file, starts[at], peer)))
         return self._outcome(tree, decoder, peer)
 
     def _load(self, output: Value, start: int, peer: str) -> Outcome:
@@ -137,6 +147,8 @@ class Unpacker:
                     return Outcome(None, BadResult(message, _PICKLE_HINT))
                 case ["pickle", int(number), *_] if self._allows_pickle:
                     return Outcome(_Unpickler(io.BytesIO(decoder.buffer(number)), self._sent_class).load())
+                case ["parts", list(trees)] if self._allows_pickle:
+                    return _joined([self._outcome(one, decoder, peer) for one in trees])
             return Outcome(decoder.decode(tree))
         except Exception as error:
             return _unbuilt(error, peer)
@@ -164,6 +176,12 @@ class Unpacker:
 def _unbuilt(error: Exception, peer: str) -> Outcome:
     message = f"a result of {peer} cannot be rebuilt here: {_described(error)}"
     return Outcome(None, BadResult(message, "define its classes, and install the packages that it needs"))
+
+
+def _joined(parts: list[Outcome]) -> Outcome:
+    """Returns the outcome of a call that has returned `Parts`."""
+    failed = (part for part in parts if part.error is not None)
+    return next(failed, Outcome(streams.Parts(part.value for part in parts)))
 
 
 def split_report(output: bytes | Value) -> tuple[memoryview, dict, list[memoryview]]:

@@ -24,19 +24,42 @@ from ._guest.streams import Piece
 
 # Length from which on an argument is a file in a public swarm, in bytes. Browsers and the releases take no such calls.
 _PUBLIC_BYTES = 128 << 20
+# Number of the bytes that are compared at once. They fit into the processor's cache.
+_COMPARED_BYTES = 256 << 10
 
 _open: weakref.WeakSet[Values] = weakref.WeakSet()
 
 
 class Value:
-    """File that only the chunks get which name it. It is deleted with this object."""
+    """File that only the chunks get which name it. It is deleted with this object, unless it is a part of another value."""
 
-    def __init__(self, owner: Values, name: str, path: str, length: int) -> None:
+    def __init__(self, owner: Values, name: str, path: str, length: int, whole: Value | None = None, offset: int = 0) -> None:
         self.owner, self.name, self.path, self._length = owner, f"essaim/values/{name}", path, length
-        weakref.finalize(self, owner.delete, path).atexit = False
+        self._whole, self._offset = whole, offset
+        # Hash by which the nodes know the value, if one of them has told it.
+        self.blob: str | None = None
+        # True while the file is on its way here.
+        self.is_awaited = False
+        if not whole:
+            weakref.finalize(self, owner.delete, path).atexit = False
 
     def __len__(self) -> int:
         return self._length
+
+    def part(self, start: int, end: int) -> Value:
+        """Returns some bytes of the file as a value that travels by itself."""
+        return Value(self.owner, secrets.token_hex(16), self.path, end - start, self, start)
+
+    def facts(self) -> dict[str, object]:
+        """Describes the value to the node."""
+        return {"offset": self._offset, "len": self._length, "blob": self.blob, "is_awaited": self.is_awaited}
+
+    def has(self, parts: Sequence[bytes | memoryview]) -> bool:
+        """True if the file consists of these bytes. A comparison costs a fraction of a hash."""
+        pieces = (memoryview(part)[at : at + _COMPARED_BYTES] for part in parts for at in range(0, len(part), _COMPARED_BYTES))
+        with contextlib.suppress(OSError), open(self.path, "rb", buffering=0) as file:
+            return all(file.read(len(piece)).startswith(piece) for piece in pieces) and not file.read(1)
+        return False
 
 
 def content(output: bytes | Value) -> Any:
@@ -56,27 +79,37 @@ class Values:
     def __init__(self) -> None:
         self.store, self.process, self.is_private = _files.Store(), os.getpid(), False
         self._known: weakref.WeakValueDictionary[str, Value] = weakref.WeakValueDictionary()
+        # Latest value of each length and beginning, and the values that the node writes, by their paths.
+        self._alike: weakref.WeakValueDictionary[tuple[int, bytes], Value] = weakref.WeakValueDictionary()
+        self._adopted: weakref.WeakValueDictionary[str, Value] = weakref.WeakValueDictionary()
         # Paths of the files that remain for maps that continue.
         self.kept: set[str] = set()
         _open.add(self)
 
     def add(self, parts: Sequence[bytes | memoryview]) -> Value:
-        """Returns the file with the given content."""
+        """Returns the file with the given content. A value that is passed again is not hashed again."""
+        look = sum(map(len, parts)), bytes(parts[0][:64])
+        if (value := self._alike.get(look)) and value.has(parts):
+            return value
         digest = hashlib.sha256()
         for part in parts:
             digest.update(part)
         if (value := self._known.get(name := digest.hexdigest()[:32])) is None:
-            value = Value(self, name, str(self.store.folder / secrets.token_hex(8)), sum(map(len, parts)))
+            value = Value(self, name, str(self.store.folder / secrets.token_hex(8)), look[0])
             try:
                 with _files.writing(self.store.folder), open(value.path, "xb") as file:
                     file.writelines(parts)
             except SwarmError as error:
                 raise CannotSend(*error.args) from None
-        return self._known.setdefault(name, value)
+        value = self._alike[look] = self._known.setdefault(name, value)
+        return value
 
-    def adopt(self, path: str) -> Value:
-        """Takes a file that the node has written."""
-        return Value(self, secrets.token_hex(16), path, os.path.getsize(path))
+    def adopt(self, path: str, blob: str | None = None, awaited: int | None = None) -> Value:
+        """Takes a file that the node has written, or that will have `awaited` bytes."""
+        if (value := self._adopted.get(path)) is None:
+            value = self._adopted[path] = Value(self, secrets.token_hex(16), path, awaited or os.path.getsize(path))
+        value.blob, value.is_awaited = blob, awaited is not None
+        return value
 
     def delete(self, path: str) -> None:
         if self.process == os.getpid() and path not in self.kept:

@@ -1,13 +1,16 @@
 """The collections of Dask on a swarm."""
 
+import operator
 import os
+import sys
+from pathlib import Path
 
 import numpy as np
 import pandas as pd
 import pytest
 from conftest import linux
 
-from essaim import Swarm
+from essaim import Executor, Swarm
 
 dask = pytest.importorskip("dask", reason="needs pip install dask[dataframe]")
 for part in ["array", "bag", "callbacks", "dataframe"]:
@@ -34,6 +37,28 @@ def test_the_collections_of_dask_give_their_own_results(native, shuffle):
     assert is_same and ended
     with pytest.raises(ZeroDivisionError):
         dask.delayed(divmod)(1, 0).compute(scheduler=native)
+
+
+@linux
+@pytest.mark.parametrize("length", [8, 2 * MIB])
+def test_a_task_that_takes_a_part_of_a_block_is_no_call_and_its_user_gets_only_that_part(native, length, monkeypatch):
+    def block(_):
+        return {name: name.encode() * length for name in "abc"}
+
+    def size(*parts):
+        values = Path(sys.modules["essaim._guest.rebuild"].root, "essaim/values")
+        return b"".join(part[:1] for part in parts), sum(one.stat().st_size for one in values.glob("*")) // MIB
+
+    graph = {("block", n): (block, n) for n in range(2)}
+    graph |= {("part", n, name): (operator.getitem, ("block", n), name) for n in range(2) for name in "abc"}
+    graph |= {("size", name): (size, ("part", 0, name), ("part", 1, name)) for name in "abc"}
+    calls, submit = [], Executor.submit
+    monkeypatch.setattr(Executor, "submit", lambda *args: calls.append(args) or submit(*args))
+    sizes = native(graph, [("size", name) for name in "abc"])
+    assert list(sizes) == [(name * 2, 2 * length // MIB) for name in [b"a", b"b", b"c"]]
+    assert len(calls) == 2 + 3
+    with pytest.raises(KeyError):
+        native(graph | {("part", 0, "a"): (operator.getitem, ("block", 0), "absent")}, [("size", name) for name in "abc"])
 
 
 @linux

@@ -7,6 +7,7 @@ import pickle
 import sys
 import tempfile
 import time
+import types
 from pathlib import Path
 
 import numpy as np
@@ -133,6 +134,53 @@ def test_a_value_reaches_a_machine_once_and_outlives_it(run, key):
         worker.terminate()
     """
     assert run(text) == ["1", "4", "9999997"]
+
+
+@pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="needs Linux: root, for a network namespace")
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_calls_start_before_their_input_is_here_and_run_again_if_it_is_made_anew(run, key, is_lost):
+    text = f"""
+        import ctypes, pathlib, subprocess, tempfile, time
+        assert ctypes.CDLL(None).unshare(0x40000000) == 0 == os.system("ip link set lo up mtu 1500")
+        signs = pathlib.Path(tempfile.mkdtemp(dir="/var/tmp"))
+        signs.chmod(0o777)
+        def join(port):
+            words = f"join --native --no-mdns --cpus 1 --nice 0 --swarm {key} --listen 127.0.0.1:{{port}} --home {{port}}"
+            command = [essaim._connection.command(), *words.split(), "--allow-write", signs]
+            return subprocess.Popen(command, stderr=subprocess.DEVNULL)
+        def grow(data, name):
+            (signs / f"{{name}}{{time.time_ns()}}").touch()
+            return data + (os.urandom(8) if name != "a" else os.urandom(20_000_000))
+        worker = join(7001)
+        with swarm(cpus=0, peers=["127.0.0.1:7001", "127.0.0.1:7002"], node_options=["--no-mdns"]) as s:
+            s.submit(grow, bytes(2 << 20), "warm").result()
+            assert os.system("tc qdisc add dev lo root tbf rate 2mbit burst 16k latency 20ms") == 0
+            a = s.submit(lambda _: grow(b"", "a"), bytes(2 << 20))
+            c = s.submit(grow, b := s.submit(grow, a, "b"), "c")
+            while not (any(signs.glob("c*")) or a.done()):
+                time.sleep(0.05)
+            print(a.done(), b.done(), c.done())
+            if {is_lost}:
+                worker.kill()
+                worker = join(7002)
+            assert os.system("tc qdisc del dev lo root") == 0
+            print(c.result()[:-8] == b.result(), b.result()[:-8] == a.result())
+        worker.terminate()
+        print(*(len(list(signs.glob(f"{{name}}*"))) for name in "abc"))
+        subprocess.run(["rm", "-r", signs])
+    """
+    assert run(text) == ["False False False", "True True", "2 2 2" if is_lost else "1 1 1"]
+
+
+def test_a_value_that_is_passed_again_is_hashed_once_and_a_changed_one_is_noticed(private, monkeypatch):
+    hashes, sha256 = [], essaim._values.hashlib.sha256
+    counting = types.SimpleNamespace(sha256=lambda: hashes.append(1) or sha256())
+    monkeypatch.setattr(essaim._values, "hashlib", counting)
+    data = bytearray(os.urandom(2 * MIB))
+    packed = [private._session.packer.pack(data, cuts=True) for _ in range(3)]
+    assert len(hashes) == 1 and packed[0] == packed[2]
+    data[-1] ^= 1
+    assert private.submit(bytes, data).result() == data and len(hashes) == 2
 
 
 @linux

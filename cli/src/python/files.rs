@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use essaim_service::Storage;
 use essaim_store::{Code, Draft, StoreError};
 use essaim_worker::{Engine, EngineConfig};
 
-use super::frames::{JobRequest, NativeRequest};
+use super::frames::{JobRequest, NativeRequest, ValueFacts};
 use crate::fail::Fail;
 use crate::format::size;
 
@@ -30,14 +30,14 @@ use crate::format::size;
 const UNKEPT: Duration = Duration::from_secs(60);
 /// Maximum number of files whose hashes are remembered.
 const REMEMBERED: usize = 1_024;
-/// Beginning of the names of large values. A lasting record of such a hash is not worth writing its file to the disk.
-const VALUES: &str = "essaim/values/";
 
 /// Hashes of the files that the client has named.
 #[derive(Debug, Default)]
 pub struct KnownFiles {
     /// Hash of each data file, by its path, with the state in which the file has it.
     data: HashMap<PathBuf, (Stamp, BlobRef)>,
+    /// Hash of each large value, by its path and position. A lasting record is not worth writing its file to the disk.
+    values: HashMap<(PathBuf, u64), BlobRef>,
     /// Hash of each checked program.
     programs: HashMap<PathBuf, BlobRef>,
 }
@@ -59,7 +59,7 @@ impl KnownFiles {
         let mut draft = home.draft().map_err(unwritten)?;
         let mut trees = job.trees.iter();
         for input in inputs {
-            trees.next().map_or(Ok(()), |files| self.add_tree(files, &mut draft))?;
+            trees.next().map_or(Ok(()), |files| self.add_tree(files, &job.values, &mut draft))?;
             draft.push_copy(input).map_err(unwritten)?;
         }
         let mut files = job.data;
@@ -85,17 +85,28 @@ impl KnownFiles {
     }
 
     /// Gives the next chunk of a draft some files of its own.
-    fn add_tree(&mut self, files: &[(String, PathBuf)], draft: &mut Draft) -> Result<(), Fail> {
+    fn add_tree(
+        &mut self,
+        files: &[(String, PathBuf)],
+        values: &HashMap<String, ValueFacts>,
+        draft: &mut Draft,
+    ) -> Result<(), Fail> {
         let mut tree = Tree::default();
         let packed = draft.begin_tree().map_err(unwritten)?;
         draft.expect_transient_files();
         for (name, path) in files {
+            let value = values.get(name);
             let content = if tree.blobs.len() < BLOBS {
-                tree.blobs.push(self.mount(name.clone(), path, draft)?.blob);
+                tree.blobs.push(match value {
+                    Some(value) => self.add_value(value, path, draft)?,
+                    None => self.mount(name.clone(), path, draft)?.blob,
+                });
                 Content::Blob(tree.blobs.len() as u16 - 1)
             } else {
                 let mut file = File::open(path).map_err(|error| unread(path, &error))?;
-                Content::Packed(io::copy(&mut file, &mut &*packed).map_err(unwritten)?)
+                let (offset, len) = value.map_or((0, u64::MAX), |value| (value.offset, value.len));
+                file.seek(SeekFrom::Start(offset)).map_err(|error| unread(path, &error))?;
+                Content::Packed(io::copy(&mut file.take(len), &mut &*packed).map_err(unwritten)?)
             };
             let path = name
                 .clone()
@@ -122,6 +133,34 @@ impl KnownFiles {
         Ok(*self.programs.entry(path.to_owned()).or_insert(BlobRef::of(&bytes)))
     }
 
+    /// Adds a large value to the draft of a job, unless its file is still awaited.
+    fn add_value(
+        &mut self,
+        value: &ValueFacts,
+        path: &Path,
+        draft: &mut Draft,
+    ) -> Result<BlobRef, Fail> {
+        if let Some(name) = value.name()
+            && value.is_awaited
+        {
+            return Ok(name);
+        }
+        let unread = |error| unread(path, &error);
+        let file = Arc::new(File::open(path).map_err(unread)?);
+        let ValueFacts { offset, len, .. } = *value;
+        let place = (path.to_owned(), offset);
+        let known = value.name().or_else(|| self.values.get(&place).copied());
+        let hashed = || Blob::File { file: Arc::clone(&file), offset, len }.name();
+        let name = known.filter(|name| name.len == len).map_or_else(hashed, Ok).map_err(unread)?;
+        if self.values.len() == REMEMBERED {
+            self.values.clear();
+        }
+        self.values.insert(place, name);
+        let number = draft.file(path, file).map_err(unread)?;
+        draft.data_at(name, number, offset);
+        Ok(name)
+    }
+
     /// Adds a data file to the draft of a job.
     fn mount(&mut self, name: String, path: &Path, draft: &mut Draft) -> Result<Mount, Fail> {
         let unread = |error| unread(path, &error);
@@ -138,11 +177,7 @@ impl KnownFiles {
         }
         let known =
             self.data.get(path).filter(|(then, _)| *then == stamp(&about)).map(|entry| entry.1);
-        let hashed = || match name.starts_with(VALUES) {
-            true => Blob::File { file: Arc::clone(&file), offset: 0, len: about.len() }.name(),
-            false => draft.name_of(&file, about.len()),
-        };
-        let blob = known.map_or_else(hashed, Ok).map_err(unread)?;
+        let blob = known.map_or_else(|| draft.name_of(&file, about.len()), Ok).map_err(unread)?;
         self.data.insert(path.to_owned(), (stamp(&about), blob));
         let number = draft.file(path, file).map_err(unread)?;
         draft.data(blob, number);

@@ -4,12 +4,14 @@
 //! that the object announces. The client numbers its requests, and each event carries the number
 //! (`tag`) of the request that caused it. docs/internals/python-package.md lists the events.
 
+use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use essaim_jobs::bounds;
 use essaim_jobs::native::{Native, Origin};
+use essaim_jobs::{BlobId, BlobRef};
 use essaim_run::Options;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -69,6 +71,29 @@ pub struct JobRequest {
     pub grows: bool,
     /// True if peers continue the job after the end of the client. Otherwise it is cancelled then.
     pub keep: bool,
+    /// Facts about those files of `trees` that are large values, by their names.
+    #[serde(default)]
+    pub values: HashMap<String, ValueFacts>,
+}
+
+/// Facts about a large value. Its file never changes.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ValueFacts {
+    /// Position of the value in its file, in bytes.
+    pub offset: u64,
+    pub len: u64,
+    /// Hash in hexadecimal, if this command has told it.
+    blob: Option<String>,
+    /// True if the file may not have arrived yet. Only a step can have such a value, and only one.
+    pub is_awaited: bool,
+}
+
+impl ValueFacts {
+    /// Returns the name of the value's content, if it is known.
+    pub fn name(&self) -> Option<BlobRef> {
+        Some(BlobRef { id: BlobId::parse(self.blob.as_deref()?)?, len: self.len })
+    }
 }
 
 /// Native program that serves many chunks ([`Origin::Environment`]).

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
-use essaim_jobs::step::Step;
-use essaim_jobs::{BlobId, Diagnostic};
-use essaim_node::{NewJob, StepEnd, StepNews, save_output};
+use essaim_jobs::step::{Preview, Step};
+use essaim_jobs::{BlobId, BlobRef, Diagnostic};
+use essaim_node::{NewJob, OutputFile, StepEnd, StepNews, save_output};
 use essaim_service::{Service, StepOrder};
 use essaim_store::SealedOutput;
 use serde_json::{Value, json};
@@ -32,7 +32,11 @@ pub fn order_of(job: &mut JobRequest) -> StepOrder {
     let step = Step { argv: std::mem::take(&mut job.argv), ..Step::default() };
     job.trees.resize(1, Vec::new());
     let name = std::mem::replace(&mut job.name, "python".to_owned());
-    StepOrder { name, step, group }
+    let awaited = job.trees[0].iter().find_map(|(name, path)| {
+        let value = job.values.get(name).filter(|value| value.is_awaited)?;
+        Some((value.name()?, path.clone()))
+    });
+    StepOrder { name, step, group, awaited }
 }
 
 impl PushedStep {
@@ -53,6 +57,9 @@ impl PushedStep {
         task.spawn(async move {
             let follow = async {
                 while let Some(next) = news.recv().await {
+                    if let StepNews::Made(preview) = &next {
+                        send_preview(preview, &folder, tag, &client);
+                    }
                     *latest.locked() = on_news(next, &client);
                 }
             };
@@ -85,18 +92,42 @@ fn on_news(news: StepNews, client: &Client) -> Option<Value> {
     Some(json!({ "cause": "waiting", "message": message, "hint": hint }))
 }
 
+/// Returns the path that the output `name` of the request `tag` gets. Another run of the step may have another one.
+fn file_of(folder: &Path, tag: u64, name: BlobRef) -> PathBuf {
+    folder.join(format!("step-{tag}-{}", name.id))
+}
+
+/// Tells the client of an output that is on its way.
+fn send_preview(
+    Preview { output, head, tail }: &Preview,
+    folder: &Path,
+    tag: u64,
+    client: &Client,
+) {
+    let fields = json!({
+        "path": file_of(folder, tag, *output).to_string_lossy(),
+        "blob": output.id.to_string(),
+        "bytes": output.len,
+        "head": head.len(),
+    });
+    client.send("made", tag, fields, &[&head[..], tail].concat());
+}
+
 fn send(end: StepEnd, folder: &Path, tag: u64, client: &Client) -> Result<(), Fail> {
     let fields = |peer| json!({ "chunk": 0, "peer": peer, "cpu": null });
     match end {
-        StepEnd::Output(peer, path) => {
+        StepEnd::Output(peer, OutputFile { path, name }) => {
             let output = SealedOutput::of_step(path.as_ref()).map_err(unread)?;
+            let mut fields = fields(peer);
+            let printed = output.printed().map_err(unread)?;
+            let whole = name.filter(|name| name.len == printed.len());
+            fields["blob"] = json!(whole.map(|name| name.id.to_string()));
             let save = |printed: &Blob| {
-                let moved = folder.join(format!("step-{tag}"));
-                let is_moved =
-                    printed.len() == output.bytes.len() && std::fs::rename(&path, &moved).is_ok();
-                if is_moved { Some(moved) } else { save_output(printed, folder).ok() }
+                let moved = whole.map(|name| file_of(folder, tag, name));
+                let moved = moved.filter(|moved| std::fs::rename(&path, moved).is_ok());
+                moved.or_else(|| save_output(printed, folder).ok())
             };
-            send_output(client, tag, fields(peer), &output, save)?
+            send_output(client, tag, fields, &output, save)?
         }
         StepEnd::Failed(Some(peer), note) => send_failure(client, tag, fields(peer), &note),
         StepEnd::Failed(None, note) => {

@@ -95,6 +95,8 @@ pub struct Inputs {
     pub bytes: u64,
     /// Bytes of them that each node holds.
     pub held: BTreeMap<NodeId, u64>,
+    /// The only nodes that can run the step, if one of them has made an input that has not reached the author yet.
+    pub only: Option<Vec<NodeId>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,7 +145,9 @@ impl Step {
     /// Returns the members that may get the step, with their threads.
     fn seats<'a>(&'a self, seatings: &'a Seatings) -> impl Iterator<Item = (NodeId, u16)> + 'a {
         let takers = seatings.get(&self.id.job).into_iter().flat_map(Seating::takers);
-        let allowed = takers.filter(|(_, seat)| !seat.barred.contains(self.id.chunk));
+        let can_read = |node| self.inputs.only.as_ref().is_none_or(|only| only.contains(node));
+        let allowed = takers
+            .filter(move |(node, seat)| !seat.barred.contains(self.id.chunk) && can_read(*node));
         allowed.map(|(node, seat)| (*node, seat.threads))
     }
 
@@ -187,6 +191,13 @@ impl Placer {
         self.numbers.insert(id, self.added);
         self.steps.insert(self.added, step);
         self.added += 1;
+    }
+
+    /// Replaces what is known about the inputs of a step.
+    pub fn set_inputs(&mut self, id: StepId, inputs: Inputs) {
+        if let Some(step) = self.step_mut(id) {
+            step.inputs = inputs;
+        }
     }
 
     /// Forgets a step that has ended.

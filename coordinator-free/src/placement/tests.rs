@@ -17,7 +17,11 @@ fn id(step: u32) -> StepId {
 }
 
 fn held(by: &[(NodeId, u64)]) -> Inputs {
-    Inputs { bytes: by.iter().map(|(_, bytes)| bytes).sum(), held: by.iter().copied().collect() }
+    Inputs {
+        bytes: by.iter().map(|(_, bytes)| bytes).sum(),
+        held: by.iter().copied().collect(),
+        only: None,
+    }
 }
 
 impl Bench {
@@ -173,4 +177,16 @@ fn a_step_that_has_lacked_room_beside_another_waits_for_a_whole_machine() {
     assert_eq!(bench.sent(NOW), []);
     bench.answer(1);
     assert_eq!(bench.sent(NOW), [(0, A, false)]);
+}
+
+#[test]
+fn a_step_whose_input_is_not_home_runs_only_where_that_was_made() {
+    let mut bench = Bench::new(&[(A, 1), (B, 1)], &[&[(A, 9)]]);
+    assert_eq!(bench.sent(NOW), [(0, A, false)]);
+    bench.placer.add(id(1), Inputs { only: Some(vec![A]), ..held(&[(A, 9)]) }, NOW);
+    let later = Duration::from_secs(60);
+    assert!(bench.sent(later).iter().all(|(_, node, _)| *node == A));
+    assert_eq!(bench.sent(2 * later), []);
+    bench.placer.set_inputs(id(1), held(&[(A, 9)]));
+    assert_eq!(bench.sent(3 * later), [(1, B, false)]);
 }

@@ -64,7 +64,7 @@ pub use authoring::handover::Handed;
 pub use authoring::job_handle::{End, Job, OpenJob, Progress};
 pub use authoring::own_nodes::{StartedNode, runs_here, started_here};
 pub use authoring::reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
-pub use authoring::step::{NewStep, StartingHosts, StepEnd, StepNews, save_output};
+pub use authoring::step::{NewStep, OutputFile, StartingHosts, StepEnd, StepNews, save_output};
 pub use authoring::survey::{SurveyPurpose, SurveyedJob, onlooker, survey};
 pub use config::{Config, StartError, Volunteering};
 pub use coordinator_free::message::Reason;

@@ -9,7 +9,7 @@ use coordinator_free::message::{MESSAGE_BYTES, Message};
 use essaim_jobs::bounds::{self, Text};
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::manifest::VERSION;
-use essaim_jobs::step::Entry;
+use essaim_jobs::step::{Entry, Preview};
 use essaim_jobs::{
     AuthorId, BlobRef, ChunkIndex, JobId, JobOptions, Manifest, ManifestError, NodeId, Signable,
     Signed, Verified, WireError, decode, encode,
@@ -317,12 +317,12 @@ pub enum Added {
         #[serde(deserialize_with = "bounds::seq::<_, _, RUNS>")]
         excerpts: Vec<Excerpt>,
     },
-    /// Order to run a step, from the author's node of an open job. It is repeated until the result arrives.
+    /// Entry of a step, from the author's node of an open job. It travels ahead of each order to run the step.
     #[doc(hidden)]
     Step {
         /// Identifier of the job.
         job: JobId,
-        /// Number of the run.
+        /// Number of the step.
         chunk: ChunkIndex,
         /// Command line and files of the step.
         entry: Box<Entry>,
@@ -332,10 +332,20 @@ pub enum Added {
     Stepping {
         /// Identifier of the job.
         job: JobId,
-        /// Number of the run.
+        /// Number of the step.
         chunk: ChunkIndex,
         /// Bytes that the step has printed, if there are any.
         pieces: Pieces,
+    },
+    /// Preview of a long output of a placed step, for the author's node.
+    #[doc(hidden)]
+    Made {
+        /// Identifier of the job.
+        job: JobId,
+        /// Number of the step.
+        chunk: ChunkIndex,
+        /// Name and ends of the output.
+        preview: Preview,
     },
 }
 
@@ -359,6 +369,7 @@ impl Added {
             Added::Logs { .. } => "logs",
             Added::Step { .. } => "step",
             Added::Stepping { .. } => "stepping",
+            Added::Made { .. } => "made",
         }
     }
 

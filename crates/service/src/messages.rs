@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use coordinator_free::io::Notice;
@@ -117,6 +118,8 @@ pub struct StepOrder {
     pub step: Step,
     /// Key that all steps of an open job have in common, beside their [`NewJob`].
     pub group: Option<BlobId>,
+    /// File of the step that is the output of another one, and will have this path once it has arrived.
+    pub awaited: Option<(BlobRef, PathBuf)>,
 }
 
 /// Message to a client that waits for a step.

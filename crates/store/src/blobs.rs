@@ -259,6 +259,13 @@ impl Blobs {
         self.state.locked().jobs.insert(job, inputs);
     }
 
+    /// Serves a file that has the blob `name`, until [`Blobs::forget`] is called for it.
+    #[doc(hidden)]
+    pub fn put_file(&self, name: BlobRef, file: File) {
+        let blob = Blob::File { file: Arc::new(file), offset: 0, len: name.len };
+        self.add_use(name.id, Content::Open(blob));
+    }
+
     /// Stops serving the inputs of `job`.
     pub fn stop_serving(&self, job: &JobId) {
         self.state.locked().jobs.remove(job);

@@ -249,7 +249,13 @@ impl Draft {
 
     /// Adds a blob that every chunk of the job can read. The blob is the whole content of `file`.
     pub fn data(&mut self, blob: BlobRef, file: FileNumber) {
-        self.contents.locations.push(BlobLocation { blob, file, offset: 0 });
+        self.data_at(blob, file, 0);
+    }
+
+    /// Works as [`Draft::data`] does, for a blob that stands at `offset` of `file`.
+    #[doc(hidden)]
+    pub fn data_at(&mut self, blob: BlobRef, file: FileNumber, offset: u64) {
+        self.contents.locations.push(BlobLocation { blob, file, offset });
     }
 
     /// Sets the name of the next chunk to be added. Either all chunks have names, or none.

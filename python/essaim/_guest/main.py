@@ -15,7 +15,7 @@ import warnings
 import zipimport
 
 from . import arrays, clock, copies, data, generators, initializer, notices, paths, process, rebuild, sections, seeds, settings
-from .streams import LONG_BYTES, Written, named, note
+from .streams import LONG_BYTES, Parts, Written, named, note
 
 # Data file with the packages that the host has sent as source.
 PACKAGES = "/essaim/packages.zip"
@@ -44,6 +44,8 @@ class Output:
         self.buffers = []
 
     def value(self, value, is_last):
+        if type(value) is Parts:
+            return ["parts", [self.value(part, is_last) for part in value]]
         buffers = self.buffers
         start = len(buffers)
         try:

@@ -17,18 +17,29 @@ def trailer(sections):
     return struct.pack(f"<{len(lengths)}{'IQ'[is_wide]}I", *lengths, len(lengths) + is_wide * _WIDE)
 
 
+def layout(tail, length):
+    """Returns the position of the first section, and the lengths of all, in `length` bytes that end with `tail`.
+
+    Raises `ValueError` if they do not end with sections.
+    """
+    view = memoryview(tail)
+    is_wide, count = divmod(int.from_bytes(view[-4:], "little"), _WIDE)
+    listed = 4 + (4 << is_wide) * count
+    if listed > len(view):
+        raise ValueError("the list of its sections is cut off")
+    lengths = view[-listed:-4].cast("IQ"[is_wide])
+    start = length - listed - sum(lengths)
+    if start < 0:
+        raise ValueError("its sections are cut off")
+    return start, lengths
+
+
 def split(data):
     """Returns the bytes before the first section, and the sections, all as views of `data`.
 
     Raises `ValueError` if `data` does not end with sections.
     """
     view = memoryview(data)
-    is_wide, count = divmod(int.from_bytes(view[-4:], "little"), _WIDE)
-    end = len(view) - 4 - (4 << is_wide) * count
-    if end < 0:
-        raise ValueError("the list of its sections is cut off")
-    lengths = view[end:-4].cast("IQ"[is_wide])
-    start = at = end - sum(lengths)
-    if start < 0:
-        raise ValueError("its sections are cut off")
+    start, lengths = layout(view, len(view))
+    at = start
     return view[:start], [view[at : (at := at + length)] for length in lengths]

@@ -29,6 +29,10 @@ def note(value: Any) -> None:
         named.add(str(getattr(value, "__module__", value.__name__)))
 
 
+class Parts(list[Any]):
+    """Result whose items are pickled one by one, so that a later call can get one without the others."""
+
+
 class Written:
     """File for a pickler, and then a section of an output. If its object `may_change`, it copies the buffers."""
 

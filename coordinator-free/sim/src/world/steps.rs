@@ -49,7 +49,7 @@ impl World {
             let holder = self.nodes[rng.below(self.nodes.len() as u64) as usize].id;
             let bytes = if rng.chance(0.3) { INPUT_BYTES } else { 0 };
             let held = [(self.nodes[0].id, bytes), (holder, bytes)].into();
-            self.steps.placer.add(self.step_id(chunk), Inputs { bytes, held }, now);
+            self.steps.placer.add(self.step_id(chunk), Inputs { bytes, held, only: None }, now);
             self.steps.appended += 1;
             self.steps.is_changed = true;
             self.feed(0, Input::Append(chunk));

@@ -1,12 +1,13 @@
 //! Step of this node's user: its handle, and the way of its output to a file.
 
+use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::logs::Pieces;
-use essaim_jobs::step::Entry;
+use essaim_jobs::step::{Entry, Preview};
 use essaim_jobs::{BlobRef, Diagnostic, FailureNote, JobId};
 use essaim_os::file::copy_range;
 use essaim_store::Inputs;
@@ -30,12 +31,22 @@ pub struct NewStep {
     pub inputs: Arc<Inputs>,
     /// Blobs in the step's files that a member fetches.
     pub blobs: Vec<BlobRef>,
+    /// One of them that is the output of another step, and has not arrived yet. It will be the file with this path.
+    pub awaited: Option<(BlobRef, PathBuf)>,
     /// Folder for the output.
     pub folder: PathBuf,
     /// Channel for news. They are dropped while it is full.
     pub news: mpsc::Sender<StepNews>,
     /// Channel for the end. The step is cancelled if it closes, and it is closed if the job takes no more steps.
     pub end: oneshot::Sender<StepEnd>,
+}
+
+/// File with the output of a step.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct OutputFile {
+    pub path: OsString,
+    /// Name of its content, unless that is short.
+    pub name: Option<BlobRef>,
 }
 
 /// News about an unfinished step.
@@ -49,6 +60,8 @@ pub enum StepNews {
     Shrunk(u16),
     /// The step has run on this machine, because the others are still joining.
     Joining(Diagnostic),
+    /// A run has made a long output, which is on its way. The step may still end with another one.
+    Made(Preview),
     /// Earlier steps may have wrong outputs.
     Doubt(Diagnostic),
     /// No machine takes the steps of the job.
@@ -79,8 +92,8 @@ impl StepNews {
 /// End of a step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum StepEnd {
-    /// The step has an output from the machine with this label, in the file with this path.
-    Output(String, std::ffi::OsString),
+    /// The step has an output from the machine with this label.
+    Output(String, OutputFile),
     /// The step has failed, on the machine with this label if that matters.
     Failed(Option<String>, FailureNote),
 }

@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::context::{Context, TaskEvent};
-use crate::authoring::step::save_output;
+use crate::authoring::step::{OutputFile, save_output};
 use crate::job::JobState;
 use crate::running::source::{BlobError, BlobSource, LARGE_BYTES};
 use crate::tuning::TUNING;
@@ -68,7 +68,7 @@ pub(super) fn fetch(
                 let late = || BlobError::Missing("it sends its output too slowly".to_owned());
                 let download = arrival.download(&source, name, in_pieces);
                 match timeout(slowest, download).await.unwrap_or_else(|_| Err(late())) {
-                    Ok((bytes, file)) => arrival.put(bytes, file, permit).await,
+                    Ok((bytes, file)) => arrival.put(bytes, Some(name), file, permit).await,
                     Err(error) => Some(arrival.refuse(error)),
                 }
             };
@@ -116,7 +116,7 @@ impl Arrival {
     /// Stores bytes that have come with a receipt. They describe a failure if the chunk has `failed`.
     fn put_short(self, ctx: &Context, bytes: Bytes, failed: bool) {
         if !self.store(Blob::Memory(bytes.clone()), failed, None) {
-            ctx.tasks.spawn_event(self.put(Blob::Memory(bytes), None, None));
+            ctx.tasks.spawn_event(self.put(Blob::Memory(bytes), None, None, None));
         }
     }
 
@@ -135,6 +135,7 @@ impl Arrival {
     async fn put(
         self,
         bytes: Blob,
+        name: Option<BlobRef>,
         file: Option<TempPath>,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Option<TaskEvent> {
@@ -146,6 +147,7 @@ impl Arrival {
             Some(file) => file.keep().map_err(|error| error.error),
             None => spawn_blocking(move || save_output(&bytes, &folder)).await.ok()?,
         };
+        let saved = saved.map(|path| OutputFile { path: path.into(), name });
         Some(TaskEvent::StepOutput { job, chunk, worker, saved })
     }
 

@@ -112,6 +112,9 @@ impl EventLoop {
             Some(Added::Stepping { job, chunk, pieces }) => {
                 return self.steps.on_running(&self.ctx, from, StepId { job, chunk }, pieces);
             }
+            Some(Added::Made { job, chunk, preview }) => {
+                return self.steps.on_made(&self.ctx, from, StepId { job, chunk }, preview);
+            }
             Some(Added::Step { .. }) | None => {}
         }
         match Direct::read(message) {
@@ -222,6 +225,9 @@ impl EventLoop {
                         .iter()
                         .map(|(chunk, leaf)| (*chunk, matches!(leaf, Leaf::Failed(_))));
                     self.logs.on_ended(&self.ctx, job, ends);
+                    for (chunk, leaf) in results {
+                        stepping::send_preview(&self.ctx, job, *chunk, leaf);
+                    }
                 }
                 outputs::on_finished(&mut self.ctx, number, finished);
             }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use coordinator_free::Message;
 use coordinator_free::placement::StepId;
 use essaim_jobs::logs::Pieces;
-use essaim_jobs::step::Entry;
-use essaim_jobs::{ChunkIndex, JobId, NodeId};
+use essaim_jobs::output::archive_range;
+use essaim_jobs::step::{Entry, Preview};
+use essaim_jobs::{ChunkIndex, JobId, Leaf, NodeId};
 
 use super::context::Context;
 use crate::job::JobState;
@@ -94,4 +95,23 @@ pub(super) fn tell(
         ctx.node.post_added(author, &Added::Stepping { job, chunk, pieces });
     }
     None
+}
+
+/// Sends the author's node the preview of a placed step's output, if that has one. It has just been written, so the disk is not read.
+pub(super) fn send_preview(ctx: &Context, job: JobId, chunk: ChunkIndex, leaf: &Leaf) {
+    let is_placed_here = |state: &&JobState| state.member.is_placed() && state.author.is_none();
+    let author = ctx.jobs.get(&job).filter(is_placed_here).and_then(|state| state.author_node);
+    let (Some(author), &Leaf::Blob(output)) = (author, leaf) else { return };
+    let preview = || {
+        let bytes = ctx.node.blobs.find(&output.id)?;
+        let archive = archive_range(output.len, |at, len| bytes.read(at, len as usize)).ok()?;
+        let head = bytes.read(0, Preview::END_BYTES).ok()?;
+        let tail = bytes.read(output.len - Preview::END_BYTES as u64, Preview::END_BYTES).ok()?;
+        archive.is_none().then_some(Preview { output, head, tail })
+    };
+    if output.len >= Preview::LEAST_BYTES
+        && let Some(preview) = preview()
+    {
+        ctx.node.post_added(author, &Added::Made { job, chunk, preview });
+    }
 }

@@ -208,6 +208,7 @@ impl Exec {
                 StepUpdate::News(StepNews::Joining(text)) => {
                     self.reporter.warn(&text, "still-joining");
                 }
+                StepUpdate::News(StepNews::Made(_)) => {}
                 StepUpdate::News(StepNews::Doubt(text)) => self.reporter.warn(&text, "doubt"),
                 StepUpdate::News(StepNews::Waiting { reasons, is_first, .. }) => {
                     waited += 1;
@@ -220,8 +221,8 @@ impl Exec {
             }
         };
         match end {
-            StepEnd::Output(_, path) => {
-                let output = SealedOutput::of_step(path.as_ref())
+            StepEnd::Output(_, file) => {
+                let output = SealedOutput::of_step(file.path.as_ref())
                     .map_err(|error| plain(unreadable(&error)))?;
                 let status = streams.finish(&output).map_err(|error| self.error(plain(error)))?;
                 Ok(Some(StepOutput { exec: self, status, output: Some((output, running)) }))

@@ -1,7 +1,6 @@
 //! Background tasks for work that would block the event loop. The result of a task comes back as a
 //! [`TaskEvent`].
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use essaim_jobs::{AuthorId, BlobRef, ChunkIndex, JobId, Leaf, NodeId};
@@ -10,6 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::Instrument;
 
 use crate::authoring::handover::HandoverEnd;
+use crate::authoring::step::OutputFile;
 use crate::failure::{Alarm, NodeFailure};
 use crate::lending::safekeeping::{Promise, Saved};
 use crate::running::assets::Assets;
@@ -50,8 +50,8 @@ pub enum TaskEvent {
     HandedOver { job: JobId, outcome: Result<HandoverEnd, String> },
     /// All peers have acknowledged the author's departure, or the time limit has passed.
     Parted { job: JobId },
-    /// The output of a step is in a file with this path, or this node has no room for it.
-    StepOutput { job: JobId, chunk: ChunkIndex, worker: NodeId, saved: std::io::Result<PathBuf> },
+    /// The output of a step is in a file, or this node has no room for it.
+    StepOutput { job: JobId, chunk: ChunkIndex, worker: NodeId, saved: std::io::Result<OutputFile> },
     /// The program and data of a job from a link's gate were fetched, or the fetch failed.
     Offered { number: u32, assets: Result<Assets, BlobError> },
     /// The input of a chunk could not be fetched.

@@ -5,17 +5,18 @@ mod open_job;
 mod runs;
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_free::io::{Input, Notice, RunReport};
 use coordinator_free::placement::{Inputs, Placer, Seatings, StepId};
 use essaim_jobs::logs::Pieces;
-use essaim_jobs::step::{NEAR_BYTES, STEPS_PER_JOB};
+use essaim_jobs::step::{NEAR_BYTES, Preview, STEPS_PER_JOB};
 use essaim_jobs::{
-    ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, Manifest, NodeId, encode,
+    BlobId, ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, Manifest, NodeId, encode,
 };
 use essaim_store::SealedOutput;
 use tracing::debug;
@@ -26,7 +27,7 @@ use self::runs::{Run, Runs};
 use super::context::Context;
 use super::fetching::{Destination, fetch};
 use crate::authoring::job_handle::Progress;
-use crate::authoring::step::{NewStep, StartingHosts, StepEnd, StepNews};
+use crate::authoring::step::{NewStep, OutputFile, StartingHosts, StepEnd, StepNews};
 use crate::observing::diagnosis::Finding;
 use crate::observing::outcome::{JobOutcome, StepsTally};
 use crate::observing::timeline::{Delay, StepRun, Timeline};
@@ -69,7 +70,9 @@ struct Step {
     /// Processor time of the run whose output is collected.
     cpu: Duration,
     /// File with the output, which is final once the chunk is sealed.
-    output: Option<PathBuf>,
+    output: Option<OutputFile>,
+    /// Input that was awaited, and that this node serves since it has arrived.
+    lent: Option<BlobId>,
 }
 
 impl Steps {
@@ -81,6 +84,7 @@ impl Steps {
     /// Appends a step to its job, unless that has closed, or is full.
     pub(super) fn push(&mut self, ctx: &mut Context, order: NewStep) {
         let now = ctx.node.now();
+        let inputs = inputs_of(ctx, &order);
         let Some(state) = ctx.jobs.get_mut(&order.job).filter(|state| state.author.is_some())
         else {
             return;
@@ -94,22 +98,15 @@ impl Steps {
         job.used = now;
         job.tally.count += 1;
         state.prefetch.entries.add_own(id.chunk, order.entry.clone());
-        let bytes = order.blobs.iter().map(|blob| blob.len).sum();
         if state.member.is_placed() {
-            let mut held = BTreeMap::new();
-            for blob in order.blobs.iter().filter(|blob| blob.len >= NEAR_BYTES) {
-                for node in ctx.node.net.holdings().of(&blob.id) {
-                    *held.entry(node).or_default() += blob.len;
-                }
-            }
-            held.insert(ctx.node.me, bytes);
-            self.placer.add(id, Inputs { bytes, held }, now);
+            self.placer.add(id, inputs, now);
         } else {
             // This node may begin the step at once. A placed one is served later, so that a long queue slows no lookup.
             ctx.node.blobs.serve(served_as(id), Arc::clone(&order.inputs));
-            state.member.set_input_bytes(bytes);
+            state.member.set_input_bytes(inputs.bytes);
         }
-        let step = Step { order, runs: 0, setback: None, cpu: Duration::ZERO, output: None };
+        let step =
+            Step { order, runs: 0, setback: None, cpu: Duration::ZERO, output: None, lent: None };
         self.steps.insert(id, step);
         self.pushed += 1;
         self.is_changed = true;
@@ -209,6 +206,29 @@ impl Steps {
         }
     }
 
+    /// Passes on the preview of the output that a step has at the node `from`.
+    pub(super) fn on_made(&mut self, ctx: &Context, from: NodeId, id: StepId, preview: Preview) {
+        if let Some(step) = self.steps.get(&id)
+            && self.runs.get_mut(id, from).is_some()
+            && is_placed(ctx, &id.job)
+        {
+            ctx.node.net.holdings().add(preview.output.id, from);
+            let _ = step.order.news.try_send(StepNews::Made(preview));
+        }
+    }
+
+    /// Lets any member have a step whose awaited input has arrived.
+    fn look_for_awaited(&mut self, ctx: &Context) {
+        for (id, step) in &mut self.steps {
+            let Some((name, path)) = &step.order.awaited else { continue };
+            let Ok(file) = File::open(path) else { continue };
+            ctx.node.blobs.put_file(*name, file);
+            step.lent = Some(name.id);
+            step.order.awaited = None;
+            self.placer.set_inputs(*id, inputs_of(ctx, &step.order));
+        }
+    }
+
     /// Fetches the accepted output of a step. A failure needs no storing.
     pub(super) fn collect(
         &mut self,
@@ -245,18 +265,18 @@ impl Steps {
         ctx: &mut Context,
         id: StepId,
         worker: NodeId,
-        saved: io::Result<PathBuf>,
+        saved: io::Result<OutputFile>,
     ) {
         let Some(step) = self.steps.get_mut(&id) else { return };
         match saved {
-            Ok(path) => {
+            Ok(file) => {
                 if let Some(Run { shown, .. }) = self.runs.get_mut(id, worker)
                     && shown.bytes_out >= NEAR_BYTES
                 {
                     let seconds = ctx.node.now().as_secs_f64() - shown.ran.unwrap_or_default();
                     self.placer.measure(shown.bytes_out, Duration::from_secs_f64(seconds.max(0.0)));
                 }
-                step.output = Some(path);
+                step.output = Some(file);
                 ctx.input(id.job, Input::Collected { chunk: id.chunk, worker, safe: true });
             }
             Err(error) => {
@@ -308,9 +328,9 @@ impl Steps {
 
     /// Ends a step whose output is final.
     fn succeed(&mut self, ctx: &mut Context, id: StepId, worker: NodeId) {
-        let Some(Step { order, cpu, output: Some(path), .. }) = self.steps.get(&id) else { return };
-        let path = path.clone();
-        let status = status(&path);
+        let Some(Step { order, cpu, output: Some(file), .. }) = self.steps.get(&id) else { return };
+        let file = file.clone();
+        let status = status(file.path.as_ref());
         if let Some(author) = ctx.jobs.author_mut(&id.job) {
             author.count_time(worker, *cpu);
         }
@@ -318,11 +338,12 @@ impl Steps {
             && status != 0
         {
             let message = format!("the command has ended with exit status {status}");
-            let note = FailureNote::new(FailureKind::Exit, message, "");
+            let note =
+                FailureNote::new(FailureKind::Exit, message, "read what the step has printed");
             let finding = Finding::of_failure(&note).at(worker, ctx.node.me);
             job.tally.add_failure(id.chunk, &order.name, finding);
         }
-        let end = StepEnd::Output(ctx.node.net.names().label(&worker), path.into());
+        let end = StepEnd::Output(ctx.node.net.names().label(&worker), file);
         self.end(ctx, id, status != 0, Some(end));
     }
 
@@ -352,6 +373,7 @@ impl Steps {
         ctx.input(id.job, Input::Withdraw(id.chunk));
         ctx.jobs.get(&id.job).inspect(|state| state.prefetch.entries.remove_own(id.chunk));
         ctx.node.blobs.stop_serving(&served_as(id));
+        step.lent.inspect(|id| ctx.node.blobs.forget(id));
         if let Some(job) = self.jobs.get_mut(&id.job) {
             job.steps -= 1;
             job.used = now;
@@ -432,6 +454,7 @@ impl Steps {
             return;
         }
         let seatings = self.seatings(ctx);
+        self.look_for_awaited(ctx);
         self.expect_members(ctx, &seatings);
         self.tell_waiting(ctx, &seatings);
         self.sample(ctx, &seatings, passed.min(SAMPLED));
@@ -503,6 +526,21 @@ impl Steps {
             ..self.runs.timeline()
         }
     }
+}
+
+/// Returns what the placer needs to know about the files of a step.
+fn inputs_of(ctx: &Context, order: &NewStep) -> Inputs {
+    let holdings = ctx.node.net.holdings();
+    let mut held = BTreeMap::new();
+    for blob in order.blobs.iter().filter(|blob| blob.len >= NEAR_BYTES) {
+        for node in holdings.of(&blob.id) {
+            *held.entry(node).or_default() += blob.len;
+        }
+    }
+    let bytes = order.blobs.iter().map(|blob| blob.len).sum();
+    held.insert(ctx.node.me, bytes);
+    let only = order.awaited.as_ref().map(|(name, _)| holdings.of(&name.id));
+    Inputs { bytes, held, only }
 }
 
 fn is_placed(ctx: &Context, job: &JobId) -> bool {
