@@ -185,7 +185,7 @@ impl EventLoop {
         });
         let payer = author.is_none().then_some(manifest.author);
         self.quota_owners.add(number, payer, near_bytes(&manifest));
-        let prefetch = start_prefetch(&self.ctx, number, &manifest, watching, payer);
+        let prefetch = start_prefetch(&self.ctx, number, &manifest, &description, watching, payer);
         let mut state = JobState {
             number,
             program: program_of(&manifest, Some(&description)),
@@ -327,6 +327,7 @@ fn start_prefetch(
     ctx: &Context,
     number: u32,
     manifest: &Arc<Manifest>,
+    description: &Description,
     holders: watch::Receiver<Holders>,
     payer: Option<AuthorId>,
 ) -> Prefetch {
@@ -334,6 +335,7 @@ fn start_prefetch(
     let config = PrefetchConfig {
         number,
         manifest: Arc::clone(manifest),
+        description: description.clone(),
         source: BlobSource { near_bytes: near_bytes(manifest), ..source },
         budgets: ctx.tasks.input_budgets.clone(),
         pool: Arc::clone(&ctx.node.pool),

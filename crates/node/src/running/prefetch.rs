@@ -8,8 +8,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use essaim_base::description::{Description, Purpose};
 use essaim_base::locking::Locking;
-use essaim_jobs::extras::Extras;
 use essaim_jobs::placeholder::replace_in_path;
 use essaim_jobs::{ChunkIndex, Manifest};
 use essaim_worker::{Chunk, Input, Request, Workers};
@@ -63,6 +63,8 @@ pub struct PrefetchConfig {
     pub number: u32,
     /// Manifest that describes the job.
     pub manifest: Arc<Manifest>,
+    /// Description of the job, decoded from the manifest.
+    pub description: Description,
     /// Source of the inputs.
     pub source: BlobSource,
     /// Limits on prefetched inputs, shared by all jobs.
@@ -176,7 +178,7 @@ async fn run(
     let manifest = Arc::clone(&config.manifest);
     let source = config.source.clone();
     let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
-    let is_open = config.manifest.is_open();
+    let is_open = config.description.purpose == Purpose::Steps;
     if config.manifest.pages.len() == 1 && !is_open {
         // The page travels while the member asks for chunks. After a failure, it is asked for again.
         let _ = table.page(0).await;
@@ -221,7 +223,6 @@ async fn run(
     };
     let inputs = inputs.ready_chunks(BATCH);
     let mut inputs = std::pin::pin!(inputs);
-    let memory = Extras::of(&config.manifest).and_then(|extras| extras.memory);
     while let Some(batch) = inputs.next().await {
         // With the place reserved, a chunk is either wanted or in the queue of the event loop.
         let place = OptionFuture::from(detour.get().map(mpsc::Sender::reserve)).await;
@@ -237,7 +238,7 @@ async fn run(
                     // The random numbers of a step must not depend on its place in the job.
                     let chunk = if is_open { 0 } else { config.manifest.first_chunk + chunk.0 };
                     let mut chunk = Chunk { file, tree, step, ..Chunk::new(ticket, chunk, input) };
-                    chunk.share.memory_bytes = memory
+                    chunk.share.memory_bytes = config.description.extras.memory
                         .as_ref()
                         .and_then(|memory| own_limit(memory, config.manifest.values, &chunk));
                     chunks.push(chunk);
