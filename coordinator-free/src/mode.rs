@@ -43,6 +43,8 @@ pub(crate) struct Following {
     latest: Option<Latest>,
     /// Value of [`Heartbeat::fellows`] when the author last sent the records of the group.
     known_fellows: Option<u64>,
+    /// Its value at the latest question. An answer may be older than a heartbeat that has overtaken it.
+    asked_fellows: Option<u64>,
     /// Earliest time of the next question to the author.
     ask_at: Duration,
     /// Number of consecutive questions without an answer.
@@ -63,7 +65,7 @@ impl Following {
 
     /// Records that the author has answered a digest with the records of this member's group.
     pub(crate) fn on_answer(&mut self) {
-        self.known_fellows = self.latest.map(|latest| latest.fellows);
+        self.known_fellows = self.asked_fellows;
         self.unanswered = 0;
     }
 
@@ -87,6 +89,7 @@ impl Following {
         if is_due {
             self.ask_at = now + tuning.digest_gap * (1 << self.unanswered.min(MOST_DOUBLINGS));
             self.unanswered += 1;
+            self.asked_fellows = Some(latest.fellows);
         }
         is_due
     }

@@ -94,6 +94,8 @@ impl Member {
     /// long. The copies are given if the queue is empty. Returns false if there is nothing to give.
     /// Copies are given only if the upload `has_room`.
     fn give(&mut self, to: NodeId, ask: u64, load: &Load, has_room: bool) -> bool {
+        // A member has one grant at a time. That of a request with a higher number may still be pending.
+        self.grant_failed(to);
         let (chunks, barred) = self.take_spare(to, load);
         if !chunks.is_empty() {
             self.reserve(to, ask, chunks.clone());
