@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import abc
+import functools
 import hashlib
 import os
 import pickle
@@ -233,6 +234,12 @@ class Submitted(Calls):
         return not all(item.future.done() for item in batch.items)
 
     def deliver(self, batch: Batch, output: bytes | Value | BaseException, peer: str = "") -> None:
+        if batch.items and (item := batch.items[0]).stands_for:
+            # Nothing of an attempt is shown before it counts. Its result is the function that delivers it.
+            counted = batch._replace(items=[Item(item.stands_for, item.call, None)])
+            with suppress(InvalidStateError):
+                item.future.set_result(functools.partial(self.deliver, counted, output, peer))
+            return
         if isinstance(output, BaseException):
             outcomes = [Outcome(None, output)] * len(batch.items)
         else:

@@ -65,7 +65,7 @@ class Dependent:
             return False
         attempt: Future[Any] = Future()
         self._session.watch(attempt)
-        # A future keeps its callbacks, and the attempt has a result of its own.
+        # A future keeps its callbacks, and the attempt would keep the output's file.
         weak = weakref.ref(attempt)
         self._future.add_done_callback(lambda _: (attempt := weak()) and attempt.cancel())
         self._attempt = attempt, last, seen.file
@@ -83,7 +83,7 @@ class Dependent:
             with suppress(concurrent.futures.InvalidStateError):
                 future.set_exception(copy.error)
         elif attempt and file and last and last._origin == file.path:
-            attempt.add_done_callback(future._end_as)
+            attempt.add_done_callback(lambda done: done.cancelled() or done.result()())
         else:
             if attempt:
                 attempt.cancel()

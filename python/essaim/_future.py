@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import contextlib
 from collections.abc import Generator
 from typing import Any, TypeVar, cast
 
@@ -29,16 +28,6 @@ class Future(_system.Future[T]):
         if isinstance(result, Deferred):
             self._origin = result.file.path
         super().set_result(result)
-
-    def _end_as(self, other: concurrent.futures.Future[T]) -> None:
-        """Takes the outcome of a future that has ended, without unpickling it."""
-        with contextlib.suppress(concurrent.futures.InvalidStateError):
-            if other.cancelled():
-                self.cancel()
-            elif (error := concurrent.futures.Future.exception(other)) is not None:
-                self.set_exception(error)
-            else:
-                self.set_result(cast(T, other._result))
 
     def __await__(self) -> Generator[Any, None, T]:
         return asyncio.wrap_future(self).__await__()

@@ -9,6 +9,7 @@ _SPELLINGS = {
     "--copies 2": "copies=2",
     "--copies": "copies=…",
     "--cores": "cores=…",
+    "--cpus 0": "cpus=0",
     "--cpus 1": "Swarm(cpus=1)",
     "--cpus there": "the machine's cores: Swarm(cpus=…) on this one, `essaim join --cpus` on another",
     "--cpus": "Swarm(cpus=…)",

@@ -150,6 +150,7 @@ def test_calls_start_before_their_input_is_here_and_run_again_if_it_is_made_anew
             return subprocess.Popen(command, stderr=subprocess.DEVNULL)
         def grow(data, name):
             (signs / f"{{name}}{{time.time_ns()}}").touch()
+            print(name)
             return data + (os.urandom(8) if name != "a" else os.urandom(20_000_000))
         worker = join(7001)
         with swarm(cpus=0, peers=["127.0.0.1:7001", "127.0.0.1:7002"], node_options=["--no-mdns"]) as s:
@@ -169,7 +170,7 @@ def test_calls_start_before_their_input_is_here_and_run_again_if_it_is_made_anew
         print(*(len(list(signs.glob(f"{{name}}*"))) for name in "abc"))
         subprocess.run(["rm", "-r", signs])
     """
-    assert run(text) == ["False False False", "True True", "2 2 2" if is_lost else "1 1 1"]
+    assert run(text) == ["warm", "False False False", "a", "b", "c", "True True", "2 2 2" if is_lost else "1 1 1"]
 
 
 def test_a_value_that_is_passed_again_is_hashed_once_and_a_changed_one_is_noticed(private, monkeypatch):
