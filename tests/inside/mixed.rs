@@ -202,6 +202,23 @@ fn large_files_pass_between_this_version_and_a_release() {
     }
 }
 
+#[test]
+#[ignore = "needs the releases"]
+#[cfg(linux)]
+fn a_step_names_the_ability_that_a_worker_of_another_protocol_lacks() {
+    for (of_author, of_worker, ability) in
+        [(None, Some("69f0fbff"), "`open`"), (Some("69f0fbff"), None, "`steps`")]
+    {
+        let (world, worker) = native_worker(of_worker);
+        let mut step = version(of_author, world.author("exec"));
+        let ran = run(step.args(["--cpus", "0", "--peer", &worker.address, "--", "true"]), b"");
+        run(&mut version(of_author, world.author("stop")), b"");
+        assert_eq!(ran.status, 125);
+        let version = if of_worker.is_some() { "0.1.1" } else { env!("CARGO_PKG_VERSION") };
+        assert!(ran.stderr.contains(ability) && ran.stderr.contains(version), "{}", ran.stderr);
+    }
+}
+
 /// Releases of an author and a worker that both have abilities. `None` is this version.
 #[cfg(linux)]
 const PAIRS: [[Option<&str>; 2]; 4] = [

@@ -207,8 +207,8 @@ pub async fn serve(console: Console, options: &NodeOptions, args: &Exec) -> Resu
     let options = &NodeOptions { label: Some(label), ..options.for_jobs(&home, &hosts)? };
     if is_alone && machine.cpus == 0 {
         return Err(Fail::new(
-            "no machine could run a command of the system",
-            "leave out --cpus 0, or add hosts with -S",
+            "no machine could run a command of the system: a public swarm takes none",
+            "leave out --cpus 0, add hosts with -S, or use a private swarm",
         ));
     } else if is_alone {
         crate::native::report_alone(console);

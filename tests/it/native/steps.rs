@@ -387,7 +387,7 @@ fn steps_are_listed_and_explained_also_after_their_node_has_ended() {
         let id = [job["job"].as_str().unwrap()];
         for said in ["results", "attach", "explain"].map(|verb| ask(verb, &id)) {
             assert!(
-                said.contains("has given its outputs") && !said.contains("essaim run"),
+                said.contains("steps give their outputs") && !said.contains("essaim run"),
                 "{said}"
             );
         }
@@ -495,6 +495,23 @@ fn a_step_of_a_killed_worker_runs_again_and_what_it_has_printed_is_not_mixed() {
             assert_eq!(pipeline.names(), [""; 0]);
         }
     }
+}
+
+#[test]
+fn a_step_runs_again_if_its_worker_falls_silent_while_the_output_travels() {
+    let pipeline = Pipeline::in_world(private(), 2, &["--upload", "200KB"]);
+    let script = r#"if mkdir "$SIGNS/first" 2>/dev/null; then head -c 90000000 /dev/urandom; else echo again; fi >out"#;
+    let mut step = pipeline.shell(&["--out", "out"], script);
+    let step = step.stderr(Stdio::piped()).spawn().unwrap();
+    until("the first run has begun", || pipeline.signs.join("first").exists());
+    let first = || pipeline.timeline()["runs"][0].take();
+    until("its output travels", || !first()["ran"].is_null());
+    let machine = first()["machine"].as_str().unwrap().to_owned();
+    let is_it = |worker: &&Worker| machine.starts_with(&worker.peer[..8]);
+    assert!(process::signal(pipeline.workers.iter().find(is_it).unwrap().process(), "STOP"));
+    let said = String::from_utf8(step.wait_with_output().unwrap().stderr).unwrap();
+    assert!(said.contains("runs again") && said.contains("its machine is gone"), "{said}");
+    assert_eq!(pipeline.read("out"), "again\n");
 }
 
 #[test]

@@ -2,11 +2,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use coordinator_free::Member;
 use essaim_base::keyed_semaphore::KeyedSemaphore;
 use essaim_jobs::{BlobRef, ChunkIndex, NodeId};
 use futures::future::{AbortHandle, AbortRegistration};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 /// Maximum number of outputs per job that an author fetches at the same time. Outputs of up to 1
 /// MiB are in memory until they are stored, larger ones in files.
@@ -14,6 +16,8 @@ const PLACES: usize = 8;
 /// Maximum number of outputs fetched from one worker at the same time. A worker that sends slowly
 /// thus leaves places to all others.
 const PLACES_PER_WORKER: usize = 2;
+/// Shortest silence of a worker after which its output is given up.
+const LEAST_SILENCE: Duration = Duration::from_secs(5);
 
 /// Semaphores that limit how many outputs of a job are fetched at the same time, in total and per
 /// worker. The outputs of the author's own node have places of their own: they must not wait for
@@ -25,6 +29,8 @@ pub struct CollectingPlaces {
     /// arrives in pieces.
     fetches: HashMap<ChunkIndex, Vec<(AbortHandle, Option<BlobRef>)>>,
     by_worker: KeyedSemaphore<NodeId>,
+    /// Members that are gone while others could run their chunks, each with the time for which it has been silent.
+    gone: watch::Sender<HashMap<NodeId, Duration>>,
 }
 
 impl Default for CollectingPlaces {
@@ -34,6 +40,7 @@ impl Default for CollectingPlaces {
             own: Arc::new(Semaphore::new(PLACES)),
             fetches: HashMap::new(),
             by_worker: KeyedSemaphore::new(PLACES_PER_WORKER),
+            gone: watch::Sender::default(),
         }
     }
 }
@@ -48,6 +55,24 @@ impl CollectingPlaces {
     /// True if more outputs are to be fetched than there are places.
     pub fn is_congested(&self) -> bool {
         self.fetches.len() > PLACES
+    }
+
+    /// Notes which members of the job are gone, if outputs are being fetched.
+    pub fn follow(&self, member: &Member) {
+        let members = if self.fetches.is_empty() { Vec::new() } else { member.view().members };
+        let can_run = members.iter().any(|member| member.alive && member.load.threads > 0);
+        let gone = members.iter().filter(|member| can_run && !member.alive);
+        self.gone.send_replace(gone.map(|member| (member.node, member.silent)).collect());
+    }
+
+    /// Waits until `worker` has been gone for as long as its chunk has computed: from then on, a new run is the better bet.
+    pub fn given_up(&self, worker: NodeId, cpu: Duration) -> impl Future<Output = ()> + use<> {
+        let mut gone = self.gone.subscribe();
+        async move {
+            let patience = cpu.max(LEAST_SILENCE);
+            // An error means that the job has ended.
+            let _ = gone.wait_for(|gone| gone.get(&worker) >= Some(&patience)).await;
+        }
     }
 
     /// Registers a fetch of a chunk's output.

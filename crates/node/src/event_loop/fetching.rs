@@ -14,7 +14,7 @@ use futures::future::Abortable;
 use tempfile::{NamedTempFile, TempPath};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::context::{Context, TaskEvent};
 use crate::authoring::step::{OutputFile, save_output};
@@ -24,8 +24,8 @@ use crate::tuning::TUNING;
 
 /// Place to which an accepted output is fetched.
 pub(super) enum Destination {
-    /// The stored outputs of its job, with the facts about its run.
-    Store { outputs: Arc<Outputs>, cpu_micros: u32, cacheable: bool },
+    /// The stored outputs of its job. Later jobs may reuse a `cacheable` one.
+    Store { outputs: Arc<Outputs>, cacheable: bool },
     /// A new file in the folder of its step.
     Folder(PathBuf),
 }
@@ -37,10 +37,11 @@ pub(super) fn fetch(
     chunk: ChunkIndex,
     worker: NodeId,
     leaf: Leaf,
+    cpu_micros: u32,
     destination: Destination,
 ) {
     let Some(JobState { author: Some(author), spec, .. }) = ctx.jobs.get_mut(&job) else { return };
-    let arrival = Arrival { job, chunk, worker, destination };
+    let arrival = Arrival { job, chunk, worker, cpu_micros, destination };
     let _chunk = crate::spans::chunk(None, chunk).entered();
     match leaf {
         Leaf::Inline(bytes) if Written::of(&Blob::Memory(bytes.clone())).is_err() => {
@@ -57,6 +58,8 @@ pub(super) fn fetch(
             let is_stored = matches!(arrival.destination, Destination::Store { .. });
             let in_pieces = is_stored && is_far && name.len >= HEAVY_BYTES;
             let stopped = author.collecting.begin(chunk, in_pieces.then_some(name));
+            let given_up =
+                author.collecting.given_up(worker, Duration::from_micros(cpu_micros.into()));
             let net = ctx.node.net.sharing(Arc::clone(&all));
             let source = BlobSource::only(&ctx.node.blobs, &net, worker, None);
             let fetch = async move {
@@ -65,9 +68,14 @@ pub(super) fn fetch(
                 let _own = own.acquire_owned().await;
                 let permit = all.acquire_owned().await.ok();
                 let slowest = TUNING.collected_within + Duration::from_secs(name.len / SLOWEST);
-                let late = || BlobError::Missing("it sends its output too slowly".to_owned());
-                let download = arrival.download(&source, name, in_pieces);
-                match timeout(slowest, download).await.unwrap_or_else(|_| Err(late())) {
+                let missing = |reason: &str| Err(BlobError::Missing(reason.to_owned()));
+                let found = tokio::select! {
+                    biased;
+                    found = arrival.download(&source, name, in_pieces) => found,
+                    () = given_up => missing("its machine is gone"),
+                    () = sleep(slowest) => missing("it sends its output too slowly"),
+                };
+                match found {
                     Ok((bytes, file)) => arrival.put(bytes, Some(name), file, permit).await,
                     Err(error) => Some(arrival.refuse(error)),
                 }
@@ -82,6 +90,7 @@ struct Arrival {
     job: JobId,
     chunk: ChunkIndex,
     worker: NodeId,
+    cpu_micros: u32,
     destination: Destination,
 }
 
@@ -122,11 +131,10 @@ impl Arrival {
 
     /// Gives the output to the thread that stores those of its job. Returns false for that of a step.
     fn store(&self, bytes: Blob, failed: bool, permit: Option<OwnedSemaphorePermit>) -> bool {
-        let Destination::Store { ref outputs, cpu_micros, cacheable } = self.destination else {
+        let Destination::Store { ref outputs, cacheable } = self.destination else {
             return false;
         };
-        let chunk = self.chunk.0;
-        let worker = self.worker;
+        let Arrival { chunk: ChunkIndex(chunk), worker, cpu_micros, .. } = *self;
         outputs.put(Collected { chunk, worker, bytes, failed, cpu_micros, cacheable, permit });
         true
     }
@@ -139,7 +147,8 @@ impl Arrival {
         file: Option<TempPath>,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Option<TaskEvent> {
-        let Arrival { job, chunk, worker, destination: Destination::Folder(folder) } = self else {
+        let Arrival { job, chunk, worker, destination: Destination::Folder(folder), .. } = self
+        else {
             self.store(bytes, false, permit);
             return None;
         };
@@ -153,7 +162,7 @@ impl Arrival {
 
     /// Returns the event for an output that has not arrived.
     fn refuse(self, error: BlobError) -> TaskEvent {
-        let Arrival { job, chunk, worker, destination } = self;
+        let Arrival { job, chunk, worker, destination, .. } = self;
         match (error, destination) {
             (BlobError::Missing(reason) | BlobError::InputFile(reason), _) => {
                 TaskEvent::Uncollected { job, chunk, worker, reason }

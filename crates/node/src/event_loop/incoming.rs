@@ -355,6 +355,8 @@ impl EventLoop {
             }
             TaskEvent::Uncollected { job, chunk, worker, reason } => {
                 debug!(parent: &spans::chunk(Some(worker), chunk), reason, "output not collected");
+                let reason = Diagnostic::new(format!("its output has not arrived: {reason}"), "");
+                self.steps.on_setback(&self.ctx, StepId { job, chunk }, worker, reason);
                 self.ctx.input(job, Input::Collected { chunk, worker, safe: false });
             }
             TaskEvent::Compared { job, chunk, is_equal } => {

@@ -430,6 +430,9 @@ impl EventLoop {
         }
         files::fail_changed(&mut self.ctx);
         self.steps.tend(&mut self.ctx);
+        for state in self.ctx.jobs.states() {
+            state.author.iter().for_each(|author| author.collecting.follow(&state.member));
+        }
         kept::limit(&mut self.ctx);
         self.logs.send_watched(&self.ctx);
         self.cores.share_threads(&mut self.ctx, &self.accounts);

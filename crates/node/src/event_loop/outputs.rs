@@ -158,8 +158,8 @@ fn collect(
     }
     let engine = limited.unwrap_or(&run.engine);
     let cacheable = author.reusable.as_ref().is_some_and(|kind| kind.includes(engine));
-    let destination = Destination::Store { outputs, cpu_micros: run.cpu_micros, cacheable };
-    fetch(ctx, job, chunk, worker, leaf, destination);
+    let destination = Destination::Store { outputs, cacheable };
+    fetch(ctx, job, chunk, worker, leaf, run.cpu_micros, destination);
 }
 
 /// Starts the thread that writes a job's outputs to disk. The thread runs until the job ends.

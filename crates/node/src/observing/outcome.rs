@@ -97,8 +97,8 @@ impl JobOutcome {
             true => Finding::of_success(failed.len() as u64),
             false => Finding::of(Cause::Cancelled),
         };
-        let hint = "each step has given its outputs to the command that has started it; make and \
-                    Snakemake run again only what is missing";
+        let hint = "steps give their outputs to the commands that start them; make and Snakemake \
+                    run again only what is missing";
         let end = Finding { hint: Some(hint.to_owned()), ..end };
         let findings = std::iter::once(end).chain(findings.iter().cloned());
         let set = |chunks: &[u32]| Some(chunks.iter().copied().collect()).filter(is_short);
@@ -218,7 +218,14 @@ impl StepsTally {
     pub fn add_failure(&mut self, chunk: ChunkIndex, name: &str, reason: Finding) {
         self.failed.push(chunk.0);
         let input = Some(name.to_owned());
-        self.findings.insert(0, Finding { chunk: Some(chunk.0), input, given_up: true, ..reason });
+        let hint = match reason.cause {
+            Cause::LimitReached | Cause::PeerMemory => {
+                Some("change the limit of the step, or divide its work".to_owned())
+            }
+            _ => reason.hint.clone(),
+        };
+        let finding = Finding { chunk: Some(chunk.0), input, hint, given_up: true, ..reason };
+        self.findings.insert(0, finding);
         self.findings.truncate(FINDINGS - 1);
     }
 }

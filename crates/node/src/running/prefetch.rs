@@ -238,7 +238,10 @@ async fn run(
                     // The random numbers of a step must not depend on its place in the job.
                     let chunk = if is_open { 0 } else { config.manifest.first_chunk + chunk.0 };
                     let mut chunk = Chunk { file, tree, step, ..Chunk::new(ticket, chunk, input) };
-                    chunk.share.memory_bytes = config.description.extras.memory
+                    chunk.share.memory_bytes = config
+                        .description
+                        .extras
+                        .memory
                         .as_ref()
                         .and_then(|memory| own_limit(memory, config.manifest.values, &chunk));
                     chunks.push(chunk);

@@ -45,7 +45,7 @@ impl Error {
     #[doc(hidden)]
     #[must_use]
     pub fn of_open_job(job: JobId) -> Error {
-        let hint = "each step has given its outputs to the command that has started it";
+        let hint = "steps give their outputs to the commands that start them";
         Error::new(format!("job {} runs steps, and keeps no outputs", job.short()), hint)
     }
 

@@ -28,7 +28,7 @@ use super::context::Context;
 use super::fetching::{Destination, fetch};
 use crate::authoring::job_handle::Progress;
 use crate::authoring::step::{NewStep, OutputFile, StartingHosts, StepEnd, StepNews};
-use crate::observing::diagnosis::Finding;
+use crate::observing::diagnosis::{Cause, Finding};
 use crate::observing::outcome::{JobOutcome, StepsTally};
 use crate::observing::timeline::{Delay, StepRun, Timeline};
 use crate::running::input_watch;
@@ -256,7 +256,7 @@ impl Steps {
             self.latecomers.on_run_here(ctx, &step.order);
         }
         let destination = Destination::Folder(step.order.folder.clone());
-        fetch(ctx, job, chunk, worker, leaf, destination);
+        fetch(ctx, job, chunk, worker, leaf, report.cpu_micros, destination);
     }
 
     /// Takes the file with the output of a step, or the reason why this node cannot keep it.
@@ -296,16 +296,27 @@ impl Steps {
                 self.fail(ctx, id(chunk), Some(*worker), note.clone());
             }
             Notice::Failed { chunk, worker, note, .. } => {
-                let Some(step) = self.steps.get_mut(&id(chunk)) else { return };
-                step.setback = Some(note.diagnostic());
-                if let Some(run) = self.runs.get_mut(id(chunk), *worker) {
-                    run.finish(ctx.node.now());
-                }
-                self.runs.end(id(chunk), *worker, ctx.node.now(), true);
+                self.on_setback(ctx, id(chunk), *worker, note.diagnostic());
             }
             Notice::Banned { peer } => self.on_banned(ctx, job, peer),
             Notice::Disagreement { .. } | Notice::Outvoted { .. } | Notice::Lost { .. } => {}
         }
+    }
+
+    /// Ends a run that has failed, or whose output has not arrived. Its job decides if the step runs again.
+    pub(super) fn on_setback(
+        &mut self,
+        ctx: &Context,
+        id: StepId,
+        worker: NodeId,
+        reason: Diagnostic,
+    ) {
+        let Some(step) = self.steps.get_mut(&id) else { return };
+        step.setback = Some(reason);
+        if let Some(run) = self.runs.get_mut(id, worker) {
+            run.finish(ctx.node.now());
+        }
+        self.runs.end(id, worker, ctx.node.now(), true);
     }
 
     /// Warns the user if a node that has lied has returned outputs before.
@@ -422,6 +433,9 @@ impl Steps {
         for found in findings {
             let step = |chunk| self.steps.get(&StepId { job, chunk: ChunkIndex(chunk) });
             found.input = found.chunk.and_then(step).map(|step| step.order.name.clone());
+            if found.cause == Cause::LongRunning {
+                found.hint = Some("wait, or limit the time of a step with --timeout".to_owned());
+            }
         }
     }
 
