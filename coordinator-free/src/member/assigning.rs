@@ -210,7 +210,8 @@ impl Member {
         let least = f64::from(threads).max(there * AHEAD.as_secs_f64());
         // Peers arrive one after the other. The first ones must not take all chunks if these run
         // long. The running time that a member claims is no proof.
-        let is_known = mine.chunk_micros > 0 || verification.has_passed(ctx, &to);
+        let is_believed = !ctx.config.are_results_checked() || verification.has_passed(ctx, &to);
+        let is_known = mine.chunk_micros > 0 || is_believed;
         let first = load.threads.min(FIRST).into();
         let wanted = if is_known { part.max(least).ceil() as u64 } else { first };
         author.verification.stop_closing();
