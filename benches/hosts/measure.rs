@@ -15,8 +15,12 @@ use crate::work::{Job, Work};
 
 /// Pause after the start of a worker.
 const START_GAP: Duration = Duration::from_millis(350);
-/// Pause before each job.
+/// Time for which the hosts must be calm before each job.
 const REST: Duration = Duration::from_secs(4);
+/// Part of a core that all hosts together use at most while they are calm.
+const CALM: f64 = 0.25;
+/// Number of such times after which a job begins all the same.
+const RESTS: usize = 75;
 /// Interval between searches for new sandboxes.
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -90,6 +94,17 @@ fn goes_on(end: &Receiver<()>, pause: Duration) -> bool {
     end.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
 }
 
+/// Waits until the hosts are calm. A hundred nodes that have just started keep two cores busy for minutes.
+fn rest(lab: &Lab) {
+    for _ in 0..RESTS {
+        let before = lab.cgroups.cpu_seconds();
+        sleep(REST);
+        if lab.cgroups.cpu_seconds() - before <= CALM * REST.as_secs_f64() {
+            return;
+        }
+    }
+}
+
 fn round(
     lab: &Lab,
     system: &dyn System,
@@ -98,7 +113,7 @@ fn round(
 ) -> Result<Round, String> {
     let is_calm = trouble.is_none();
     let messages = || is_calm.then(|| system.messages()).flatten();
-    sleep(REST);
+    rest(lab);
     let messages_before = messages();
     let mut cpu_before = 0.0;
     let sent = || lab.author().namespace.traffic().sent;
