@@ -89,7 +89,7 @@ pub(super) fn tell(
     if author == ctx.node.me {
         return Some(pieces);
     }
-    // What a stranger prints is shown only after its check.
+    // The streams of a checked step are shown only after its check.
     pieces.0.retain(|piece| piece.at < LIVE_BYTES && state.member.is_placed());
     if !has_printed || !pieces.0.is_empty() {
         ctx.node.post_added(author, &Added::Stepping { job, chunk, pieces });
@@ -101,7 +101,8 @@ pub(super) fn tell(
 pub(super) fn send_preview(ctx: &Context, job: JobId, chunk: ChunkIndex, leaf: &Leaf) {
     let is_placed_here = |state: &&JobState| state.member.is_placed() && state.author.is_none();
     let author = ctx.jobs.get(&job).filter(is_placed_here).and_then(|state| state.author_node);
-    let (Some(author), &Leaf::Blob(output)) = (author, leaf) else { return };
+    let Some(author) = author else { return };
+    let Leaf::Blob(output) = *leaf else { return };
     let preview = || {
         let bytes = ctx.node.blobs.find(&output.id)?;
         let archive = archive_range(output.len, |at, len| bytes.read(at, len as usize)).ok()?;

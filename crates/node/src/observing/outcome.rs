@@ -200,7 +200,7 @@ fn is_short(chunks: &IntervalSet) -> bool {
     chunks.spans().len() <= INTERVALS
 }
 
-/// What has become of the steps of an open job.
+/// Counts and failures of the steps of an open job.
 #[derive(Debug, Default)]
 pub(crate) struct StepsTally {
     /// Number of all steps.

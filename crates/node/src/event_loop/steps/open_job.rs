@@ -1,4 +1,4 @@
-//! What the author's node knows about an open job beside its member: if machines take its steps, and which have failed.
+//! State of an open job at its author's node, beside its member: if machines take its steps, and which have failed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
