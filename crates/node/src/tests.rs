@@ -105,6 +105,7 @@ async fn the_inputs_of_dropped_chunks_are_not_fetched_any_further() {
     let (lost, mut reports) = tokio::sync::mpsc::channel(1);
     let config = PrefetchConfig {
         number: 1,
+        description: Description::default(),
         manifest: Arc::new(essaim_jobs::Manifest {
             chunks: 101,
             pages: vec![page],
