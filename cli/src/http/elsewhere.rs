@@ -22,6 +22,12 @@ pub fn other_homes(own: &Home) -> Vec<PathBuf> {
     homes.into_iter().flatten().filter(|home| home != own.dir()).collect()
 }
 
+/// Returns the jobs that the process in a home follows, each with that home.
+async fn followed_in(home: PathBuf) -> Vec<(JobSummary, PathBuf)> {
+    let Ok(Ok(Some(jobs))) = timeout(ANSWER, control::jobs(&home)).await else { return Vec::new() };
+    jobs.into_iter().filter(|job| job.followed).map(|job| (job, home.clone())).collect()
+}
+
 /// Running jobs in the other default homes, each with its home.
 #[derive(Debug, Default)]
 pub struct Elsewhere {
@@ -35,12 +41,7 @@ impl Elsewhere {
         if self.asked.is_some_and(|asked| asked.elapsed() < ASK_EVERY) {
             return;
         }
-        let others = other_homes(own).into_iter();
-        let ask = async |home: PathBuf| {
-            let jobs = timeout(ANSWER, control::jobs(&home)).await.ok()?.ok()??;
-            Some(jobs.into_iter().filter(|job| job.followed).map(move |job| (job, home.clone())))
-        };
-        self.jobs = join_all(others.map(ask)).await.into_iter().flatten().flatten().collect();
+        self.jobs = join_all(other_homes(own).into_iter().map(followed_in)).await.concat();
         self.asked = Some(Instant::now());
     }
 

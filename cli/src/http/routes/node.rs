@@ -54,8 +54,10 @@ pub async fn show_work(State(api): Shared) -> Json<WorkReport> {
 )]
 pub async fn show_steps(State(api): Shared) -> Json<Timeline> {
     let own = api.monitor.node.home();
-    let homes = other_homes(own).into_iter().chain([own.dir().to_owned()]);
-    let all = join_all(homes.map(async |home| essaim_service::timeline(&home).await)).await;
+    let mut homes = other_homes(own);
+    homes.push(own.dir().to_owned());
+    let asked: Vec<_> = homes.iter().map(|home| essaim_service::timeline(home)).collect();
+    let all = join_all(asked).await;
     let aged = all.into_iter().flatten().filter_map(|steps| Some((steps.age()?, steps)));
     let latest = aged.min_by(|one, other| one.0.total_cmp(&other.0));
     Json(latest.map(|(_, steps)| steps).unwrap_or_default())
