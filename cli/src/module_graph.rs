@@ -19,7 +19,7 @@ const LAYERS: &[&[&str]] = &[
     &["crates/service", "coordinator-free/sim", "cli/embedded"],
     &["crates/node"],
     &["crates/net", "crates/store", "worker", "worker/tab", "coordinator-free"],
-    &["crates/base", "worker/wasi"],
+    &["crates/base", "crates/view", "worker/wasi"],
     &["coordinator-free/exchange"],
     &["jobs", "jobs/guest", "crates/os"],
 ];

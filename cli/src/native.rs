@@ -59,13 +59,14 @@ pub fn report_consent(console: Console, node: &Node) {
     if node.terms().cpus == 0 {
         return;
     }
-    let support @ Support { has_namespaces, has_deputy, landlock } = match host.protection() {
-        Ok(protection) => protection,
-        Err(Diagnostic { message, hint }) => {
-            let message = format!("this machine stands by in native jobs: {message}");
-            return console.warn(&Diagnostic::new(message, hint), "no-native");
-        }
-    };
+    let support @ Support { has_namespaces, has_deputy, landlock, has_view } =
+        match host.protection() {
+            Ok(protection) => protection,
+            Err(Diagnostic { message, hint }) => {
+                let message = format!("this machine stands by in native jobs: {message}");
+                return console.warn(&Diagnostic::new(message, hint), "no-native");
+            }
+        };
     if !host.terms.lends {
         return;
     }
@@ -124,6 +125,13 @@ pub fn report_consent(console: Console, node: &Node) {
         console.warn(
             &Diagnostic::new(message, "--allow-all allows them everything"),
             "narrow-sandbox",
+        );
+    }
+    if has_namespaces && !has_view {
+        let message = "this system allows no FUSE: jobs with --as-here get their project here, but not their software";
+        console.warn(
+            &Diagnostic::new(message, "it needs the device /dev/fuse, and Linux 5.11"),
+            "no-view",
         );
     }
     if !has_namespaces {

@@ -26,6 +26,9 @@ use essaim_jobs::{
     BlobRef, IntervalSet, Manifest, NodeId, Page, Receipt, Results, Signed, TerminalFilter,
     archive, bounds, decode, encode,
 };
+use essaim_view::changes::Changes;
+use essaim_view::places::is_plain;
+use essaim_view::wire::{ANSWER_BYTES, Answer, INQUIRY_BYTES, Inquiry, Question};
 use essaim_worker::{Engine, EngineConfig};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -79,6 +82,9 @@ pub const TARGETS: &[Target] = &[
     target("saved_table", saved_table, 2_000),
     target("saved_records", saved_records, 2_000),
     target("saved_packing", saved_packing, 1_000),
+    target("view_inquiry", view_inquiry, 8_000),
+    target("view_answer", view_answer, 8_000),
+    target("view_changes", view_changes, 8_000),
 ];
 
 /// Runs the fuzz target called `name` on `bytes`.
@@ -151,6 +157,26 @@ fn tree(bytes: &[u8]) {
         assert!(entry.path.as_str().split('/').all(|name| !matches!(name, "" | "." | "..")));
         assert!(!matches!(entry.kind, Kind::Link(target) if target.as_str().starts_with('/')));
     }
+}
+
+/// Fuzzes the decoder of a worker's questions about files. A path that passes for plain has no other spelling.
+fn view_inquiry(bytes: &[u8]) {
+    if let Some(Inquiry { question: Question::Look(path), .. }) = wire(bytes, INQUIRY_BYTES)
+        && is_plain(&path)
+    {
+        assert_eq!(path.components().collect::<std::path::PathBuf>().as_os_str(), path.0);
+        assert!(path.is_absolute() && path.iter().all(|name| name != ".."));
+    }
+}
+
+/// Fuzzes the decoder of the answers to such questions.
+fn view_answer(bytes: &[u8]) {
+    wire::<Answer>(bytes, ANSWER_BYTES);
+}
+
+/// Fuzzes the decoder of the changes that a chunk has made to its view.
+fn view_changes(bytes: &[u8]) {
+    wire::<Changes>(bytes, archive::INDEX_BYTES);
 }
 
 /// Fuzzes the decoder of a chunk's output, which can contain files. Whatever their index promises,

@@ -21,6 +21,9 @@ pub const OPEN: &str = "open";
 pub const STEPS: &str = "steps";
 /// Ability to give chunks trees of files, and to return such trees.
 pub const TREES: &str = "trees";
+/// Ability to give native chunks the files of their author's machine on demand.
+#[doc(hidden)]
+pub const VIEW: &str = "view";
 /// Ability to read pieces of blobs that are compressed with Zstandard. No job needs it.
 pub const ZSTD: &str = "zstd";
 
@@ -29,4 +32,4 @@ pub const ALL: [&str; 5] = [NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD];
 /// Abilities of this version of essaim. A new one comes last: nodes of 069a2dda read only the first
 /// 96 characters of the version text.
 pub const KNOWN: &[&str] =
-    &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES, EXTRAS, ENV, OPEN];
+    &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES, EXTRAS, ENV, OPEN, VIEW];

@@ -13,6 +13,8 @@
 
 pub mod ability;
 pub mod archive;
+#[doc(hidden)]
+pub mod as_here;
 pub mod bounds;
 pub mod chunk;
 pub mod chunk_index;

@@ -10,6 +10,7 @@ mod lengths;
 mod seeds;
 #[path = "../../fuzz/src/targets.rs"]
 mod targets;
+mod view_seeds;
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -67,6 +67,9 @@ fn of(name: &str) -> Vec<Vec<u8>> {
         "printable" | "terminal_output" => texts(),
         "saved_text" | "saved_table" | "saved_records" => saved_files(),
         "saved_packing" => packed_files(),
+        "view_inquiry" => super::view_seeds::inquiries(),
+        "view_answer" => super::view_seeds::answers(),
+        "view_changes" => super::view_seeds::changes(),
         _ => panic!("target {name} has no seeds"),
     }
 }

@@ -37,7 +37,7 @@ pub use essaim_jobs::Role;
 #[doc(hidden)]
 pub use essaim_wasi::ProgramSpec as JobSpec;
 pub use essaim_wasi::{
-    Author, Chunk, ChunkSpec, Data, DataFile, Handle, Input, ProgramSpec, StopFlag, Stretch,
+    Author, Chunk, ChunkSpec, Data, DataFile, Handle, Held, Input, ProgramSpec, StopFlag, Stretch,
 };
 pub use feature::Feature;
 pub use inspect::{ProgramInfo, makes_links};

@@ -179,6 +179,7 @@ impl Pool {
                 }
             }
             Request::Run { job, role, chunks } => self.shared.run(job, role, chunks),
+            Request::View(_) => {}
             Request::Stop { tickets } => self.shared.stop(&tickets.into_iter().collect()),
             Request::ForgetJob { job } => {
                 self.shared.queue().jobs.remove(&job);

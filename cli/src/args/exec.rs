@@ -19,7 +19,9 @@ use crate::fail::{Fail, cannot};
 use crate::format::size;
 
 /// Options of `essaim run` that a step has, too, each with its help here.
-const ROWS: [(&str, &str); 11] = [
+const ROWS: [(&str, &str); 13] = [
+    ("as-here", "Let the command find your files and your software, and bring its changes home"),
+    ("serve", "With --as-here, let the command read and change PATH, too (can be repeated)"),
     ("gpus", "Give the step N GPUs, or a part of one, such as 0.5"),
     ("memory", "Limit the step to SIZE of memory [default: as much as it needs]"),
     ("timeout", "Limit the step to TIME of CPU time [default: 7d; WebAssembly: 60s]"),
@@ -36,7 +38,7 @@ const ROWS: [(&str, &str); 11] = [
     ("copies", "Run WebAssembly on N machines, and accept the output only if all agree"),
 ];
 /// Settings of `essaim run` that hold for steps, too.
-const CHECKS: [&str; 3] = ["trust", "copies", "wrong-below"];
+const SETTINGS: [&str; 5] = ["trust", "copies", "wrong-below", "as-here", "serve"];
 /// Folders whose commands each machine has itself.
 const SYSTEM: [&str; 4] = ["/bin", "/usr/bin", "/sbin", "/usr/sbin"];
 
@@ -186,13 +188,14 @@ impl Exec {
         self.cores.iter().try_for_each(|cores| given.parse("cores", &cores.to_string().into()))?;
         let mut settings = Settings::read()?;
         let of_run = settings.table.get_mut("run").and_then(|run| run.as_table_mut());
-        of_run.into_iter().for_each(|run| run.retain(|name, _| CHECKS.contains(&name)));
+        of_run.into_iter().for_each(|run| run.retain(|name, _| SETTINGS.contains(&name)));
         let spec = JobSpec::new(program.clone()).args(args.to_vec());
         let mut choices = settings.choose_for(InputOptions::default(), spec, given, swarm)?;
         choices.more.is_of_command = true;
         choices.more.installed.extend(self.machine.native.allow_read.iter().cloned());
         // A compiler that is sent alone would miss its parts.
         if let Some(name) = program.file_name().and_then(|name| name.to_str())
+            && !choices.more.is_as_here
             && program
                 .parent()
                 .is_some_and(|folder| SYSTEM.iter().any(|system| folder == Path::new(system)))

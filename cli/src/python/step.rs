@@ -36,7 +36,7 @@ pub fn order_of(job: &mut JobRequest) -> StepOrder {
         let value = job.values.get(name).filter(|value| value.is_awaited)?;
         Some((value.name()?, path.clone()))
     });
-    StepOrder { name, step, group, awaited }
+    StepOrder { name, step, group, awaited, run: None }
 }
 
 impl PushedStep {

@@ -4,6 +4,7 @@
 //! releases read it. So it has no field for a native program, or for the purpose of a job. Other code
 //! uses the [`Description`], and does not know where the manifest has these facts.
 
+use essaim_jobs::as_here::{self, AsHere};
 use essaim_jobs::bounds::{Text, TooLong};
 use essaim_jobs::extras::{self, Extras};
 use essaim_jobs::manifest::{FIRST_PART, VERSION};
@@ -40,6 +41,8 @@ pub struct Description {
     pub name: String,
     /// Description of the program if it is a native one; `None` for WebAssembly.
     pub native: Option<Native>,
+    /// Facts about a native program that gets the author's files on demand.
+    pub as_here: Option<AsHere>,
     /// Reason why the job exists. Peers keep only a user's job for an absent author.
     pub purpose: Purpose,
     /// Number of the job's first chunk, as the program sees it.
@@ -72,7 +75,9 @@ impl Description {
         let variables = manifest.variables().iter();
         let variables = variables.map(|(name, value)| (name.as_str(), value.as_str()));
         let extras = Extras::of(manifest).unwrap_or_default();
+        let as_here = AsHere::of(manifest);
         let hidden = [
+            as_here.as_ref().map(|_| as_here::VARIABLE),
             native.as_ref().map(|_| native::VARIABLE),
             extras.variable().map(|_| extras::VARIABLE),
         ];
@@ -106,6 +111,7 @@ impl Description {
             options: manifest.options,
             extras,
             native,
+            as_here,
         }
     }
 
@@ -125,6 +131,7 @@ impl Description {
             extras.as_ref().map(|_| ability::EXTRAS),
             (self.purpose == Purpose::Steps).then_some(ability::OPEN),
             (searches_path || !self.chunk_env.is_empty()).then_some(ability::ENV),
+            self.as_here.as_ref().map(|_| ability::VIEW),
         ];
         let chunk_env =
             self.chunk_env.into_iter().map(|(name, value)| (format!("{OF_CHUNK}{name}"), value));
@@ -133,7 +140,8 @@ impl Description {
             .into_iter()
             .chain(chunk_env)
             .chain(self.native.as_ref().map(Native::variable))
-            .chain(extras);
+            .chain(extras)
+            .chain(self.as_here.as_ref().map(AsHere::variable));
         let keep_seconds =
             if self.purpose == Purpose::User { self.options.keep_seconds } else { 0 };
         let manifest = Manifest {
@@ -210,6 +218,11 @@ mod tests {
             Description { chunk_env: vec![("B".into(), "{}".into())], ..plain() },
             Description { extras: Extras { gpus: 50, ..Extras::default() }, ..plain() },
             Description { native: Some(Native::new(Origin::Worker, "xz".into())), ..plain() },
+            Description {
+                native: Some(Native::new(Origin::Worker, "xz".into())),
+                as_here: Some(AsHere { program: "./xz".into(), ..AsHere::default() }),
+                ..plain()
+            },
             Description { purpose: Purpose::Part, first_chunk: first_part(7), options, ..plain() },
             Description { purpose: Purpose::Combine, options, ..plain() },
             Description { purpose: Purpose::Steps, options, ..plain() },

@@ -30,3 +30,7 @@ pub enum Verdict {
     /// The message is dropped, without a penalty for the peer that forwarded it.
     Ignore,
 }
+
+/// Function that answers an encoded question about the files of a run. Called where blocking is allowed, from several
+/// threads at once.
+pub type Answerer = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;

@@ -17,6 +17,7 @@ use libp2p::multiaddr::Protocol;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
+use super::callbacks::Answerer;
 use super::connecting::commands::{Advert, Client, Command, Dialled, PeerInfo, PublishError};
 use super::connecting::membership::Membership;
 use super::connecting::nat::traversal::Reachability;
@@ -37,6 +38,7 @@ use super::removal::{self, Roll};
 use super::swarm_task::nat_state::NatStatus;
 use super::transferring::blob_fetch::{self, FetchError};
 use super::transferring::direct_messages::{self, SendError};
+use super::transferring::questions::Questions;
 use super::transferring::{holders, pieces, upload_limit};
 use super::tuning::{CONNECTIONS, DHT, TRANSFERS};
 
@@ -57,6 +59,7 @@ pub struct Handle {
     pub(super) outboxes: direct_messages::Outboxes,
     pub(super) fetcher: blob_fetch::Fetcher,
     pub(super) holdings: Holdings,
+    pub(super) questions: Questions,
     pub(super) exchanges: pieces::Exchanges,
     pub(super) upload: upload_limit::UploadLimit,
     /// Folder in which the swarm's nodes on this machine publish their addresses.
@@ -459,6 +462,18 @@ impl Handle {
         }
         let asked = timeout(TRANSFERS.grace, holders::ask(&self.client, author, blob, holds)).await;
         asked.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
+    /// Sets the function that answers questions about the files of runs. Only a private swarm has such questions.
+    #[doc(hidden)]
+    pub fn answer_questions(&self, answerer: Answerer) {
+        self.questions.answerer.get_or_init(|| answerer);
+    }
+
+    /// Sends such a question to an author's node, and returns its answer.
+    #[doc(hidden)]
+    pub async fn ask_question(&self, author: NodeId, question: &[u8]) -> io::Result<Vec<u8>> {
+        self.questions.ask(&self.client, author, question).await
     }
 
     /// Waits until a peer answers in less than `round_trip`, or until the network has ended.

@@ -149,6 +149,10 @@ pub(super) const FETCHES: usize = 64;
 pub(super) const FETCHES_PER_PEER: usize = SERVES_PER_PEER;
 /// Maximum number of idle streams kept open for further blob requests.
 pub(super) const IDLE_BLOBS: usize = FETCHES;
+/// Maximum length of a question about the files of a run, in bytes.
+pub(super) const QUESTION_BYTES: usize = 1 << 20;
+/// Maximum length of its answer, in bytes.
+pub(super) const ANSWER_BYTES: usize = 64 << 20;
 /// Maximum total size of the blobs being fetched into memory, in KiB. One blob of the maximum size
 /// fits. Most blobs larger than 1 MiB are fetched into files instead.
 pub(super) const FETCH_KIB: usize = 256 << 10;

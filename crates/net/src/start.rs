@@ -33,6 +33,7 @@ use super::transferring::event_queue::{self, Events};
 use super::transferring::local_files::{self, LocalNodes};
 use super::transferring::packing::Packer;
 use super::transferring::pieces::{Exchanges, Uplink};
+use super::transferring::questions::Questions;
 use super::transferring::shared_files::SharedFiles;
 use super::transferring::upload_limit::UploadLimit;
 
@@ -126,6 +127,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     let upload = UploadLimit::new(config.upload);
     let packer = Packer::default();
     let holdings = Holdings::default();
+    let questions = Questions::default();
     let uplink =
         Uplink { node, client: client.clone(), upload: upload.clone(), packer: packer.clone() };
     let exchanges = Exchanges::new(uplink, config.serve_pieces);
@@ -142,6 +144,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
         serve: Serve::clone(&config.serve),
         shared_files: shared_files.clone(),
         holdings: holdings.clone(),
+        questions: questions.clone(),
         exchanges: exchanges.clone(),
         upload: upload.clone(),
         packer,
@@ -199,6 +202,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
             outboxes,
             fetcher,
             holdings,
+            questions,
             exchanges,
             upload,
             rendezvous: meeting.map(Into::into),

@@ -22,6 +22,7 @@ use super::authoring::collecting::CollectingPlaces;
 use super::authoring::handover::{Answer, Handed};
 use super::authoring::job_handle::{End, Progress};
 use super::authoring::reputation::Observations;
+use super::authoring::views::Served;
 use super::lending::safekeeping::{Current, Safekeeping, Save};
 use super::lending::weights::Place;
 use super::observing::bottleneck::{Bottleneck, Usage};
@@ -42,6 +43,8 @@ pub const ENTRY_BYTES: usize = 256;
 
 /// State of a job in which this node takes part.
 pub struct JobState {
+    /// Right of workers to ask about the files of a native job of this node's user.
+    pub _served: Option<Served>,
     /// Number that identifies the job in the worker pool.
     pub number: u32,
     /// Manifest that describes the job.

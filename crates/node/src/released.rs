@@ -66,6 +66,7 @@ impl TryFrom<Submission> for NewJob {
             native,
             purpose,
             first_chunk,
+            as_here: None,
             has_trees: false,
             extras: essaim_jobs::extras::Extras::default(),
             argv,

@@ -7,6 +7,7 @@
 
 #![warn(missing_docs)]
 
+mod attributes;
 #[cfg(not(target_os = "linux"))]
 mod battery;
 mod common;
@@ -24,6 +25,7 @@ pub mod file {
 
     use tempfile::NamedTempFile;
 
+    pub use crate::attributes::{Attributes, Form, Moment, open_without_links, set_mode, umask};
     pub use crate::common::{AtOffset, FileId, Stamp};
     pub use crate::system::file::{
         allow_holes, begin_sync, bytes_on_disk, copy_range, free_bytes, has_reliable_times,
@@ -179,12 +181,16 @@ pub mod native {
     #[cfg(linux)]
     use crate::system::native as system;
 
-    pub use crate::common::{Rules, Support, Usage};
+    pub use crate::common::{Lookups, Need, Overlay, Rules, Support, Usage, Viewed};
     pub use system::{
         Confined, Running, create_file, create_folder, dismiss, end_descendants,
         files_being_written, hand_over, is_private, keep, list_unnoticed, open_scratch, path_of,
         reaped_cpu, remove_all, scratch_path, send_file, share_new_files, stamp, support,
         suspend_descendants, usage, was_terminated, why_no_landlock,
+    };
+    pub use system::{
+        Mount, account_number, in_copy, is_opaque, is_removal, own_mounts, serve_view, set_umask,
+        socket_pair,
     };
 }
 

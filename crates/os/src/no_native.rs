@@ -6,9 +6,10 @@ use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::{Rules, Support, Usage};
+use crate::common::{Overlay, Rules, Support, Usage, Viewed};
 
 const REASON: &str = "only Linux can do that";
 
@@ -33,6 +34,11 @@ pub struct Confined(Infallible);
 impl Confined {
     /// Fails.
     pub fn new(_: &Rules, _: Support) -> Result<Confined, String> {
+        Err(REASON.to_owned())
+    }
+
+    /// Fails.
+    pub fn in_view(_: &Rules, _: Support, _: &Overlay, _: &[&File]) -> Result<Confined, String> {
         Err(REASON.to_owned())
     }
 
@@ -157,3 +163,52 @@ pub fn path_of(_file: &File) -> String {
 pub fn list_unnoticed(_folder: &Path) -> Vec<PathBuf> {
     Vec::new()
 }
+
+/// Mount of a view. There is none.
+#[derive(Debug)]
+pub struct Mount(Infallible);
+
+impl Mount {
+    /// Fails.
+    pub fn new(_: &Path) -> io::Result<(Mount, File)> {
+        refused()
+    }
+}
+
+/// Fails.
+pub fn serve_view(_: File, _: Arc<dyn Viewed>) -> io::Result<()> {
+    refused()
+}
+
+/// Fails.
+pub fn own_mounts() -> io::Result<()> {
+    refused()
+}
+
+/// Fails.
+pub fn socket_pair() -> io::Result<(File, File)> {
+    refused()
+}
+
+/// Returns false, and calls nothing.
+pub fn in_copy(_: impl FnOnce() -> bool) -> bool {
+    false
+}
+
+/// Returns false.
+pub fn is_removal(_: &Metadata) -> bool {
+    false
+}
+
+/// Returns false.
+pub fn is_opaque(_: &Path) -> bool {
+    false
+}
+
+/// Returns zeros.
+pub fn account_number() -> (u32, u32) {
+    (0, 0)
+}
+
+/// Does nothing.
+pub fn set_umask(_: u16) {}

@@ -48,6 +48,12 @@ pub struct More {
     pub with: Vec<String>,
     /// Folders whose environments do not travel unless they are named.
     pub installed: Vec<PathBuf>,
+    /// True if chunks get the files of this machine on demand.
+    pub is_as_here: bool,
+    /// Files and folders that they get beside the usual ones.
+    pub served: Vec<PathBuf>,
+    /// Paths of `--in` in such a run, with placeholders. They count as words of its command.
+    pub(crate) named: Vec<String>,
     /// Indices of the log files among the output files.
     pub logs: Vec<usize>,
     /// True if the lines of running chunks are printed.

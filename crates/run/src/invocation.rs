@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use essaim_jobs::as_here::AsHere;
 use essaim_jobs::bounds;
 use essaim_jobs::extras::{self as of_job, Extras};
 use essaim_jobs::native::{Native, Origin, VARIABLE};
@@ -18,7 +19,7 @@ use essaim_store::Home;
 use super::files::{check, metadata};
 use super::input::{self, InPaths, Method, file_names};
 use super::software::{Software, names};
-use super::{extras, inner_names, native, program, variables, writes};
+use super::{as_here, extras, inner_names, native, program, variables, writes};
 use crate::choices::{Choices, More};
 use crate::compile;
 use crate::options::{DataOption, RunOptions, is_dash};
@@ -53,6 +54,8 @@ pub struct Invocation {
     pub(super) method: Method,
     pub(super) more: More,
     pub(super) extras: Extras,
+    /// Facts about a program that gets the files of this machine on demand.
+    pub(super) as_here: Option<AsHere>,
     /// Environment variables with placeholders, which `options` lacks.
     pub(super) chunk_env: Vec<(String, String)>,
     pub(super) software: Software,
@@ -139,7 +142,11 @@ impl Invocation {
     /// Returns the words of a native job that may be names of commands, except those that travel with it.
     #[doc(hidden)]
     pub fn installed_commands(&self) -> Vec<String> {
-        let names = self.native.iter().flat_map(|native| names(&self.options, native));
+        let names = self
+            .native
+            .iter()
+            .filter(|_| self.as_here.is_none())
+            .flat_map(|native| names(&self.options, native));
         names.filter(|name| !self.software.has(name)).collect()
     }
 
@@ -161,7 +168,16 @@ impl Invocation {
         let typed_variables = options.env.len();
         options.env.extend(variables::of_shell(&more, &reporter)?);
         check_words(&options)?;
-        if options.is_native {
+        as_here::check(&options, &more)?;
+        let mut as_here = None;
+        if more.is_as_here {
+            let described = as_here::describe(&options, &more)?;
+            software = described.0;
+            native = Some(described.1);
+            as_here = Some(described.2);
+            more.named = std::mem::take(&mut more.inputs);
+            more.has_trees = false;
+        } else if options.is_native {
             variables::resolve_relative_command(&mut options, &more);
             software = Software::named(&mut options, &more)?;
             software.complete(&options, &more, native.insert(native::describe(&options)?))?;
@@ -187,7 +203,7 @@ impl Invocation {
         let chunk_env =
             variables::take_of_chunks(&mut options, has_slot, &method, &files, &reporter)?;
         options.env.extend(of_shell);
-        software.add_variables(&mut options.env, &reporter);
+        software.add_variables(&mut options.env, &more, &reporter);
         if method.values_for(&options.args, &options.out_files) > 0
             || method.has_values() && !chunk_env.is_empty()
         {
@@ -207,6 +223,7 @@ impl Invocation {
             in_paths: InPaths::of(&more.inputs, &method, &files)?,
             program: options.program.clone(),
             native,
+            as_here,
             extras,
             chunk_env,
             software,
@@ -278,9 +295,9 @@ fn check_words(options: &RunOptions) -> Result<(), Error> {
         );
         return wrong(message, "put it into a file, and name the file with --data");
     }
-    if let Some((name, _)) =
-        env.iter().find(|(name, _)| name == VARIABLE || name == of_job::VARIABLE)
-    {
+    if let Some((name, _)) = env.iter().find(|(name, _)| {
+        [VARIABLE, of_job::VARIABLE, essaim_jobs::as_here::VARIABLE].contains(&name.as_str())
+    }) {
         return wrong(
             format!("the environment variable {name} is essaim's own"),
             "choose another name",

@@ -9,6 +9,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 
 mod archive;
+mod as_here;
 mod choices;
 mod combine;
 pub mod compile;

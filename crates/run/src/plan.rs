@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::fmt;
 use std::path::{PathBuf, absolute};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::time::Instant;
 
@@ -31,7 +31,7 @@ use super::remembered::Remembered;
 use super::template::JobTemplate;
 use super::trees::Listing;
 use super::trial::{Threads, Trial};
-use super::writes;
+use super::{as_here, writes};
 use crate::options::{OutputOptions, ReducePlace, RunOptions, is_dash};
 use crate::used_files::{Purpose, UsedFiles};
 
@@ -186,7 +186,21 @@ impl Plan {
             keep_only(&mut draft, chunk, &cut)?;
         }
         let notes = notes(&sources, &draft, &cut, &options.output);
+        let mut as_here = invocation.as_here;
+        let mut view = None;
+        if let Some(as_here) = &mut as_here {
+            let words = [&[as_here.program.clone()][..], &args, &options.more.named].concat();
+            let id = *as_here.run.insert(as_here::new_id());
+            view = Some(Mutex::new(as_here::begin(
+                home.dir(),
+                id,
+                words,
+                &options.env,
+                &options.more,
+            )?));
+        }
         let description = Description {
+            as_here,
             argv: args,
             values,
             chunk_env: invocation.chunk_env,
@@ -203,7 +217,7 @@ impl Plan {
             reuse: options.cache && cut.rest.is_none(),
             is_streamed: cut.rest.is_some(),
             notes: (!options.output.is_kept).then(|| notes.encode()),
-            cutting: if !has_chunk_files && options.output.can_divide() {
+            cutting: if !has_chunk_files && view.is_none() && options.output.can_divide() {
                 cut.cutting.clone()
             } else {
                 None
@@ -211,6 +225,7 @@ impl Plan {
             options: options.clone(),
             data,
             folds,
+            view,
         };
         let used = Arc::new(used);
         let reporter = invocation.reporter;

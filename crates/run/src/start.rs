@@ -82,7 +82,9 @@ impl Plan {
         let to = || match options.more.repeated {
             Some(_) => Destination::new(&reporter, &Default::default()),
             None => {
-                Destination::new(&reporter, &options.output)?.with_out_files(&options.out_files)
+                let to = Destination::new(&reporter, &options.output)?
+                    .with_out_files(&options.out_files)?;
+                to.bringing_home(home.dir(), template.description.as_here.as_ref())
             }
         };
         let mut to = is_written.then(to).transpose()?;

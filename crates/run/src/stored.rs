@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use essaim_jobs::Diagnostic;
+use essaim_jobs::as_here::AsHere;
 use essaim_node::{
     ChunkLabels, Fold, Segment, bound_fields, bound_lines, doubt, earlier_bound, mounted,
     own_bound, sandbox, spec,
@@ -80,7 +81,9 @@ impl Attaching {
         began: Instant,
     ) -> Result<Run, Error> {
         let Attaching { output, is_new, to, reporter } = self;
-        let to = to.with_files_of(files.row())?;
+        let as_here = AsHere::of(&files.row().manifest.body);
+        let to =
+            to.with_files_of(files.row())?.bringing_home(service.home().dir(), as_here.as_ref())?;
         // If the program does not compile, the stored job is unchanged.
         let reducer = is_reduced(&files, &output)?.then(|| blocking(|| compile(&files)));
         let reducer = reducer.transpose()?;
@@ -175,7 +178,10 @@ pub fn write(
         return Err(incomplete(&reason, "-o with a new name saves the part"));
     }
     let submitted = UNIX_EPOCH + Duration::from_millis(manifest.created_ms);
-    let to = to.with_files_of(job.row())?.sparing(submitted);
+    let to = to
+        .with_files_of(job.row())?
+        .sparing(submitted)
+        .bringing_home(home.dir(), AsHere::of(&manifest).as_ref())?;
     if output.folder.is_none() && !manifest.out_files.is_empty() {
         let message =
             "essaim: the job's output files are written again, from the current folder on";

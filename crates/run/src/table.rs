@@ -67,6 +67,18 @@ pub static TABLE: &[Row] = rows! {
     /// keep to their part of its memory themselves.
     "gpus": Text "N" [after: "cores", fits: |job| job.is_native],
         gpus => |run, gpus| run.more.gpus = gpus;
+    /// Let the program find your files and your software, and bring its changes home
+    ///
+    /// Each chunk starts in your working folder, with the variables of your shell. It gets each file when it first
+    /// reads it: those of your project, those that the command names, and your software, but no keys or tokens. What it
+    /// creates, changes or removes in the project, or at the named paths, comes home if it succeeds.
+    "as-here": Switch [fits: |job| job.is_native,
+        excludes: &["per-file", "data", "out-file", "collect", "return", "trc", "log", "cache"]],
+        switch => |run, on| run.more.is_as_here = on;
+    /// With --as-here, let the program read and change PATH, too (can be repeated)
+    ///
+    /// A file that looks like a key or a token is served only if this option names the file itself.
+    "serve": Texts "PATH" [fits: |job| job.is_native], path => |run, path| run.more.served.push(path.into());
     /// Send a folder with software, or a command of the system with its libraries (can be repeated)
     ///
     /// Chunks then find the command, or those in the folder's `bin`, on machines that lack them. Each file travels once.

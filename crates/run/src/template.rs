@@ -2,6 +2,7 @@
 //! one job per segment. Further jobs may combine outputs.
 
 use std::io;
+use std::sync::Mutex;
 
 use bytes::Bytes;
 use essaim_base::description::{Description, Purpose};
@@ -12,7 +13,10 @@ use essaim_store::{Demands, Draft};
 
 use super::cutting::Cutting;
 use super::data::Data;
+use crate::as_here::name_values;
 use crate::choices::Choices;
+use essaim_base::locking::Locking;
+use essaim_view::journal::Run;
 
 /// Properties shared by all jobs of one `essaim run` command.
 #[derive(Debug)]
@@ -35,6 +39,8 @@ pub struct JobTemplate {
     pub notes: Option<Vec<u8>>,
     /// Rule for dividing a chunk that exceeds a limit; `None` if such a chunk fails.
     pub cutting: Option<Cutting>,
+    /// Journal of a run with `--as-here`.
+    pub view: Option<Mutex<Run>>,
 }
 
 impl JobTemplate {
@@ -43,6 +49,17 @@ impl JobTemplate {
     pub fn submission(&self, mut draft: Draft, first_chunk: u32) -> NewJob {
         if let Some(cutting) = &self.cutting {
             draft.set_cutting(serde_json::to_vec(cutting).unwrap_or_default());
+        }
+        if let Some(run) = self.view.as_ref().filter(|_| self.description.values > 0) {
+            let words = [&self.description.argv[..], &self.options.more.named].concat();
+            // After an error, the user is told of each path that a chunk does not get.
+            let _ = name_values(
+                &mut run.locked(),
+                &mut draft,
+                &words,
+                self.description.values,
+                first_chunk,
+            );
         }
         self.describe(draft, first_chunk)
     }

@@ -22,7 +22,7 @@ use crate::control::Request;
 use crate::report::{Error, ErrorKind};
 
 /// Version of essaim, and revision of the messages within it. It is the first line of a connection.
-pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/11");
+pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/12");
 
 /// Description of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -120,6 +120,8 @@ pub struct StepOrder {
     pub group: Option<BlobId>,
     /// File of the step that is the output of another one, and will have this path once it has arrived.
     pub awaited: Option<(BlobRef, PathBuf)>,
+    /// Identifier under which the home has the journal of a native step, and the paths that it has missed.
+    pub run: Option<BlobId>,
 }
 
 /// Message to a client that waits for a step.

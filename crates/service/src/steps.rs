@@ -76,7 +76,7 @@ fn refusal(news: &StepNews) -> Option<Error> {
 pub(super) async fn run(
     host: &Arc<Host>,
     mut work: NewJob,
-    StepOrder { name, step, group, awaited }: StepOrder,
+    StepOrder { name, step, group, awaited, run }: StepOrder,
     cores: u16,
     news: mpsc::Sender<StepNews>,
 ) -> Result<(StepEnd, Draft), Error> {
@@ -122,7 +122,18 @@ pub(super) async fn run(
         let entry = entry.clone();
         let awaited = awaited.clone();
         host.node
-            .push_step(NewStep { job, name, entry, inputs, blobs, awaited, folder, news: to, end })
+            .push_step(NewStep {
+                job,
+                name,
+                entry,
+                inputs,
+                blobs,
+                awaited,
+                run,
+                folder,
+                news: to,
+                end,
+            })
             .await;
         match follow(host, heard, &news, ended).await {
             Ok(Some(end)) => return Ok((end, work.draft)),

@@ -514,6 +514,26 @@ impl Draft {
         Ok((Inputs::of(dir, BlobRef::of(&[]).id, nothing, table, files)?, page))
     }
 
+    /// Calls `each` with the number and the input of every chunk whose input stands in the table. No chunk can follow.
+    #[doc(hidden)]
+    pub fn for_each_inline(&mut self, mut each: impl FnMut(u32, &[u8])) -> io::Result<()> {
+        let pages = self.pages()?;
+        self.pages.flush()?;
+        let table = inputs::Table {
+            file: Arc::new(File::open(self.dir.path().join(inputs::PAGES))?),
+            pages,
+        };
+        let mut chunks = 0..;
+        for number in 0..table.pages.len() {
+            for (input, chunk) in table.page(number)?.inputs.iter().zip(&mut chunks) {
+                if let ChunkInput::Inline(bytes) = input {
+                    each(chunk, bytes);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Declares that the files are those of a step, which an earlier one may just have written.
     #[doc(hidden)]
     pub fn expect_transient_files(&mut self) {

@@ -49,8 +49,10 @@ pub(super) const HISTORY: &str = "history";
 pub(super) const PEOPLE: &str = "people";
 /// Name of the file with the timeline of the latest steps.
 pub(super) const TIMELINE: &str = "timeline";
+/// Name of the folder with the journals of the runs whose chunks get files on demand.
+const VIEWS: &str = "views";
 /// Names of all files and folders that essaim creates in a home folder.
-pub(super) const NAMES: [&str; 25] = [
+pub(super) const NAMES: [&str; 26] = [
     STORE,
     LOCK,
     TURN,
@@ -74,6 +76,7 @@ pub(super) const NAMES: [&str; 25] = [
     HISTORY,
     PEOPLE,
     TIMELINE,
+    VIEWS,
     "node.key",
     "author.key",
 ];

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use essaim_base::blob::Blob;
 use essaim_jobs::archive::{ArchivePath, Entry, Index, malformed};
+use essaim_jobs::as_here::{CHANGED, CHANGES};
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::{STDERR, STDERR_BYTES, archive_range};
 use essaim_jobs::step::ENDING;
@@ -115,6 +116,28 @@ impl SealedOutput {
             .find(|(path, _)| path.as_str() == ENDING)
             .map(|(_, content)| content))
     }
+
+    /// Returns the encoded changes in the output of a chunk with files on demand, if it has made any, and the changed files.
+    #[doc(hidden)]
+    pub fn changes(&self) -> io::Result<Option<(Blob, Vec<Blob>)>> {
+        let all = if self.failed { Vec::new() } else { entries(&self.bytes)? };
+        let list =
+            all.iter().find(|(path, _)| path.as_str() == CHANGES).map(|(_, list)| list.clone());
+        Ok(list.map(|list| (list, changed_among(all))))
+    }
+}
+
+/// Returns the changed files in an output.
+pub(super) fn changed(output: &Blob) -> Vec<Blob> {
+    changed_among(entries(output).unwrap_or_default())
+}
+
+fn changed_among(entries: Vec<(ArchivePath, Blob)>) -> Vec<Blob> {
+    entries
+        .into_iter()
+        .filter(|(path, _)| path.as_str().starts_with(CHANGED))
+        .map(|(_, file)| file)
+        .collect()
 }
 
 /// Reads the parts of an output that the program has not printed, and the tree of its files.
@@ -127,7 +150,8 @@ fn parts(output: &Blob) -> io::Result<(Written, Tree)> {
             written.stderr = String::from_utf8_lossy(&bytes).into_owned();
         } else if path.as_str() == ATTRIBUTES && tree.is_none() {
             tree = Some(Tree::read(content.len(), |at, len| content.read(at, len as usize))?);
-        } else if path.as_str() != ENDING {
+        } else if ![ENDING, CHANGES].contains(&path.as_str()) && !path.as_str().starts_with(CHANGED)
+        {
             written.files.push((path.as_str().to_owned(), content));
         }
     }

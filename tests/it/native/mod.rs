@@ -1,5 +1,6 @@
 //! Tests of native programs, with the commands that every Linux has.
 
+mod as_here;
 mod confinement;
 mod consent;
 mod continuing;
@@ -16,6 +17,7 @@ mod logs;
 mod losses;
 mod machines;
 mod memory;
+mod pipeline;
 mod placeholders;
 mod shells;
 mod software;

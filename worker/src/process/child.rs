@@ -13,6 +13,7 @@ use essaim_os::confine::{self, Purpose};
 use essaim_os::file::AtOffset;
 use essaim_os::process::{Resource, limit};
 use essaim_os::stdio::{stderr_file, stdout_file};
+use essaim_view::wire::Paths;
 use essaim_wasi::{Chunk, Data, DataFile, Disk, Handle, Input, PART_BYTES};
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +66,11 @@ pub(super) enum Message {
     NeedsRestart,
     /// The sandbox process is ready, for a native program whose environment can grow.
     Serving(Folders),
+    /// The sandbox process has begun a view. An open file comes along: the device of its mount, or else a connection for
+    /// its calls.
+    Viewing { is_mounted: bool },
+    /// The running chunk has looked in vain for these paths. A relative one begins at its working folder.
+    Missed(Paths),
 }
 
 /// Folders of a sandbox process, as it reports them before it runs any program.

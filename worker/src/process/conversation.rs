@@ -15,6 +15,7 @@ use super::child;
 use super::frame::{self, Reader};
 use super::handle::Clock;
 use super::native::growth::Environment;
+use super::native::viewing::Viewing;
 use super::queue::{Batch, Item, Service, WorkerState};
 use super::shared::failed;
 use crate::error::Failure;
@@ -54,6 +55,8 @@ pub(super) struct Process {
     pub(super) serves: bool,
     /// Environment of such a program.
     pub(super) environment: Option<Environment>,
+    /// Files of the author that the process shows to its chunks.
+    pub(super) viewing: Viewing,
     /// True if the process keeps much memory that a chunk has used. It gets no more chunks.
     pub(super) needs_restart: bool,
     pub(super) since: Instant,
@@ -98,6 +101,7 @@ impl Process {
             data_job: None,
             serves: false,
             environment: None,
+            viewing: Viewing::default(),
             needs_restart: false,
             since: Instant::now(),
             micros: 0,
@@ -142,6 +146,10 @@ pub(super) fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
         let request = Request::Job { job, program: child::only_program(), spec: (*spec).clone() };
         send_with(to, &request, spec.data.files().iter().map(|data| &data.file))?;
         process.jobs.insert(job, Arc::downgrade(&spec));
+    }
+    // A process for native programs gets its chunks one by one.
+    if let Some(setting) = chunks.first().and_then(|chunk| process.viewing.begin(&spec, chunk)) {
+        say(&Request::View(setting))?;
     }
     let inputs = chunks.iter().flat_map(essaim_wasi::Chunk::inputs);
     let files: Vec<_> = inputs.filter_map(|input| Some(input.stretch()?.file.clone())).collect();
@@ -284,6 +292,9 @@ pub(super) fn now_under_way(state: &WorkerState, process: &mut Process) -> Optio
 /// failure if the report contradicts the limits or the parts.
 fn validated(process: &mut Process, item: &Item, report: Report) -> Report {
     let parts = process.parts.take();
+    if let Some(failure) = process.viewing.end() {
+        return failed(item.chunk.ticket, failure);
+    }
     match report {
         Report::Finished { ticket, at, output, .. }
             if at > 0 && parts != Some((ticket, at))

@@ -101,6 +101,7 @@ impl Processes {
                 self.shared.wake_all();
             }
             Request::ForgetProgram { program } => self.shared.forget(program),
+            Request::View(_) => {}
         }
     }
 

@@ -76,10 +76,9 @@ impl Handle {
     }
 }
 
-/// Resource held while a file range is in use, such as disk space ([`Stretch::held`]). Equality
-/// ignores it.
+/// Resource of the node that is held while a file range or a chunk is in use, such as disk space. Equality ignores it.
 #[derive(Clone, Default)]
-struct Held(Option<Arc<dyn Any + Send + Sync>>);
+pub struct Held(pub Option<Arc<dyn Any + Send + Sync>>);
 
 impl PartialEq for Held {
     fn eq(&self, _: &Held) -> bool {

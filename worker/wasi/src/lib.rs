@@ -48,7 +48,7 @@ pub use data::{Data, Layer};
 pub use error::{Breach, ChunkError};
 pub use given::{DataFile, Given};
 pub use guest::Guest;
-pub use input::{Handle, Input, Readable, Stretch};
+pub use input::{Handle, Held, Input, Readable, Stretch};
 pub use limits::{MemoryLimit, StopFlag};
 pub use memory::{Memory, PAGE_BYTES};
 pub use out_files::{Output, attributes, lost_link, too_long_path, too_many_files, with_archive};

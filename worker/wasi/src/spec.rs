@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use essaim_jobs::as_here::AsHere;
 use essaim_jobs::extras::Extras;
 use essaim_jobs::native::Native;
 use essaim_jobs::{AuthorId, ExitStatuses, Limits, Role};
 use serde::{Deserialize, Serialize};
 
 use crate::data::{Data, Layer};
-use crate::input::Input;
+use crate::input::{Held, Input};
 
 /// Author of a job. This node's user comes first; other authors share the cores by their weights.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -62,6 +63,8 @@ pub struct ProgramSpec {
     pub author: Author,
     /// Native program that runs the chunks, instead of WebAssembly.
     pub native: Option<Native>,
+    /// Facts about a native program that gets its author's files on demand.
+    pub as_here: Option<AsHere>,
     /// Environment of the native program. Only the node needs it.
     #[serde(skip)]
     pub environment: Arc<[Layer]>,
@@ -130,6 +133,9 @@ pub struct Chunk {
     pub share: Share,
     /// Arguments and output files that take the place of the job's, if the job is open.
     pub step: Option<Box<essaim_jobs::step::Step>>,
+    /// Way to the files of the chunk's author, for a native program. Only the node needs it.
+    #[serde(skip)]
+    pub view: Held,
 }
 
 /// Resources of one chunk that differ from those of others in its job.
@@ -155,6 +161,7 @@ impl Chunk {
             tree: Vec::new(),
             share: Share::default(),
             step: None,
+            view: Held::default(),
         }
     }
 

@@ -58,10 +58,12 @@ pub enum Kind {
     Tether,
     /// A question about the holders of a blob, and the answer.
     Holders,
+    /// Questions about the files of a run, and the answers.
+    Files,
 }
 
 /// Each kind of stream, in the order of [`Kind`], with the word in the name of its protocol.
-pub(super) const KINDS: [(Kind, &str); 10] = [
+pub(super) const KINDS: [(Kind, &str); 11] = [
     (Kind::Hello, "hello"),
     (Kind::Direct, "direct"),
     (Kind::Blob, "blob"),
@@ -72,6 +74,7 @@ pub(super) const KINDS: [(Kind, &str); 10] = [
     (Kind::Removal, "removal"),
     (Kind::Tether, "tether"),
     (Kind::Holders, "holders"),
+    (Kind::Files, "files"),
 ];
 
 /// Names of all of essaim's protocols in one swarm, by [`Kind`]. Accepts incoming streams for them.

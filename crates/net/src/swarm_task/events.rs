@@ -531,7 +531,15 @@ impl SwarmTask {
             (Kind::Holders, _) if parts.name.is_private() => {
                 holders::answer(stream, peer.node, parts.holdings.clone()).boxed()
             }
-            (Kind::Place | Kind::Holders, _) => return,
+            (Kind::Files, _) if parts.name.is_private() => {
+                let places = self.serving.of(peer.node, peer.public_network());
+                parts
+                    .questions
+                    .clone()
+                    .answer(stream, places, parts.upload.clone(), parts.packer.clone())
+                    .boxed()
+            }
+            (Kind::Place | Kind::Holders | Kind::Files, _) => return,
             _ => cpu_adverts::answer(stream, self.advert.clone()).boxed(),
         };
         let answer = async move {

@@ -38,6 +38,7 @@ use crate::transferring::direct_messages::Outboxes;
 use crate::transferring::event_queue::{Event, EventQueue};
 use crate::transferring::packing::Packer;
 use crate::transferring::pieces::Exchanges;
+use crate::transferring::questions::Questions;
 use crate::transferring::quotas::ServingPlaces;
 use crate::transferring::shared_files::SharedFiles;
 use crate::transferring::upload_limit::UploadLimit;
@@ -56,6 +57,7 @@ pub struct Parts {
     pub serve: Serve,
     pub shared_files: Option<SharedFiles>,
     pub holdings: Holdings,
+    pub questions: Questions,
     pub exchanges: Exchanges,
     pub upload: UploadLimit,
     pub packer: Packer,

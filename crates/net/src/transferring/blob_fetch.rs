@@ -290,10 +290,10 @@ fn broken(from: NodeId) -> impl Fn(io::Error) -> FetchError {
     }
 }
 
-/// Pool of idle streams to peers, kept open for further blob requests. Each keeps its connection
+/// Pool of idle streams to peers, kept open for further requests. Each keeps its connection
 /// open, so idle streams are closed soon.
 #[derive(Clone, Debug, Default)]
-struct Idle(Arc<Mutex<Waiting>>);
+pub(super) struct Idle(Arc<Mutex<Waiting>>);
 
 #[derive(Debug, Default)]
 struct Waiting {
@@ -305,13 +305,13 @@ struct Waiting {
 
 impl Idle {
     /// Takes the most recently used idle stream to `node` from the pool.
-    fn take(&self, node: NodeId) -> Option<Stream> {
+    pub(super) fn take(&self, node: NodeId) -> Option<Stream> {
         let streams = &mut self.0.locked().streams;
         let at = streams.iter().rposition(|(to, ..)| *to == node)?;
         streams.remove(at).map(|(_, stream, _)| stream)
     }
 
-    fn keep(&self, node: NodeId, stream: Stream) {
+    pub(super) fn keep(&self, node: NodeId, stream: Stream) {
         let mut waiting = self.0.locked();
         if waiting.streams.len() >= limits::IDLE_BLOBS {
             waiting.streams.pop_front();

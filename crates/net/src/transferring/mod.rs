@@ -12,6 +12,7 @@ pub(crate) mod holders;
 pub mod local_files;
 pub mod packing;
 pub mod pieces;
+pub(crate) mod questions;
 pub mod quotas;
 pub mod rate_floor;
 pub mod shared_files;

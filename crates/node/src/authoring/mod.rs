@@ -12,3 +12,4 @@ pub mod owners;
 pub mod reputation;
 pub mod step;
 pub mod survey;
+pub mod views;

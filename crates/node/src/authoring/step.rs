@@ -8,7 +8,7 @@ use std::sync::Arc;
 use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::{Entry, Preview};
-use essaim_jobs::{BlobRef, Diagnostic, FailureNote, JobId};
+use essaim_jobs::{BlobId, BlobRef, Diagnostic, FailureNote, JobId};
 use essaim_os::file::copy_range;
 use essaim_store::Inputs;
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,8 @@ pub struct NewStep {
     pub blobs: Vec<BlobRef>,
     /// One of them that is the output of another step, and has not arrived yet. It will be the file with this path.
     pub awaited: Option<(BlobRef, PathBuf)>,
+    /// Identifier under which the home has the journal of a native step, and the paths that it has missed.
+    pub run: Option<BlobId>,
     /// Folder for the output.
     pub folder: PathBuf,
     /// Channel for news. They are dropped while it is full.

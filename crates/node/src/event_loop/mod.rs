@@ -88,6 +88,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 use tracing::Instrument;
 
 use crate::authoring::own_nodes::OwnNodes;
+use crate::authoring::views::Views;
 use crate::config::{Config, StartError, Volunteering};
 use crate::failure::{Alarm, NodeFailure};
 use crate::job::JobState;
@@ -211,6 +212,9 @@ impl EventLoop {
             admission.never_authors.extend(work.people.blocked().map_err(StoreError::from)?);
         }
 
+        let views = Views::new(home.to_owned(), Arc::clone(&blobs));
+        let asked = Arc::clone(&views);
+        net.answer_questions(Arc::new(move |inquiry| asked.answer_peer(inquiry)));
         let ctx = Context {
             tasks: BackgroundTasks::new(alarm.clone(), input_budgets),
             node: LocalNode {
@@ -221,6 +225,7 @@ impl EventLoop {
                 keypair,
                 home: home.to_owned(),
                 blobs,
+                views,
                 store: Arc::clone(store),
                 ownership: Signed::sign(Ownership { swarm, node: me }, author),
                 pool,

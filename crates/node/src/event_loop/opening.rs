@@ -10,8 +10,9 @@ use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Suppl
 use essaim_base::description::{Description, Purpose};
 use essaim_jobs::native::layer_of;
 use essaim_jobs::step::STEPS_PER_JOB;
-use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed};
+use essaim_jobs::{AuthorId, BlobId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed};
 use essaim_store::KeptJob;
+use essaim_view::wire::Subject;
 use essaim_worker::Author;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -186,7 +187,11 @@ impl EventLoop {
         let payer = author.is_none().then_some(manifest.author);
         self.quota_owners.add(number, payer, near_bytes(&manifest));
         let prefetch = start_prefetch(&self.ctx, number, &manifest, &description, watching, payer);
+        let run =
+            description.as_here.as_ref().and_then(|as_here| as_here.run).unwrap_or(BlobId(job.0));
+        let is_served = author.is_some() && description.native.is_some() && !manifest.is_open();
         let mut state = JobState {
+            _served: is_served.then(|| self.ctx.node.views.serve(Subject { job, step: None }, run)),
             number,
             program: program_of(&manifest, Some(&description)),
             spec: wide,
@@ -337,6 +342,7 @@ fn start_prefetch(
         manifest: Arc::clone(manifest),
         description: description.clone(),
         source: BlobSource { near_bytes: near_bytes(manifest), ..source },
+        views: Arc::clone(&ctx.node.views),
         budgets: ctx.tasks.input_budgets.clone(),
         pool: Arc::clone(&ctx.node.pool),
         input_watch: ctx.node.input_watch.clone(),

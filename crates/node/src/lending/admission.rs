@@ -102,13 +102,14 @@ pub(crate) fn native_refusal(
     cores: u16,
     is_own: bool,
 ) -> Option<StandbyNotice> {
-    let Description { native, env, extras, .. } = Description::of(manifest);
+    let Description { native, as_here, env, extras, .. } = Description::of(manifest);
     let native = native?;
     let Some(host) = host.filter(|host| is_own || host.terms.lends) else {
         let hint = "its owner can allow native programs with `essaim join --native`";
         return Some(StandbyNotice::of(Cause::Refuses, "it runs no native programs", hint));
     };
     host.refusal(&native, &env, extras.gpus, cores)
+        .or_else(|| host.refusal_as_here(&as_here?, &env))
         .map(|text| StandbyNotice::new(Cause::Refuses, text))
 }
 

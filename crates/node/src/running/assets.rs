@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
+use essaim_jobs::as_here::AsHere;
 use essaim_jobs::native::layer_of;
 use essaim_jobs::{BlobId, BlobRef, Manifest, encode};
 use essaim_store::CachedBlob;
@@ -106,7 +107,7 @@ impl Assets {
 pub fn program_of(manifest: &Manifest, description: Option<&Description>) -> ProgramId {
     let mode =
         Mode { metered: manifest.options.limits.fuel.is_some(), strict: manifest.options.strict };
-    let Some(Description { native: Some(native), extras, .. }) = description else {
+    let Some(Description { native: Some(native), extras, as_here, .. }) = description else {
         return ProgramId { hash: manifest.program.id.0, mode };
     };
     let (mut parts, data): (Vec<_>, Vec<_>) =
@@ -114,10 +115,11 @@ pub fn program_of(manifest: &Manifest, description: Option<&Description>) -> Pro
     if has_common_data(native, data.iter().map(|file| file.blob.len).sum()) {
         parts.extend(data);
     }
+    let platform = as_here.as_ref().map(|as_here| &as_here.platform);
     // No WebAssembly program can have this hash.
     let hash = blake3::derive_key(
         "essaim 2026 native program v1",
-        &encode(&(manifest.program, native, parts, &extras.software, extras.gpus > 0)),
+        &encode(&(manifest.program, native, parts, &extras.software, extras.gpus > 0, platform)),
     );
     ProgramId::plain(hash)
 }
@@ -134,13 +136,16 @@ fn layers(manifest: &Manifest) -> Vec<(BlobId, Vec<usize>)> {
 }
 
 /// Returns the parts of a job's software that need no transfer, because this machine has unpacked their layers for an
-/// earlier job. `is_checked` is as in [`Host::has_layer`].
+/// earlier job, or shows the author's own. `is_checked` is as in [`Host::has_layer`].
 pub fn unpacked(manifest: &Manifest, host: Option<&Host>, is_checked: bool) -> BTreeSet<BlobRef> {
     let Some(host) = host else { return BTreeSet::new() };
     if !has_software(manifest) {
         return BTreeSet::new();
     }
-    let here = layers(manifest).into_iter().filter(|(id, _)| host.has_layer(*id, is_checked));
+    let are_needless = AsHere::of(manifest).is_some_and(|job| host.shows_all(&job));
+    let here = layers(manifest)
+        .into_iter()
+        .filter(|(id, _)| are_needless || host.has_layer(*id, is_checked));
     here.flat_map(|(_, parts)| parts).map(|at| manifest.data[at].blob).collect()
 }
 
@@ -160,7 +165,17 @@ pub fn spec_of(
     data: Arc<[DataFile]>,
 ) -> ProgramSpec {
     let Description {
-        name, native, argv, values, invoke, env, chunk_env, has_trees, extras, ..
+        name,
+        native,
+        as_here,
+        argv,
+        values,
+        invoke,
+        env,
+        chunk_env,
+        has_trees,
+        extras,
+        ..
     } = description;
     let (environment, data) = match native {
         Some(_) => {
@@ -175,6 +190,7 @@ pub fn spec_of(
     };
     ProgramSpec {
         native,
+        as_here,
         environment,
         name,
         argv,

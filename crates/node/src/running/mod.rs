@@ -10,3 +10,4 @@ pub mod prefetch;
 pub mod reports;
 pub mod source;
 pub mod table;
+pub mod view_link;

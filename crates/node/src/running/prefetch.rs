@@ -12,7 +12,8 @@ use essaim_base::description::{Description, Purpose};
 use essaim_base::locking::Locking;
 use essaim_jobs::placeholder::replace_in_path;
 use essaim_jobs::{ChunkIndex, Manifest};
-use essaim_worker::{Chunk, Input, Request, Workers};
+use essaim_view::wire::Subject;
+use essaim_worker::{Chunk, Held, Input, Request, Workers};
 use futures::future::{AbortHandle, AbortRegistration, Abortable, OptionFuture};
 use futures::{StreamExt, stream};
 use tokio::sync::mpsc;
@@ -22,6 +23,8 @@ use super::entries::Entries;
 use super::input_watch::InputWatch;
 use super::source::{BlobError, BlobSource};
 use super::table::{FETCHES, Fetched, InputBudgets, Table};
+use super::view_link::view_of;
+use crate::authoring::views::Views;
 use crate::failure::Watch;
 use crate::tabs::port::TabEvent;
 
@@ -67,6 +70,8 @@ pub struct PrefetchConfig {
     pub description: Description,
     /// Source of the inputs.
     pub source: BlobSource,
+    /// Runs of this node's user, of which the job may be one.
+    pub views: Arc<Views>,
     /// Limits on prefetched inputs, shared by all jobs.
     pub budgets: InputBudgets,
     /// Worker pool that runs the chunks.
@@ -179,6 +184,12 @@ async fn run(
     let source = config.source.clone();
     let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
     let is_open = config.description.purpose == Purpose::Steps;
+    let job = config.manifest.id();
+    let view = |step| match config.description.native {
+        Some(_) => view_of(Subject { job, step }, &config.source, &config.views),
+        None => Held::default(),
+    };
+    let common_view = view(None);
     if config.manifest.pages.len() == 1 && !is_open {
         // The page travels while the member asks for chunks. After a failure, it is asked for again.
         let _ = table.page(0).await;
@@ -235,9 +246,11 @@ async fn run(
                 Ok(Fetched { file, input, tree, step, watched }) => {
                     config.input_watch.watch((config.number, Some(chunk)), watched);
                     let ticket = ticket(config.number, chunk);
+                    let view = if is_open { view(Some(chunk)) } else { common_view.clone() };
                     // The random numbers of a step must not depend on its place in the job.
                     let chunk = if is_open { 0 } else { config.manifest.first_chunk + chunk.0 };
-                    let mut chunk = Chunk { file, tree, step, ..Chunk::new(ticket, chunk, input) };
+                    let mut chunk =
+                        Chunk { file, tree, step, view, ..Chunk::new(ticket, chunk, input) };
                     chunk.share.memory_bytes = config
                         .description
                         .extras

@@ -1,9 +1,10 @@
 //! Places of a step's inputs and outputs in its tree.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_service::report::{Error, Reporter};
+use essaim_view::places::Trail;
 
 use super::outputs::{Target, check_distinct};
 use crate::trees::Listing;
@@ -18,6 +19,33 @@ pub struct ExecFiles {
 }
 
 impl ExecFiles {
+    /// Returns the files of a step with `--as-here`, if its inputs exist.
+    pub(super) fn checked(&self) -> Result<ExecFiles, Error> {
+        for input in &self.inputs {
+            crate::files::metadata(input.as_ref(), "--in takes files and folders of this machine")?;
+        }
+        Ok(self.clone())
+    }
+
+    /// Returns the paths to which the logs of such a step lead.
+    pub(super) fn real_logs(&self) -> Vec<PathBuf> {
+        let real = |log: &String| Some(Trail::of(&std::path::absolute(log).ok()?)?.end);
+        self.logs.iter().filter_map(real).collect()
+    }
+
+    /// Checks that such a step has left its outputs.
+    pub(super) fn check_outputs(&self) -> Result<(), Error> {
+        let Some(missing) =
+            self.outputs.iter().find(|output| Path::new(output).symlink_metadata().is_err())
+        else {
+            return Ok(());
+        };
+        Err(Error::new(
+            format!("the command has not written `{}`", printable_line(missing)),
+            "check the paths of --out",
+        ))
+    }
+
     /// Lists the inputs. If a path of a native step leaves the working folder, all keep their places around that.
     pub(super) fn listing(&self, is_native: bool) -> Result<Listing, Error> {
         let leaves =

@@ -5,14 +5,15 @@ mod outputs;
 mod streams;
 
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
+use essaim_jobs::as_here::AsHere;
 use essaim_jobs::step::{Step, WORDS};
-use essaim_jobs::{Diagnostic, FailureKind, FailureNote, printable_line};
+use essaim_jobs::{BlobId, Diagnostic, FailureKind, FailureNote, printable_line};
 use essaim_node::{NewJob, StepEnd, StepNews};
 use essaim_service::report::{Error, Event, Observer, Reporter};
 use essaim_service::{RunningStep, Service, StepOrder, StepUpdate, Storage};
@@ -20,6 +21,7 @@ use essaim_store::{Draft, SealedOutput};
 
 use self::outputs::Target;
 use self::streams::Streams;
+use crate::as_here::{Home, report_missed};
 use crate::choices::Choices;
 use crate::data::Data;
 use crate::failures::remedy;
@@ -29,7 +31,7 @@ use crate::output::{OutputError, unreadable};
 use crate::program::CheckedProgram;
 use crate::software::Software;
 use crate::trees::Listing;
-use crate::{native, variables};
+use crate::{as_here, native, variables};
 
 pub use self::files::ExecFiles;
 
@@ -49,6 +51,8 @@ pub struct Exec {
     targets: Vec<Target>,
     /// True if the working folder is among the outputs.
     returns_rest: bool,
+    /// Files of a step with `--as-here`, which has no targets.
+    named: ExecFiles,
     reporter: Reporter,
 }
 
@@ -59,6 +63,35 @@ pub struct StepOutput<'a> {
     status: u8,
     /// Output, and the connection that keeps its file.
     output: Option<(SealedOutput, RunningStep)>,
+    trace: Trace,
+}
+
+/// Files of a native step in the home of its node. When they are dropped, the user hears what the step has lacked.
+#[derive(Debug)]
+struct Trace {
+    /// Home folder of the node.
+    folder: PathBuf,
+    id: BlobId,
+    /// Way in which a step with `--as-here` comes home.
+    home: Option<Home>,
+    /// Paths of the step's outputs, for which a program may look before it writes them.
+    outputs: Vec<PathBuf>,
+    reporter: Reporter,
+}
+
+impl Drop for Trace {
+    fn drop(&mut self) {
+        let is_output = |path: &Path| {
+            self.outputs.iter().any(|output| path.starts_with(output) || output.starts_with(path))
+        };
+        match &mut self.home {
+            Some(home) => {
+                home.report(&self.reporter);
+                home.forget();
+            }
+            None => report_missed(&self.folder, self.id, false, &is_output, &self.reporter),
+        }
+    }
 }
 
 impl Exec {
@@ -77,7 +110,14 @@ impl Exec {
         let mut software = Software::default();
         let mut native = None;
         options.env.extend(variables::of_shell(more, &reporter)?);
-        if options.is_native {
+        as_here::check(options, more)?;
+        let mut as_here = None;
+        if more.is_as_here {
+            let described = as_here::describe(options, more)?;
+            software = described.0;
+            native = Some(described.1);
+            as_here = Some(described.2);
+        } else if options.is_native {
             variables::resolve_relative_command(options, more);
             software = Software::named(options, more)?;
             software.complete(options, more, native.insert(native::describe(options)?))?;
@@ -98,15 +138,21 @@ impl Exec {
                 "name a folder instead",
             );
         }
-        software.add_variables(&mut options.env, &reporter);
+        software.add_variables(&mut options.env, more, &reporter);
         let program = match &native {
             Some(native) => CheckedProgram::native(&reporter, options.program.clone(), native)?,
             None => CheckedProgram::read(&reporter, options.program.clone(), options)?,
         };
-        let mut listing = files.listing(options.is_native)?;
-        let (targets, returns_rest) = files.targets(&mut listing, options.is_native)?;
-        files::warn_of_paths(&options.args, &listing, &reporter);
-        let mut description = choices.describe(program.name.clone(), native);
+        let none = ExecFiles::default();
+        let (sent, named) =
+            if more.is_as_here { (&none, files.checked()?) } else { (files, none.clone()) };
+        let mut listing = sent.listing(options.is_native)?;
+        let (targets, returns_rest) = sent.targets(&mut listing, options.is_native)?;
+        if !more.is_as_here {
+            files::warn_of_paths(&options.args, &listing, &reporter);
+        }
+        let mut description =
+            Description { as_here, ..choices.describe(program.name.clone(), native) };
         // Each step brings its own arguments and files.
         description.argv.clear();
         description.out_files.clear();
@@ -128,6 +174,7 @@ impl Exec {
             listing,
             targets,
             returns_rest,
+            named,
             reporter,
         })
     }
@@ -147,6 +194,21 @@ impl Exec {
         let description = Description { data: data.mounts, ..self.description.clone() };
         let work = self.choices.job(description, self.program.bytes.clone().into(), draft);
         Ok((NewJob { reuse: false, ..work }, has_read))
+    }
+
+    /// Begins the files of the step in a home.
+    fn trace(&self, folder: &Path) -> Result<Trace, Error> {
+        let id = as_here::new_id();
+        let Choices { released: options, more } = &self.choices;
+        let ExecFiles { inputs, outputs, logs } = &self.named;
+        let begin = |job: &AsHere| {
+            let words = [&[job.program.clone()][..], &options.args, inputs, outputs, logs].concat();
+            as_here::begin(folder, id, words, &options.env, more)
+                .map(|run| Home::new(folder, id, run))
+        };
+        let home = self.description.as_here.as_ref().map(begin).transpose()?;
+        let outputs = self.targets.iter().map(|target| target.path.clone()).collect();
+        Ok(Trace { folder: folder.to_owned(), id, home, outputs, reporter: self.reporter.clone() })
     }
 
     /// Runs the step through the node of another process, and prints its streams. Returns `None` if that node takes no
@@ -169,10 +231,14 @@ impl Exec {
                 .map(|target| target.inner.clone())
                 .collect()
         };
+        let trace = self.trace(service.home().dir())?;
+        let real_logs = || {
+            self.named.real_logs().iter().map(|log| log.to_string_lossy().into_owned()).collect()
+        };
         let step = Step {
             argv: self.choices.args.clone(),
             outputs: paths(false),
-            logs: paths(true),
+            logs: if trace.home.is_some() { real_logs() } else { paths(true) },
             folder: self.listing.folder(),
             returns_rest: self.returns_rest,
         };
@@ -182,7 +248,12 @@ impl Exec {
                 "unless it has said why, run the command again",
             ))
         };
-        let order = StepOrder { name: self.name.clone(), step, ..StepOrder::default() };
+        let order = StepOrder {
+            name: self.name.clone(),
+            step,
+            run: Some(trace.id),
+            ..StepOrder::default()
+        };
         let Some(mut running) = service.step(work, order).await? else {
             return if has_read { Err(gone()) } else { Ok(None) };
         };
@@ -225,7 +296,7 @@ impl Exec {
                 let output = SealedOutput::of_step(file.path.as_ref())
                     .map_err(|error| plain(unreadable(&error)))?;
                 let status = streams.finish(&output).map_err(|error| self.error(plain(error)))?;
-                Ok(Some(StepOutput { exec: self, status, output: Some((output, running)) }))
+                Ok(Some(StepOutput { exec: self, status, output: Some((output, running)), trace }))
             }
             StepEnd::Failed(machine, note) => {
                 let is_shown = streams.fail().map_err(plain)?;
@@ -238,7 +309,12 @@ impl Exec {
                     self.reporter
                         .warn(&Diagnostic::new(error.parts().0, error.parts().1), "failed");
                 }
-                Ok(Some(StepOutput { exec: self, status: (status as u8).max(1), output: None }))
+                Ok(Some(StepOutput {
+                    exec: self,
+                    status: (status as u8).max(1),
+                    output: None,
+                    trace,
+                }))
             }
         }
     }
@@ -268,9 +344,14 @@ impl StepOutput<'_> {
     /// # Errors
     /// Returns an error if an output is missing or cannot be written.
     pub fn save(self) -> Result<u8, Error> {
-        let StepOutput { exec, status, output: Some((output, _file)) } = self else {
-            return Ok(self.status);
-        };
+        let StepOutput { exec, status, output, mut trace } = self;
+        let Some((output, _file)) = output else { return Ok(status) };
+        if let Some(home) = &mut trace.home {
+            let logs = (status != 0).then(|| exec.named.real_logs());
+            home.bring(0, &output, logs.as_deref()).map_err(|error| exec.error(plain(error)))?;
+            let checked = if status == 0 { exec.named.check_outputs() } else { Ok(()) };
+            return checked.map(|()| status).map_err(|error| exec.error(error));
+        }
         let (written, tree) = output.written_tree().map_err(|error| plain(unreadable(&error)))?;
         let newest = exec.listing.times().first().copied().unwrap_or(SystemTime::UNIX_EPOCH);
         let candidates = if exec.returns_rest { &written.files[..] } else { &[] };

@@ -3,11 +3,13 @@
 //! it.
 
 use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex};
 use std::thread::{Builder, JoinHandle};
 use std::{io, iter};
 
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
+use essaim_base::locking::Locking;
 use essaim_jobs::logs::{FIRST_FILE, Piece};
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_node::{ChunkLabels, ChunkRun, Excerpt, LogReader, Lost, Segment};
@@ -20,6 +22,7 @@ use super::files::ChunkFiles;
 use super::job_log::JobLog;
 use super::live::Logs;
 use super::{OutputError, unreadable};
+use crate::as_here::Home;
 
 /// Thread that handles the outputs as they arrive. Dropping the sender ends it. The sender waits
 /// until the thread has handled all earlier segments; `None` only waits.
@@ -33,6 +36,8 @@ pub struct Arrivals {
     pub out_files: Option<ChunkFiles>,
     /// Source of the log files of failed chunks, which go where output files do.
     pub logs: Option<Logs>,
+    /// Way in which the chunks of a run with `--as-here` come home.
+    pub home: Option<Arc<Mutex<Home>>>,
     /// Settings for messages. With `--verbose`, standard error is shown.
     pub reporter: Reporter,
     /// First error that can concern a single chunk, such as a wrong output. The files of the others
@@ -46,7 +51,11 @@ impl Arrivals {
     /// # Errors
     /// Returns an error if the thread cannot be started.
     pub fn start(mut self) -> Result<Option<Thread>, OutputError> {
-        if self.log.is_none() && self.out_files.is_none() && !self.reporter.0.wants().stderr {
+        if self.log.is_none()
+            && self.out_files.is_none()
+            && self.home.is_none()
+            && !self.reporter.0.wants().stderr
+        {
             return Ok(None);
         }
         let (sender, segments) = sync_channel::<Option<Segment>>(0);
@@ -157,6 +166,11 @@ impl Arrivals {
             let (written, tree) = sealed.written_tree().map_err(|e| unreadable(&e))?;
             to.write_out_files(segment, labels, chunk, &written.files, &tree)?;
         }
+        if let Some(home) = &self.home {
+            let mut home = home.locked();
+            home.report_withheld(&self.reporter);
+            home.bring(labels.number(chunk), sealed, None)?;
+        }
         Ok(())
     }
 
@@ -202,7 +216,6 @@ pub fn no_thread(error: &io::Error) -> OutputError {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::sync::atomic::AtomicU32;
     use std::sync::atomic::Ordering::Relaxed;
     use std::thread;

@@ -17,12 +17,13 @@ mod table;
 
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::SystemTime;
 
 use essaim_base::blob::{Blob, PIECE};
 use essaim_base::locking::Locking;
+use essaim_jobs::as_here::AsHere;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
 use essaim_jobs::{FailureNote, NodeId, OutFile, printable_line};
@@ -39,6 +40,7 @@ use self::job_log::JobLog;
 use self::live::Live;
 use self::remarks::Remarks;
 use self::sink::Sink;
+use super::as_here::Home;
 use super::combine::Combiner;
 use super::divide::Divider;
 use super::queue::SegmentQueue;
@@ -98,6 +100,8 @@ pub struct Destination {
     logs: Option<Logs>,
     /// True if the lines of running chunks are printed.
     is_live: bool,
+    /// Way in which the chunks of a run with `--as-here` come home.
+    home: Option<Arc<Mutex<Home>>>,
 }
 
 /// Opened destination of the outputs.
@@ -128,6 +132,7 @@ impl Destination {
             divider: Divider::default(),
             logs: None,
             is_live: false,
+            home: None,
         })
     }
 
@@ -145,6 +150,15 @@ impl Destination {
     /// Names the source of the logs, from which log files are saved, and lines are printed if the output `is_live`.
     pub fn with_logs(self, logs: Logs, is_live: bool) -> Destination {
         Destination { logs: Some(logs), is_live, ..self }
+    }
+
+    /// Lets the changes of the chunks come home, if the job has `--as-here`. `home` is the home folder of its node.
+    ///
+    /// # Errors
+    /// Returns an error if this home has no journal of the job's run.
+    pub fn bringing_home(self, home: &Path, job: Option<&AsHere>) -> Result<Destination, Error> {
+        let home = job.and_then(|job| job.run).map(|id| Home::open(home, id)).transpose()?;
+        Ok(Destination { home: home.map(|home| Arc::new(Mutex::new(home))), ..self })
     }
 
     /// Names the node that has submitted the run.
@@ -208,7 +222,8 @@ impl Destination {
 
     /// Creates the files and folders. Blocks until a pipe has a reader.
     fn open(self) -> Result<(Target, Arrivals), OutputError> {
-        let Destination { reporter, options, has_out_files, files, continued, logs, .. } = self;
+        let Destination { reporter, options, has_out_files, files, continued, logs, home, .. } =
+            self;
         let file = if options.is_printed() { None } else { options.file.as_deref() };
         let target = match (&options.folder, file) {
             (Some(dir), _) => Folder::open(dir, files.clone()).map(Target::Files),
@@ -219,7 +234,7 @@ impl Destination {
         let log = |path| JobLog::open(path, options.appends_log, continued, &reporter);
         let log = options.job_log.as_deref().map(log).transpose()?;
         let out_files = has_out_files.then_some(files);
-        Ok((target, Arrivals { log, out_files, logs, reporter, failure: None }))
+        Ok((target, Arrivals { log, out_files, logs, home, reporter, failure: None }))
     }
 }
 
@@ -284,6 +299,7 @@ pub fn write_outputs(
     let divider = to.divider.clone();
     let remarks = to.files.remarks.clone();
     let logs = if to.is_live { to.logs.clone() } else { None };
+    let home = to.home.clone();
     let (target, arrivals) = to.open()?;
     let is_plain = options.is_printed()
         && !options.csv
@@ -339,6 +355,7 @@ pub fn write_outputs(
     let join = |thread: JoinHandle<_>| thread.join().unwrap_or(Err(OutputError::JobEnded));
     let handled = thread.map_or(Ok(()), join);
     remarks.report(&reporter);
+    home.iter().for_each(|home| home.locked().report(&reporter));
     match handled {
         // The end of the job matters more than one wrong output.
         Err(OutputError::Failed(_)) if written.is_err() => written,

@@ -164,6 +164,12 @@ impl Software {
         self.sources.iter().any(is_file) || self.searched.iter().any(is_in)
     }
 
+    /// Returns the path of a part that the software `other` lacks.
+    pub fn beyond(&self, other: &Software) -> Option<String> {
+        let lacking = self.sources.iter().find(|source| !other.sources.contains(source))?;
+        Some(lacking.path().to_string_lossy().into_owned())
+    }
+
     /// Returns the folders with the commands in the tree.
     pub fn folders(&self) -> Vec<String> {
         self.searched.iter().map(|(_, inside)| inside.clone()).collect()
@@ -171,7 +177,12 @@ impl Software {
 
     /// Adds the variables that activate the environments, and those of the user's shell that lead into them.
     /// Warns of those that lead to other modules.
-    pub fn add_variables(&self, variables: &mut Vec<(String, String)>, reporter: &Reporter) {
+    pub fn add_variables(
+        &self,
+        variables: &mut Vec<(String, String)>,
+        more: &More,
+        reporter: &Reporter,
+    ) {
         let is_local = |name: &str| {
             ["_", "PATH"].contains(&name) || LOCAL.iter().any(|prefix| name.starts_with(prefix))
         };
@@ -189,7 +200,7 @@ impl Software {
                 variables.push((name, value));
             }
         }
-        if self.prefixes.is_empty() {
+        if self.prefixes.is_empty() || more.is_as_here {
             return;
         }
         let is_lost = |name: &&str| {

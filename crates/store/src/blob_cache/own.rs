@@ -8,6 +8,7 @@ use std::io::{self, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use essaim_base::blob::{Blob, Pieces};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
@@ -89,7 +90,11 @@ impl NewBlob {
         let is_noted = |(name, at): &(BlobRef, u64)| {
             private_files::write(&cache.path(*name, INSIDE), &encode(&(cached.name(), at))).is_ok()
         };
-        let inner = files.chain(printed).filter_map(named).filter(is_noted);
+        let inner = files
+            .chain(sealed_output::changed(&blob))
+            .chain(printed)
+            .filter_map(named)
+            .filter(is_noted);
         let inner = inner.map(|(name, _)| name).collect();
         Ok((cached, inner))
     }
@@ -128,6 +133,14 @@ fn complete(cached: &CachedBlob, blob: Blob) -> io::Result<()> {
 }
 
 impl BlobCache {
+    /// Adds a small blob, which may be evicted at once. Blocks.
+    #[doc(hidden)]
+    pub fn keep(self: &Arc<BlobCache>, payer: Option<AuthorId>, bytes: Bytes) -> io::Result<()> {
+        let mut new = NewBlob::new(self, payer)?;
+        new.add(&Blob::Memory(bytes))?;
+        new.adopt().map(drop)
+    }
+
     /// Copies the blob `name` out of an output for `payer` that contains it, if there is one. Blocks.
     pub(super) fn extract(
         self: &Arc<BlobCache>,

@@ -78,3 +78,23 @@ pub(super) fn of_refusal(stderr: &str, allowance: &Allowance) -> Option<String> 
         })
     })
 }
+
+/// Returns the reason why a machine has no view, and what to do there.
+pub fn no_view(support: Support) -> (&'static str, &'static str) {
+    let is_ubuntu = std::fs::read("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")
+        .is_ok_and(|text| text.starts_with(b"1"));
+    match support.has_namespaces {
+        true => (
+            "it has no FUSE",
+            "run `sudo modprobe fuse` there; a container needs `--device /dev/fuse`",
+        ),
+        false if is_ubuntu => (
+            "it allows no user namespaces",
+            "run `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0` there",
+        ),
+        false => (
+            "it allows no user namespaces",
+            "allow them there, as with `sudo sysctl user.max_user_namespaces=10000`",
+        ),
+    }
+}

@@ -1,11 +1,13 @@
 //! Command of a native chunk: its file, its arguments and its environment variables.
 
 use std::borrow::Cow;
+use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::process::Command;
 
 use essaim_jobs::extras::SLOT;
 use essaim_jobs::native::{ENVIRONMENT_FOLDER, Native, Origin};
+use essaim_view::wire::Setting;
 use essaim_wasi::{ProgramSpec, Share};
 
 use super::gpus::{self, Gpu};
@@ -46,19 +48,30 @@ impl Commands {
     /// Returns the command for a chunk, whose values are among the arguments of `job`. Returns `None` if this
     /// machine lacks its file.
     pub(super) fn of(&self, job: &ProgramSpec, share: &Share) -> Option<Command> {
-        let Native { origin, command, cores, .. } = &self.native;
+        self.with_file(job, share, None)
+    }
+
+    /// Works as [`Commands::of`] does. A `file` takes the place of the job's program.
+    pub(super) fn with_file(
+        &self,
+        job: &ProgramSpec,
+        share: &Share,
+        file: Option<PathBuf>,
+    ) -> Option<Command> {
+        let Native { origin, command, .. } = &self.native;
         let own = self
             .software
             .iter()
             .flat_map(|root| job.extras.software.iter().map(|folder| root.join(folder)));
         let own: Vec<PathBuf> = own.collect();
-        let file = match origin {
-            Origin::Worker => own
+        let file = match (file, origin) {
+            (Some(file), _) => file,
+            (None, Origin::Worker) => own
                 .iter()
                 .map(|folder| folder.join(command))
                 .find(|file| file.is_file())
                 .or_else(|| self.host.find(command, &job.env))?,
-            Origin::Job | Origin::Environment => self.tree.join(command),
+            (None, Origin::Job | Origin::Environment) => self.tree.join(command),
         };
         let environment = (*origin == Origin::Environment).then_some(&self.tree);
         let placed = |text: &str, root: Option<&PathBuf>| {
@@ -81,12 +94,44 @@ impl Commands {
             .envs([("HOME", &self.temporary), ("TMPDIR", &self.temporary)])
             .env("LANG", "C.UTF-8")
             .envs(environment.map(|_| (KEEPS_ATIME, "1")))
-            .envs(CORES.map(|name| (name, cores.to_string())))
-            .envs((!chooses_threads).then(|| (THREAD_LIMIT, cores.to_string())))
+            .envs(self.threads(chooses_threads))
             .envs(gpus::variables(&self.gpus(share)))
             .envs(job.env.iter().map(|(name, value)| (name, placed(value, root))))
             .env("PATH", std::env::join_paths(own.iter().chain(&searched)).unwrap_or_default());
         Some(command)
+    }
+
+    /// Returns the command for a chunk whose root folder is that of its author, as the author's shell would start it.
+    pub(super) fn in_view(
+        &self,
+        program: &str,
+        job: &ProgramSpec,
+        share: &Share,
+        setting: &Setting,
+    ) -> Command {
+        let of_shell = setting.variables.iter().map(|(name, value)| (&name.0, &value.0));
+        let mut names = job
+            .env
+            .iter()
+            .map(|(name, _)| name.as_ref())
+            .chain(of_shell.clone().map(|(name, _)| &**name));
+        let chooses_threads = names.any(|name: &OsStr| CORES.iter().any(|other| name == *other));
+        let mut command = Command::new(program);
+        command
+            .args(&job.argv)
+            .env_clear()
+            .envs(self.threads(chooses_threads))
+            .envs(of_shell)
+            .envs(gpus::variables(&self.gpus(share)))
+            .envs(job.env.iter().map(|(name, value)| (name, value.replace(ENVIRONMENT_FOLDER, ""))))
+            .current_dir(&*setting.folder);
+        command
+    }
+
+    /// Returns the variables with the number of a chunk's threads.
+    fn threads(&self, are_chosen: bool) -> impl Iterator<Item = (&'static str, String)> {
+        let names = CORES.into_iter().chain((!are_chosen).then_some(THREAD_LIMIT));
+        names.map(|name| (name, self.native.cores.to_string()))
     }
 
     /// Returns the GPUs of a chunk.
@@ -117,4 +162,10 @@ pub(super) fn with_slot(job: &ProgramSpec, slot: u16) -> Cow<'_, ProgramSpec> {
         *word = word.replace(&plain, &slot.to_string());
     }
     Cow::Owned(job)
+}
+
+/// True if an argument of a job is a placeholder for a whole value, such as `{}` or `{2}`.
+pub(super) fn has_value_argument(job: &ProgramSpec) -> bool {
+    let inside = job.argv.iter().filter_map(|word| word.strip_prefix('{')?.strip_suffix('}'));
+    job.values > 0 && { inside }.any(|number| number.bytes().all(|byte| byte.is_ascii_digit()))
 }

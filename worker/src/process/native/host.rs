@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use bytes::Bytes;
+use essaim_jobs::as_here::AsHere;
 use essaim_jobs::extras::WHOLE_GPU;
 use essaim_jobs::native::{Native, Origin, platform};
 use essaim_jobs::{BlobId, Diagnostic};
@@ -16,8 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use super::common::{Common, CommonCopy, has_common_data};
 use super::gpus::{self, Gpu};
-use super::layers;
 use super::software::{self, with_interpreter};
+use super::{advice, layers};
 use crate::error::{ProgramError, bounded};
 use crate::process::Launch;
 
@@ -129,7 +130,9 @@ pub(super) struct Order {
     /// Folder with the job's software.
     pub(super) software: Option<PathBuf>,
     pub(super) common: Option<Common>,
-    /// State of the machine. It has GPUs only if the job asks for some.
+    /// True if the chunks get their author's files on demand.
+    pub(super) is_as_here: bool,
+    /// State of the machine. It has GPUs only if the job asks for some, and a view only if the job's software runs here.
     pub(super) host: Place,
 }
 
@@ -166,9 +169,28 @@ pub(super) struct Place {
     pub(super) kept: Option<PathBuf>,
     /// Part of the system's protection that programs get.
     pub(super) support: Support,
+    /// Protection that the system has.
+    full_support: Support,
 }
 
 impl Place {
+    /// Returns the same place for a job with files on demand. Its programs are confined in any case.
+    fn as_here(&self, job: &AsHere) -> Place {
+        let Support { has_view, landlock, .. } = self.full_support;
+        let has_view = has_view && landlock > 0 && job.platform == platform();
+        let has_network = self.allowance.has_network || self.allowance.is_unconfined;
+        let read =
+            self.allowance.read.iter().cloned().chain(resolver().filter(|_| has_network)).collect();
+        let allowance =
+            Allowance { read, has_network, is_unconfined: false, ..self.allowance.clone() };
+        Place {
+            allowance,
+            support: Support { has_view, ..self.full_support },
+            kept: None,
+            ..self.clone()
+        }
+    }
+
     /// Returns the file of a command that programs may run. `command` is a name or a path. A `PATH`
     /// among the job's `variables` replaces that of this machine.
     pub(super) fn find(&self, command: &str, variables: &[(String, String)]) -> Option<PathBuf> {
@@ -234,10 +256,9 @@ impl Host {
             let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
             let secrets = terms.secrets.iter().chain([&scratch]).map(real).collect();
             let landlock = if std::env::var_os(FIRST_LANDLOCK).is_some() { 1 } else { u8::MAX };
-            let support = match allowance.is_unconfined {
-                true => Support::NONE,
-                false => Support { landlock: protection.landlock.min(landlock), ..protection },
-            };
+            let full_support =
+                Support { landlock: protection.landlock.min(landlock), ..protection };
+            let support = if allowance.is_unconfined { Support::NONE } else { full_support };
             let disk_bytes = terms.disk_bytes;
             let kept = terms.kept.clone();
             let gpus = allowance.gpus.as_deref().map(gpus::find).unwrap_or_default();
@@ -252,6 +273,7 @@ impl Host {
                 gpus,
                 kept,
                 support,
+                full_support,
             })
         };
         Host { state: state(), terms }
@@ -278,6 +300,48 @@ impl Host {
     #[must_use]
     pub fn has_layer(&self, layer: BlobId, is_checked: bool) -> bool {
         self.state.as_ref().is_ok_and(|place| layers::has(&place.scratch, layer, is_checked))
+    }
+
+    /// True if the chunks of a job get the root folder of its author here, and so need none of its layers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shows_all(&self, job: &AsHere) -> bool {
+        self.state.as_ref().is_ok_and(|place| place.as_here(job).support.has_view)
+    }
+
+    /// Returns the reason why this machine cannot run a job with files on demand, beside those of [`Host::refusal`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn refusal_as_here(
+        &self,
+        job: &AsHere,
+        variables: &[(String, String)],
+    ) -> Option<Diagnostic> {
+        let place = self.state.as_ref().ok()?.as_here(job);
+        let Support { has_view, has_deputy, landlock, .. } = place.support;
+        if has_view {
+            return None;
+        } else if !has_deputy || landlock == 0 {
+            let hint = "leave out --as-here, and name the files with --in; `essaim doctor` there says what is missing";
+            return Some(Diagnostic::new("its system can give programs no files on demand", hint));
+        }
+        let lacking = job.requires.iter().find(|command| place.find(command, variables).is_none());
+        let (message, named) = match (&job.unsent, lacking) {
+            (Some(prefix), _) => (format!("it lacks your {prefix}"), prefix),
+            (None, Some(command)) => (format!("it has no command `{command}`"), command),
+            (None, None) => return None,
+        };
+        Some(if job.platform == platform() {
+            let (reason, remedy) = advice::no_view(place.support);
+            Diagnostic::new(
+                format!("{message}, and cannot run your software: {reason}"),
+                format!("add --with {named}, or {remedy}"),
+            )
+        } else {
+            let message =
+                format!("{message}, and your software does not run on a {} machine", platform());
+            Diagnostic::new(message, "install the program there, and add --no-software")
+        })
     }
 
     /// Returns the reason why this machine, which offers `cores` cores, cannot run a program that needs `gpus`
@@ -353,15 +417,19 @@ impl Host {
         let prepare = || {
             let mut host = self.state.clone().map_err(|error| io::Error::other(error.message))?;
             let native = job.native.clone().ok_or(io::ErrorKind::InvalidInput)?;
+            if let Some(as_here) = &job.as_here {
+                host = host.as_here(as_here);
+            }
+            let shows_all = job.as_here.is_some() && host.support.has_view;
             let executable =
                 if native.origin == Origin::Job { program.bytes()? } else { Bytes::new() };
             // A cleaner of temporary files may have removed the folder.
             system::open_scratch(&host.scratch)?;
             super::scratch::sweep(&host.scratch);
             let is_own = job.author == Author::Own;
-            let mut layers =
-                layers::unpack(&host.scratch, &job.environment, host.disk_bytes, is_own)?;
-            let has_software = !job.extras.software.is_empty();
+            let environment = if shows_all { &[] } else { &job.environment[..] };
+            let mut layers = layers::unpack(&host.scratch, environment, host.disk_bytes, is_own)?;
+            let has_software = !job.extras.software.is_empty() && !shows_all;
             let tree =
                 has_software.then(|| software::tree(&host.scratch, &std::mem::take(&mut layers)));
             let (software, lock) = tree.transpose()?.unzip();
@@ -386,6 +454,7 @@ impl Host {
                 layers,
                 software,
                 common,
+                is_as_here: job.as_here.is_some(),
                 host,
             });
             file.write_all(&order.map_err(io::Error::other)?)

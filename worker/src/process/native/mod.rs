@@ -3,8 +3,10 @@
 //! an engine, a sandbox process is a `runner` of commands.
 
 mod advice;
+mod as_here;
 mod command;
 mod common;
+mod ending;
 mod gpus;
 pub(super) mod growth;
 mod host;
@@ -13,9 +15,12 @@ mod losses;
 mod outputs;
 pub(super) mod runner;
 mod scratch;
+mod site;
 mod software;
+pub(super) mod viewing;
 mod watch;
 
+pub use advice::no_view;
 pub use common::has_common_data;
 pub use essaim_wasi::Layer;
 pub use gpus::Gpu;

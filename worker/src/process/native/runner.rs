@@ -2,10 +2,9 @@
 //! and gets one chunk at a time. It is confined like the programs that it starts, so they gain
 //! nothing by misleading it.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
-use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,20 +14,21 @@ use essaim_jobs::output::archive_path;
 use essaim_jobs::step::{ENDING, NEAR_BYTES};
 use essaim_jobs::{Role, bounds, manifest};
 use essaim_os::channel::{FromParent, ToParent, to_parent};
-use essaim_os::file::{AtOffset, try_lock};
-use essaim_os::native::{self as system, Confined, Rules, Running, send_file};
-use essaim_os::process::{describe_end, shell_status};
-use essaim_os::{confine, private, stdio};
+use essaim_os::native::{self as system, Confined, Running};
+use essaim_os::process::shell_status;
+use essaim_os::{confine, stdio};
 use essaim_wasi::{
     Chunk, ChunkError, Collector, Given, Input, Output, ProgramSpec, Tail, with_archive,
     with_values,
 };
 
-use super::command::{Commands, user_name, with_slot};
+use super::command::{Commands, has_value_argument, user_name, with_slot};
+use super::ending::{self, Delivery, add_bytes, is_void, terminated};
 use super::host::Order;
 use super::scratch::{self, Scratch};
-use super::watch::{self, Streams, THREADS, Watch};
-use super::{advice, gpus, layers, losses, outputs};
+use super::site::Site;
+use super::watch::{self, Streams, Watch};
+use super::{advice, as_here, losses, outputs};
 use crate::error::{Failure, bounded};
 use crate::message::{Report, Request};
 use crate::meter::Spent;
@@ -39,15 +39,8 @@ pub(crate) use super::host::CHECK;
 
 /// First command-line argument of a sandbox process that runs a native program.
 pub(crate) const RUN: &str = "run-native";
-/// Time in which SIGTERM reaches this process, if it has ended a program and is meant for all.
-const SIGNALS: Duration = Duration::from_millis(200);
 /// Time for which a chunk waits after such a signal, so that a node that ends can stop it.
 const BEFORE_REPEAT: Duration = Duration::from_secs(2);
-/// Exit statuses by which a shell reports a program that it cannot start, and one ended by SIGTERM.
-const NOT_STARTED: i32 = 126;
-const TERMINATED: i32 = 143;
-/// Exit statuses for SIGKILL and SIGTERM. With these, a step counts as failed, and may run elsewhere.
-const BY_THE_SYSTEM: [i32; 2] = [137, TERMINATED];
 
 /// State of a sandbox process.
 struct Runner {
@@ -71,10 +64,17 @@ struct Runner {
 /// Runs chunks until the node closes the socket. Standard output is the file with the [`Order`].
 pub(in crate::process) fn run(nice: u8, memory_bytes: u64) -> Result<(), Broken> {
     confine::lower_priority(nice)?;
-    let mut runner = Runner::start(memory_bytes).map_err(|error| Broken {
+    let broken = |error: io::Error| Broken {
         unreadable: error.kind() == ErrorKind::NotFound,
         message: bounded(error),
-    })?;
+    };
+    let order = stdio::stdout_file().and_then(|file| Order::read(&file)).map_err(broken)?;
+    let is_as_here = order.is_as_here;
+    let site = Site::new(order).map_err(broken)?;
+    if is_as_here {
+        return as_here::run(site, memory_bytes).map_err(|error| Broken::from(error.to_string()));
+    }
+    let mut runner = Runner::start(site, memory_bytes).map_err(broken)?;
     let words = |error: io::Error| error.to_string();
     let mut requests = frame::Reader::new(FromParent::open().map_err(words)?, frame::FRAME_BYTES);
     let folders = Folders::of(&runner.commands).map_err(words)?;
@@ -104,52 +104,15 @@ pub(in crate::process) fn run(nice: u8, memory_bytes: u64) -> Result<(), Broken>
 }
 
 impl Runner {
-    /// Creates the folders, and confines a child of this process. Only the child returns.
-    fn start(memory_bytes: u64) -> io::Result<Runner> {
-        let Order { native, executable, layers, software, common, host } =
-            Order::read(&stdio::stdout_file()?)?;
-        let support = host.support;
-        system::open_scratch(&host.scratch)?;
-        let folder = private::temporary_folder(&host.scratch, scratch::PROCESS_FOLDER)?;
-        let lock = File::open(folder.path())?;
-        try_lock(&lock)?;
-        let [tree, work, temporary] =
-            ["program", "own/work", "own/tmp"].map(|name| folder.path().join(name));
-        system::share_new_files();
-        [&tree, &work, &temporary].into_iter().try_for_each(fs::create_dir_all)?;
-        layers::link(&layers, &tree)?;
-        if native.origin == Origin::Job {
-            scratch::write_file(&tree.join(&native.command), &[executable.into()], true, 0)?;
-        }
-        let (beneath, found) = common.map(|common| (common.folder, common.sources)).unzip();
-        let rules = Rules {
-            folder: folder.keep(),
-            work: host.kept.clone().unwrap_or(work),
-            beneath,
-            temporary,
-            software: software.clone(),
-            has_own_root: native.origin == Origin::Environment
-                && host.is_plain
-                && software.is_none(),
-            devices: host.gpus.iter().flat_map(|gpu| gpu.files.clone()).collect(),
-            has_gpu: !host.gpus.is_empty()
-                || host.allowance.write.iter().any(|path| gpus::is_device(path)),
-            read: host.allowance.read.clone(),
-            write: host.allowance.write.clone(),
-            hidden: host.secrets.clone(),
-            has_network: host.allowance.has_network,
-            is_confined: !host.allowance.is_unconfined,
-            file_bytes: host.disk_bytes,
-            // The watch ends a chunk earlier, with a better message.
-            threads: 4 * THREADS,
-        };
-        system::keep(&rules.folder, support)?;
+    /// Confines this process.
+    fn start(site: Site, memory_bytes: u64) -> io::Result<Runner> {
+        let Site { commands, rules, found, lock } = site;
+        let support = commands.host.support;
         let confined = Confined::new(&rules, support).map_err(io::Error::other)?;
         let scratch = Scratch::new(rules.work, found)?;
-        let temporary = rules.temporary;
         let node = Arc::new(to_parent()?);
         Ok(Runner {
-            commands: Commands { user: user_name(&host), native, host, tree, software, temporary },
+            commands: Commands { user: user_name(&commands.host), ..commands },
             confined,
             logs: Unsent::default(),
             log_files: Vec::new(),
@@ -184,12 +147,7 @@ impl Runner {
         if let Some(report) = Report::log(chunk.ticket, pieces, is_first) {
             frame::write(&*self.node, &Message::Reports(vec![report]))?;
         }
-        let status = result.as_ref().err().and_then(|failure| failure.note().exit_status());
-        let is_void = system::was_terminated(if status == Some(TERMINATED) {
-            SIGNALS
-        } else {
-            Duration::ZERO
-        });
+        let is_void = is_void(&result);
         self.server.take_if(|_| is_void);
         let mut is_clean = true;
         if self.server.is_none() {
@@ -328,19 +286,9 @@ impl Runner {
         if shell_status(status) == Some(watch::TOO_LONG) && is_full() {
             return Err(watch::no_room(disk_bytes, streams.stderr.text()));
         }
-        let code = shell_status(status).filter(|code| !BY_THE_SYSTEM.contains(code));
-        if let Some((step, code)) = chunk.step.as_ref().zip(code)
-            && !serves
+        if let Some(step) = chunk.step.as_ref().filter(|_| !serves)
+            && let Some(code) = ending::of_step(&self.commands.host, status, &mut streams)
         {
-            let errors = streams.stderr.text();
-            let host = &self.commands.host;
-            let hint = match code {
-                0 => advice::of_refusal(&errors, &host.allowance),
-                _ => advice::of_failure(&errors, &host.allowance, host.support),
-            };
-            let death =
-                status.code().is_none().then(|| format!("the program {}", describe_end(status)));
-            death.iter().chain(&hint).for_each(|remark| streams.remark(remark));
             // The author's side reports a missing output, after all that the step has printed.
             let is_wanted = |path: &String| code == 0 || step.logs.contains(path);
             job.to_mut()
@@ -349,9 +297,9 @@ impl Runner {
             if step.returns_rest && code == 0 {
                 job.to_mut().out_files.extend(outputs::rest(&self.scratch, start, &unfinished));
             }
-            return self.output(&job, ticket, streams, Some(code as u8), &unfinished);
+            return self.output(&job, ticket, streams, Some(code), &unfinished);
         } else if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
-            return Err(self.failure(status, streams.stderr.text()));
+            return Err(ending::failure(&self.commands.host, status, streams.stderr.text()));
         } else if let Some(hint) =
             advice::of_refusal(&streams.stderr.text(), &self.commands.host.allowance)
         {
@@ -380,38 +328,8 @@ impl Runner {
         self.scratch.fill(given, &folders).map_err(|error| Failure::of_disk(&error))
     }
 
-    /// Returns the failure of a program that cannot be started. Another machine may start it.
     fn not_started(&self, error: &io::Error) -> Failure {
-        let hint = match error.kind() {
-            ErrorKind::PermissionDenied => {
-                "it must be executable, for the user `nobody` if essaim runs as root; if the disk \
-                 of its folder is mounted with `noexec`, name another folder there with --scratch"
-            }
-            _ => "check that this machine has the program's interpreter and libraries",
-        };
-        let message =
-            bounded(format!("`{}` cannot be started: {error}", self.commands.native.command));
-        Failure::Native {
-            message,
-            hint: hint.to_owned(),
-            code: Some(NOT_STARTED),
-            stderr: String::new(),
-        }
-    }
-
-    /// Returns the failure of a program that has ended with a status that is no success.
-    fn failure(&self, status: ExitStatus, stderr: String) -> Failure {
-        let code = status.code();
-        let hint =
-            advice::of_failure(&stderr, &self.commands.host.allowance, self.commands.host.support);
-        let message = match (code, &hint) {
-            (Some(code), None) => return Failure::Exit { code, unread: false, stderr },
-            (Some(code), Some(_)) => format!("the program ended with exit status {code}"),
-            (None, _) => format!("the program {}", describe_end(status)),
-        };
-        let hint = bounded(hint.unwrap_or_default());
-        let code = shell_status(status);
-        Failure::Native { message, hint, code, stderr }
+        ending::not_started(&self.commands.native.command, error)
     }
 
     /// Joins what a program has printed, its output files, and the end of its standard error.
@@ -429,15 +347,7 @@ impl Runner {
             Failure::OutFile { message: bounded(message), stderr: streams.stderr.text() }
         })?;
         if let Some(path) = outputs::unfinished(&self.scratch, &files, unfinished) {
-            return Err(Failure::Native {
-                message: bounded(format!(
-                    "a process in the background was killed while it wrote `{path}`"
-                )),
-                hint: "let the program wait for its processes, as `wait` does in a script"
-                    .to_owned(),
-                code: None,
-                stderr: streams.stderr.text(),
-            });
+            return Err(ending::unfinished(path, streams.stderr.text()));
         }
         let scratch = &self.scratch;
         let is_empty = streams.stdout.is_empty() && files.is_empty();
@@ -459,25 +369,15 @@ impl Runner {
             .for_each(|loss| streams.remark(&loss));
         let ending = status.map(|status| streams.ending(status));
         let Streams { stdout, stderr, .. } = streams;
+        let heavy_bytes = if status.is_some() { NEAR_BYTES } else { bounds::HEAVY_BYTES };
+        let delivery = Delivery { node: &self.node, ticket, heavy_bytes };
         let add = |output: &mut Collector, path: &str, len| {
             if let Some(ending) = ending.as_ref()
                 && path == ENDING
             {
-                return output.copy(len, |into, at| {
-                    into.copy_from_slice(&ending[at as usize..][..into.len()]);
-                    Ok(())
-                });
+                return add_bytes(output, ending);
             }
-            let add = |file: File| {
-                // The node copies a heavy file itself. Some disks then share its bytes.
-                if len < if status.is_some() { NEAR_BYTES } else { bounds::HEAVY_BYTES } {
-                    return output.copy(len, |into, at| file.read_exact_at(into, at));
-                }
-                let report =
-                    Report::File { ticket, at: output.skip(len), len, file: Default::default() };
-                send_file(&self.node, &frame::frame(&Message::Reports(vec![report]))?, &file)
-            };
-            File::open(self.scratch.folder.join(path)).and_then(add).map_err(|error| {
+            delivery.add(output, &self.scratch.folder.join(path), len).map_err(|error| {
                 let message = format!("the file `{path}` cannot be read: {error}");
                 ChunkError::OutFile { message, stderr: stderr.text() }
             })
@@ -488,14 +388,4 @@ impl Runner {
         let output = with_archive(stdout, files.collect(), attributes, add, stderr.bytes())?;
         Ok(Output { lost_files, ..output })
     }
-}
-
-fn terminated() -> Failure {
-    Failure::Internal { message: "its processes have got SIGTERM".to_owned() }
-}
-
-/// True if an argument of a job is a placeholder for a whole value, such as `{}` or `{2}`.
-fn has_value_argument(job: &ProgramSpec) -> bool {
-    let inside = job.argv.iter().filter_map(|word| word.strip_prefix('{')?.strip_suffix('}'));
-    job.values > 0 && { inside }.any(|number| number.bytes().all(|byte| byte.is_ascii_digit()))
 }

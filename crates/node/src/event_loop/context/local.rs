@@ -14,6 +14,7 @@ use essaim_worker::native::Host;
 use tokio::time::Instant;
 use tracing::debug;
 
+use crate::authoring::views::Views;
 use crate::failure::Alarm;
 use crate::lending::admission::Admission;
 use crate::running::input_watch::InputWatch;
@@ -35,6 +36,8 @@ pub struct LocalNode {
     pub home: PathBuf,
     /// This node's blob store.
     pub blobs: Arc<Blobs>,
+    /// Native runs of this node's user, about whose files workers may ask.
+    pub views: Arc<Views>,
     /// Database in the node's home folder.
     pub store: Arc<Store>,
     /// Proof that this node belongs to its user.

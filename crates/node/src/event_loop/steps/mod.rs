@@ -19,6 +19,7 @@ use essaim_jobs::{
     BlobId, ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, Manifest, NodeId, encode,
 };
 use essaim_store::SealedOutput;
+use essaim_view::wire::Subject;
 use tracing::debug;
 
 use self::latecomers::Latecomers;
@@ -28,6 +29,7 @@ use super::context::Context;
 use super::fetching::{Destination, fetch};
 use crate::authoring::job_handle::Progress;
 use crate::authoring::step::{NewStep, OutputFile, StartingHosts, StepEnd, StepNews};
+use crate::authoring::views::Served;
 use crate::observing::diagnosis::{Cause, Finding};
 use crate::observing::outcome::{JobOutcome, StepsTally};
 use crate::observing::timeline::{Delay, StepRun, Timeline};
@@ -73,6 +75,8 @@ struct Step {
     output: Option<OutputFile>,
     /// Input that was awaited, and that this node serves since it has arrived.
     lent: Option<BlobId>,
+    /// Right of workers to ask about the step's files.
+    _served: Option<Served>,
 }
 
 impl Steps {
@@ -105,8 +109,17 @@ impl Steps {
             ctx.node.blobs.serve(served_as(id), Arc::clone(&order.inputs));
             state.member.set_input_bytes(inputs.bytes);
         }
-        let step =
-            Step { order, runs: 0, setback: None, cpu: Duration::ZERO, output: None, lent: None };
+        let subject = Subject { job: id.job, step: Some(id.chunk) };
+        let _served = order.run.map(|run| ctx.node.views.serve(subject, run));
+        let step = Step {
+            order,
+            runs: 0,
+            setback: None,
+            cpu: Duration::ZERO,
+            output: None,
+            lent: None,
+            _served,
+        };
         self.steps.insert(id, step);
         self.pushed += 1;
         self.is_changed = true;

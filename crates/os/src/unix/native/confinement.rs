@@ -2,6 +2,7 @@
 //! and [filters](super::filter) of system calls.
 
 use std::error::Error;
+use std::fs::File;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
@@ -16,14 +17,12 @@ use rustix::process::{self as system, DumpableBehavior, Resource, Signal};
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
 
 use super::super::confine::{NEWEST_LANDLOCK, give_up_root, limit, replacement_of_root};
-use super::deputy::Deputy;
+use super::deputy::{Deputy, lookups};
 use super::landlock_calls::restrict;
-use super::{Running, filter, keeper, namespaces, refusals, root};
-use crate::common::{Rules, Support};
+use super::view::{self, DEVICES};
+use super::{Running, filter, keeper, namespaces, path_of, refusals, root};
+use crate::common::{Overlay, Rules, Support};
 use crate::confine::is_root;
-
-/// Devices that every program may use.
-const DEVICES: [&str; 5] = ["/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"];
 
 /// Proof that this process is confined as far as its rules demand.
 #[derive(Debug)]
@@ -38,7 +37,40 @@ impl Confined {
     /// # Errors
     /// Returns a description of what the system refused.
     pub fn new(rules: &Rules, support: Support) -> Result<Confined, String> {
-        confine(rules, support).map_err(|error| format!("cannot confine it: {error}"))
+        let isolate = || {
+            let mounted =
+                if support.has_namespaces { namespaces::isolate(rules)? } else { Vec::new() };
+            let has_own_root =
+                support.has_namespaces && rules.has_own_root && root::enter(rules, &mounted);
+            Ok((Rights::of(rules, support, has_own_root), mounted))
+        };
+        confine(rules, support, isolate).map_err(|error| format!("cannot confine it: {error}"))
+    }
+
+    /// Works as [`Confined::new`] does, in a root folder that shows a view. Beside that, this process can read only
+    /// the open `folders`.
+    ///
+    /// # Errors
+    /// Returns a description of what the system refused.
+    pub fn in_view(
+        rules: &Rules,
+        support: Support,
+        overlay: &Overlay,
+        folders: &[&File],
+    ) -> Result<Confined, String> {
+        let isolate = || {
+            view::enter(overlay, rules)?;
+            let rights = Rights {
+                version: version_of(support),
+                read: folders.iter().map(|folder| path_of(*folder).into()).collect(),
+                listed: Vec::new(),
+                own: ["/", "/dev/shm"].map(PathBuf::from),
+                allowed: Vec::new(),
+                has_own_root: false,
+            };
+            Ok((rights, vec!["/dev/shm".into()]))
+        };
+        confine(rules, support, isolate).map_err(|error| format!("cannot make its view: {error}"))
     }
 
     /// Starts a program, with pipes as its standard streams. Nothing else may start processes. Of the
@@ -74,8 +106,18 @@ impl Confined {
     }
 }
 
+fn version_of(support: Support) -> ABI {
+    if support.landlock < 2 { ABI::V1 } else { NEWEST_LANDLOCK }
+}
+
+/// Confines this process. `isolate` makes its mounts, and returns its rights, with the further paths of the folder for
+/// temporary files.
 #[allow(unsafe_code, reason = "there is no safe form of close_range(2)")]
-fn confine(rules: &Rules, support: Support) -> Result<Confined, Box<dyn Error>> {
+fn confine(
+    rules: &Rules,
+    support: Support,
+    isolate: impl FnOnce() -> io::Result<(Rights, Vec<PathBuf>)>,
+) -> Result<Confined, Box<dyn Error>> {
     // Files that the node has inherited from its own parent must not reach a program.
     // SAFETY: the flag 4 (`CLOSE_RANGE_CLOEXEC`) closes nothing in this process.
     unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, 4) };
@@ -94,14 +136,12 @@ fn confine(rules: &Rules, support: Support) -> Result<Confined, Box<dyn Error>> 
             .into_iter()
             .try_for_each(|path| chown(path, Some(user.as_raw()), Some(group.as_raw())))?;
     }
-    let mounted = if support.has_namespaces { namespaces::isolate(rules)? } else { Vec::new() };
-    let has_own_root = support.has_namespaces && rules.has_own_root && root::enter(rules, &mounted);
+    let (rights, mounted) = isolate()?;
     let guards = |rights: Rights| {
         let deputy = support.has_deputy.then(|| rights.deputy(rules, mounted)).transpose()?;
         Ok::<_, Box<dyn Error>>((rights.with(&rules.devices)?, deputy, rights))
     };
-    let guards =
-        rules.is_confined.then(|| guards(Rights::of(rules, support, has_own_root))).transpose()?;
+    let guards = rules.is_confined.then(|| guards(rights)).transpose()?;
     give_up_root();
     if is_root() {
         return Err("it stays root".into());
@@ -120,7 +160,8 @@ fn confine(rules: &Rules, support: Support) -> Result<Confined, Box<dyn Error>> 
     restrict(landlock.as_raw_fd())?;
     refusals::refuse(rules, owns_files, deputy.is_some())?;
     if let Some((calls, deputy)) = deputy {
-        deputy.send(filter::listen(calls)?)?;
+        let observer = rules.lookups.clone().map(lookups::start).transpose()?;
+        deputy.send((filter::listen(calls)?, observer))?;
     }
     Ok(Confined { landlock: Some((rights, landlock)) })
 }
@@ -151,9 +192,8 @@ impl Rights {
         let mut read = visible(&rules.read);
         let allowed = visible(&rules.write);
         read.extend(rules.software.iter().chain([&rules.folder]).cloned());
-        let version = if support.landlock < 2 { ABI::V1 } else { NEWEST_LANDLOCK };
         Rights {
-            version,
+            version: version_of(support),
             read,
             listed,
             own: [rules.work.clone(), rules.temporary.clone()],
@@ -203,6 +243,7 @@ impl Rights {
             memory,
             moves,
             names_threads,
+            observes: rules.lookups.is_some(),
             sockets,
             made_sockets: Default::default(),
             secret: Default::default(),

@@ -2,8 +2,9 @@
 
 use std::fs::{self, DirBuilder, File, Metadata, Permissions};
 use std::io::{self, ErrorKind, Write};
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, lchown};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Dir, Mode, OFlags};
@@ -54,6 +55,17 @@ pub fn open_scratch(folder: &Path) -> io::Result<()> {
 /// Lets everybody who reaches them read the files and folders that this process creates from now on.
 pub fn share_new_files() {
     rustix::process::umask(0o022.into());
+}
+
+/// Sets the permissions that the new files of this process and its children do not get.
+pub fn set_umask(mask: u16) {
+    rustix::process::umask(u32::from(mask & 0o777).into());
+}
+
+/// Returns the two ends of a new connection.
+pub fn socket_pair() -> io::Result<(File, File)> {
+    let (one, other) = UnixStream::pair()?;
+    Ok((OwnedFd::from(one).into(), OwnedFd::from(other).into()))
 }
 
 /// Makes a folder with all its files look as if programs had created it.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::{self as system, Pid, Signal, WaitOptions, getpid};
 
-use super::{deputy, landlock_calls, namespaces, remove_all, tree};
+use super::{deputy, landlock_calls, namespaces, remove_all, tree, view};
 use crate::common::Support;
 
 /// Signal that tells a keeper to end. A shutdown and Slurm send SIGTERM to all processes at once.
@@ -26,7 +26,18 @@ pub fn support() -> Result<Support, &'static str> {
     }
     let trial = || in_child(|| namespaces::enter().is_ok() && in_child(namespaces::can_mount));
     let landlock = landlock_calls::landlock_version().try_into().unwrap_or(0);
-    Ok(Support { has_namespaces: trial(), has_deputy: in_child(deputy::is_possible), landlock })
+    let has_namespaces = trial();
+    let has_view =
+        has_namespaces && in_child(|| namespaces::enter().is_ok() && view::is_possible());
+    Ok(Support { has_namespaces, has_deputy: in_child(deputy::is_possible), landlock, has_view })
+}
+
+/// Calls a function in a copy of this process, and returns its result. The copy adopts the orphans among its
+/// descendants, and none outlives this call. The process must have one thread only.
+pub fn in_copy(function: impl FnOnce() -> bool) -> bool {
+    let result = in_child(|| system::set_child_subreaper(Some(getpid())).is_ok() && function());
+    tree::end_descendants();
+    result
 }
 
 /// Calls a function in a copy of this process, and returns its result.

@@ -4,6 +4,7 @@ mod confinement;
 mod deputy;
 mod files;
 mod filter;
+mod fuse;
 mod keeper;
 mod landlock_calls;
 mod namespaces;
@@ -11,13 +12,16 @@ mod refusals;
 mod root;
 mod running;
 mod tree;
+mod view;
 
 pub use confinement::Confined;
 pub use files::{
     create_file, create_folder, hand_over, is_private, list_unnoticed, open_scratch, path_of,
-    remove_all, scratch_path, send_file, share_new_files, stamp,
+    remove_all, scratch_path, send_file, set_umask, share_new_files, socket_pair, stamp,
 };
-pub use keeper::{dismiss, keep, support, was_terminated};
+pub use fuse::serve_view;
+pub use keeper::{dismiss, in_copy, keep, support, was_terminated};
 pub use landlock_calls::why_no_landlock;
 pub use running::Running;
 pub use tree::{end_descendants, files_being_written, reaped_cpu, suspend_descendants, usage};
+pub use view::{Mount, account_number, is_opaque, is_removal, own_mounts};

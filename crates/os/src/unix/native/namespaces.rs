@@ -63,7 +63,7 @@ pub(super) fn isolate(rules: &Rules) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Gives this process mounts of its own.
-fn separate() -> io::Result<()> {
+pub(super) fn separate() -> io::Result<()> {
     unshare(UnshareFlags::NEWNS)?;
     Ok(mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?)
 }
@@ -73,12 +73,17 @@ fn lay_over(beneath: &Path, rules: &Rules) -> io::Result<()> {
     let [upper, work] = ["changed", "overlay"].map(|name| rules.folder.join(name));
     [&upper, &work].into_iter().try_for_each(fs::create_dir)?;
     hand_over(&upper)?;
-    let [lower, upper, work] = [beneath, &upper, &work].map(|path| {
+    mount_overlay(&rules.work, [beneath, &upper, &work], "")
+}
+
+/// Mounts an overlay of a lower folder, an upper one, and one for the system's own use. `more` are further options.
+pub(super) fn mount_overlay(at: &Path, folders: [&Path; 3], more: &str) -> io::Result<()> {
+    let [lower, upper, work] = folders.map(|path| {
         path.to_string_lossy().replace('\\', r"\\").replace(',', r"\,").replace(':', r"\:")
     });
     let options =
-        CString::new(format!("lowerdir={lower},upperdir={upper},workdir={work},userxattr"))?;
-    Ok(mount("overlay", &rules.work, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options)?)
+        CString::new(format!("lowerdir={lower},upperdir={upper},workdir={work},userxattr{more}"))?;
+    Ok(mount("overlay", at, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options)?)
 }
 
 /// Makes all mounts read-only, except at the paths `writable`.
@@ -97,7 +102,7 @@ fn seal(writable: &[PathBuf]) -> io::Result<()> {
 }
 
 #[allow(unsafe_code, reason = "no crate in use has mount_setattr(2)")]
-fn set_read_only(path: &Path, is_read_only: bool, flags: i32) -> io::Result<()> {
+pub(super) fn set_read_only(path: &Path, is_read_only: bool, flags: i32) -> io::Result<()> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     // The fields of `mount_attr` begin with the flags to set and to clear; 1 is `MOUNT_ATTR_RDONLY`.
     let change: [u64; 4] = [is_read_only.into(), (!is_read_only).into(), 0, 0];

@@ -13,7 +13,7 @@ use super::{Deputy, path_of};
 /// Maximum length of the value of an extended attribute, in bytes.
 const VALUE_BYTES: u64 = 64 << 10;
 /// Number of the call `fchmodat2`.
-const FCHMODAT2: i64 = 452;
+pub(super) const FCHMODAT2: i64 = 452;
 
 /// Way in which a call names its file.
 #[derive(Clone, Copy)]
@@ -80,7 +80,9 @@ pub(in super::super) fn calls() -> Result<Calls, seccompiler::Error> {
 
 /// Makes a call, or refuses it. Returns `None` if it is none of these.
 pub(super) fn make(deputy: &Deputy, call: &Call) -> Option<io::Result<i64>> {
-    FORMS.iter().find(|(number, ..)| *number == call.number).map(|form| repeat(deputy, call, form))
+    let form = FORMS.iter().find(|(number, ..)| *number == call.number)?;
+    let has_path = !matches!(form.1, Naming::At(_)) || call.args[1] != 0;
+    has_path.then(|| repeat(deputy, call, form))
 }
 
 /// Makes the same call with copies of its data, and with a path that can lead to no other file.

@@ -20,7 +20,7 @@ pub(super) struct Call {
     listener: Arc<OwnedFd>,
     id: u64,
     /// Calling thread. Another one can get its number once the call has ended.
-    thread: u32,
+    pub(super) thread: u32,
     pub(super) number: i64,
     pub(super) args: [u64; 6],
 }
@@ -110,6 +110,12 @@ impl Call {
     /// Copies the `len` bytes to which the argument with the index `at` points.
     pub(super) fn bytes(&self, at: usize, len: usize) -> io::Result<Vec<u8>> {
         Some(self.read(at, len)?).filter(|bytes| bytes.len() == len).ok_or(Errno::FAULT.into())
+    }
+
+    /// Writes bytes to the place to which the argument with the index `at` points.
+    pub(super) fn write(&self, at: usize, bytes: &[u8]) -> io::Result<()> {
+        let memory = File::options().write(true).open(format!("/proc/{}/mem", self.thread))?;
+        self.still(memory)?.write_all_at(bytes, self.args[at]).map_err(|_| Errno::FAULT.into())
     }
 
     /// Copies the text to which the argument with the index `at` points.

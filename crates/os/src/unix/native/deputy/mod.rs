@@ -7,6 +7,7 @@
 
 mod attributes;
 mod call;
+pub(super) mod lookups;
 mod names;
 mod sockets;
 
@@ -20,6 +21,7 @@ use std::{fs, io, thread};
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
 
 use call::{Answer, Call};
+use lookups::Observer;
 
 use super::filter::{self, Calls};
 use super::path_of;
@@ -38,6 +40,8 @@ pub(super) struct Deputy {
     pub(super) moves: bool,
     /// True if programs may pretend to name their threads in `/proc`, without which CUDA does not start.
     pub(super) names_threads: bool,
+    /// True if each call with a path waits for an observer of [lookups].
+    pub(super) observes: bool,
     /// Landlock's rules that allow new sockets only where programs may write.
     pub(super) sockets: OwnedFd,
     pub(super) made_sockets: sockets::Made,
@@ -73,13 +77,15 @@ impl Deputy {
         let mut calls = names::calls(self)?;
         calls.extend(filter::always(sockets::CALLS));
         calls.extend(if owns_files { attribute_calls()? } else { Calls::new() });
+        calls.extend(if self.observes { lookups::calls() } else { Calls::new() });
         Ok(calls)
     }
 
-    /// Starts the deputy with the rights that the calling thread has now. It waits for the listener of a filter.
+    /// Starts the deputy with the rights that the calling thread has now. It waits for the listener of a filter, and for
+    /// the observer of lookups.
     #[allow(unsafe_code, reason = "there is no safe way to block a signal")]
-    pub(super) fn start(self) -> io::Result<SyncSender<OwnedFd>> {
-        let (sender, listener) = sync_channel(1);
+    pub(super) fn start(self) -> io::Result<SyncSender<(OwnedFd, Option<Observer>)>> {
+        let (sender, listener) = sync_channel::<(OwnedFd, Option<Observer>)>(1);
         thread::Builder::new().name("deputy".into()).spawn(move || {
             // A call can cause a signal, such as that for a file that is too long.
             // SAFETY: the calls write only to the set, which consists of numbers.
@@ -88,11 +94,19 @@ impl Deputy {
                 libc::sigfillset(&raw mut all);
                 libc::pthread_sigmask(libc::SIG_BLOCK, &raw const all, std::ptr::null_mut());
             }
-            let Ok(listener) = listener.recv().map(Arc::new) else { return };
+            let Ok((listener, observer)) = listener.recv() else { return };
+            let listener = Arc::new(listener);
             let deputy = Arc::new(self);
+            let observed =
+                observer.map(|observer| observer.before(Arc::clone(&deputy))).transpose();
+            let Ok(observed) = observed else { return };
             // Without a listener, the calls fail.
             while let Ok(call) = Call::next(&listener) {
-                deputy.serve(call);
+                match &observed {
+                    // Until a call is received, a signal can interrupt it. So this thread never waits for the observer.
+                    Some(observed) if lookups::is_of_program(&call) => drop(observed.send(call)),
+                    _ => deputy.serve(call),
+                }
             }
         })?;
         Ok(sender)

@@ -1,0 +1,122 @@
+//! Native runs of this node's user, about whose files workers may ask.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use essaim_base::blob::Blob;
+use essaim_base::locking::Locking;
+use essaim_jobs::{BlobId, BlobRef, decode, encode};
+use essaim_store::Blobs;
+use essaim_view::journal::Log;
+use essaim_view::source::{Lender, Memory, Source};
+use essaim_view::wire::{
+    ANSWER_BYTES, Answer, Facts, INQUIRY_BYTES, Inquiry, MISSED, Paths, Question, Refusal, Subject,
+};
+
+/// Maximum number of the missed paths that are stored of one run.
+const MISSED_PER_RUN: usize = 16 * MISSED;
+
+/// Runs of this node's user that have not ended.
+#[derive(Debug)]
+pub struct Views {
+    home: PathBuf,
+    blobs: Arc<Blobs>,
+    memory: Arc<Memory>,
+    runs: Mutex<HashMap<Subject, Arc<Run>>>,
+}
+
+#[derive(Debug)]
+struct Run {
+    id: BlobId,
+    /// Source of the run's files, once a worker has asked. A run without `--as-here` has none.
+    source: OnceLock<Option<Arc<Source>>>,
+    /// Number of the missed paths that workers have reported.
+    missed: AtomicUsize,
+}
+
+/// Proof that workers may ask about a run. Dropping it ends that.
+#[derive(Debug)]
+pub struct Served {
+    views: Arc<Views>,
+    subject: Subject,
+}
+
+impl Drop for Served {
+    fn drop(&mut self) {
+        let mut runs = self.views.runs.locked();
+        runs.remove(&self.subject);
+        if runs.is_empty() {
+            self.views.blobs.stop_lending();
+        }
+    }
+}
+
+struct Shelf(Arc<Blobs>);
+
+impl Lender for Shelf {
+    fn name(&self, file: &Arc<File>, len: u64) -> io::Result<BlobRef> {
+        self.0.hashes().for_steps().name(&Blob::File { file: Arc::clone(file), offset: 0, len })
+    }
+
+    fn lend(&self, name: BlobRef, file: Arc<File>) {
+        self.0.lend(name, file);
+    }
+}
+
+impl Views {
+    pub fn new(home: PathBuf, blobs: Arc<Blobs>) -> Arc<Views> {
+        Arc::new(Views { home, blobs, memory: Arc::default(), runs: Mutex::default() })
+    }
+
+    /// Lets workers ask about a job or a step, which belongs to the run `id`.
+    pub fn serve(self: &Arc<Views>, subject: Subject, id: BlobId) -> Served {
+        let mut runs = self.runs.locked();
+        // An endless input has several jobs.
+        let earlier = if subject.step.is_none() {
+            runs.values().find(|run| run.id == id).cloned()
+        } else {
+            None
+        };
+        let new = || Arc::new(Run { id, source: OnceLock::new(), missed: AtomicUsize::new(0) });
+        runs.insert(subject, earlier.unwrap_or_else(new));
+        Served { views: Arc::clone(self), subject }
+    }
+
+    fn run(&self, subject: Subject) -> Option<Arc<Run>> {
+        self.runs.locked().get(&subject).cloned()
+    }
+
+    /// Returns the source of a run's files. Blocks.
+    pub fn source(&self, subject: Subject) -> Option<Arc<Source>> {
+        let run = self.run(subject)?;
+        let shelf = || Arc::new(Shelf(Arc::clone(&self.blobs)));
+        let open = || {
+            Source::open(&self.home, run.id, subject.job, Arc::clone(&self.memory), shelf())
+                .map(Arc::new)
+        };
+        run.source.get_or_init(open).clone()
+    }
+
+    /// Answers a question. Blocks.
+    pub fn answer(&self, Inquiry { subject, question }: &Inquiry) -> Answer {
+        let Question::Missed(Paths(paths)) = question else {
+            return self.source(*subject).ok_or(Refusal::NoRun)?.answer(question);
+        };
+        let run = self.run(*subject).ok_or(Refusal::NoRun)?;
+        if run.missed.fetch_add(paths.len(), Ordering::Relaxed) < MISSED_PER_RUN {
+            Log::missed(&self.home, run.id).append(paths).map_err(|_| Refusal::Unreadable)?;
+        }
+        Ok(Facts::default())
+    }
+
+    /// Answers the encoded question of a peer. Blocks.
+    pub fn answer_peer(&self, inquiry: &[u8]) -> Vec<u8> {
+        let inquiry = decode(inquiry, INQUIRY_BYTES).map_err(|_| Refusal::NoRun);
+        let answer = encode(&inquiry.and_then(|inquiry| self.answer(&inquiry)));
+        if answer.len() <= ANSWER_BYTES { answer } else { encode(&Answer::Err(Refusal::TooMany)) }
+    }
+}

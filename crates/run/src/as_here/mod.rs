@@ -1,0 +1,171 @@
+//! The author's command in a run whose chunks get its files on demand (`--as-here`).
+
+mod home;
+mod missed;
+
+use std::path::{Path, PathBuf};
+
+use essaim_jobs::as_here::AsHere;
+use essaim_jobs::native::{Native, Origin, platform};
+use essaim_jobs::placeholder::replace_placeholders;
+use essaim_jobs::{BlobId, printable_line};
+use essaim_os::file::is_executable;
+use essaim_service::report::Error;
+use essaim_store::Draft;
+use essaim_view::journal::Run;
+use essaim_view::survey::Survey;
+use essaim_worker::native::in_path_of;
+
+use crate::choices::More;
+use crate::files::not_stored;
+use crate::native;
+use crate::options::RunOptions;
+use crate::software::Software;
+
+pub use self::home::Home;
+pub use self::missed::report_missed;
+
+/// Number of the words that are examined at once for paths.
+const WORDS: usize = 4_096;
+
+/// Checks that the other options of a run fit `--as-here`, and that nothing but a command line has started it.
+pub fn check(options: &RunOptions, more: &More) -> Result<(), Error> {
+    let (message, hint) = if !more.is_as_here {
+        if more.served.is_empty() {
+            return Ok(());
+        }
+        ("--serve needs --as-here", "add it, or name the files with --in")
+    } else if !more.is_of_command {
+        ("only the command can give chunks the files of this machine", "leave out as-here")
+    } else if !options.is_native {
+        ("only native programs have --as-here", "name the files of WebAssembly with --in")
+    } else if cfg!(windows) {
+        (
+            "no other machine can have the paths of Windows",
+            "leave out --as-here, and name the files with --in",
+        )
+    } else if options.detach {
+        (
+            "with --as-here, chunks need this machine until they end",
+            "leave out --detach, or name the files with --in",
+        )
+    } else if options.native.reuses {
+        ("with --as-here, essaim cannot tell if an earlier result still holds", "leave out --cache")
+    } else if options.input.per_file || !options.data.is_empty() {
+        (
+            "with --as-here, the program opens your files itself",
+            "leave out --per-file and --data, as in `-- {} ::: *.txt`",
+        )
+    } else if !options.out_files.is_empty() {
+        (
+            "with --as-here, files come home to where the program writes them",
+            "leave out --out-file, --collect, --return and --log",
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Error::new(message, hint).wrong_use())
+}
+
+/// Describes the program of a run. Only the software that `--with` names is packed, for the machines without a view.
+pub fn describe(options: &RunOptions, more: &More) -> Result<(Software, Native, AsHere), Error> {
+    let program = options.program.to_string_lossy().into_owned();
+    let file = if program.contains('/') {
+        Some(options.program.clone())
+    } else {
+        in_path_of(&options.env, &program)
+    };
+    let Some(about) = file.and_then(|file| file.metadata().ok()).filter(|about| about.is_file())
+    else {
+        let hint =
+            "with --as-here, COMMAND is one of this machine; it is one word, and no shell runs it";
+        return Err(Error::new(
+            format!("there is no command `{}`", printable_line(&program)),
+            hint,
+        )
+        .wrong_use());
+    };
+    if !is_executable(&about) {
+        return Err(Error::new(
+            format!("{} is not executable", printable_line(&program)),
+            "run `chmod +x` on it",
+        )
+        .wrong_use());
+    }
+    let is_in_system = essaim_view::places::is_fixed(&options.program);
+    let mut found = options.clone();
+    if is_in_system {
+        found.program = options.program.file_name().unwrap_or_default().into();
+    }
+    let named_only = More { installed: vec!["/".into()], ..more.clone() };
+    let mut all = Software::named(&mut found.clone(), more)?;
+    let mut software = Software::named(&mut found, &named_only)?;
+    let mut native = native::describe(&found)?;
+    all.complete(&found, more, &mut native.clone())?;
+    software.complete(&found, &named_only, &mut native)?;
+    let requires = std::mem::take(&mut native.requires);
+    let as_here = AsHere {
+        program,
+        platform: platform(),
+        requires,
+        unsent: all.beyond(&software),
+        run: None,
+    };
+    Ok((software, Native { origin: Origin::Worker, platform: None, ..native }, as_here))
+}
+
+/// Returns an identifier that no other run has.
+pub fn new_id() -> BlobId {
+    BlobId(rand::random())
+}
+
+/// Begins the journal of the run `id` in a home. `words` are those of its command that are the same for all chunks.
+pub fn begin(
+    home: &Path,
+    id: BlobId,
+    words: Vec<String>,
+    variables: &[(String, String)],
+    more: &More,
+) -> Result<Run, Error> {
+    if let Some(path) = more.served.iter().find(|path| path.symlink_metadata().is_err()) {
+        let message = format!(
+            "--serve {}: there is no such file or folder",
+            printable_line(&path.to_string_lossy())
+        );
+        return Err(Error::new(message, "name one that exists here").wrong_use());
+    }
+    let mut survey = Survey::of_this_process(words, more.served.clone()).map_err(|error| {
+        Error::new(format!("cannot find the working folder: {error}"), "change to one that exists")
+    })?;
+    let placed = |value: &str| value.replace(essaim_jobs::native::ENVIRONMENT_FOLDER, "").into();
+    survey.variables.extend(variables.iter().map(|(name, value)| (name.into(), placed(value))));
+    survey.software.extend(more.with.iter().map(PathBuf::from));
+    survey.begin(home, id).map_err(|error| not_stored(home, &error))
+}
+
+/// Lets a run have the paths that the chunks of a draft name. `words` have placeholders for their `values`.
+pub fn name_values(
+    run: &mut Run,
+    draft: &mut Draft,
+    words: &[String],
+    values: u8,
+    first_chunk: u32,
+) -> std::io::Result<()> {
+    let mut named = Ok(());
+    let mut waiting = Vec::new();
+    let mut name = |waiting: &mut Vec<String>| {
+        let result = run.name(waiting.iter().map(String::as_str));
+        waiting.clear();
+        named = std::mem::replace(&mut named, Ok(())).and(result);
+    };
+    draft.for_each_inline(|chunk, input| {
+        let filled =
+            replace_placeholders(words, values, input, first_chunk + chunk).unwrap_or_default();
+        waiting.extend(filled.into_iter().filter(|word| !words.contains(word)));
+        if waiting.len() >= WORDS {
+            name(&mut waiting);
+        }
+    })?;
+    name(&mut waiting);
+    named
+}

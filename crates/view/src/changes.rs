@@ -1,0 +1,290 @@
+//! Changes that a chunk has made to its view, and the way in which a sandbox process finds them.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use essaim_jobs::bounds::{self, DATA_FILES};
+use essaim_os::file::{Attributes, Form, Moment, set_mode};
+use essaim_os::native::{is_opaque, is_removal};
+use serde::{Deserialize, Serialize};
+
+use crate::places::{self, below};
+use crate::wire::{RawPath, Setting};
+
+/// Maximum number of the changes of a chunk. The archive of its output has some further entries.
+pub const CHANGES: usize = DATA_FILES - 4;
+/// Maximum number of the changes that are only named.
+const UNSENT: usize = 8;
+
+/// Changes of a chunk. A folder comes before what is in it. The contents of the files follow in the same order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Changes {
+    #[serde(deserialize_with = "bounds::seq::<_, _, CHANGES>")]
+    pub changes: Vec<Change>,
+    /// Some paths that the chunk has changed, and that cannot come home.
+    #[serde(deserialize_with = "bounds::seq::<_, _, UNSENT>")]
+    pub unsent: Vec<RawPath>,
+}
+
+/// Change of one entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    pub path: RawPath,
+    /// Entry that the chunk has found there.
+    pub before: Option<Attributes>,
+    /// Entry that it has left.
+    pub after: Option<Left>,
+}
+
+/// Entry that a chunk has left.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Left {
+    File { mode: u16, time: Time },
+    Folder { mode: u16, time: Time },
+    Link(RawPath),
+}
+
+impl Left {
+    pub fn form(&self) -> Form {
+        match self {
+            Left::File { .. } => Form::File,
+            Left::Folder { .. } => Form::Folder,
+            Left::Link(_) => Form::Link,
+        }
+    }
+}
+
+/// Time of the last write to an entry. The clocks of two machines may differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Time {
+    /// The entry was written this many nanoseconds before the end of the chunk.
+    Ago(u64),
+    /// The program has chosen the time, or has kept it.
+    Set(Moment),
+}
+
+/// Search for the changes of a chunk whose processes have all ended.
+#[derive(Debug)]
+pub struct Search<'a> {
+    setting: &'a Setting,
+    /// Times of the chunk's beginning and end, by the clock of the disk.
+    span: std::ops::RangeInclusive<Moment>,
+    pub found: Changes,
+    /// Place of each file among the changes, and its length.
+    pub files: Vec<(PathBuf, u64)>,
+}
+
+fn too_many() -> io::Error {
+    io::Error::other(format!("it has changed more than {CHANGES} files"))
+}
+
+/// Returns the names in a folder, in their order.
+pub(crate) fn names(folder: &Path) -> io::Result<Vec<OsString>> {
+    let names = fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name()));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    names.sort_unstable();
+    Ok(names)
+}
+
+/// True if two files have the same bytes.
+pub(crate) fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
+    let [one, other] = [File::open(one)?, File::open(other)?];
+    if one.metadata()?.len() != other.metadata()?.len() {
+        return Ok(false);
+    }
+    let piece = |file: &File| {
+        let mut piece = Vec::new();
+        file.take(1 << 20).read_to_end(&mut piece).map(|_| piece)
+    };
+    loop {
+        let next = piece(&one)?;
+        if next != piece(&other)? {
+            return Ok(false);
+        } else if next.is_empty() {
+            return Ok(true);
+        }
+    }
+}
+
+impl Search<'_> {
+    /// Begins a search for the changes of a chunk that has begun at some time.
+    pub fn new(setting: &Setting, began: Moment) -> Search<'_> {
+        Search {
+            setting,
+            span: began..=SystemTime::now().into(),
+            found: Changes::default(),
+            files: Vec::new(),
+        }
+    }
+
+    /// True if the author may want the changes at a path. It decides for itself in the end.
+    fn is_wanted(&self, path: &Path) -> bool {
+        self.setting.own.iter().any(|own| path.starts_with(&**own) || own.starts_with(path))
+            || !places::is_fixed(path) && !places::is_routine_write(path, &self.setting.home)
+    }
+
+    /// Notes a path whose change cannot come home.
+    fn leave(&mut self, path: &Path) {
+        let is_own = self.setting.own.iter().any(|own| path.starts_with(&**own));
+        if self.found.unsent.len() < UNSENT
+            && (is_own || !places::is_routine_write(path, &self.setting.home))
+        {
+            self.found.unsent.push(path.into());
+        }
+    }
+
+    fn push(
+        &mut self,
+        path: &Path,
+        before: Option<Attributes>,
+        after: Option<Left>,
+    ) -> io::Result<()> {
+        if self.found.changes.len() == CHANGES {
+            return Err(too_many());
+        } else if path.as_os_str().len() > bounds::PATH_BYTES {
+            return Err(io::ErrorKind::InvalidFilename.into());
+        }
+        self.found.changes.push(Change { path: path.into(), before, after });
+        Ok(())
+    }
+
+    /// Adds the removal of an entry.
+    pub(crate) fn add_removal(&mut self, path: &Path, before: Attributes) -> io::Result<()> {
+        if self.is_wanted(path) {
+            return self.push(path, Some(before), None);
+        }
+        self.leave(path);
+        Ok(())
+    }
+
+    /// Adds the entry that lies at `place`, and stands for `path`. Makes it readable. Returns true if it is a folder.
+    pub(crate) fn add(
+        &mut self,
+        path: &Path,
+        place: &Path,
+        before: Option<Attributes>,
+    ) -> io::Result<bool> {
+        let Some(now) = Attributes::of(&fs::symlink_metadata(place)?) else {
+            self.leave(path);
+            return Ok(false);
+        };
+        let is_folder = now.form == Form::Folder;
+        let needed = if is_folder { 0o500 } else { 0o400 };
+        if now.form != Form::Link && now.mode & needed != needed {
+            set_mode(place, now.mode | needed)?;
+        }
+        if !self.is_wanted(path) {
+            if !is_folder {
+                self.leave(path);
+            }
+            return Ok(is_folder);
+        }
+        let is_kept = before.is_some_and(|before| before.modified == now.modified);
+        let time = match self.span.contains(&now.modified) && !is_kept {
+            true => Time::Ago(self.span.end().0.abs_diff(now.modified.0)),
+            false => Time::Set(now.modified),
+        };
+        let mode = now.mode;
+        let after = match now.form {
+            Form::Folder
+                if is_kept
+                    && before
+                        .is_some_and(|before| before.form == now.form && before.mode == mode) =>
+            {
+                return Ok(true);
+            }
+            Form::Folder => Left::Folder { mode, time },
+            Form::Link => Left::Link((&fs::read_link(place)?).into()),
+            Form::File => {
+                self.files.push((place.to_owned(), now.len));
+                Left::File { mode, time }
+            }
+        };
+        self.push(path, before, Some(after)).map(|()| is_folder)
+    }
+
+    /// Finds the changes in the `upper` folder of an overlay over `lower`. The paths `prepared` were there from the start.
+    pub fn in_overlay(
+        &mut self,
+        upper: &Path,
+        lower: &Path,
+        prepared: &[PathBuf],
+    ) -> io::Result<()> {
+        // Each folder with the entry that it has replaced, and true if its lower entries have become invisible.
+        let mut left = vec![(PathBuf::from("/"), true, false)];
+        while let Some((folder, has_lower, is_replaced)) = left.pop() {
+            let own = names(&below(upper, &folder))?;
+            if has_lower && is_replaced {
+                let gone = names(&below(lower, &folder))?
+                    .into_iter()
+                    .filter(|name| own.binary_search(name).is_err());
+                gone.into_iter()
+                    .try_for_each(|name| self.add_removals(&folder.join(name), lower))?;
+            }
+            for path in own.into_iter().map(|name| folder.join(name)) {
+                let [place, original] = [upper, lower].map(|root| below(root, &path));
+                let about = fs::symlink_metadata(&place)?;
+                if prepared.contains(&path) {
+                    left.extend(about.is_dir().then_some((path, true, false)));
+                    continue;
+                } else if is_removal(&about) {
+                    self.add_removals(&path, lower)?;
+                    continue;
+                }
+                let before = if has_lower { Attributes::at(&original) } else { None };
+                let was_folder = before.is_some_and(|before| before.form == Form::Folder);
+                // An overlay copies each file that is opened for writing.
+                let is_alike = before.zip(Attributes::of(&about)).is_some_and(|(before, now)| {
+                    now.form == Form::File && Attributes { changed: now.changed, ..before } == now
+                });
+                if is_alike && are_equal(&place, &original).unwrap_or(false) {
+                    continue;
+                } else if self.add(&path, &place, before)? {
+                    left.push((path, was_folder, is_replaced || is_opaque(&place)));
+                } else if was_folder {
+                    names(&original)?
+                        .into_iter()
+                        .try_for_each(|name| self.add_removals(&path.join(name), lower))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the removal of all that `lower` has at a path.
+    fn add_removals(&mut self, path: &Path, lower: &Path) -> io::Result<()> {
+        let original = below(lower, path);
+        let Some(before) = Attributes::at(&original) else { return Ok(()) };
+        self.add_removal(path, before)?;
+        if before.form == Form::Folder && self.is_wanted(path) {
+            names(&original)?
+                .into_iter()
+                .try_for_each(|name| self.add_removals(&path.join(name), lower))?;
+        }
+        Ok(())
+    }
+
+    /// Keeps only the files at or below some paths. Returns another file that has bytes, if there is one.
+    pub fn keep_only(&mut self, paths: &[PathBuf]) -> Option<PathBuf> {
+        let mut files = std::mem::take(&mut self.files).into_iter();
+        let mut other = None;
+        self.found.unsent.clear();
+        self.found.changes.retain(|change| {
+            let is_kept = paths.iter().any(|path| change.path.starts_with(path));
+            let is_above = paths.iter().any(|path| path.starts_with(&*change.path));
+            match change.after {
+                Some(Left::File { .. }) if is_kept => self.files.extend(files.next()),
+                Some(Left::File { .. }) if files.next().is_some_and(|(_, len)| len > 0) => {
+                    other.get_or_insert(change.path.to_path_buf());
+                }
+                Some(Left::Folder { .. }) => return is_kept || is_above && change.before.is_none(),
+                _ => {}
+            }
+            is_kept && change.after.is_some()
+        });
+        other
+    }
+}

@@ -1,0 +1,185 @@
+//! Files in the folder `views` of a home, through which the author's command and its node work together. They may be two
+//! processes. Each file is a list of records, to which both append.
+
+use std::collections::{BTreeSet, HashSet};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::marker::PhantomData;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use essaim_jobs::{BlobId, JobId, encode};
+use essaim_os::file::AtOffset;
+use essaim_os::private;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::scope::{Grant, Scope};
+use crate::wire::{RawPath, Setting};
+
+/// Name of the folder in a home.
+pub const FOLDER: &str = "views";
+/// Time after which a file in it is deleted if nothing has been added.
+const UNUSED: Duration = Duration::from_secs(30 * 24 * 3_600);
+
+/// Record in the journal of a run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Record {
+    /// First record, with the key under which similar runs share what they have needed.
+    Begun(Box<Setting>, BlobId),
+    Granted(Vec<Grant>),
+    /// A chunk has looked for a path that exists here, and has not got it, or not all that is in it.
+    Withheld(RawPath),
+    /// The changes of a chunk are about to replace these files.
+    Returned(Vec<RawPath>),
+    /// The changes of the chunk with this number have been made.
+    Settled(u32),
+}
+
+/// File with records of the type `R`, and the position up to which they have been read.
+#[derive(Debug)]
+pub struct Log<R> {
+    path: PathBuf,
+    read: u64,
+    records: PhantomData<fn(R) -> R>,
+}
+
+/// Journal of a run.
+pub type Journal = Log<Record>;
+
+impl Journal {
+    /// Returns the journal of the run with the identifier `run`.
+    pub fn of_run(home: &Path, run: BlobId) -> Journal {
+        Log::named(home, &format!("{run}.run"))
+    }
+}
+
+impl Log<RawPath> {
+    /// Returns the list of the files that the workers of a job have been given.
+    pub fn given(home: &Path, job: JobId) -> Log<RawPath> {
+        Log::named(home, &format!("{job}.given"))
+    }
+
+    /// Returns the list of the paths that the chunks of a run have looked for in vain.
+    pub fn missed(home: &Path, run: BlobId) -> Log<RawPath> {
+        Log::named(home, &format!("{run}.missed"))
+    }
+}
+
+impl<R: Serialize + DeserializeOwned> Log<R> {
+    pub(crate) fn named(home: &Path, name: &str) -> Log<R> {
+        Log { path: home.join(FOLDER).join(name), read: 0, records: PhantomData }
+    }
+
+    /// Appends records with one write, so that those of two processes do not mix.
+    pub fn append(&self, records: &[R]) -> io::Result<()> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        let framed = |record| {
+            let bytes = encode(record);
+            [&(bytes.len() as u32).to_le_bytes()[..], &bytes].concat()
+        };
+        let bytes: Vec<u8> = records.iter().flat_map(framed).collect();
+        let open = || private::options().create(true).append(true).open(&self.path);
+        let mut file =
+            open().or_else(|_| private::new_folder(self.folder()).and_then(|()| open()))?;
+        file.write_all(&bytes)
+    }
+
+    /// Returns the records that were appended since the last call. A missing file has none.
+    pub fn news(&mut self) -> Vec<R> {
+        let read = || {
+            let file = File::open(&self.path)?;
+            let mut bytes = vec![0; file.metadata()?.len().saturating_sub(self.read) as usize];
+            file.read_exact_at(&mut bytes, self.read).map(|()| bytes)
+        };
+        let bytes = read().unwrap_or_default();
+        let mut rest = &bytes[..];
+        let mut records = Vec::new();
+        while let Some((len, behind)) = rest.split_first_chunk()
+            && let Some((record, behind)) =
+                behind.split_at_checked(u32::from_le_bytes(*len) as usize)
+        {
+            records.extend(postcard::from_bytes::<R>(record).ok());
+            rest = behind;
+        }
+        self.read += (bytes.len() - rest.len()) as u64;
+        records
+    }
+
+    /// Deletes the file. After an error, it is deleted when it is old.
+    pub fn remove(&self) {
+        let _ = fs::remove_file(&self.path);
+    }
+
+    pub(crate) fn folder(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
+    }
+}
+
+/// Deletes the files that have not been used for a month.
+pub fn sweep(home: &Path) {
+    for entry in fs::read_dir(home.join(FOLDER)).into_iter().flatten().flatten() {
+        let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+        if age().is_some_and(|age| age > UNUSED) {
+            // The next look tries again.
+            let _ = fs::remove_file(entry.path());
+        }
+    }
+}
+
+/// State of a run, as far as its journal has been read.
+#[derive(Debug)]
+pub struct Run {
+    pub journal: Journal,
+    pub setting: Setting,
+    /// Key under which similar runs share what they have needed.
+    pub kind: BlobId,
+    pub scope: Scope,
+    pub withheld: BTreeSet<PathBuf>,
+    pub returned: HashSet<PathBuf>,
+    pub settled: HashSet<u32>,
+}
+
+impl Run {
+    /// Reads the journal of a run. Returns `None` if there is none.
+    pub fn open(home: &Path, id: BlobId) -> Option<Run> {
+        let mut journal = Journal::of_run(home, id);
+        let mut records = journal.news().into_iter();
+        let Record::Begun(setting, kind) = records.next()? else { return None };
+        let mut run = Run {
+            journal,
+            scope: Scope::new(setting.home.to_path_buf()),
+            setting: *setting,
+            kind,
+            withheld: BTreeSet::new(),
+            returned: HashSet::new(),
+            settled: HashSet::new(),
+        };
+        records.for_each(|record| run.note(record));
+        Some(run)
+    }
+
+    /// Reads the new records.
+    pub fn refresh(&mut self) {
+        self.journal.news().into_iter().for_each(|record| self.note(record));
+    }
+
+    /// Appends a record.
+    pub fn add(&mut self, record: Record) -> io::Result<()> {
+        self.journal.append(&[record])?;
+        self.refresh();
+        Ok(())
+    }
+
+    fn note(&mut self, record: Record) {
+        match record {
+            Record::Begun(..) => {}
+            Record::Granted(grants) => grants.into_iter().for_each(|grant| self.scope.add(grant)),
+            Record::Withheld(path) => _ = self.withheld.insert(path.into()),
+            Record::Returned(paths) => self.returned.extend(paths.into_iter().map(PathBuf::from)),
+            Record::Settled(chunk) => _ = self.settled.insert(chunk),
+        }
+    }
+}

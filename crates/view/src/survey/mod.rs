@@ -1,0 +1,161 @@
+//! Beginning of a run on the author's machine: finds its project, its software, and the paths that its command names.
+
+mod software;
+mod variables;
+mod words;
+
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::{env, io};
+
+use essaim_jobs::{BlobId, encode};
+use essaim_os::file::umask;
+use essaim_os::place::{self, Kind};
+
+use crate::journal::{self, Journal, Record, Run};
+use crate::places::{self, Trail};
+use crate::scope::{Grant, Role};
+use crate::wire::{RawPath, Setting};
+
+/// Command of a run, and its surroundings.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    /// Working folder, without links.
+    pub folder: PathBuf,
+    /// Environment variables of the command.
+    pub variables: Vec<(std::ffi::OsString, std::ffi::OsString)>,
+    /// Program and arguments, as far as all chunks share them.
+    pub words: Vec<String>,
+    /// Paths of the option `--serve`.
+    pub served: Vec<PathBuf>,
+    /// Further folders with software.
+    pub software: Vec<PathBuf>,
+}
+
+/// Returns the grants that let a run reach a path, and give it a role.
+fn grants(path: &Path, role: Role) -> Vec<Grant> {
+    let Some(Trail { end, passed }) = Trail::of(path) else { return Vec::new() };
+    let passed =
+        passed.iter().filter(|_| role != Role::Secret).map(|link| (link.into(), Role::Passage));
+    passed.chain([((&end).into(), role)]).collect()
+}
+
+/// True if a folder has far more than the files of one project, as the home folder has.
+fn is_too_wide(folder: &Path, home: &Path) -> bool {
+    let is_above = |inner: &Path| inner.starts_with(folder);
+    is_above(home)
+        || places::TEMPORARY.map(Path::new).into_iter().chain(places::system()).any(is_above)
+}
+
+impl Survey {
+    /// Describes a command that runs in the working folder of this process, with its variables.
+    pub fn of_this_process(words: Vec<String>, served: Vec<PathBuf>) -> io::Result<Survey> {
+        let folder = env::current_dir()?.canonicalize()?;
+        Ok(Survey {
+            folder,
+            variables: env::vars_os().collect(),
+            words,
+            served,
+            software: Vec::new(),
+        })
+    }
+
+    fn variable(&self, name: &str) -> Option<&OsStr> {
+        self.variables.iter().rfind(|(other, _)| other == name).map(|(_, value)| &**value)
+    }
+
+    /// Returns the git work tree around the working folder, or else that folder, unless it is too wide.
+    fn project(&self, home: &Path) -> Option<&Path> {
+        let mut folders = self.folder.ancestors().take_while(|folder| !is_too_wide(folder, home));
+        let innermost = folders.clone().next()?;
+        Some(folders.find(|folder| folder.join(".git").exists()).unwrap_or(innermost))
+    }
+
+    /// Begins the journal of the run `id` in the home folder `of_essaim`.
+    pub fn begin(&self, of_essaim: &Path, id: BlobId) -> io::Result<Run> {
+        let typed_home = self.variable("HOME").map(PathBuf::from).filter(|home| home.is_absolute());
+        let typed_home = typed_home.or_else(env::home_dir).unwrap_or("/nonexistent".into());
+        let home = Trail::of(&typed_home).map_or(typed_home.clone(), |trail| trail.end);
+        let project = self.project(&home);
+        let mut all = grants(&typed_home, Role::Passage);
+        all.extend(grants(&self.folder, Role::Passage));
+        all.extend(project.map(|project| (project.into(), Role::Project)));
+        let served =
+            self.served.iter().flat_map(|path| grants(&self.folder.join(path), Role::Served));
+        all.extend(served);
+        let is_own = |(_, role): &&Grant| matches!(role, Role::Project | Role::Served);
+        let own = all.iter().filter(is_own).map(|(path, _)| path.clone()).collect();
+        let typed_folder = self.variable("PWD").map(Path::new);
+        let typed_folder = typed_folder.filter(|typed| {
+            typed.is_absolute() && typed.canonicalize().is_ok_and(|real| real == self.folder)
+        });
+        all.extend(typed_folder.into_iter().flat_map(|typed| grants(typed, Role::Passage)));
+        let kinds = [Kind::Data, Kind::Cache, Kind::Settings, Kind::Runtime];
+        let secrets =
+            kinds.into_iter().filter_map(place::of).chain([std::path::absolute(of_essaim)?]);
+        all.extend(secrets.flat_map(|folder| grants(&folder, Role::Secret)));
+        all.extend(software::of(self, &home));
+        let setting = Setting {
+            folder: (&self.folder).into(),
+            home: (&home).into(),
+            user: variables::user(self, &home),
+            umask: umask(),
+            variables: variables::of(self, typed_folder.unwrap_or(&self.folder)),
+            own,
+        };
+        let records = [Record::Begun(Box::new(setting), self.kind()), Record::Granted(all)];
+        Journal::of_run(of_essaim, id).append(&records)?;
+        // One in 64 runs pays for a look at the whole folder.
+        if id.0[0] < 4 {
+            journal::sweep(of_essaim);
+        }
+        let mut run = Run::open(of_essaim, id).ok_or(io::ErrorKind::InvalidData)?;
+        run.name(self.words.iter().map(String::as_str))?;
+        Ok(run)
+    }
+
+    /// Returns a key that commands have in common if they are likely to need the same software.
+    fn kind(&self) -> BlobId {
+        let script =
+            self.words.windows(2).find(|pair| pair[0].starts_with('-') && pair[0].ends_with('c'));
+        let is_shell = self.words.first().is_some_and(|program| program.ends_with("sh"));
+        let first = script.filter(|_| is_shell).and_then(|pair| pair[1].split_whitespace().next());
+        BlobId::of(&encode(&(
+            self.words.first(),
+            first,
+            self.variable("PATH").map(OsStr::as_encoded_bytes),
+        )))
+    }
+}
+
+impl Run {
+    /// Lets the run read and change the paths among the words of a command.
+    pub fn name<'a>(&mut self, words: impl Iterator<Item = &'a str>) -> io::Result<()> {
+        let paths = words.flat_map(|word| words::paths_in(word, &self.setting));
+        let mut all: Vec<Grant> = paths.flat_map(|path| self.naming(&path)).collect();
+        all.sort_unstable_by(|one, other| (&one.0, one.1 as u8).cmp(&(&other.0, other.1 as u8)));
+        all.dedup();
+        if all.is_empty() { Ok(()) } else { self.add(Record::Granted(all)) }
+    }
+
+    /// Returns the grants for a path that a command names. A word such as `/` may mean something else.
+    fn naming(&self, path: &Path) -> Vec<Grant> {
+        let scope = &self.scope;
+        let is_at_hand = path.parent() == Some(&self.setting.folder) && path.file_name().is_some();
+        if is_at_hand && scope.is_in_project(path) && !path.is_symlink() {
+            return Vec::new();
+        }
+        let mut all = grants(path, Role::Named);
+        let Some((end, _)) = all.last() else { return all };
+        let is_needless =
+            scope.is_in_project(end) || scope.is_software(end) || places::is_fixed(end);
+        let is_new_at_root = end.ancestors().find(|above| above.exists()) == Some(Path::new("/"));
+        if is_new_at_root || places::is_hidden_in(end, &scope.home) && !is_needless {
+            return Vec::new();
+        } else if is_needless || is_too_wide(end, &scope.home) {
+            all.pop();
+        }
+        all.retain(|(path, _): &(RawPath, Role)| !scope.is_in_project(path));
+        all
+    }
+}

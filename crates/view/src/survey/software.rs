@@ -1,0 +1,179 @@
+//! Folders with the user's software, beside those of the system.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use super::{Survey, grants, is_too_wide};
+use crate::places::{self, Trail};
+use crate::scope::{Grant, Role};
+
+/// Names of the folders for commands in a prefix.
+const COMMANDS: [&str; 5] = ["bin", "sbin", "shims", "condabin", "libexec"];
+/// Variables with lists of the folders or files in which programs find their parts.
+const SEARCHED: [&str; 24] = [
+    "CONDA_PREFIX",
+    "CONDA_ENVS_PATH",
+    "MAMBA_ROOT_PREFIX",
+    "VIRTUAL_ENV",
+    "PYTHONPATH",
+    "PYTHONHOME",
+    "LD_LIBRARY_PATH",
+    "LIBRARY_PATH",
+    "CPATH",
+    "PKG_CONFIG_PATH",
+    "R_LIBS",
+    "R_LIBS_USER",
+    "PERL5LIB",
+    "NODE_PATH",
+    "CLASSPATH",
+    "JAVA_HOME",
+    "RUSTUP_HOME",
+    "MODULEPATH",
+    "MODULESHOME",
+    "LMOD_PKG",
+    "HF_HUB_CACHE",
+    "TORCH_HOME",
+    "TESSDATA_PREFIX",
+    "NLTK_DATA",
+];
+/// Variables with the path of a command.
+const PROGRAMS: [&str; 2] = ["CONDA_EXE", "MAMBA_EXE"];
+/// Software and data for it in the home folder.
+const AT_HOME: [&str; 16] = [
+    ".local/lib",
+    ".local/pipx",
+    ".local/share/pipx",
+    ".local/share/uv/python",
+    ".local/share/uv/tools",
+    ".local/share/fonts",
+    ".fonts",
+    ".config/fontconfig",
+    ".conda/envs",
+    ".conda/environments.txt",
+    ".rustup",
+    ".julia/packages",
+    ".texlive",
+    "R",
+    "nltk_data",
+    "texmf",
+];
+/// Caches of such data, in the user's folder for caches.
+const CACHES: [&str; 7] = [
+    "huggingface/hub",
+    "huggingface/modules",
+    "torch",
+    "whisper",
+    "fontconfig",
+    "matplotlib",
+    "snakemake",
+];
+
+/// Returns the grants for the software that a command may use.
+pub(super) fn of(survey: &Survey, home: &Path) -> Vec<Grant> {
+    let listed =
+        |name: &str| Vec::from_iter(survey.variable(name).into_iter().flat_map(env::split_paths));
+    let mut path = listed("PATH");
+    path.retain(|folder| folder.is_absolute());
+    let commands = commands(survey, &path).into_iter().chain(PROGRAMS.into_iter().flat_map(listed));
+    let mut ways = path.clone();
+    let mut folders: BTreeSet<PathBuf> =
+        path.iter().map(|folder| prefix_of(folder, home)).collect();
+    for Trail { end, passed } in commands.filter_map(|command| Trail::of(&command)) {
+        let homes = passed.iter().chain([&end]).filter_map(|file| file.parent());
+        let homes = homes.filter(|folder| COMMANDS.iter().any(|name| folder.ends_with(name)));
+        folders.extend(homes.map(|folder| prefix_of(folder, home)));
+        ways.extend(passed);
+    }
+    folders.extend(SEARCHED.into_iter().flat_map(listed).filter(|folder| folder.is_absolute()));
+    folders.extend(survey.software.iter().map(|folder| survey.folder.join(folder)));
+    let further: Vec<PathBuf> = folders.iter().flat_map(|prefix| needed_by(prefix, home)).collect();
+    let caches = survey.variable("XDG_CACHE_HOME").map_or(home.join(".cache"), PathBuf::from);
+    let models = survey.variable("HF_HOME").map(|folder| Path::new(folder).join("hub"));
+    let data =
+        AT_HOME.map(|name| home.join(name)).into_iter().chain(CACHES.map(|name| caches.join(name)));
+    folders.extend(data.chain(models).chain(further));
+    let mut all: Vec<Grant> =
+        ways.iter().filter(|way| way.exists()).flat_map(|way| grants(way, Role::Passage)).collect();
+    all.extend(
+        folders
+            .iter()
+            .filter(|folder| folder.exists())
+            .flat_map(|folder| grants(folder, Role::Software)),
+    );
+    // A program's lookup then reaches its own settings, and the user hears of these instead of their folder.
+    all.extend(
+        [".config", ".local/share"]
+            .iter()
+            .flat_map(|folder| grants(&home.join(folder), Role::Passage)),
+    );
+    // In the system's folders, only what every user can read is served.
+    all.retain(|(path, role)| {
+        *role != Role::Software || !is_too_wide(path, home) && !places::is_fixed(path)
+    });
+    all
+}
+
+/// Returns the files of the commands among the words of a run.
+fn commands(survey: &Survey, path: &[PathBuf]) -> Vec<PathBuf> {
+    const MOST: usize = 64;
+    let is_separator = |letter: char| letter.is_whitespace() || "'\"`|;&()".contains(letter);
+    let words = survey.words.iter().flat_map(|word| word.split(is_separator));
+    let words = words.filter(|word| {
+        word.starts_with(|first: char| first.is_ascii_alphabetic() || "./".contains(first))
+    });
+    let file = |word: &str| match word.contains('/') {
+        true => Some(survey.folder.join(word)).filter(|file| file.is_file()),
+        false => path.iter().map(|folder| folder.join(word)).find(|file| file.is_file()),
+    };
+    let files: Vec<PathBuf> = words.take(MOST).filter_map(file).collect();
+    let interpreters: Vec<PathBuf> = files.iter().filter_map(|file| interpreter(file)).collect();
+    [files, interpreters].concat()
+}
+
+/// Returns the interpreter of a script.
+fn interpreter(file: &Path) -> Option<PathBuf> {
+    let mut start = [0; 256];
+    let len = std::io::Read::read(&mut fs::File::open(file).ok()?, &mut start).ok()?;
+    let line = String::from_utf8_lossy(start[..len].strip_prefix(b"#!")?).into_owned();
+    line.split_whitespace().next().map(PathBuf::from).filter(|path| path.is_absolute())
+}
+
+/// Returns the prefix whose commands are in a folder, or else this folder.
+fn prefix_of(folder: &Path, home: &Path) -> PathBuf {
+    let is_prefix = |above: &&Path| {
+        let real = above.canonicalize().unwrap_or_default();
+        COMMANDS.iter().any(|name| folder.ends_with(name))
+            && !is_too_wide(&real, home)
+            && real != home.join(".local")
+    };
+    folder.parent().filter(is_prefix).unwrap_or(folder).to_owned()
+}
+
+/// Returns the folders that an environment of Python needs: the installation of a venv, and the editable packages.
+fn needed_by(prefix: &Path, home: &Path) -> Vec<PathBuf> {
+    let settings = fs::read_to_string(prefix.join("pyvenv.cfg")).unwrap_or_default();
+    if settings.is_empty() && !prefix.join("conda-meta").is_dir() {
+        return Vec::new();
+    }
+    let base =
+        settings.lines().find_map(|line| line.strip_prefix("home")?.trim().strip_prefix('='));
+    let base = base.map(|commands| prefix_of(Path::new(commands.trim()), home));
+    let entries = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten();
+    let versions = entries(prefix.join("lib"))
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with("python"));
+    let hooks = versions.flat_map(|version| entries(version.path().join("site-packages"))).filter(
+        |entry| {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            name.ends_with(".pth") || name.starts_with("__editable__") && name.ends_with(".py")
+        },
+    );
+    let texts = hooks.filter_map(|hook| fs::read_to_string(hook.path()).ok());
+    let packages = texts.flat_map(|text| {
+        let paths =
+            text.split(['\n', '\'', '"']).filter(|part| part.starts_with('/')).map(PathBuf::from);
+        // The finder of a single module names it without its ending.
+        paths.flat_map(|path| [path.with_extension("py"), path]).collect::<Vec<_>>()
+    });
+    base.into_iter().chain(packages).collect()
+}

@@ -1,0 +1,215 @@
+//! Questions of a hostile worker.
+
+use std::fs;
+
+use essaim_os::file::{Attributes, set_mode};
+
+use super::{Author, read};
+use crate::scope::{Access, Scope};
+use crate::secrets::is_secret_variable;
+use crate::source::Source;
+use crate::wire::{Fact, Question, Refusal, Use};
+
+const USUAL: [&str; 7] = [
+    "work/.git/config",
+    "work/.git/hooks/pre-commit",
+    "work/src/a.txt",
+    "work/.env.example",
+    ".cache/huggingface/hub/model",
+    "tools/bin/tool",
+    "tools/share/table",
+];
+
+fn beyond_usual(author: &Author, source: &Source) -> Vec<&'static str> {
+    author.readable(source).into_iter().filter(|name| !USUAL.contains(name)).collect()
+}
+
+fn is_seen(source: &Source, path: &std::path::Path) -> bool {
+    let facts = source.answer(&Question::Look(path.into())).unwrap().0;
+    matches!(facts[0], Fact::Entry(_, Some(_)))
+}
+
+#[test]
+fn a_worker_gets_the_project_and_the_software_and_no_secret() {
+    let author = Author::new();
+    let (run, source) = author.begin(&["tool"]);
+    assert_eq!(author.readable(&source), USUAL);
+    assert!(!run.setting.variables.iter().any(|(name, _)| name.0 == "API_TOKEN"));
+    for name in [
+        ".ssh",
+        ".bashrc",
+        "diary.txt",
+        "data",
+        ".cache/huggingface/token",
+        "work/deploy/.ssh/config",
+    ] {
+        assert!(!is_seen(&source, &author.path(name)), "{name}");
+    }
+    let listing = source.answer(&Question::List((&author.home).into())).unwrap().0;
+    let [Fact::Listing { entries, is_whole: false, .. }] = &listing[..] else {
+        panic!("{listing:?}")
+    };
+    let mut names: Vec<_> = entries.iter().map(|(name, _)| name.0.to_str().unwrap()).collect();
+    names.sort_unstable();
+    assert_eq!(names, [".cache", "tools", "work"]);
+    assert_eq!(
+        source.answer(&Question::List((&author.path("work/deploy/.ssh")).into())),
+        Err(Refusal::Withheld)
+    );
+}
+
+#[test]
+fn no_spelling_and_no_link_leads_out() {
+    let author = Author::new();
+    let (_, source) = author.begin(&["tool"]);
+    for name in [
+        "work/../diary.txt",
+        "work/src/../../diary.txt",
+        "work/keys/id_ed25519",
+        "work/data/ref.fa",
+        "work//src/a.txt",
+        "work/./src/a.txt",
+    ] {
+        let path = author.path(name);
+        assert!(read(&source, &path).is_err() && !is_seen(&source, &path), "{name}");
+    }
+    assert!(source.answer(&Question::List((&author.path("work/keys")).into())).is_err());
+    assert!(read(&source, "/proc/self/environ".as_ref()).is_err());
+}
+
+#[test]
+fn a_named_path_comes_with_its_siblings_and_a_secret_only_by_its_own_name() {
+    let author = Author::new();
+    let extra = |words: &[&str], served: &[&str]| {
+        beyond_usual(&author, &author.begin_in("work", words, served).1)
+    };
+    let pair = ["data/ref.fa", "data/ref.fa.bwt"];
+    for word in [
+        "../data/ref.fa",
+        "data/ref.fa",
+        "--ref=~/data/ref.fa",
+        "bwa mem $HOME/data/ref.fa >x",
+        "cat ../d*/r?f.fa",
+    ] {
+        assert_eq!(extra(&[word], &[]), pair, "{word}");
+    }
+    for word in [
+        "/",
+        "~",
+        "..",
+        "$HOME",
+        "/tmp",
+        "~/.ssh/id_ed25519",
+        "keys/id_ed25519",
+        ".env",
+        "~/.bashrc",
+        "/*/*/*",
+    ] {
+        assert_eq!(extra(&[word], &[]), [""; 0], "{word}");
+    }
+    assert_eq!(
+        extra(&[], &["work/.env", "work/deploy/server.pem"]),
+        ["work/.env", "work/deploy/server.pem"]
+    );
+    assert_eq!(extra(&[], &[""]), ["diary.txt", "data/ref.fa", "data/ref.fa.bwt", "data/other.fa"]);
+}
+
+#[test]
+fn the_home_folder_is_no_project() {
+    let author = Author::new();
+    fs::create_dir(author.path(".git")).unwrap();
+    let (_, source) = author.begin_in(".", &["wc", "diary.txt", "."], &[]);
+    assert_eq!(
+        author.readable(&source),
+        [".cache/huggingface/hub/model", "diary.txt", "tools/bin/tool", "tools/share/table"]
+    );
+    let (_, source) = author.begin_in("data", &["ls"], &[]);
+    assert!(read(&source, &author.path("diary.txt")).is_err());
+}
+
+#[test]
+fn of_the_system_only_that_is_served_which_every_user_can_read() {
+    let scope = Scope::new("/home/ada".into());
+    let access = |mode| {
+        scope.access("/etc/shadow".as_ref(), essaim_os::file::Form::File, mode, Access::System)
+    };
+    assert_eq!([access(0o644), access(0o640)], [Access::System, Access::Closed]);
+}
+
+#[test]
+fn a_login_in_the_settings_of_git_stays_here() {
+    let author = Author::new();
+    fs::write(author.path("work/.git/config"), "url = https://ada:secret@example.org/a.git\n")
+        .unwrap();
+    assert_eq!(
+        read(&author.begin(&[]).1, &author.path("work/.git/config")),
+        Err(Refusal::Withheld)
+    );
+}
+
+#[test]
+fn variables_with_secrets_are_known_by_their_names_or_values() {
+    let secret = [
+        ("HF_TOKEN", ""),
+        ("AWS_SECRET_ACCESS_KEY", ""),
+        ("OPENAI_API_KEY", ""),
+        ("PGPASSWORD", ""),
+        ("DB", "pg://a:b@c/d"),
+    ];
+    let plain = [
+        ("TOKENIZERS_PARALLELISM", ""),
+        ("KEYBOARD", ""),
+        ("PATH", "/bin"),
+        ("REPO", "ssh://git@example.org/a"),
+    ];
+    assert!(secret.iter().all(|(name, value)| is_secret_variable(name, value)));
+    assert!(!plain.iter().any(|(name, value)| is_secret_variable(name, value)));
+}
+
+#[test]
+fn a_million_questions_leave_little_behind() {
+    let author = Author::new();
+    let (mut run, source) = author.begin(&[]);
+    for number in 0..200 {
+        fs::write(author.path(&format!("private-{number}")), "").unwrap();
+        assert!(!is_seen(&source, &author.path(&format!("private-{number}"))));
+    }
+    let size = || -> u64 {
+        let files = fs::read_dir(author.path("work/node-home/views")).unwrap();
+        files.map(|file| file.unwrap().metadata().unwrap().len()).sum()
+    };
+    let before = size();
+    for number in 0..1_000_000 {
+        assert!(!is_seen(&source, format!("/{number}").as_ref()));
+    }
+    run.refresh();
+    assert_eq!((run.withheld.len(), size()), (64, before));
+}
+
+#[test]
+fn nothing_is_sent_ahead_that_could_not_be_asked_for() {
+    let author = Author::new();
+    let (_, source) = author.begin(&[]);
+    let names = [".ssh", ".ssh/id_ed25519", "diary.txt", "tools/credentials.toml", "tools/share"];
+    let trace = names.iter().flat_map(|name| {
+        [Use::Look, Use::List, Use::Read].map(|how| ((&author.path(name)).into(), how))
+    });
+    source.answer(&Question::Used(trace.collect())).unwrap();
+    let facts = format!("{:?}", &source.answer(&Question::Begin).unwrap().0[1..]);
+    assert!(facts.contains("table"), "{facts}");
+    assert!(![".ssh", "diary", "Content"].iter().any(|word| facts.contains(word)), "{facts}");
+}
+
+#[test]
+fn a_run_gets_one_version_of_a_file() {
+    let author = Author::new();
+    let (_, source) = author.begin(&[]);
+    let path = author.path("work/src/a.txt");
+    let told = Attributes::at(&path).unwrap();
+    assert_eq!(read(&source, &path).unwrap(), "work/src/a.txt");
+    fs::write(&path, "edited").and_then(|()| set_mode(&path, 0o600)).unwrap();
+    assert_eq!(source.answer(&Question::Read((&path).into(), told)), Err(Refusal::Changed));
+    assert_eq!(read(&source, &path), Err(Refusal::Changed), "another worker has just looked");
+    fs::remove_file(&path).unwrap();
+    assert_eq!(source.answer(&Question::Read((&path).into(), told)), Err(Refusal::Changed));
+}

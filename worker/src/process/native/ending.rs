@@ -1,0 +1,129 @@
+//! End of a native chunk: the failure for which its exit status stands, and the files that join its output.
+
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::process::ExitStatus;
+use std::time::Duration;
+
+use essaim_os::channel::ToParent;
+use essaim_os::file::AtOffset;
+use essaim_os::native::{send_file, was_terminated};
+use essaim_os::process::{describe_end, shell_status};
+use essaim_wasi::{ChunkError, Collector, Output};
+
+use super::advice;
+use super::host::Place;
+use super::watch::Streams;
+use crate::error::{Failure, bounded};
+use crate::message::Report;
+use crate::process::child::Message;
+use crate::process::frame;
+
+/// Exit statuses by which a shell reports a program that it cannot start, and one ended by SIGTERM.
+const NOT_STARTED: i32 = 126;
+const TERMINATED: i32 = 143;
+/// Exit statuses for SIGKILL and SIGTERM. With these, a step counts as failed, and may run elsewhere.
+const BY_THE_SYSTEM: [i32; 2] = [137, TERMINATED];
+/// Time in which SIGTERM reaches this process, if it has ended a program and is meant for all.
+const SIGNALS: Duration = Duration::from_millis(200);
+
+/// True if all processes of the worker have got SIGTERM during a chunk, as from Slurm. The program may then have ended
+/// early, with any status.
+pub(super) fn is_void(result: &Result<Output, Failure>) -> bool {
+    let status = result.as_ref().err().and_then(|failure| failure.note().exit_status());
+    was_terminated(if status == Some(TERMINATED) { SIGNALS } else { Duration::ZERO })
+}
+
+/// Returns the failure of a program that cannot be started. Another machine may start it.
+pub(super) fn not_started(command: &str, error: &io::Error) -> Failure {
+    let hint = match error.kind() {
+        ErrorKind::PermissionDenied => {
+            "it must be executable, for the user `nobody` if essaim runs as root; if the disk \
+             of its folder is mounted with `noexec`, name another folder there with --scratch"
+        }
+        _ => "check that this machine has the program's interpreter and libraries",
+    };
+    let message = bounded(format!("`{command}` cannot be started: {error}"));
+    Failure::Native {
+        message,
+        hint: hint.to_owned(),
+        code: Some(NOT_STARTED),
+        stderr: String::new(),
+    }
+}
+
+/// Returns the failure of a program that has ended with a status that is no success.
+pub(super) fn failure(host: &Place, status: ExitStatus, stderr: String) -> Failure {
+    let code = status.code();
+    let hint = advice::of_failure(&stderr, &host.allowance, host.support);
+    let message = match (code, &hint) {
+        (Some(code), None) => return Failure::Exit { code, unread: false, stderr },
+        (Some(code), Some(_)) => format!("the program ended with exit status {code}"),
+        (None, _) => format!("the program {}", describe_end(status)),
+    };
+    let hint = bounded(hint.unwrap_or_default());
+    let code = shell_status(status);
+    Failure::Native { message, hint, code, stderr }
+}
+
+/// Returns the failure of a chunk whose processes have all got SIGTERM.
+pub(super) fn terminated() -> Failure {
+    Failure::Internal { message: "its processes have got SIGTERM".to_owned() }
+}
+
+/// Returns the failure of a program that has left a process which still wrote the file `path`.
+pub(super) fn unfinished(path: &str, stderr: String) -> Failure {
+    Failure::Native {
+        message: bounded(format!("a process in the background was killed while it wrote `{path}`")),
+        hint: "let the program wait for its processes, as `wait` does in a script".to_owned(),
+        code: None,
+        stderr,
+    }
+}
+
+/// Returns the status with which a step ends, and adds the remarks on it. Returns `None` if the system has ended the step.
+pub(super) fn of_step(host: &Place, status: ExitStatus, streams: &mut Streams) -> Option<u8> {
+    let code = shell_status(status).filter(|code| !BY_THE_SYSTEM.contains(code))?;
+    let errors = streams.stderr.text();
+    let hint = match code {
+        0 => advice::of_refusal(&errors, &host.allowance),
+        _ => advice::of_failure(&errors, &host.allowance, host.support),
+    };
+    let death = status.code().is_none().then(|| format!("the program {}", describe_end(status)));
+    death.iter().chain(&hint).for_each(|remark| streams.remark(remark));
+    Some(code as u8)
+}
+
+/// Adds bytes in memory to an output.
+pub(super) fn add_bytes(output: &mut Collector, bytes: &[u8]) -> Result<(), ChunkError> {
+    output.copy(bytes.len() as u64, |into, at| {
+        into.copy_from_slice(&bytes[at as usize..][..into.len()]);
+        Ok(())
+    })
+}
+
+/// Way in which the files of a chunk join its output.
+pub(super) struct Delivery<'a> {
+    pub(super) node: &'a ToParent,
+    pub(super) ticket: u64,
+    /// Length from which the node copies a file itself, in bytes. Some disks then share its bytes.
+    pub(super) heavy_bytes: u64,
+}
+
+impl Delivery<'_> {
+    /// Adds the `len` bytes of a file to an output.
+    pub(super) fn add(&self, output: &mut Collector, file: &Path, len: u64) -> io::Result<()> {
+        let file = File::open(file)?;
+        if len < self.heavy_bytes {
+            return output.copy(len, |into, at| file.read_exact_at(into, at));
+        }
+        let report = Report::File {
+            ticket: self.ticket,
+            at: output.skip(len),
+            len,
+            file: Default::default(),
+        };
+        send_file(self.node, &frame::frame(&Message::Reports(vec![report]))?, &file)
+    }
+}
