@@ -7,7 +7,7 @@ use essaim_jobs::native::Native;
 use essaim_node::Node;
 use essaim_os::native::{Support, scratch_path};
 use essaim_os::private::temporary_folder;
-use essaim_worker::native::Allowance;
+use essaim_worker::native::{Allowance, no_view};
 use serde_json::json;
 
 use crate::console::Console;
@@ -127,21 +127,25 @@ pub fn report_consent(console: Console, node: &Node) {
             "narrow-sandbox",
         );
     }
+    let (reason, remedy) = no_view(support);
+    let remedy = remedy.replace(" there", " here");
     if has_namespaces && !has_view {
-        let message = "this system allows no FUSE: jobs with --as-here get their project here, but not their software";
-        console.warn(
-            &Diagnostic::new(message, "it needs the device /dev/fuse, and Linux 5.11"),
-            "no-view",
+        let message = format!(
+            "jobs with --as-here bring their project to this machine, but not their software: {reason}"
         );
+        console.warn(&Diagnostic::new(message, &remedy), "no-view");
     }
     if !has_namespaces {
         let signals =
             if support.guards_signals() { "" } else { ", and can end those of their user" };
         let message = format!(
             "this system allows no namespaces: native programs have no /tmp, and see \
-             the list of all processes{signals}"
+             the list of all processes{signals}; with --as-here, they lack their author's software"
         );
-        console.warn(&Diagnostic::new(message, "docs/sandbox.md has the details"), "weak-sandbox");
+        console.warn(
+            &Diagnostic::new(message, format!("{remedy}; docs/sandbox.md has the details")),
+            "weak-sandbox",
+        );
     }
 }
 

@@ -271,14 +271,26 @@ def test_steps_go_through_the_running_node_and_keep_to_their_retries(key, start,
 
 @linux
 def test_a_step_with_a_retry_waits_for_a_peer_that_is_joining(key, start, tmp_path):
-    words = f"join --native --json --cpus 1 --nice 0 --on-battery --swarm {key} --home {tmp_path}/home".split()
-    worker = start(essaim._connection.command(), *words)
-    joined = json.loads(worker.stderr.readline())
-    # The peer needs some seconds for the interpreter.
-    options = {"peers": joined["addresses"][:1], "node_options": ["--no-mdns", "--upload", "10MiB"]}
-    with Swarm(key, python="native", cpus=1, **options) as swarm:
-        until(swarm.peers)
-        assert joined["peer"][:8] in str(swarm.options(retries=1, timeout=1).submit(forever, bytes(MIB)).exception())
+    def note_machine(path, _):
+        with open(path, "a") as file:
+            print(os.getcwd().partition("/essaim-native-")[0], file=file)
+        forever(None)
+
+    with tempfile.NamedTemporaryFile("r", dir="/var/tmp") as runs, tempfile.TemporaryDirectory(dir="/var/tmp") as scratch:
+        os.chmod(runs.name, 0o666)
+        os.chmod(scratch, 0o755)
+        words = f"join --native --json --cpus 1 --nice 0 --on-battery --swarm {key} --home {tmp_path}/home".split()
+        worker = start(essaim._connection.command(), *words, "--allow-write", runs.name, "--scratch", scratch)
+        joined = json.loads(worker.stderr.readline())
+        # The peer needs some seconds for the interpreter.
+        options = {"peers": joined["addresses"][:1], "node_options": ["--no-mdns", "--upload", "10MiB"]}
+        with Swarm(key, python="native", cpus=1, allow_write=[runs.name], **options) as swarm:
+            until(swarm.peers)
+            assert swarm.options(retries=1, timeout=3).submit(note_machine, runs.name, bytes(MIB)).exception()
+        # On a busy machine, the peer may be ready first.
+        assert sorted(machine == scratch for machine in runs.read().split()) == [False, True]
+        worker.terminate()
+        worker.wait()
 
 
 def test_memory_grows_unless_it_is_given(key):

@@ -2,6 +2,7 @@
 
 mod debug_commands;
 mod diagnosis;
+mod given;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use serde_json::json;
 use utoipa::ToSchema;
 
 use self::debug_commands::DebugCommands;
+use self::given::Given;
 use super::args::Explain;
 use super::console::{Console, print, print_text};
 use super::fail::Fail;
@@ -66,6 +68,8 @@ struct Report {
     findings: Vec<Finding>,
     /// Commands that show more of a failed chunk.
     more: Option<DebugCommands>,
+    /// Files that the chunks of a job with `--as-here` have been given.
+    given: Given,
 }
 
 /// Prints why a job is waiting or has failed. Without the name of a job, reports on each unfinished
@@ -146,6 +150,7 @@ impl Report {
             state,
             result: None,
             progress,
+            given: Given::of(&record.home, Some(job.job)),
             more: DebugCommands::of(&record.home, job.job, command, &findings),
             findings,
         }
@@ -168,6 +173,7 @@ impl Report {
             hints.push(hint);
         }
         text + &self.more.as_ref().map(DebugCommands::text).unwrap_or_default()
+            + &self.given.text(job)
     }
 
     /// Formats the report as lines of JSON, one per reason.
@@ -184,7 +190,7 @@ impl Report {
             }
             fields.to_string()
         });
-        lines.collect()
+        lines.chain(self.given.json(&self.job)).collect()
     }
 }
 
@@ -218,6 +224,7 @@ fn of_ended(home: &Path, outcome: &JobOutcome, chunk: Option<u32>) -> Result<Rep
         state: State::Ended,
         result: Some(result(outcome)),
         progress: ending(outcome),
+        given: Given::of(home, JobId::parse(&outcome.job)),
         more: JobId::parse(&outcome.job)
             .and_then(|job| DebugCommands::of(home, job, outcome.command.as_deref(), &findings)),
         findings: findings.into_iter().map(complete).collect(),

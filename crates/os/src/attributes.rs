@@ -91,6 +91,19 @@ pub fn set_mode(path: &Path, mode: u16) -> io::Result<()> {
     fs::set_permissions(path, fs::Permissions::from_mode(u32::from(mode & 0o777) | special))
 }
 
+/// Sets the permissions of an open file or folder.
+#[cfg(unix)]
+pub fn set_mode_of(file: &File, mode: u16) -> io::Result<()> {
+    use std::os::unix::fs::PermissionsExt;
+    file.set_permissions(fs::Permissions::from_mode((mode & 0o777).into()))
+}
+
+/// Does nothing: this system has other permissions.
+#[cfg(not(unix))]
+pub fn set_mode_of(_: &File, _: u16) -> io::Result<()> {
+    Ok(())
+}
+
 /// Does nothing: this system has other permissions.
 #[cfg(not(unix))]
 pub fn set_mode(_: &Path, _: u16) -> io::Result<()> {

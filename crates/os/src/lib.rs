@@ -25,7 +25,9 @@ pub mod file {
 
     use tempfile::NamedTempFile;
 
-    pub use crate::attributes::{Attributes, Form, Moment, open_without_links, set_mode, umask};
+    pub use crate::attributes::{
+        Attributes, Form, Moment, open_without_links, set_mode, set_mode_of, umask,
+    };
     pub use crate::common::{AtOffset, FileId, Stamp};
     pub use crate::system::file::{
         allow_holes, begin_sync, bytes_on_disk, copy_range, free_bytes, has_reliable_times,
@@ -189,8 +191,8 @@ pub mod native {
         suspend_descendants, usage, was_terminated, why_no_landlock,
     };
     pub use system::{
-        Mount, account_number, in_copy, is_opaque, is_removal, own_mounts, serve_view, set_umask,
-        socket_pair,
+        Mount, account_number, has_lost_lookup, in_copy, is_opaque, is_removal, own_mounts,
+        serve_view, set_umask, socket_pair,
     };
 }
 

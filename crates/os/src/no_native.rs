@@ -212,3 +212,8 @@ pub fn account_number() -> (u32, u32) {
 
 /// Does nothing.
 pub fn set_umask(_: u16) {}
+
+/// Returns false.
+pub fn has_lost_lookup() -> bool {
+    false
+}

@@ -120,7 +120,7 @@ pub struct StepOrder {
     pub group: Option<BlobId>,
     /// File of the step that is the output of another one, and will have this path once it has arrived.
     pub awaited: Option<(BlobRef, PathBuf)>,
-    /// Identifier under which the home has the journal of a native step, and the paths that it has missed.
+    /// Identifier under which the home has the journal of a step with `--as-here`.
     pub run: Option<BlobId>,
 }
 

@@ -123,7 +123,9 @@ impl Search<'_> {
     /// True if the author may want the changes at a path. It decides for itself in the end.
     fn is_wanted(&self, path: &Path) -> bool {
         self.setting.own.iter().any(|own| path.starts_with(&**own) || own.starts_with(path))
-            || !places::is_fixed(path) && !places::is_routine_write(path, &self.setting.home)
+            || !places::is_fixed(path)
+                && !places::is_hidden_in(path, &self.setting.home)
+                && !path.iter().any(|name| name == "__pycache__")
     }
 
     /// Notes a path whose change cannot come home.

@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use essaim_os::file::{Attributes, Form, identify, set_mode, symlink};
+use essaim_os::file::{Attributes, Form, identify, open_without_links, set_mode_of, symlink};
 use essaim_os::native::{Lookups, Need, Viewed};
 
 use crate::changes::{Search, names};
@@ -72,7 +72,10 @@ impl Mirror {
             let place = below(&self.root, path);
             let target =
                 if found.form == Form::Link { self.files.target(path)? } else { PathBuf::new() };
+            let folder = open_without_links(place.parent().unwrap_or(&place))?;
+            let written = folder.metadata()?.modified()?;
             self.create(path, &place, found, &target)?;
+            folder.set_modified(written)?;
             state.partial.extend((found.form == Form::Folder).then(|| path.to_owned()));
             let here = Attributes::at(&place).ok_or(io::ErrorKind::NotFound)?;
             state.copied.insert(path.to_owned(), (found, here));
@@ -81,6 +84,7 @@ impl Mirror {
         Ok(())
     }
 
+    /// Creates an entry. Landlock does not guard permissions, so they are never set through a path that a program could bend.
     fn create(
         &self,
         path: &Path,
@@ -93,7 +97,10 @@ impl Mirror {
             Form::Link => return symlink(target, place),
             // Its entries must be able to follow.
             Form::Folder => {
-                return fs::create_dir(place).and_then(|()| set_mode(place, found.mode | 0o700));
+                let folder = fs::create_dir(place).and_then(|()| open_without_links(place))?;
+                return folder
+                    .set_modified(found.modified.into())
+                    .and_then(|()| set_mode_of(&folder, found.mode | 0o700));
             }
             Form::File => {}
         }
@@ -103,7 +110,7 @@ impl Mirror {
             pieces.try_for_each(|at| file.write_all(&self.files.read(path, at, PIECE_BYTES)?));
         let done = written
             .and_then(|()| file.set_modified(found.modified.into()))
-            .and_then(|()| set_mode(place, found.mode));
+            .and_then(|()| set_mode_of(&file, found.mode));
         done.inspect_err(|_| _ = fs::remove_file(place))
     }
 
@@ -172,8 +179,10 @@ impl Mirror {
                 let now = Attributes::at(&place);
                 let known = copied.remove(&path);
                 let is_same = known.zip(now).is_some_and(|((_, then), now)| match now.form {
-                    // Each copy into a folder changes its times.
-                    Form::Folder => then.form == now.form && then.mode == now.mode,
+                    // Each copy into a folder changes its length, and its time of the last change.
+                    Form::Folder => {
+                        then == Attributes { len: then.len, changed: then.changed, ..now }
+                    }
                     _ => then == now,
                 });
                 let is_folder = match is_same {

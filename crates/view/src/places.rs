@@ -1,5 +1,6 @@
 //! Folders with a fixed meaning, and the arithmetic of absolute paths.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
@@ -30,8 +31,9 @@ pub const LOCAL: [&str; 3] = ["/dev", "/proc", "/sys"];
 /// Folders for temporary files.
 pub const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
 /// Folders in which programs look without need, as for the sockets of services.
-const PROBED: [&str; 7] =
-    ["/run", "/var/run", "/var/log", "/var/mail", "/var/spool", "/var/cache", "/var/lock"];
+const PROBED: [&str; 4] = ["/run", "/var/run", "/var/cache", "/var/lock"];
+/// Folder in one of them that has the user's disks.
+pub const MEDIA: &str = "/run/media";
 /// Entries of the home folder that programs look for without need.
 const PROBED_AT_HOME: [&str; 9] = [
     ".local/state",
@@ -71,7 +73,7 @@ pub fn is_in(path: &Path, folders: &[&str]) -> bool {
 
 /// True if a path belongs to the system, so that no run changes it.
 pub fn is_fixed(path: &Path) -> bool {
-    is_in(path, &FIXED) || is_in(path, &LOCAL) || is_in(path, &PROBED)
+    is_in(path, &FIXED) || is_in(path, &LOCAL)
 }
 
 /// True if a path is a hidden entry of the home folder, or is in one.
@@ -84,7 +86,7 @@ pub fn is_idle_probe(path: &Path, home: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_temporary =
         path.parent().is_some_and(|folder| TEMPORARY.map(Path::new).contains(&folder));
-    is_in(path, &PROBED)
+    is_in(path, &PROBED) && !path.starts_with(MEDIA)
         || is_in(path, &LOCAL)
         || path.strip_prefix(home).is_ok_and(|inner| is_in(inner, &PROBED_AT_HOME))
         || is_temporary && (name.starts_with('.') || name.starts_with("hsperfdata_"))
@@ -109,14 +111,10 @@ pub fn is_routine_miss(path: &Path, home: &Path) -> bool {
 
 /// True if programs write a path for their own later use only, as with a cache.
 pub fn is_routine_write(path: &Path, home: &Path) -> bool {
-    let is_temporary = |folder: &&str| {
-        let inner = path.strip_prefix(folder).unwrap_or(Path::new("")).to_string_lossy();
-        inner.starts_with('.') || inner.starts_with("hsperfdata_")
+    let is_cache = |name: &OsStr| {
+        name == "__pycache__" || name == ".uuid" || bytes_of_name(name).starts_with(b"hsperfdata_")
     };
-    is_hidden_in(path, home)
-        || is_in(path, &PROBED)
-        || TEMPORARY.iter().any(is_temporary)
-        || path.iter().any(|name| name == "__pycache__" || name == ".uuid")
+    is_idle_probe(path, home) || path.iter().any(is_cache)
 }
 
 /// True if a path is absolute, and has its only spelling: no `.`, no `..`, and single slashes between its names.

@@ -81,7 +81,7 @@ impl Scope {
     /// Creates a scope with nothing but the system's files.
     pub fn new(home: PathBuf) -> Scope {
         let ways = places::system().chain(places::TEMPORARY.map(Path::new));
-        let goals = ways.map(Path::to_owned).chain([home.clone()]).collect();
+        let goals = ways.map(Path::to_owned).chain([home.clone(), places::MEDIA.into()]).collect();
         Scope { home, goals, ..Scope::default() }
     }
 

@@ -95,7 +95,7 @@ impl View {
         let mut told = locked(&self.missed);
         paths.retain(|path| told.len() < 16 * MISSED && told.insert(path.clone()));
         if !paths.is_empty() {
-            // The node of a release does not listen.
+            // If the author is gone, so is the run.
             let _ = self.link.ask(Question::Missed(Paths(paths)));
         }
     }

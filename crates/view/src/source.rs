@@ -26,7 +26,7 @@ const FILES: usize = 1 << 20;
 const WITHHELD: usize = 64;
 /// Maximum number of the entries of a folder whose listing comes with the answer about one of them.
 const SMALL_FOLDER: usize = 64;
-/// Maximum length of a file of the software that comes with such a listing, and of all of them, in bytes.
+/// Maximum length of a file of the software that comes with a neighbour, and of all of them, in bytes.
 const SMALL_FILE_BYTES: u64 = 4 << 10;
 const SMALL_FILES_BYTES: u64 = 32 << 10;
 
@@ -94,9 +94,12 @@ impl Source {
                 Question::Begin => reply.begin(),
                 Question::Look(path) => reply.look(path),
                 Question::List(folder) => reply.list(folder)?,
-                Question::Read(file, attributes) => reply.read(file, *attributes)?,
+                Question::Read(file, attributes) => {
+                    reply.read(file, *attributes)?;
+                    reply.add_neighbours(file, *attributes);
+                }
                 Question::Used(trace) => reply.remember(trace),
-                // They concern runs without a source, too.
+                // The node stores them for the author's command.
                 Question::Missed(_) => {}
             }
             Ok(Facts(std::mem::take(&mut reply.facts)))
@@ -243,9 +246,9 @@ impl Reply<'_> {
         // The user's own folders change, and a run rarely needs much of them.
         if let Some(folder) = folder.filter(|folder| self.is_common(folder))
             && above.is_some_and(Access::can_read)
-            && self.add_listing(folder, SMALL_FOLDER).is_ok()
         {
-            self.add_small_files();
+            // Without the listing, the worker asks for each name.
+            let _ = self.add_listing(folder, SMALL_FOLDER);
         }
     }
 
@@ -294,20 +297,28 @@ impl Reply<'_> {
         Ok(left_out)
     }
 
-    /// Adds the small files of the latest listing. Each would cost a round trip.
-    fn add_small_files(&mut self) {
-        let Some(Fact::Listing { folder, entries, .. }) = self.facts.last() else { return };
+    /// Adds the small files beside a small file of the software. Each would cost a round trip.
+    fn add_neighbours(&mut self, file: &Path, attributes: Attributes) {
         let is_small = |found: &Attributes| {
             found.form == Form::File && (1..=SMALL_FILE_BYTES).contains(&found.len)
         };
-        let small = entries.iter().filter(|(_, entry)| is_small(&entry.attributes));
-        let small: Vec<_> =
-            small.map(|(name, entry)| (folder.join(&**name), entry.attributes)).collect();
-        if small.iter().map(|(_, found)| found.len).sum::<u64>() <= SMALL_FILES_BYTES {
-            // Nobody has asked for these files, so nobody misses them.
-            let withheld = self.withheld.take();
+        let Some(folder) =
+            file.parent().filter(|folder| is_small(&attributes) && self.is_common(folder))
+        else {
+            return;
+        };
+        let all: Vec<_> =
+            fs::read_dir(folder).into_iter().flatten().flatten().take(SMALL_FOLDER + 1).collect();
+        let small = all.iter().filter_map(|one| {
+            Some((one.path(), Attributes::of(&one.metadata().ok()?).filter(is_small)?))
+        });
+        let small: Vec<_> = small.filter(|(path, _)| path != file).collect();
+        if all.len() <= SMALL_FOLDER
+            && small.iter().map(|(_, found)| found.len).sum::<u64>() <= SMALL_FILES_BYTES
+        {
             small.iter().for_each(|(path, found)| _ = self.read(path, *found));
-            self.withheld = withheld;
+            // Nobody has asked for these files, so nobody misses them.
+            self.withheld = None;
         }
     }
 

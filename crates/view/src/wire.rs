@@ -101,7 +101,7 @@ pub enum Question {
     Missed(Paths),
 }
 
-/// Paths that a chunk has missed. A relative one begins at its working folder, and `~` stands for its home folder.
+/// Paths that a chunk has missed. `~` stands for its home folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Paths(#[serde(deserialize_with = "bounds::seq::<_, _, MISSED>")] pub Vec<RawPath>);
 

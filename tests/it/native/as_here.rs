@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -53,7 +54,10 @@ fn state(root: &Path, folder: &Path) -> BTreeMap<PathBuf, String> {
         let time = Some(about.mtime()).filter(|time| *time <= WRITTEN as i64 && about.is_file());
         let content = match fs::read_link(&path) {
             Ok(target) => target.display().to_string(),
-            Err(_) => essaim_jobs::BlobId::of(&fs::read(&path).unwrap_or_default()).short(),
+            Err(_) => format!(
+                "{:x}",
+                BuildHasherDefault::<DefaultHasher>::new().hash_one(fs::read(&path).ok())
+            ),
         };
         all.insert(
             path.strip_prefix(root).unwrap().to_owned(),
@@ -216,7 +220,8 @@ fn an_edit_during_a_step_is_never_mixed_in_and_never_overwritten() {
             fs::write(pipeline.path("a"), noise(2_000_000)).unwrap();
             let script = format!("test -e a; : {}; kill -STOP $$; {script}", std::process::id());
             std::thread::scope(|threads| {
-                let step = threads.spawn(|| pipeline.run(&["--as-here"], &script));
+                let mut command = pipeline.shell(&["--as-here"], &script);
+                let step = threads.spawn(move || run(&mut command, b""));
                 until("the step has stopped", || stopped_shell(&script).is_some());
                 fs::write(pipeline.path("a"), "mine").unwrap();
                 process::signal(stopped_shell(&script).unwrap(), "CONT");
@@ -254,6 +259,11 @@ fn two_chunks_that_write_one_file_fail_the_run_and_lose_nothing() {
     fails(
         &run(with_script(&mut command, "echo $1 >same", &["1", "2"]), b""),
         &["same", "nothing was overwritten"],
+    );
+    let explained = text(run(&mut world.author("explain"), b""));
+    assert!(
+        explained.contains(r#""cause":"given""#) && explained.contains("/libc.so.6"),
+        "{explained}"
     );
     let mut both =
         ["same", "same.essaim-conflict-1"].map(|name| fs::read_to_string(work.join(name)).unwrap());

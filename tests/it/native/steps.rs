@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use essaim_test_support::native::{fails, open_folder, private, worker};
 use essaim_test_support::{
-    Process, Ran, Worker, World, essaim, guest, noise, process, run, script, until, with_path,
+    Process, Worker, World, essaim, guest, noise, process, run, script, until, with_path,
 };
 use serde_json::Value;
 

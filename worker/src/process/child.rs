@@ -69,7 +69,7 @@ pub(super) enum Message {
     /// The sandbox process has begun a view. An open file comes along: the device of its mount, or else a connection for
     /// its calls.
     Viewing { is_mounted: bool },
-    /// The running chunk has looked in vain for these paths. A relative one begins at its working folder.
+    /// The running chunk has looked in vain for these paths.
     Missed(Paths),
 }
 

@@ -133,7 +133,7 @@ pub struct Chunk {
     pub share: Share,
     /// Arguments and output files that take the place of the job's, if the job is open.
     pub step: Option<Box<essaim_jobs::step::Step>>,
-    /// Way to the files of the chunk's author, for a native program. Only the node needs it.
+    /// Way to the files of the chunk's author, if it gets them on demand. Only the node needs it.
     #[serde(skip)]
     pub view: Held,
 }

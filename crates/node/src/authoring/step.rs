@@ -33,7 +33,7 @@ pub struct NewStep {
     pub blobs: Vec<BlobRef>,
     /// One of them that is the output of another step, and has not arrived yet. It will be the file with this path.
     pub awaited: Option<(BlobRef, PathBuf)>,
-    /// Identifier under which the home has the journal of a native step, and the paths that it has missed.
+    /// Identifier under which the home has the journal of a step with `--as-here`.
     pub run: Option<BlobId>,
     /// Folder for the output.
     pub folder: PathBuf,

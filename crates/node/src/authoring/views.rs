@@ -1,4 +1,4 @@
-//! Native runs of this node's user, about whose files workers may ask.
+//! Runs of this node's user with `--as-here`, about whose files workers may ask.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -32,7 +32,7 @@ pub struct Views {
 #[derive(Debug)]
 struct Run {
     id: BlobId,
-    /// Source of the run's files, once a worker has asked. A run without `--as-here` has none.
+    /// Source of the run's files, once a worker has asked, unless its journal is lost.
     source: OnceLock<Option<Arc<Source>>>,
     /// Number of the missed paths that workers have reported.
     missed: AtomicUsize,

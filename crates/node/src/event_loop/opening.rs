@@ -10,7 +10,7 @@ use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Suppl
 use essaim_base::description::{Description, Purpose};
 use essaim_jobs::native::layer_of;
 use essaim_jobs::step::STEPS_PER_JOB;
-use essaim_jobs::{AuthorId, BlobId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed};
+use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed};
 use essaim_store::KeptJob;
 use essaim_view::wire::Subject;
 use essaim_worker::Author;
@@ -187,11 +187,13 @@ impl EventLoop {
         let payer = author.is_none().then_some(manifest.author);
         self.quota_owners.add(number, payer, near_bytes(&manifest));
         let prefetch = start_prefetch(&self.ctx, number, &manifest, &description, watching, payer);
-        let run =
-            description.as_here.as_ref().and_then(|as_here| as_here.run).unwrap_or(BlobId(job.0));
-        let is_served = author.is_some() && description.native.is_some() && !manifest.is_open();
+        let run = description
+            .as_here
+            .as_ref()
+            .and_then(|as_here| as_here.run)
+            .filter(|_| author.is_some());
         let mut state = JobState {
-            _served: is_served.then(|| self.ctx.node.views.serve(Subject { job, step: None }, run)),
+            _served: run.map(|run| self.ctx.node.views.serve(Subject { job, step: None }, run)),
             number,
             program: program_of(&manifest, Some(&description)),
             spec: wide,

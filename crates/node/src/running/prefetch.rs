@@ -185,7 +185,7 @@ async fn run(
     let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
     let is_open = config.description.purpose == Purpose::Steps;
     let job = config.manifest.id();
-    let view = |step| match config.description.native {
+    let view = |step| match config.description.as_here {
         Some(_) => view_of(Subject { job, step }, &config.source, &config.views),
         None => Held::default(),
     };

@@ -24,7 +24,7 @@ use crate::output::{OutputError, not_written, unreadable};
 pub struct Home {
     /// Home folder of the node.
     folder: PathBuf,
-    id: BlobId,
+    pub id: BlobId,
     run: Run,
     /// Paths whose changes have not come home. One more than are named.
     refused: BTreeSet<PathBuf>,
@@ -137,7 +137,7 @@ impl Home {
     /// Warns of all that the chunks have lacked or lost.
     pub fn report(&mut self, reporter: &Reporter) {
         self.report_withheld(reporter);
-        report_missed(&self.folder, self.id, true, &|_| false, reporter);
+        report_missed(&self.folder, self.id, reporter);
         let refused = std::mem::take(&mut self.refused);
         if let Some(first) = refused.first() {
             let paths = listed(refused.iter().map(|path| spelled(path, &self.run.setting.folder)));

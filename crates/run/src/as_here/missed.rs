@@ -1,4 +1,4 @@
-//! Warning of the files that native chunks have looked for in vain, and that exist on this machine.
+//! Warning of the files that chunks on machines without a mount have looked for in vain, and that exist here.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -26,14 +26,8 @@ pub(super) fn listed(mut paths: impl Iterator<Item = String>) -> String {
     named.join(", ") + if paths.next().is_some() { " and more" } else { "" }
 }
 
-/// Warns of the paths that the chunks of the run `id` have missed, except the `expected` ones, and forgets them.
-pub fn report_missed(
-    home: &Path,
-    id: BlobId,
-    is_as_here: bool,
-    is_expected: &dyn Fn(&Path) -> bool,
-    reporter: &Reporter,
-) {
+/// Warns of the paths that the chunks of the run `id` have missed, and forgets them.
+pub(super) fn report_missed(home: &Path, id: BlobId, reporter: &Reporter) {
     let mut log = Log::missed(home, id);
     let paths = log.news();
     if paths.is_empty() {
@@ -47,9 +41,9 @@ pub fn report_missed(
     let folder = env::current_dir().unwrap_or_default();
     // A program that asks for each folder on the way to a file misses none of them.
     let is_missed = |path: &PathBuf| {
-        path.is_file() || path.is_dir() && (path.is_relative() || !folder.starts_with(path))
+        path.is_file() || path.is_dir() && (*path == folder || !folder.starts_with(path))
     };
-    let paths = paths.iter().filter_map(|path| here(path)).filter(|path| !is_expected(path));
+    let paths = paths.iter().filter_map(|path| here(path));
     let paths: BTreeSet<(bool, PathBuf)> =
         paths.filter(is_missed).map(|path| (essaim_view::places::is_fixed(&path), path)).collect();
     if paths.is_empty() {
@@ -58,13 +52,6 @@ pub fn report_missed(
     let paths = listed(paths.iter().map(|(_, path)| printable_line(&path.to_string_lossy())));
     let message =
         format!("the program has looked for files that exist here, and not where it ran: {paths}");
-    let hint = match is_as_here {
-        true => {
-            "that machine gets only relative paths; `essaim doctor` there says how it gets all, and --with sends software"
-        }
-        false => {
-            "with --as-here, it finds your files and your software; --in and --with send only what they name"
-        }
-    };
+    let hint = "that machine has no view: write relative paths, and send software with --with; docs/as-here.md says how it gets one";
     reporter.warn(&Diagnostic::new(message, hint), "missed-files");
 }

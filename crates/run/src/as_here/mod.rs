@@ -23,7 +23,6 @@ use crate::options::RunOptions;
 use crate::software::Software;
 
 pub use self::home::Home;
-pub use self::missed::report_missed;
 
 /// Number of the words that are examined at once for paths.
 const WORDS: usize = 4_096;

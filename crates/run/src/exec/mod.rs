@@ -5,15 +5,14 @@ mod outputs;
 mod streams;
 
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
-use essaim_jobs::as_here::AsHere;
 use essaim_jobs::step::{Step, WORDS};
-use essaim_jobs::{BlobId, Diagnostic, FailureKind, FailureNote, printable_line};
+use essaim_jobs::{Diagnostic, FailureKind, FailureNote, printable_line};
 use essaim_node::{NewJob, StepEnd, StepNews};
 use essaim_service::report::{Error, Event, Observer, Reporter};
 use essaim_service::{RunningStep, Service, StepOrder, StepUpdate, Storage};
@@ -21,7 +20,7 @@ use essaim_store::{Draft, SealedOutput};
 
 use self::outputs::Target;
 use self::streams::Streams;
-use crate::as_here::{Home, report_missed};
+use crate::as_here::Home;
 use crate::choices::Choices;
 use crate::data::Data;
 use crate::failures::remedy;
@@ -63,34 +62,20 @@ pub struct StepOutput<'a> {
     status: u8,
     /// Output, and the connection that keeps its file.
     output: Option<(SealedOutput, RunningStep)>,
-    trace: Trace,
+    trace: Option<Trace>,
 }
 
-/// Files of a native step in the home of its node. When they are dropped, the user hears what the step has lacked.
+/// Run of a step with `--as-here`. When it is dropped, the user hears what the step has lacked.
 #[derive(Debug)]
 struct Trace {
-    /// Home folder of the node.
-    folder: PathBuf,
-    id: BlobId,
-    /// Way in which a step with `--as-here` comes home.
-    home: Option<Home>,
-    /// Paths of the step's outputs, for which a program may look before it writes them.
-    outputs: Vec<PathBuf>,
+    home: Home,
     reporter: Reporter,
 }
 
 impl Drop for Trace {
     fn drop(&mut self) {
-        let is_output = |path: &Path| {
-            self.outputs.iter().any(|output| path.starts_with(output) || output.starts_with(path))
-        };
-        match &mut self.home {
-            Some(home) => {
-                home.report(&self.reporter);
-                home.forget();
-            }
-            None => report_missed(&self.folder, self.id, false, &is_output, &self.reporter),
-        }
+        self.home.report(&self.reporter);
+        self.home.forget();
     }
 }
 
@@ -196,19 +181,16 @@ impl Exec {
         Ok((NewJob { reuse: false, ..work }, has_read))
     }
 
-    /// Begins the files of the step in a home.
-    fn trace(&self, folder: &Path) -> Result<Trace, Error> {
+    /// Begins the run of a step with `--as-here` in the home folder of its node.
+    fn trace(&self, folder: &Path) -> Result<Option<Trace>, Error> {
+        let Some(job) = &self.description.as_here else { return Ok(None) };
         let id = as_here::new_id();
         let Choices { released: options, more } = &self.choices;
         let ExecFiles { inputs, outputs, logs } = &self.named;
-        let begin = |job: &AsHere| {
-            let words = [&[job.program.clone()][..], &options.args, inputs, outputs, logs].concat();
-            as_here::begin(folder, id, words, &options.env, more)
-                .map(|run| Home::new(folder, id, run))
-        };
-        let home = self.description.as_here.as_ref().map(begin).transpose()?;
-        let outputs = self.targets.iter().map(|target| target.path.clone()).collect();
-        Ok(Trace { folder: folder.to_owned(), id, home, outputs, reporter: self.reporter.clone() })
+        let words =
+            [std::slice::from_ref(&job.program), &options.args, inputs, outputs, logs].concat();
+        let run = as_here::begin(folder, id, words, &options.env, more)?;
+        Ok(Some(Trace { home: Home::new(folder, id, run), reporter: self.reporter.clone() }))
     }
 
     /// Runs the step through the node of another process, and prints its streams. Returns `None` if that node takes no
@@ -238,7 +220,7 @@ impl Exec {
         let step = Step {
             argv: self.choices.args.clone(),
             outputs: paths(false),
-            logs: if trace.home.is_some() { real_logs() } else { paths(true) },
+            logs: if trace.is_some() { real_logs() } else { paths(true) },
             folder: self.listing.folder(),
             returns_rest: self.returns_rest,
         };
@@ -251,7 +233,7 @@ impl Exec {
         let order = StepOrder {
             name: self.name.clone(),
             step,
-            run: Some(trace.id),
+            run: trace.as_ref().map(|trace| trace.home.id),
             ..StepOrder::default()
         };
         let Some(mut running) = service.step(work, order).await? else {
@@ -346,7 +328,7 @@ impl StepOutput<'_> {
     pub fn save(self) -> Result<u8, Error> {
         let StepOutput { exec, status, output, mut trace } = self;
         let Some((output, _file)) = output else { return Ok(status) };
-        if let Some(home) = &mut trace.home {
+        if let Some(Trace { home, .. }) = &mut trace {
             let logs = (status != 0).then(|| exec.named.real_logs());
             home.bring(0, &output, logs.as_deref()).map_err(|error| exec.error(plain(error)))?;
             let checked = if status == 0 { exec.named.check_outputs() } else { Ok(()) };

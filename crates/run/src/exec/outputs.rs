@@ -22,7 +22,7 @@ const STAGE: &str = ".essaim-";
 /// Output or log of a step.
 #[derive(Clone, Debug)]
 pub struct Target {
-    pub path: PathBuf,
+    path: PathBuf,
     /// Path by which the program knows it.
     pub inner: String,
     pub is_log: bool,

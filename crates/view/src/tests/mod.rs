@@ -114,7 +114,7 @@ impl Author {
 /// Asks for a file, with the attributes that a worker could have guessed.
 fn read(source: &Source, path: &Path) -> Result<String, Refusal> {
     let attributes = Attributes::of(&fs::metadata(path).unwrap()).unwrap();
-    match source.answer(&Question::Read(path.into(), attributes))?.0.pop() {
+    match source.answer(&Question::Read(path.into(), attributes))?.0.into_iter().next() {
         Some(Fact::Content(.., Content::Inline(bytes))) => {
             Ok(String::from_utf8(bytes.into()).unwrap())
         }

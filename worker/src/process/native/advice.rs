@@ -4,9 +4,9 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use essaim_os::native::Support;
+use essaim_wasi::ProgramSpec;
 
-use super::host::Allowance;
+use super::host::{Allowance, Place};
 
 /// Texts of the C library for a refused file, and for a folder that cannot be changed.
 const DENIED: &str = "permission denied";
@@ -15,12 +15,17 @@ const READ_ONLY: &str = "read-only file system";
 const OFFLINE: [&str; 5] =
     ["network is down", "name resolution", "resolve host", "couldn't connect", "failed to connect"];
 
-/// Returns advice for a program that has failed, and has written `stderr`.
-pub(super) fn of_failure(stderr: &str, allowance: &Allowance, support: Support) -> Option<String> {
+/// Returns advice for a program of `job` that has failed, and has written `stderr`.
+pub(super) fn of_failure(stderr: &str, job: &ProgramSpec, host: &Place) -> Option<String> {
+    let Place { allowance, support, .. } = host;
+    if job.as_here.is_some() {
+        return of_refusal(stderr, job, allowance);
+    }
     let has = |text: &str| stderr.to_lowercase().contains(text);
-    of_refusal(stderr, allowance).or_else(|| {
+    let has_lone_command = job.extras.software.iter().any(|folder| folder.starts_with(".essaim"));
+    of_refusal(stderr, job, allowance).or_else(|| {
         let missing =
-            "a chunk has only the files of --in (and of --per-file and --data of `run`), in its working folder; --data DIR/FILE is there as FILE";
+            "a chunk has only the files of --in (and of --per-file and --data of `run`), in its working folder; --data DIR/FILE is there as FILE; with --as-here, it finds yours";
         let forbidden = match support.has_deputy {
             true => {
                 "chunks cannot use the sockets of other programs, and some other calls \
@@ -33,17 +38,19 @@ pub(super) fn of_failure(stderr: &str, allowance: &Allowance, support: Support) 
         };
         let is_forbidden =
             has("operation not permitted") || !support.has_deputy && has("cross-device link");
-        let unknown = "if its machine lacks a command, send yours with --with COMMAND";
+        let unknown = "if its machine lacks a command, send yours with --with COMMAND, or add --as-here";
         let hint = has("no such file").then_some(missing);
         let hint = hint.or((has("command not found") || has(": not found")).then_some(unknown));
         let hint =
             hint.or(has("file size limit exceeded").then_some("raise --disk on its machine"));
-        hint.or((is_forbidden && !allowance.is_unconfined).then_some(forbidden)).map(str::to_owned)
+        let hint = hint.or((is_forbidden && !allowance.is_unconfined).then_some(forbidden));
+        let partial = "--with sends a command with its libraries, but not its plugins and data; --as-here gives it all";
+        hint.or((has_lone_command && !stderr.is_empty()).then_some(partial)).map(str::to_owned)
     })
 }
 
 /// Returns the option that would have allowed what a program complains about in `stderr`.
-pub(super) fn of_refusal(stderr: &str, allowance: &Allowance) -> Option<String> {
+pub(super) fn of_refusal(stderr: &str, job: &ProgramSpec, allowance: &Allowance) -> Option<String> {
     if allowance.is_unconfined {
         return None;
     }
@@ -51,7 +58,7 @@ pub(super) fn of_refusal(stderr: &str, allowance: &Allowance) -> Option<String> 
         let has = |text: &str| line.to_lowercase().contains(text);
         if !allowance.has_network && OFFLINE.into_iter().any(has) {
             return Some("chunks have no network, unless their own machine has --allow-network".to_owned());
-        } else if !has(DENIED) && !has(READ_ONLY) {
+        } else if job.as_here.is_some() || !has(DENIED) && !has(READ_ONLY) {
             return None;
         }
         // The first word is usually the program's own path.
@@ -77,24 +84,4 @@ pub(super) fn of_refusal(stderr: &str, allowance: &Allowance) -> Option<String> 
                 .to_owned(),
         })
     })
-}
-
-/// Returns the reason why a machine has no view, and what to do there.
-pub fn no_view(support: Support) -> (&'static str, &'static str) {
-    let is_ubuntu = std::fs::read("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")
-        .is_ok_and(|text| text.starts_with(b"1"));
-    match support.has_namespaces {
-        true => (
-            "it has no FUSE",
-            "run `sudo modprobe fuse` there; a container needs `--device /dev/fuse`",
-        ),
-        false if is_ubuntu => (
-            "it allows no user namespaces",
-            "run `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0` there",
-        ),
-        false => (
-            "it allows no user namespaces",
-            "allow them there, as with `sudo sysctl user.max_user_namespaces=10000`",
-        ),
-    }
 }

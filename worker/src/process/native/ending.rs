@@ -10,7 +10,7 @@ use essaim_os::channel::ToParent;
 use essaim_os::file::AtOffset;
 use essaim_os::native::{send_file, was_terminated};
 use essaim_os::process::{describe_end, shell_status};
-use essaim_wasi::{ChunkError, Collector, Output};
+use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec};
 
 use super::advice;
 use super::host::Place;
@@ -54,9 +54,14 @@ pub(super) fn not_started(command: &str, error: &io::Error) -> Failure {
 }
 
 /// Returns the failure of a program that has ended with a status that is no success.
-pub(super) fn failure(host: &Place, status: ExitStatus, stderr: String) -> Failure {
+pub(super) fn failure(
+    job: &ProgramSpec,
+    host: &Place,
+    status: ExitStatus,
+    stderr: String,
+) -> Failure {
     let code = status.code();
-    let hint = advice::of_failure(&stderr, &host.allowance, host.support);
+    let hint = advice::of_failure(&stderr, job, host);
     let message = match (code, &hint) {
         (Some(code), None) => return Failure::Exit { code, unread: false, stderr },
         (Some(code), Some(_)) => format!("the program ended with exit status {code}"),
@@ -83,12 +88,17 @@ pub(super) fn unfinished(path: &str, stderr: String) -> Failure {
 }
 
 /// Returns the status with which a step ends, and adds the remarks on it. Returns `None` if the system has ended the step.
-pub(super) fn of_step(host: &Place, status: ExitStatus, streams: &mut Streams) -> Option<u8> {
+pub(super) fn of_step(
+    job: &ProgramSpec,
+    host: &Place,
+    status: ExitStatus,
+    streams: &mut Streams,
+) -> Option<u8> {
     let code = shell_status(status).filter(|code| !BY_THE_SYSTEM.contains(code))?;
     let errors = streams.stderr.text();
     let hint = match code {
-        0 => advice::of_refusal(&errors, &host.allowance),
-        _ => advice::of_failure(&errors, &host.allowance, host.support),
+        0 => advice::of_refusal(&errors, job, &host.allowance),
+        _ => advice::of_failure(&errors, job, host),
     };
     let death = status.code().is_none().then(|| format!("the program {}", describe_end(status)));
     death.iter().chain(&hint).for_each(|remark| streams.remark(remark));

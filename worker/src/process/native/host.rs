@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use super::common::{Common, CommonCopy, has_common_data};
 use super::gpus::{self, Gpu};
+use super::layers;
 use super::software::{self, with_interpreter};
-use super::{advice, layers};
 use crate::error::{ProgramError, bounded};
 use crate::process::Launch;
 
@@ -322,7 +322,7 @@ impl Host {
         if has_view {
             return None;
         } else if !has_deputy || landlock == 0 {
-            let hint = "leave out --as-here, and name the files with --in; `essaim doctor` there says what is missing";
+            let hint = "leave out --as-here, and name the files with --in";
             return Some(Diagnostic::new("its system can give programs no files on demand", hint));
         }
         let lacking = job.requires.iter().find(|command| place.find(command, variables).is_none());
@@ -332,7 +332,7 @@ impl Host {
             (None, None) => return None,
         };
         Some(if job.platform == platform() {
-            let (reason, remedy) = advice::no_view(place.support);
+            let (reason, remedy) = no_view(place.support);
             Diagnostic::new(
                 format!("{message}, and cannot run your software: {reason}"),
                 format!("add --with {named}, or {remedy}"),
@@ -463,6 +463,26 @@ impl Host {
         prepare().map_err(|error| ProgramError::Host {
             message: bounded(format!("cannot prepare the native program: {error}")),
         })
+    }
+}
+
+/// Returns the reason why a machine has no view, and what to do there.
+pub fn no_view(support: Support) -> (&'static str, &'static str) {
+    let is_ubuntu = std::fs::read("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")
+        .is_ok_and(|text| text.starts_with(b"1"));
+    match support.has_namespaces {
+        true => (
+            "it has no FUSE",
+            "run `sudo modprobe fuse` there; a container needs `--device /dev/fuse`",
+        ),
+        false if is_ubuntu => (
+            "it allows no user namespaces",
+            "run `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0` there",
+        ),
+        false => (
+            "it allows no user namespaces",
+            "allow them there, as with `sudo sysctl user.max_user_namespaces=10000`",
+        ),
     }
 }
 

@@ -20,11 +20,10 @@ mod software;
 pub(super) mod viewing;
 mod watch;
 
-pub use advice::no_view;
 pub use common::has_common_data;
 pub use essaim_wasi::Layer;
 pub use gpus::Gpu;
 pub(super) use host::Held;
-pub use host::{Allowance, Host, Terms, folder_to_allow, in_path, in_path_of, path_among};
+pub use host::{Allowance, Host, Terms, folder_to_allow, in_path, in_path_of, no_view, path_among};
 pub use layers::remove_layers;
 pub use scratch::is_executable;

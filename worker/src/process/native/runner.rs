@@ -287,7 +287,7 @@ impl Runner {
             return Err(watch::no_room(disk_bytes, streams.stderr.text()));
         }
         if let Some(step) = chunk.step.as_ref().filter(|_| !serves)
-            && let Some(code) = ending::of_step(&self.commands.host, status, &mut streams)
+            && let Some(code) = ending::of_step(&job, &self.commands.host, status, &mut streams)
         {
             // The author's side reports a missing output, after all that the step has printed.
             let is_wanted = |path: &String| code == 0 || step.logs.contains(path);
@@ -299,9 +299,9 @@ impl Runner {
             }
             return self.output(&job, ticket, streams, Some(code), &unfinished);
         } else if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
-            return Err(ending::failure(&self.commands.host, status, streams.stderr.text()));
+            return Err(ending::failure(&job, &self.commands.host, status, streams.stderr.text()));
         } else if let Some(hint) =
-            advice::of_refusal(&streams.stderr.text(), &self.commands.host.allowance)
+            advice::of_refusal(&streams.stderr.text(), &job, &self.commands.host.allowance)
         {
             streams.remark(&hint);
         }

@@ -27,6 +27,7 @@ use essaim_wasi::{
 
 use super::super::command::{has_value_argument, with_slot};
 use super::super::ending::{self, Delivery, add_bytes};
+use super::super::host::no_view;
 use super::super::site::Site;
 use super::super::watch::{self, Streams, Watch};
 use super::super::{advice, scratch};
@@ -179,6 +180,7 @@ impl Visit<'_> {
             || self.setting.own.iter().any(|own| Path::new(program).starts_with(&**own));
         let file = (program.contains('/') && is_own)
             .then(|| below(root, &self.setting.folder.join(program)));
+        file.iter().try_for_each(|file| mirror.prepare(file, Need::Target))?;
         let mut command = commands.with_file(job, share, file).ok_or(ErrorKind::NotFound)?;
         // The variables that name the author's places would be wrong here.
         let given: Vec<OsString> = command.get_envs().map(|(name, _)| name.to_owned()).collect();
@@ -251,6 +253,10 @@ impl Visit<'_> {
             let missed = Paths::of(mirror.missed(), &self.site.rules.temporary);
             frame::write(&**self.node, &Message::Missed(missed)).map_err(internal)?;
             self.remark_on_software(&mut streams);
+            if system::has_lost_lookup() {
+                let remedy = no_view(host.support).1;
+                streams.remark(&format!("a signal may have let the program take a file for missing; check its result, and {remedy}"));
+            }
         }
         // A program can also choose this status.
         let is_full = || status.code().is_none() || scratch::size(&room.written) >= host.disk_bytes;
@@ -258,7 +264,7 @@ impl Visit<'_> {
             return Err(watch::no_room(host.disk_bytes, streams.stderr.text()));
         }
         let code =
-            self.chunk.step.as_ref().and_then(|_| ending::of_step(host, status, &mut streams));
+            self.chunk.step.as_ref().and_then(|_| ending::of_step(job, host, status, &mut streams));
         let mut search = Search::new(self.setting, room.began);
         let found = match &room.root {
             Root::Overlay { lower, files, prepared } => search.in_overlay(
@@ -271,7 +277,7 @@ impl Visit<'_> {
         match found.map_err(|error| (Failure::of_disk(&error), error)) {
             Err((full @ Failure::NoRoom { .. }, _)) => return Err(full),
             _ if code.is_none() && !status.code().is_some_and(|code| job.ok.contains(code)) => {
-                return Err(ending::failure(host, status, streams.stderr.text()));
+                return Err(ending::failure(job, host, status, streams.stderr.text()));
             }
             Err((_, error)) => {
                 let message =
@@ -295,7 +301,7 @@ impl Visit<'_> {
                 streams.remark(&format!("the step has failed, so `{}` does not come home; --log brings a file in any case", lost.display()));
             }
         } else if code.is_none() {
-            advice::of_refusal(&streams.stderr.text(), &host.allowance)
+            advice::of_refusal(&streams.stderr.text(), job, &host.allowance)
                 .iter()
                 .for_each(|hint| streams.remark(hint));
         }
@@ -320,7 +326,7 @@ impl Visit<'_> {
                 platform()
             ));
         }
-        let (reason, remedy) = advice::no_view(self.site.commands.host.support);
+        let (reason, remedy) = no_view(self.site.commands.host.support);
         streams.remark(&format!("a machine gets your project by relative paths only, and runs its own software: {reason}; {remedy}"));
     }
 

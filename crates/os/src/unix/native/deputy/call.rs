@@ -47,15 +47,15 @@ fn request<T>(listener: &OwnedFd, request: libc::Ioctl, data: &mut T) -> io::Res
 }
 
 impl Call {
-    /// Waits for the next call.
-    pub(super) fn next(listener: &Arc<OwnedFd>) -> io::Result<Call> {
+    /// Waits for the next call. Calls `on_lost` for each one that a signal has ended before.
+    pub(super) fn next(listener: &Arc<OwnedFd>, on_lost: fn()) -> io::Result<Call> {
         loop {
             let data = libc::seccomp_data { nr: 0, arch: 0, instruction_pointer: 0, args: [0; 6] };
             let mut notice = libc::seccomp_notif { id: 0, pid: 0, flags: 0, data };
             match request(listener, libc::SECCOMP_IOCTL_NOTIF_RECV, &mut notice) {
-                // A signal has ended the call, or this process was suspended.
-                Err(error)
-                    if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Interrupted) => {}
+                Err(error) if error.kind() == ErrorKind::NotFound => on_lost(),
+                // This process was suspended.
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 received => {
                     let libc::seccomp_notif { id, pid: thread, data, .. } = notice;
                     let listener = Arc::clone(listener);

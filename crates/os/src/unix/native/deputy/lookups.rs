@@ -102,6 +102,7 @@ const FORMS: &[(i64, &[Argument])] = &[
     (libc::SYS_fchownat, PATH_AT),
     (libc::SYS_utimensat, PATH_AT),
     (libc::SYS_getdents64, &[]),
+    (libc::SYS_rt_sigaction, &[]),
 ];
 
 /// Returns the calls that an observer has to see.
@@ -138,6 +139,9 @@ impl Observer {
 
     fn serve(&self, deputy: &Arc<Deputy>, calls: Receiver<Call>) {
         for call in calls {
+            if call.number == libc::SYS_rt_sigaction {
+                super::signals::on_handler(&call);
+            }
             let done = if call.number == libc::SYS_getdents64 {
                 self.read_folder(&call)
             } else {
@@ -167,6 +171,7 @@ impl Observer {
         for &(at, has_folder, need) in form.map_or(&[][..], |(_, paths)| paths) {
             // The kernel reports a path that cannot be read.
             let Some(path) = path_in(call, at, has_folder) else { continue };
+            let need = if is_archiving(call) { Need::Whole } else { need };
             let prepared = self.ask(move |lookups| lookups.prepare(&path, need))?;
             prepared.map_err(|error| errno(&error))?;
         }
@@ -192,6 +197,13 @@ impl Observer {
         };
         Some(answer())
     }
+}
+
+/// True if tar opens a file or folder for its archive. It fails if a folder gains entries while it reads them.
+fn is_archiving(call: &Call) -> bool {
+    call.number == libc::SYS_openat
+        && call.args[2] as i32 & libc::O_DIRECTORY == 0
+        && fs::read(format!("/proc/{}/comm", call.thread)).is_ok_and(|name| name == b"tar\n")
 }
 
 fn errno(error: &io::Error) -> io::Error {

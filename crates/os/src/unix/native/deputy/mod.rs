@@ -9,6 +9,7 @@ mod attributes;
 mod call;
 pub(super) mod lookups;
 mod names;
+pub(super) mod signals;
 mod sockets;
 
 use std::hash::RandomState;
@@ -101,11 +102,13 @@ impl Deputy {
                 observer.map(|observer| observer.before(Arc::clone(&deputy))).transpose();
             let Ok(observed) = observed else { return };
             // Without a listener, the calls fail.
-            while let Ok(call) = Call::next(&listener) {
+            while let Ok(call) = Call::next(&listener, signals::on_lost_call) {
                 match &observed {
                     // Until a call is received, a signal can interrupt it. So this thread never waits for the observer.
                     Some(observed) if lookups::is_of_program(&call) => drop(observed.send(call)),
-                    _ => deputy.serve(call),
+                    // That process makes its own calls only while no program runs.
+                    Some(_) => call.answer(Answer::Pass),
+                    None => deputy.serve(call),
                 }
             }
         })?;
