@@ -118,7 +118,8 @@ impl Member {
     /// chunks that the member must not get. Unless the upload has room, it gets only chunks whose
     /// inputs it holds.
     pub(super) fn take_spare(&mut self, to: NodeId, load: &Load) -> (ChunkSet, ChunkSet) {
-        let mut barred = work_stealing::barred(&self.ctx, to, &self.chunks.fresh(self.ctx.now));
+        let fresh = self.chunks.fresh(self.ctx.now);
+        let mut barred = work_stealing::barred(&self.ctx, to, &fresh);
         if self.upload_room() == 0 && !self.has_holders() {
             return (ChunkSet::new(), barred);
         }
@@ -128,6 +129,12 @@ impl Member {
         {
             // The author's node has taken these chunks because their inputs travel too slowly.
             barred.union(&author.taken_home.difference(self.chunks.failed()));
+        }
+        if let Some(author) = &self.author
+            && self.chunks.arriving() > 0
+        {
+            // A chunk that was just taken for an idle thread is about to start. If it left, it would be taken again.
+            barred.union(&author.taken_home.intersection(&fresh).difference(self.chunks.failed()));
         }
         let (most, is_front) = work_stealing::from_front(&self.ctx, &self.chunks, to, load);
         let most = if self.is_balancing() { most.min(MOST) } else { most };
