@@ -244,9 +244,20 @@ impl Member {
         }
         self.groups.ask_contact(&mut self.ctx, idle);
         self.stealing.even_out(&mut self.ctx, &self.chunks, &self.groups);
-        if let Some((group, contacts)) = self.groups.fit(&mut self.ctx) {
+        // A member that moves forgets its group's records, so it must first inherit from the author and the dead.
+        if !self.is_takeover_pending()
+            && let Some((group, contacts)) = self.groups.fit(&mut self.ctx)
+        {
+            self.inherit();
             self.move_to(group, &contacts);
         }
+    }
+
+    /// True if dispatching has just ended or the author has just died, so that it is too early to take chunks over.
+    fn is_takeover_pending(&self) -> bool {
+        let author = self.ctx.peers.get(&self.ctx.config.author_node);
+        let may_return = author.is_some_and(|peer| !peer.alive()) && !self.ctx.is_author_away();
+        self.ctx.mode != Mode::Gossiping || may_return
     }
 
     /// Sends a new member to another group if the author's group is full. Returns false if the
