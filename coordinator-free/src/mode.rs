@@ -6,8 +6,10 @@
 
 use std::time::Duration;
 
+use essaim_jobs::NodeId;
+
 use crate::config::Tuning;
-use crate::message::Heartbeat;
+use crate::message::{Heartbeat, initials};
 
 /// Time by which a heartbeat may be late before the member asks for one.
 const LATE: Duration = Duration::from_millis(1_500);
@@ -45,6 +47,9 @@ pub(crate) struct Following {
     known_fellows: Option<u64>,
     /// Its value at the latest question. An answer may be older than a heartbeat that has overtaken it.
     asked_fellows: Option<u64>,
+    /// Checksum of the fellows that this member knew after the latest answer. It never matches the author's
+    /// while this member keeps a record that the author has dropped.
+    held_fellows: Option<u64>,
     /// Earliest time of the next question to the author.
     ask_at: Duration,
     /// Number of consecutive questions without an answer.
@@ -63,8 +68,10 @@ impl Following {
         true
     }
 
-    /// Records that the author has answered a digest with the records of this member's group.
-    pub(crate) fn on_answer(&mut self) {
+    /// Records that the author has answered a digest with the records of this member's group. `held_fellows` is the
+    /// [`checksum`] of the group as this member now knows it.
+    pub(crate) fn on_answer(&mut self, held_fellows: u64) {
+        self.held_fellows = Some(held_fellows);
         self.known_fellows = self.asked_fellows;
         self.unanswered = 0;
     }
@@ -72,6 +79,7 @@ impl Following {
     /// Records that this member lacks records of its group.
     pub(crate) fn forget_fellows(&mut self) {
         self.known_fellows = None;
+        self.held_fellows = None;
     }
 
     /// True if a recent heartbeat has said that the author's node hands out all work.
@@ -84,7 +92,7 @@ impl Following {
     pub(crate) fn begin_question(&mut self, now: Duration, tuning: &Tuning) -> bool {
         let Some(latest) = self.latest else { return false };
         let is_late = now >= latest.arrived + tuning.author_heartbeat + LATE;
-        let has_changed = self.known_fellows != Some(latest.fellows);
+        let has_changed = ![self.known_fellows, self.held_fellows].contains(&Some(latest.fellows));
         let is_due = (is_late || has_changed) && now >= self.ask_at;
         if is_due {
             self.ask_at = now + tuning.digest_gap * (1 << self.unanswered.min(MOST_DOUBLINGS));
@@ -93,4 +101,10 @@ impl Following {
         }
         is_due
     }
+}
+
+/// Returns the value of [`Heartbeat::fellows`] for the `members` of a group, without the author's node.
+pub(crate) fn checksum<'a>(members: impl IntoIterator<Item = &'a NodeId>) -> u64 {
+    let numbers = members.into_iter().map(|node| u64::from_le_bytes(initials(node)));
+    numbers.fold(0, u64::wrapping_add)
 }

@@ -45,11 +45,15 @@ impl Member {
             Message::Ledger { seals, bans, records } => {
                 seals.iter().try_for_each(|seal| self.on_seal(seal))?;
                 bans.iter().try_for_each(|ban| self.on_ban(ban))?;
-                if from == self.ctx.config.author_node {
+                let is_from_author = from == self.ctx.config.author_node;
+                if is_from_author {
                     self.takeover.answered(self.ctx.now);
-                    self.following.on_answer();
                 }
-                records.iter().try_for_each(|record| self.on_record(from, record))
+                let merged = records.iter().try_for_each(|record| self.on_record(from, record));
+                if is_from_author {
+                    self.on_author_answer();
+                }
+                merged
             }
             Message::Split { ask, taken, load } => self.on_split(from, ask, taken, load),
             Message::Grant { ask, chunks } => self.on_grant(from, ask, &chunks),

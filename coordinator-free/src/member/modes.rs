@@ -8,8 +8,8 @@ use super::Member;
 use crate::directory::FIRST_GROUP;
 use crate::intervals;
 use crate::ledger::Rejection;
-use crate::message::{Heartbeat, Message, initials};
-use crate::mode::{Following, Mode};
+use crate::message::{Heartbeat, Message};
+use crate::mode::{self, Following, Mode};
 
 impl Member {
     /// Changes the mode if that is due. No other place does.
@@ -145,8 +145,7 @@ impl Member {
             FIRST_GROUP => self.ctx.ledger.records().keys().copied().collect(),
             _ => self.ctx.directory.records_of(group).map(|(node, _)| *node).collect(),
         };
-        let numbers = members.iter().map(|node| u64::from_le_bytes(initials(node)));
-        let fellows = numbers.fold(0, u64::wrapping_add);
+        let fellows = mode::checksum(&members);
         let estate = self.estate(group, &members);
         let record = self.gossip.sign_estate(&self.ctx, &self.chunks, group, &estate);
         let seals = self.author.as_mut().and_then(|author| author.seals.all_if_small(&self.ctx));
@@ -169,6 +168,13 @@ impl Member {
             intervals::union(members.iter().flat_map(chunks_of))
         };
         chunks.difference(self.ctx.ledger.sealed())
+    }
+
+    /// Records that the author has answered a digest. The records in the answer must be merged first.
+    pub(super) fn on_author_answer(&mut self) {
+        let config = &self.ctx.config;
+        let others = self.ctx.ledger.records().keys().filter(|node| **node != config.author_node);
+        self.following.on_answer(mode::checksum(others.chain([&config.me])));
     }
 
     pub(super) fn on_heartbeat(

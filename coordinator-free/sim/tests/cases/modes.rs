@@ -7,6 +7,7 @@ use essaim_sim::diary::End;
 use essaim_sim::event::{Cut, Fault};
 use essaim_sim::scenario::{Peer, Scenario};
 use essaim_sim::world::{Outcome, World};
+use essaim_sim::{Profile, SimPeer, simulate};
 
 const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -115,4 +116,17 @@ fn members_that_ignore_heartbeats_work_as_fast_as_the_others() {
     scenario.gossipers = (1..=12).step_by(2).collect();
     let outcome = run(1, scenario);
     assert!(outcome.ratio < 1.05 && outcome.waste < 0.01, "{} {}", outcome.ratio, outcome.waste);
+}
+
+#[test]
+fn many_members_that_join_at_once_stay_within_the_authors_traffic() {
+    let profile = Profile {
+        costs_micros: vec![1_000_000; 8],
+        peers: vec![SimPeer { threads: 1, speed: 1.0 }; 64],
+        latency: Duration::from_millis(1),
+        bandwidth: None,
+        lifetimes: None,
+        seed: 1,
+    };
+    simulate(&profile).expect("the job stays within the simulator's bounds");
 }
