@@ -88,10 +88,15 @@ impl Following {
         self.latest.is_some_and(|latest| latest.is_dispatching && now < latest.arrived + valid_for)
     }
 
+    /// True if the author's next heartbeat is overdue.
+    pub(crate) fn is_late(&self, now: Duration, tuning: &Tuning) -> bool {
+        self.latest.is_some_and(|latest| now >= latest.arrived + tuning.author_heartbeat + LATE)
+    }
+
     /// True if this member should send the author a digest now: its heartbeat is late, or the group has changed.
     pub(crate) fn begin_question(&mut self, now: Duration, tuning: &Tuning) -> bool {
         let Some(latest) = self.latest else { return false };
-        let is_late = now >= latest.arrived + tuning.author_heartbeat + LATE;
+        let is_late = self.is_late(now, tuning);
         let has_changed = ![self.known_fellows, self.held_fellows].contains(&Some(latest.fellows));
         let is_due = (is_late || has_changed) && now >= self.ask_at;
         if is_due {

@@ -158,11 +158,12 @@ impl Takeover {
 }
 
 /// Counts the chunks of a dead author as taken over if a fellow has `held` them. They are many, and
-/// spread to other groups before the second heir's turn.
-pub(crate) fn see_estate_held(ctx: &mut Context, held: &ChunkSet) {
+/// spread to other groups before the second heir's turn. The same holds while the author's
+/// heartbeat `is_late`, because the fellow may have noticed the death seconds earlier.
+pub(crate) fn see_estate_held(ctx: &mut Context, held: &ChunkSet, is_late: bool) {
     let author = ctx.config.author_node;
     if let Some(peer) = ctx.peers.get_mut(&author)
-        && !peer.alive()
+        && (is_late || !peer.alive())
         && let Some(estate) = ctx.ledger.record(&author)
     {
         peer.inherited.add_new(ctx.now, &estate.held.intersection(held));

@@ -166,7 +166,9 @@ impl Member {
         self.inherit_from_leaver(owner, &old);
         if self.ctx.holds(&owner) {
             self.settle_conflict(owner);
-            takeover::see_estate_held(&mut self.ctx, &record.body.held);
+            let is_late =
+                self.ctx.is_following() && self.following.is_late(now, &self.ctx.config.tuning);
+            takeover::see_estate_held(&mut self.ctx, &record.body.held, is_late);
         }
         Ok(())
     }

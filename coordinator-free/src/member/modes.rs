@@ -188,6 +188,10 @@ impl Member {
         if !self.following.on_heartbeat(self.ctx.now, heartbeat) {
             return Ok(());
         }
+        if let Some(author) = self.ctx.peers.get_mut(&from) {
+            // The author may have taken back chunks that fellows held while its heartbeat was late.
+            author.inherited.clear();
+        }
         self.follow_mode();
         heartbeat.seals.iter().try_for_each(|seal| self.on_seal(seal))?;
         self.on_record(from, &heartbeat.record)
