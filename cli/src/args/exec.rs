@@ -62,9 +62,9 @@ outputs, and 2 if the command line is wrong.";
 
 /// Run one command on the best machine, as a step of a pipeline.
 ///
-/// The command finds only the files of --in, in a folder of its own. It prints and ends as it would
-/// here, and Ctrl-C ends it. Its outputs appear whole or not at all, and are newer than its inputs.
-/// Later steps run where their inputs were made, or fetch them from there.
+/// The command finds only the files of --in, in a folder of its own; with --as-here, it finds yours.
+/// It prints and ends as it would here, and Ctrl-C ends it. Its outputs appear whole or not at all,
+/// and are newer than its inputs. Later steps run where their inputs were made, or fetch them from there.
 ///
 /// COMMAND is a command of the system, a path to an executable or a script, or a WebAssembly file
 /// (.wasm or .wat). No shell reads its arguments. All but WebAssembly run only on this machine, on
