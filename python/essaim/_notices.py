@@ -201,6 +201,8 @@ class Notices:
             name = _system.host_path(path[is_relative:_LENGTH])
             if is_below(path, map(_system.guest_path, sent)):
                 hint = _TOO_LATE if kind == "missed" else hint
+            elif kind == "missed" and (model := re.match(r".*/huggingface/hub/[^/]+", name)):
+                hint = f"name the folder of the model: Swarm(files=[{model[0]!r}])"
             elif kind == "lost" and _system.is_local(name) and os.path.isfile(os.path.expanduser(name)):
                 hint = _SEND_OR_FETCH
             self._per_folder[group] += self.differs(f"{text.format(repr(name))}\n  hint: {hint}")

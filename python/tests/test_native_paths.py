@@ -1,6 +1,7 @@
 """Absolute paths in the machine code of native calls, and files that only one call gets."""
 
 import os
+import shutil
 import sqlite3
 import subprocess
 import sys
@@ -53,6 +54,38 @@ def test_machine_code_reads_and_writes_by_absolute_paths(native, request, parent
     assert add_row(folder / "out/base") == 3
     assert "does not reach" in str(pool.submit(shell, f"touch {folder}/unnamed").exception())
     assert native.submit(shell, f"cat {folder}/in/a || echo gone").result() == "gone\n"
+
+
+def test_machine_code_reads_and_writes_below_the_home_folder(native, tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    write(tmp_path, {"models/a": "1", ".cache/models/b": "2", "models/unsent": ""})
+    pool = native.options(files=["~/models/a", "~/.cache/models"], outputs=["~/out/"])
+    line = "cat ~/models/a ~/.cache/models/b >~/out/c; touch ~/.cache/own; cat ~/models/unsent || echo unsent"
+    assert pool.submit(shell, line).result() == "unsent\n"
+    assert (tmp_path / "out/c").read_text() == "12"
+
+    def add_at_home():
+        return add_row(Path.home() / "out/base")
+
+    assert pool.submit(add_at_home).result() == 1
+    assert pool.submit(add_at_home).exception()
+    assert pool.options(files=["~"]).submit(add_at_home).result() == 2
+    assert native.submit(shell, "cat ~/models/a || echo gone").result() == "gone\n"
+
+
+def test_a_library_that_misses_a_model_in_its_cache_gives_a_warning(native, tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    model = tmp_path / ".cache/huggingface/hub/models--some--model"
+    write(model, {"refs/main": "a"})
+
+    def is_cached(name):
+        # Like a model's library, `shutil` is not the user's own code.
+        path = os.path.expanduser(f"~/.cache/huggingface/hub/models--some--{name}/refs/main")
+        return shutil.which(path, os.F_OK) is not None
+
+    assert f"files=['~/{model.relative_to(tmp_path)}']" in str(native.submit(is_cached, "model").exception())
+    assert not native.submit(is_cached, "other").result()
+    assert native.options(files=[model]).submit(is_cached, "model").result()
 
 
 @as_root

@@ -39,6 +39,8 @@ _MARK = b"This file was not sent; name it in the option `files` of essaim.\n"
 _AT_HOME = 1_000
 # True if the worker leaves the times of access as they are when it measures the folders.
 _KEEPS_ATIME = "ESSAIM_KEEPS_ATIME" in os.environ
+# Caches with what no library can make again without a network.
+_MODELS = ("huggingface/hub", "torch/hub", "whisper")
 # Modules whose machine code takes the files in a folder for one table.
 _LISTING = ("duckdb", "polars", "pyarrow._dataset")
 RELATIVE = (
@@ -163,7 +165,8 @@ def _note(kind: str, path: object, is_probe: bool = False) -> None:
     if not isinstance(path, (str, bytes, os.PathLike)) or asker in paths.SEARCHING or frame.f_code.co_name == "makedirs":
         return
     name = os.path.abspath(os.fsdecode(path))
-    is_at_home = is_below(name, [_Process.home]) and not is_below(name, [f"{_Process.home}/.cache"])
+    is_model = kind == "missed" and is_below(name, [f"{_Process.home}/.cache/{folder}" for folder in _MODELS])
+    is_at_home = is_model or is_below(name, [_Process.home]) and not is_below(name, [f"{_Process.home}/.cache"])
     if is_below(name, [_Process.temporary]) and not is_at_home:
         return
     is_of_worker = _is_cache(name) or is_below(name, [_Process.tree, "/dev", "/proc", "/sys"])
@@ -171,7 +174,7 @@ def _note(kind: str, path: object, is_probe: bool = False) -> None:
         return
     is_routine = is_probe and is_below(name, paths.Tree.outputs)
     is_routine |= not is_below(name, [_Process.scratch]) and (is_probe or is_of_worker or is_below(name, paths.SYSTEM))
-    if not is_routine or notices.is_of_user(frame) or asker == paths.MAIN:
+    if is_model or not is_routine or notices.is_of_user(frame) or asker == paths.MAIN:
         notices.note(kind, name)
         paths.Tree.seen.add(name)
 
@@ -319,6 +322,9 @@ class Scratch(paths.Tree):
         self._doubted = {root + path: _marked(root + path) for path in places.doubted}
         # Paths of the host that machine code does not find.
         self.unreached = [path for path in [*places.files, *places.outputs] if not _Process.links.add(path)]
+        # A folder comes before the paths in it.
+        for path in sorted([*places.files, *places.outputs]) if places.home else ():
+            _Process.links.add_at_home(path, places.home, _Process.home)
         mistaken = next((file for path in self.unreached for file in _Process.links.mistaken(path)), None)
         super().__init__(Places(root + places.folder, places.home, files, outputs, places.data))
         if mistaken:
@@ -380,6 +386,8 @@ class Scratch(paths.Tree):
 
     def _located(self, path: str) -> str:
         path = super()._located(path)
+        if is_below(path, _Process.links.at_home):
+            return self.root + _on_host(path)
         return self.root + path if is_below(path, _Process.links.made) else path
 
     def _expect_others(self) -> None:

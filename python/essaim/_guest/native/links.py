@@ -2,6 +2,7 @@
 
 A link takes the place of the first missing part of a path. That is possible in a private /tmp, and in the root folder that
 `crates/os/src/unix/native/root.rs` makes. The links there cannot be removed, and lead nowhere once their files are gone.
+Further links lead there from the home folder of the process, which has another path than that of the host.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from pathlib import PurePosixPath
 from ..paths import is_below
 
 # Functions that `files.py` does not replace.
-_lstat, _listdir, _readlink, _unlink = os.lstat, os.listdir, os.readlink, os.unlink
+_lstat, _listdir, _mkdir, _readlink, _unlink = os.lstat, os.listdir, os.mkdir, os.readlink, os.unlink
 _MARK = "/.essaim-root"
 
 
@@ -34,6 +35,7 @@ class Links:
         self._scratch, self._root = scratch, about(_MARK)
         self._has_tmp = (tmp := about("/tmp")) is not None and os.path.samestat(tmp, _lstat(temporary))
         self.made: set[str] = set()
+        self.at_home: set[str] = set()
         # Versions of each sent file and of this machine's at their latest comparison, and true if they have differed.
         self._compared: dict[str, tuple[tuple[int, int], bool]] = {}
 
@@ -59,10 +61,30 @@ class Links:
                 self.add(f"{path}/{name}")
         return False
 
+    def add_at_home(self, path: str, theirs: str, ours: str) -> None:
+        """Lets `ours`, the home folder of the process, lead to the part of a path that is in `theirs`, that of the host."""
+        with contextlib.suppress(OSError):
+            if is_below(theirs, [path]):
+                # The hidden entries are the caches of the process.
+                inside = [f"{theirs}/{name}" for name in _listdir(self._scratch + theirs) if not name.startswith(".")]
+            elif not is_below(path, [theirs]) or is_below(link := ours + path.removeprefix(theirs), self.at_home):
+                return
+            elif about(link):
+                inside = [f"{path}/{name}" for name in _listdir(self._scratch + path)]
+            else:
+                for folder in map(str, reversed(PurePosixPath(link).parents)):
+                    if not about(folder):
+                        _mkdir(folder)
+                os.symlink(self._scratch + path, link)
+                return self.at_home.add(link)
+            for entry in inside:
+                self.add_at_home(entry, theirs, ours)
+
     def clear(self) -> None:
-        """Removes the links in /tmp. What a call has put in the place of one stays."""
-        for link in list(filter(self._is_in_tmp, self.made)):
-            self.made.remove(link)
+        """Removes the links in /tmp and in the home folder. What a call has put in the place of one stays."""
+        for link in [*filter(self._is_in_tmp, self.made), *self.at_home]:
+            self.made.discard(link)
+            self.at_home.discard(link)
             with contextlib.suppress(OSError):
                 if _readlink(link):
                     _unlink(link)
