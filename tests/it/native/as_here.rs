@@ -112,7 +112,7 @@ fn compare(base: &Path, owner: u32, mut command: Command) {
 #[test]
 fn commands_leave_the_files_that_they_leave_in_a_shell_on_each_machine() {
     on_each_machine(|machine| {
-        compare(machine.world.dir.path(), machine.owner, machine.command("run", &[]))
+        compare(machine.world.dir.path(), machine.owner, machine.command("run", &[]));
     });
 }
 
