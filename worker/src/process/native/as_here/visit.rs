@@ -252,7 +252,9 @@ impl Visit<'_> {
         if let Root::Mirror(_, mirror) = &room.root {
             let missed = Paths::of(mirror.missed(), &self.site.rules.temporary);
             frame::write(&**self.node, &Message::Missed(missed)).map_err(internal)?;
-            self.remark_on_software(&mut streams);
+            if self.is_first || !status.success() {
+                self.remark_on_software(&mut streams);
+            }
             if system::has_lost_lookup() {
                 let remedy = no_view(host.support).1;
                 streams.remark(&format!("a signal may have let the program take a file for missing; check its result, and {remedy}"));
@@ -316,11 +318,9 @@ impl Visit<'_> {
         self.output(&search, streams, code)
     }
 
-    /// Says once that the software of this machine runs, and not the author's.
+    /// Says that the software of this machine runs, and not the author's.
     fn remark_on_software(&self, streams: &mut Streams) {
-        if !self.is_first {
-            return;
-        } else if self.job.as_here.as_ref().is_some_and(|job| job.platform != platform()) {
+        if self.job.as_here.as_ref().is_some_and(|job| job.platform != platform()) {
             return streams.remark(&format!(
                 "a {} machine gets your files, and runs its own software",
                 platform()
