@@ -24,7 +24,7 @@ from ._options import Options
 from ._pack import Packed, Packer
 from ._paths import Snapshot
 from ._results import Results
-from ._sizer import Sizer
+from ._sizer import Sizer, StartSizer
 from ._unpack import Outcome, Unpacker
 from ._values import Value
 
@@ -41,6 +41,8 @@ class Settings:
     grows: bool = False
     # True if the results of the calls are meant for further calls.
     is_graph: bool = False
+    # With `as_here`, the paths of `files` and `outputs`, which these options then lack.
+    served: tuple[str, ...] | None = None
 
 
 class Context(NamedTuple):
@@ -76,10 +78,11 @@ class Calls(abc.ABC):
     """Calls with the same settings and about the same cost."""
 
     def __init__(self, name: str, settings: Settings, context: Context, seed: bytes, size: int | None) -> None:
-        self.name, self.settings, self._context, self._seed = name, settings, context, seed
+        self.name, self.settings, self.context, self._seed = name, settings, context, seed
         # Absolute paths below which the files of the calls are saved.
         self.outputs = settings.options.outputs
-        self.sizer = Sizer(size or (1 if settings.options.cache else None))
+        fixed = size or (1 if settings.options.cache else None)
+        self.sizer = Sizer(fixed) if settings.served is None else StartSizer(fixed, lambda: self.running)
         # Parts of failed batches, which are sent again.
         self.retried: list[Batch] = []
         # Number of batches that were taken, and have not ended.
@@ -122,7 +125,7 @@ class Calls(abc.ABC):
         if self.settings.options.cache:
             # The seed is the same in each run, and different calls need different numbers.
             seed, numbers = hashlib.sha256(b"".join([seed, *parts])).digest(), range(len(numbers))
-        options, context = self.settings.options, self._context
+        options, context = self.settings.options, self.context
         is_repeatable = options.seed is not None or options.cache
         own = sorted({file.path for one in packed for file in one.files if type(file) is OwnFile})
         places = context.places(options, batch.doubted, own)

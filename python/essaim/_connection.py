@@ -170,7 +170,7 @@ class Connection:
         if not length or len(encoded := read(length)) < length:
             return None
         event = json.loads(encoded)
-        for part in [event, *event.get("findings", ())]:
+        for part in [event, *event.get("findings", ()), *event.get("warnings", ())]:
             if part.get("hint"):
                 part["hint"] = _hints.in_python(part["hint"])
         event["data"] = read(event["len"])

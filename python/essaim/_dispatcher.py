@@ -31,6 +31,7 @@ from ._values import Value, Values, content
 
 if TYPE_CHECKING:
     from ._native.environment import Environment
+    from ._native.here import Here
 
 # Limit on the processor time of a batch whose size was estimated, in seconds. A batch that exceeds it is split.
 _BATCH_SECONDS = 10
@@ -107,7 +108,7 @@ class Dispatcher:
         self._connection = Connection(options)
         self._connection.listen(lambda event: self.post(self._handle, event))
         self.node = self._connection.node
-        self.images: Images | Environment | None = None
+        self.images: Images | Environment | Here | None = None
         self._is_native, self._values = is_native, values
         # Folder for long outputs. Those of strangers pass through memory, which bounds them.
         self._folder = str(values.store.folder) if self.node["private"] else None
@@ -252,6 +253,9 @@ class Dispatcher:
             for kind, batch, packed in self._packed(batches):
                 parts, values = calls.encode(batch, packed), _values_of(packed)
                 is_early = any(type(one) is Value and one.is_awaited for one in values)
+                if kind.settings.served is not None:
+                    self._submit_here(kind, batch, parts, values)
+                    continue
                 if is_early or ((values or kind.settings.is_graph) and self._may_be_step(kind)):
                     self._submit(kind, [(batch, parts, values)], is_step=True)
                     continue
@@ -337,6 +341,15 @@ class Dispatcher:
         unsent = self.images.unsent if self._is_native else frozenset()
         self._add_job(tag, _Job(dict(enumerate(batches)), kind.owner, False, snapshot, unsent, values, is_step))
 
+    def _submit_here(self, kind: _Kind, batch: Batch, parts: list[bytes], values: set[Value | OwnFile]) -> None:
+        """Submits a batch as a step that fetches its files itself."""
+        calls, settings = batch.calls, kind.settings
+        runner, order = self.images.step(settings.options, calls.context.folder, settings.served, [*kind.files, *values])
+        job = JobRequest(calls.name, options=settings.options.of_job(), grows=settings.grows, **runner)
+        tag = self._connection.submit(job, [[order, *parts]], str(self._values.store.folder), "step")
+        calls.running += 1
+        self._add_job(tag, _Job({0: batch}, kind.owner, values=[values], is_step=True))
+
     def _add_job(self, tag: int, job: _Job) -> None:
         if not self._jobs:
             self._last_news = time.monotonic()
@@ -388,7 +401,7 @@ class Dispatcher:
     def _foresee(self, job: _Job, event: dict) -> None:
         """Takes the ends of a step's output that is on its way, so that a call that needs it can start."""
         ((calls, _, items, _),) = job.batches.values()
-        if len(items) == 1 and not (calls.outputs or items[0].native):
+        if calls.settings.served is None and len(items) == 1 and not (calls.outputs or items[0].native):
             job.awaited.append(file := self._values.adopt(event["path"], event["blob"], awaited=event["bytes"]))
             head, tail = event["data"][: event["head"]], event["data"][event["head"] :]
             if preview := _early.preview(file, head, tail, calls.settings):
@@ -404,7 +417,9 @@ class Dispatcher:
         if self._is_native and event["event"] == "output":
             seconds, lacking = status.read(content(event["data"]), None if job.is_attached else job.unsent)
         calls.sizer.record(count, seconds, "" if is_trusted else peer)
-        if lacking and job.is_attached:
+        if difference := _difference(calls, event):
+            calls.deliver(batch, difference, event["peer"])
+        elif lacking and job.is_attached:
             error = SwarmError(
                 f"the call needs the module {printable(lacking[0][1])}, which was not sent", "run this call again"
             )
@@ -513,6 +528,16 @@ class Dispatcher:
 def _remains(calls: Mapped, is_finished: bool) -> bool:
     """True if a map stays on the disk when its node ends. After `is_finished`, all of its outputs are in this process."""
     return not calls.results.is_closed and (calls.results.is_kept or not is_finished)
+
+
+def _difference(calls: Calls, event: dict) -> Warning | None:
+    """Warns of the files that a step has lacked or lost. Returns a warning of which the user's filters make an error."""
+    try:
+        for warning in event.get("warnings", ()):
+            calls.settings.unpacker.notices.differs(str(SwarmError(warning["message"], warning["hint"])))
+    except Warning as error:
+        return error
+    return None
 
 
 def _values_of(packed: list[Packed]) -> set[Value | OwnFile]:

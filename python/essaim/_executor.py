@@ -24,7 +24,7 @@ from ._future import Future
 from ._guest import rebuild
 from ._job import Job, Reading
 from ._journal import Journal
-from ._options import Options
+from ._options import HereOptions, Options
 from ._pack import Packed
 from ._results import Results
 from ._session import Session
@@ -73,8 +73,13 @@ class Executor(concurrent.futures.Executor):
         allow_pickle = is_private and trust == "own" if options.allow_pickle is None else options.allow_pickle
         memory = options.memory or session.interpreter.memory
         options = dataclasses.replace(options, trust=trust, memory=memory, allow_pickle=allow_pickle)
+        served = None
+        if isinstance(options, HereOptions):
+            served = (*options.files, *options.outputs)
+            options = dataclasses.replace(options, files=(), outputs=())
         unpacker = Unpacker(session.packer.classes, allow_pickle, session.notices, options.files)
-        self._settings = Settings(options, session.data_files(options), session.packer, unpacker, not self._options.memory)
+        files, grows = session.data_files(options), not self._options.memory
+        self._settings = Settings(options, files, session.packer, unpacker, grows, served=served)
         self._seed = secrets.token_bytes(16) if options.seed is None and not options.cache else b"%d" % (options.seed or 0)
         # Each map and each call of `submit` gets other random numbers.
         self._maps, self._calls = itertools.count(), itertools.count()
@@ -275,7 +280,7 @@ class Executor(concurrent.futures.Executor):
             about = {"id": id, "function": calls.name, "calls": len(items), "time": time.time()}
             about |= {"home": dispatcher.node["home"], "swarm": dispatcher.node["swarm"], "native": session.is_native}
             about |= {name: getattr(settings.options, name) for name in ["allow_pickle", "files", "outputs"]}
-            journal = Journal.create(id, about) if items else None
+            journal = Journal.create(id, about) if items and settings.served is None else None
             if journal:
                 # The map may outlive this process.
                 calls.snapshot.keep()
@@ -355,6 +360,8 @@ class Executor(concurrent.futures.Executor):
         executor = self.options()
         executor._settings = dataclasses.replace(executor._settings, is_graph=True)
         has_parts = executor._settings.options.allow_pickle and self._session.packer.values.is_private
+        # A step that runs as here reads whole files.
+        has_parts = has_parts and self._settings.served is None
         return compute(executor, self._session.dispatcher.cores, graph, keys, keywords, has_parts)
 
     def __reduce__(self) -> tuple:

@@ -107,7 +107,8 @@ def _log(attributes: Mapping[str, object]) -> None:
 class Notices:
     """Warnings of one `Swarm`. Each method raises a warning of which the user's filters make an error."""
 
-    def __init__(self) -> None:
+    def __init__(self, is_native: bool = False) -> None:
+        self._is_native = is_native
         # Files and folders under `outputs` that did not exist when they were last saved.
         self.created: set[str] = set()
         # Checksum and names of the files that the native initializer has read in its first process.
@@ -205,4 +206,6 @@ class Notices:
                 hint = f"name the folder of the model: Swarm(files=[{model[0]!r}])"
             elif kind == "lost" and _system.is_local(name) and os.path.isfile(os.path.expanduser(name)):
                 hint = _SEND_OR_FETCH
+            if self._is_native and kind != "maybe-listed":
+                hint += "; or let calls use your files as they do here, with Swarm(as_here=True)"
             self._per_folder[group] += self.differs(f"{text.format(repr(name))}\n  hint: {hint}")

@@ -179,6 +179,21 @@ class NativeOptions(Options):
                 raise ValueError(f'the option `{name}` does not go with python="native": {reason}\n  hint: leave it out')
 
 
+class HereOptions(NativeOptions):
+    """Options of calls that run as here."""
+
+    def _refuse_foreign(self) -> None:
+        super()._refuse_foreign()
+        for name, reason in [
+            ("data", "calls open your files themselves"),
+            ("cache", "essaim cannot tell if an earlier result still holds"),
+            ("speculate", "a batch runs only once at a time"),
+            ("live", "what a call prints comes with its result"),
+        ]:
+            if getattr(self, name):
+                raise ValueError(f"the option `{name}` does not go with `as_here`: {reason}\n  hint: leave it out")
+
+
 def only_native(option: str) -> ValueError:
     """Returns the error for an option that WebAssembly does not have."""
     return ValueError(f'the option `{option}` is not for WebAssembly\n  hint: leave it out, or use Swarm(python="native")')

@@ -36,10 +36,10 @@ class Session:
         self._options, self.interpreter = options, packer.modules.interpreter
         self.packer, self.store = packer, Store()
         packer.store, packer.values = self.store, Values()
-        self.notices, self.snapshots = Notices(), Snapshots(self.store.folder)
         # Initializer, until the option `check` has run it in this interpreter.
         self.initializer: Callable[[], object] | None = None
         self.is_native = self.interpreter.name == "native"
+        self.notices, self.snapshots = Notices(self.is_native), Snapshots(self.store.folder)
         try:
             self.dispatcher = Dispatcher(
                 [*options, *(["--home", home] if home else [])], self.snapshots, self.packer.values, self.is_native

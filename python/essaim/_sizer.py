@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import heapq
 import math
+from collections.abc import Callable
 
 # Range of the processor time that a batch should take, in seconds.
 _SHORTEST, _LONGEST = 0.020, 0.100
@@ -38,6 +39,9 @@ _OVERDUE_SECONDS, _GROWTH, _OVERDUE_WAVE = 1.0, 4, 2_048
 _MOST_CALLS = 50_000
 # Number of machines whose last claims are kept after the waves.
 _WITNESSES = 8
+# Range of the cost of a batch that starts an interpreter, in such starts, and the maximum number of these batches at once.
+_LEAST_STARTS, _MOST_STARTS = 2, 20
+_STARTING = 256
 
 
 class Sizer:
@@ -134,3 +138,40 @@ class Sizer:
         is_alone = self._finished >= self._sent and len(self._claims) == 1
         if "" in self._measured or len(self._measured) > (0 if is_alone else 1):
             self.is_probing, self._seconds = False, self._confirmed()
+
+
+class StartSizer:
+    """Batch size for calls of which each batch starts an interpreter. Costs are in such starts.
+
+    Each batch takes half of a core's share of the waiting calls (factoring: Hummel, Schonberg and Flynn, 1992), but no
+    less than is worth its start. `running` returns the number of unfinished batches.
+    """
+
+    is_probing = False
+
+    def __init__(self, fixed: int | None, running: Callable[[], int]) -> None:
+        self.fixed, self._running = fixed, running
+        # Cost of one call, once a batch has shown it.
+        self._cost: float | None = None
+        self._silent_since = math.inf
+
+    def plan(self, waiting: int, cores: int, now: float) -> tuple[int, int]:
+        """Returns the size and the number of the batches that are to be sent now, of `waiting` calls."""
+        self._silent_since = min(self._silent_since, now)
+        share = math.ceil(waiting / cores)
+        if self.fixed:
+            size = self.fixed
+        elif self._cost is None:
+            size = 2 if share > 4 else 1
+        else:
+            starts = min(max(share / 2 * self._cost, _LEAST_STARTS), _MOST_STARTS)
+            size = max(1, min(int(starts / self._cost), _MOST_CALLS))
+        # Machines may have come of which nothing is known yet.
+        most = min((cores if self._cost is None else 2 * cores) + int(now - self._silent_since), _STARTING)
+        return size, max(0, min(math.ceil(waiting / size), most - self._running()))
+
+    def record(self, calls: int, cost: float | None, stranger: str = "") -> None:
+        """Notes that a batch has ended, with its cost if that is known."""
+        self._silent_since = math.inf
+        if cost is not None:
+            self._cost = cost / calls if self._cost is None else (self._cost + cost / calls) / 2

@@ -22,7 +22,7 @@ from ._interpreters import INTERPRETERS
 from ._job import Job, Reading, ask
 from ._journal import Journal
 from ._modules import Modules, Way
-from ._options import NativeOptions, Options, only_native
+from ._options import HereOptions, NativeOptions, Options, only_native
 from ._pack import Packer
 from ._results import Results
 from ._session import Session
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
     from ._native.environment import Environment
+    from ._native.here import Here
     from ._typing import ReadingOptions, SwarmOptions
 
 # Swarms whose `with` blocks are running, the innermost last.
@@ -129,7 +130,9 @@ class Swarm(Executor):
         Default options of the calls; see `Options`. In addition, ``ssh=["n1", "n2"]`` names hosts on which workers are started
         until the swarm is shut down, as with ``essaim run -S``. With ``python="native"``, the calls on this machine and on
         those hosts can also read the paths in `allow_read`, write those in `allow_write`, and use the network with
-        ``allow_network=True``. On this machine, they work in the folder `scratch`.
+        ``allow_network=True``. On this machine, they work in the folder `scratch`. With ``as_here=True``, which implies
+        ``python="native"``, calls find your project, your packages and your models by themselves, and their changes come
+        home. `files` and `outputs` then name further paths that they can read and change.
 
     Raises
     ------
@@ -161,9 +164,11 @@ class Swarm(Executor):
         modules: Iterable[str] = (),
         **options: Unpack[SwarmOptions],
     ) -> None:
-        if options.pop("native", False):
+        is_as_here = bool(options.pop("as_here", False))
+        if options.pop("native", False) or is_as_here:
             if python == "scientific":
-                raise ValueError('native=True means python="native"\n  hint: leave out python="scientific"')
+                option = "as_here" if is_as_here else "native"
+                raise ValueError(f'{option}=True means python="native"\n  hint: leave out python="scientific"')
             python = "native" if python == "plain" else python
         if python not in (*INTERPRETERS, "native"):
             raise ValueError(f'python must be "plain", "scientific" or "native", and not {python!r}')
@@ -177,7 +182,8 @@ class Swarm(Executor):
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
         ssh, is_native = options.pop("ssh", ()), python == "native"
-        arguments, defaults = _allowances(options, is_native), NativeOptions() if is_native else Options()
+        arguments = _allowances(options, is_native)
+        defaults = HereOptions() if is_as_here else NativeOptions() if is_native else Options()
         checked, sent, preload = defaults.changed(options), _names(packages) + _names(modules), _names(preload)
         # These may have been iterators.
         options |= {"files": checked.files, "outputs": checked.outputs, "needs": checked.needs}
@@ -221,9 +227,10 @@ class Swarm(Executor):
         images.having(needed, call, self._settings.files.union(snapshot.archives), options.files)
         return images
 
-    def _environment(self, sent: list[str], preload: list[str]) -> Environment:
+    def _environment(self, sent: list[str], preload: list[str]) -> Environment | Here:
         """Prepares the copy of this interpreter."""
         from ._native.environment import Environment
+        from ._native.here import Here
 
         session, options = self._session, self._settings.options
         if session.dispatcher.node.get("alone"):
@@ -231,6 +238,8 @@ class Swarm(Executor):
             tell(str(SwarmError("native calls run only on this machine, because your swarm is public", hint)))
         session.snapshots.take(options.files, options.outputs)
         initializer = session.initializer and _initializer.pack(session.initializer, session.packer)
+        if self._settings.served is not None:
+            return Here(session.store, preload, initializer)
         return Environment(session.store, sent, preload, initializer)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:

@@ -38,6 +38,7 @@ class SwarmOptions(CallOptions, total=False):
 
     ssh: Iterable[str]
     native: bool
+    as_here: bool
     allow_read: Path | Iterable[Path]
     allow_write: Path | Iterable[Path]
     allow_network: bool

@@ -64,6 +64,7 @@ impl KnownFiles {
         }
         let mut files = job.data;
         let native = job.native.as_ref().map(NativeRequest::program);
+        let as_here = job.native.as_ref().and_then(NativeRequest::as_here);
         let program = match job.native {
             Some(native) => {
                 choices.env.extend(native.variables);
@@ -79,6 +80,7 @@ impl KnownFiles {
         let description = Description {
             data: data.collect::<Result<_, _>>()?,
             has_trees: !job.trees.is_empty(),
+            as_here,
             ..choices.describe(job.name, native)
         };
         Ok(choices.job(description, program, draft))

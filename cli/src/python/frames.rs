@@ -9,8 +9,9 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use essaim_jobs::as_here::AsHere;
 use essaim_jobs::bounds;
-use essaim_jobs::native::{Native, Origin};
+use essaim_jobs::native::{Native, Origin, platform};
 use essaim_jobs::{BlobId, BlobRef};
 use essaim_run::Options;
 use serde::Deserialize;
@@ -105,12 +106,43 @@ pub struct NativeRequest {
     /// Layers of the environment, each as the paths of its parts on this machine.
     pub environment: Vec<Vec<PathBuf>>,
     pub variables: Vec<(String, String)>,
+    /// Surroundings of the client, if the program is one of this machine and finds its files on demand. Only a step has them.
+    pub as_here: Option<HereRequest>,
+}
+
+/// Surroundings in which a step runs as here.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HereRequest {
+    /// Working folder.
+    pub folder: PathBuf,
+    /// Environment variables, of which the secret ones stay here.
+    pub variables: Vec<(String, String)>,
+    /// Folder of the interpreter's environment.
+    pub prefix: String,
+    /// Paths that the step can read and change, beside the project.
+    pub served: Vec<PathBuf>,
+    /// Paths that it can read.
+    pub read: Vec<PathBuf>,
 }
 
 impl NativeRequest {
     /// Describes the program, without the options of its job.
     pub fn program(&self) -> Native {
-        Native::new(Origin::Environment, self.command.clone())
+        if self.as_here.is_none() {
+            return Native::new(Origin::Environment, self.command.clone());
+        }
+        Native { requires: Vec::new(), ..Native::new(Origin::Worker, "python".to_owned()) }
+    }
+
+    /// Describes a program that runs as here. No other interpreter can take its place.
+    pub fn as_here(&self) -> Option<AsHere> {
+        Some(AsHere {
+            program: self.command.clone(),
+            platform: platform(),
+            unsent: Some(self.as_here.as_ref()?.prefix.clone()),
+            ..AsHere::default()
+        })
     }
 }
 

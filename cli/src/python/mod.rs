@@ -7,6 +7,7 @@ mod cores;
 mod files;
 mod followed;
 mod frames;
+mod here;
 mod install;
 mod step;
 
@@ -20,7 +21,7 @@ use essaim_node::NewJob;
 use essaim_run::{Given, Held, JobSpec, Jobs, Lane, Settings};
 use essaim_service::control::Connection;
 use essaim_service::report::Reporter;
-use essaim_service::{Continuing, Opened, Service};
+use essaim_service::{Continuing, Opened, Service, StepOrder};
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 use tokio::task::block_in_place;
@@ -29,7 +30,8 @@ use tracing::{Instrument, debug_span};
 use self::cores::PeerCores;
 use self::files::KnownFiles;
 use self::frames::{Client, Frame, JobRequest, Request};
-use self::step::{PushedStep, order_of};
+use self::here::Here;
+use self::step::{Addressee, PushedStep, order_of};
 use crate::args::Serve;
 use crate::args::http::HttpArgs;
 use crate::console::Console;
@@ -197,7 +199,10 @@ impl Server {
             Request::Attach { tag, job, folder } => {
                 (tag, folder, lane.add(false, self.attach(&job)).await)
             }
-            Request::Step { tag, job, folder } => return self.push(tag, *job, &inputs, folder),
+            Request::Step { tag, job, folder } => {
+                let pushed = self.push(tag, *job, &inputs, folder);
+                return pushed.unwrap_or_else(|fail| self.client.refuse(tag, &fail));
+            }
             Request::Watch { tag } => {
                 let Some(job) = self.jobs.get(&tag).map(|job| job.segment.clone()) else { return };
                 return drop(tokio::spawn(followed::send_lines(
@@ -250,19 +255,26 @@ impl Server {
         Ok(work)
     }
 
-    fn push(&mut self, tag: u64, mut job: JobRequest, inputs: &[Vec<u8>], folder: PathBuf) {
-        let order = order_of(&mut job);
-        let client = self.client.clone();
-        match self.work(job, inputs) {
-            Ok(work) => {
-                client.send("started", tag, json!({ "cores": self.cores.known() }), &[]);
-                self.pushed.insert(
-                    tag,
-                    PushedStep::start(self.service.clone(), work, order, folder, tag, client),
-                );
-            }
-            Err(fail) => client.refuse(tag, &fail),
-        }
+    fn push(
+        &mut self,
+        tag: u64,
+        mut job: JobRequest,
+        inputs: &[Vec<u8>],
+        folder: PathBuf,
+    ) -> Result<(), Fail> {
+        let here = job.native.as_ref().and_then(|native| {
+            let request = native.as_here.as_ref()?;
+            Some(block_in_place(|| {
+                Here::begin(self.service.home().dir(), &native.command, request)
+            }))
+        });
+        let here = here.transpose()?;
+        let order = StepOrder { run: here.as_ref().map(Here::id), ..order_of(&mut job) };
+        let work = self.work(job, inputs)?;
+        self.client.send("started", tag, json!({ "cores": self.cores.known() }), &[]);
+        let to = Addressee { client: self.client.clone(), tag, folder };
+        self.pushed.insert(tag, PushedStep::start(self.service.clone(), work, order, here, to));
+        Ok(())
     }
 
     async fn submit(&mut self, job: JobRequest, inputs: Vec<Vec<u8>>) -> Result<Opened, Fail> {

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 
 use super::followed::{send_failure, send_output, unread};
 use super::frames::{Client, JobRequest};
+use super::here::Here;
 use crate::fail::Fail;
 
 /// Step of a client. Dropping it cancels the step.
@@ -23,6 +24,15 @@ pub struct PushedStep {
     _task: JoinSet<()>,
     /// Latest reason why no machine has taken the step, in the form of a finding.
     waiting: Arc<Mutex<Option<Value>>>,
+}
+
+/// Client that gets the events of a step.
+pub struct Addressee {
+    pub client: Client,
+    /// Tag of its request.
+    pub tag: u64,
+    /// Folder in which a long output becomes a file.
+    pub folder: PathBuf,
 }
 
 /// Removes from a request what its step does not share with others.
@@ -40,14 +50,13 @@ pub fn order_of(job: &mut JobRequest) -> StepOrder {
 }
 
 impl PushedStep {
-    /// Starts the step of the request `tag`. A long output becomes a file in `folder`.
+    /// Starts a step, which may run as `here`.
     pub fn start(
         service: Service,
         mut work: NewJob,
         order: StepOrder,
-        folder: PathBuf,
-        tag: u64,
-        client: Client,
+        here: Option<Here>,
+        Addressee { client, tag, folder }: Addressee,
     ) -> PushedStep {
         work.draft.close_files();
         let mut task = JoinSet::new();
@@ -63,7 +72,8 @@ impl PushedStep {
                     *latest.locked() = on_news(next, &client);
                 }
             };
-            let run = service.run_step(work, order, to, |end| send(end, &folder, tag, &client));
+            let run =
+                service.run_step(work, order, to, |end| send(end, here, &folder, tag, &client));
             tokio::join!(run, follow)
                 .0
                 .flatten()
@@ -113,12 +123,24 @@ fn send_preview(
     client.send("made", tag, fields, &[&head[..], tail].concat());
 }
 
-fn send(end: StepEnd, folder: &Path, tag: u64, client: &Client) -> Result<(), Fail> {
+fn send(
+    end: StepEnd,
+    here: Option<Here>,
+    folder: &Path,
+    tag: u64,
+    client: &Client,
+) -> Result<(), Fail> {
     let fields = |peer| json!({ "chunk": 0, "peer": peer, "cpu": null });
     match end {
         StepEnd::Output(peer, OutputFile { path, name }) => {
             let output = SealedOutput::of_step(path.as_ref()).map_err(unread)?;
             let mut fields = fields(peer);
+            if let Some(here) = here
+                && !here.end(&output, &mut fields)?
+            {
+                client.send("failure", tag, fields, &[]);
+                return Ok(());
+            }
             let printed = output.printed().map_err(unread)?;
             let whole = name.filter(|name| name.len == printed.len());
             fields["blob"] = json!(whole.map(|name| name.id.to_string()));

@@ -54,7 +54,9 @@ mod view;
 mod writes;
 
 pub use essaim_service::report::{Error, ErrorKind, Event};
+pub use essaim_view::survey::Survey;
 
+pub use self::as_here::Trace;
 pub use self::choices::{Change, Choices, Given, OptionKind, Row};
 pub use self::delays::{Delays, preparation, summary};
 pub use self::exec::{Exec, ExecFiles, StepOutput};

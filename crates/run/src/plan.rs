@@ -191,13 +191,8 @@ impl Plan {
         if let Some(as_here) = &mut as_here {
             let words = [&[as_here.program.clone()][..], &args, &options.more.named].concat();
             let id = *as_here.run.insert(as_here::new_id());
-            view = Some(Mutex::new(as_here::begin(
-                home.dir(),
-                id,
-                words,
-                &options.env,
-                &options.more,
-            )?));
+            let survey = as_here::survey(words, &options.env, &options.more)?;
+            view = Some(Mutex::new(as_here::begin(home.dir(), id, &survey)?));
         }
         let description = Description {
             as_here,

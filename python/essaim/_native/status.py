@@ -1,4 +1,4 @@
-"""Reads the last section of a native output, which `_guest/native/serve.py` describes. It comes from a peer."""
+"""Reads the last section of a native output, which `_guest/native/channel.py` describes. It comes from a peer."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _BYTES = 1 << 14
 
 
 def read(output: bytes, unsent: Set[str] | None) -> tuple[float | None, list[tuple[str, str]]]:
-    """Returns the seconds that the calls of a batch cost, if they are known, and the imports that have lacked a module.
+    """Returns the cost of the calls of a batch, if it is known, and the imports that have lacked a module.
 
     `unsent` has the modules that the job can lack, if they are known. Others would repeat the batch for ever.
     """

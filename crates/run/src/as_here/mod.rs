@@ -2,6 +2,7 @@
 
 mod home;
 mod missed;
+mod trace;
 
 use std::path::{Path, PathBuf};
 
@@ -23,6 +24,7 @@ use crate::options::RunOptions;
 use crate::software::Software;
 
 pub use self::home::Home;
+pub use self::trace::Trace;
 
 /// Number of the words that are examined at once for paths.
 const WORDS: usize = 4_096;
@@ -118,14 +120,12 @@ pub fn new_id() -> BlobId {
     BlobId(rand::random())
 }
 
-/// Begins the journal of the run `id` in a home. `words` are those of its command that are the same for all chunks.
-pub fn begin(
-    home: &Path,
-    id: BlobId,
+/// Describes a run of this process. `words` are those of its command that are the same for all chunks.
+pub fn survey(
     words: Vec<String>,
     variables: &[(String, String)],
     more: &More,
-) -> Result<Run, Error> {
+) -> Result<Survey, Error> {
     if let Some(path) = more.served.iter().find(|path| path.symlink_metadata().is_err()) {
         let message = format!(
             "--serve {}: there is no such file or folder",
@@ -139,6 +139,11 @@ pub fn begin(
     let placed = |value: &str| value.replace(essaim_jobs::native::ENVIRONMENT_FOLDER, "").into();
     survey.variables.extend(variables.iter().map(|(name, value)| (name.into(), placed(value))));
     survey.software.extend(more.with.iter().map(PathBuf::from));
+    Ok(survey)
+}
+
+/// Begins the journal of the run `id` in a home.
+pub fn begin(home: &Path, id: BlobId, survey: &Survey) -> Result<Run, Error> {
     survey.begin(home, id).map_err(|error| not_stored(home, &error))
 }
 

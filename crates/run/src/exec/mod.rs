@@ -20,7 +20,7 @@ use essaim_store::{Draft, SealedOutput};
 
 use self::outputs::Target;
 use self::streams::Streams;
-use crate::as_here::Home;
+use crate::as_here::Trace;
 use crate::choices::Choices;
 use crate::data::Data;
 use crate::failures::remedy;
@@ -63,20 +63,6 @@ pub struct StepOutput<'a> {
     /// Output, and the connection that keeps its file.
     output: Option<(SealedOutput, RunningStep)>,
     trace: Option<Trace>,
-}
-
-/// Run of a step with `--as-here`. When it is dropped, the user hears what the step has lacked.
-#[derive(Debug)]
-struct Trace {
-    home: Home,
-    reporter: Reporter,
-}
-
-impl Drop for Trace {
-    fn drop(&mut self) {
-        self.home.report(&self.reporter);
-        self.home.forget();
-    }
 }
 
 impl Exec {
@@ -184,13 +170,12 @@ impl Exec {
     /// Begins the run of a step with `--as-here` in the home folder of its node.
     fn trace(&self, folder: &Path) -> Result<Option<Trace>, Error> {
         let Some(job) = &self.description.as_here else { return Ok(None) };
-        let id = as_here::new_id();
         let Choices { released: options, more } = &self.choices;
         let ExecFiles { inputs, outputs, logs } = &self.named;
         let words =
             [std::slice::from_ref(&job.program), &options.args, inputs, outputs, logs].concat();
-        let run = as_here::begin(folder, id, words, &options.env, more)?;
-        Ok(Some(Trace { home: Home::new(folder, id, run), reporter: self.reporter.clone() }))
+        let survey = as_here::survey(words, &options.env, more)?;
+        Trace::begin(folder, &survey, self.reporter.clone()).map(Some)
     }
 
     /// Runs the step through the node of another process, and prints its streams. Returns `None` if that node takes no
@@ -233,7 +218,7 @@ impl Exec {
         let order = StepOrder {
             name: self.name.clone(),
             step,
-            run: trace.as_ref().map(|trace| trace.home.id),
+            run: trace.as_ref().map(Trace::id),
             ..StepOrder::default()
         };
         let Some(mut running) = service.step(work, order).await? else {
@@ -245,7 +230,7 @@ impl Exec {
         let end = loop {
             match running.next().await.ok_or_else(gone)? {
                 StepUpdate::News(StepNews::Printed(run, pieces)) => {
-                    streams.add(run, &pieces).map_err(plain)?;
+                    streams.add(run, &pieces).map_err(OutputError::of_step)?;
                 }
                 StepUpdate::News(StepNews::Again(Diagnostic { message, .. })) => {
                     let message = format!("step {} runs again: {message}", self.name);
@@ -276,12 +261,13 @@ impl Exec {
         match end {
             StepEnd::Output(_, file) => {
                 let output = SealedOutput::of_step(file.path.as_ref())
-                    .map_err(|error| plain(unreadable(&error)))?;
-                let status = streams.finish(&output).map_err(|error| self.error(plain(error)))?;
+                    .map_err(|error| unreadable(&error).of_step())?;
+                let status =
+                    streams.finish(&output).map_err(|error| self.error(error.of_step()))?;
                 Ok(Some(StepOutput { exec: self, status, output: Some((output, running)), trace }))
             }
             StepEnd::Failed(machine, note) => {
-                let is_shown = streams.fail().map_err(plain)?;
+                let is_shown = streams.fail().map_err(OutputError::of_step)?;
                 let error = self.failure(machine, &note);
                 let status = match note.exit_status() {
                     Some(status) if note.kind == FailureKind::Exit => status,
@@ -328,13 +314,14 @@ impl StepOutput<'_> {
     pub fn save(self) -> Result<u8, Error> {
         let StepOutput { exec, status, output, mut trace } = self;
         let Some((output, _file)) = output else { return Ok(status) };
-        if let Some(Trace { home, .. }) = &mut trace {
+        if let Some(trace) = &mut trace {
             let logs = (status != 0).then(|| exec.named.real_logs());
-            home.bring(0, &output, logs.as_deref()).map_err(|error| exec.error(plain(error)))?;
+            trace.bring(&output, logs.as_deref()).map_err(|error| exec.error(error))?;
             let checked = if status == 0 { exec.named.check_outputs() } else { Ok(()) };
             return checked.map(|()| status).map_err(|error| exec.error(error));
         }
-        let (written, tree) = output.written_tree().map_err(|error| plain(unreadable(&error)))?;
+        let (written, tree) =
+            output.written_tree().map_err(|error| unreadable(&error).of_step())?;
         let newest = exec.listing.times().first().copied().unwrap_or(SystemTime::UNIX_EPOCH);
         let candidates = if exec.returns_rest { &written.files[..] } else { &[] };
         let paths = candidates.iter().map(|(path, _)| path.as_str());
@@ -353,7 +340,7 @@ impl StepOutput<'_> {
             }
         }
         let saved = outputs::save(&targets, &written.files, &tree, status == 0, newest);
-        saved.map(|()| status).map_err(|error| exec.error(plain(error)))
+        saved.map(|()| status).map_err(|error| exec.error(error.of_step()))
     }
 }
 
@@ -368,20 +355,6 @@ fn push(stream: &mut dyn Read, draft: &mut Draft) -> io::Result<bool> {
     let (number, file) = draft.scratch()?;
     let len = io::copy(&mut start.chain(stream), &mut &*file)?;
     draft.push_blob(Blob::File { file, offset: 0, len }.name()?, number, 0).map(|()| true)
-}
-
-fn plain(error: OutputError) -> Error {
-    match error {
-        OutputError::Full(message) => {
-            Error::new(message, "make room there, and run the command again")
-        }
-        OutputError::Lost(error) | OutputError::Refused(error) | OutputError::Failed(error) => {
-            error
-        }
-        OutputError::JobEnded | OutputError::AllFailed | OutputError::NotFolded(_) => {
-            Error::new("it has no output", "report it")
-        }
-    }
 }
 
 /// Observer that drops the messages about software that has not changed. Each step of a pipeline would repeat them.

@@ -74,6 +74,23 @@ pub enum OutputError {
     Failed(Error),
 }
 
+impl OutputError {
+    /// Returns the error for the user of a step, whose output is not kept.
+    pub(crate) fn of_step(self) -> Error {
+        match self {
+            OutputError::Full(message) => {
+                Error::new(message, "make room there, and run the command again")
+            }
+            OutputError::Lost(error) | OutputError::Refused(error) | OutputError::Failed(error) => {
+                error
+            }
+            OutputError::JobEnded | OutputError::AllFailed | OutputError::NotFolded(_) => {
+                Error::new("it has no output", "report it")
+            }
+        }
+    }
+}
+
 /// Function that reads the outputs of a run's jobs as they become final. It has a thread of its
 /// own. The flag is set when its result is not wanted any more.
 pub type Reader = Box<dyn FnOnce(SegmentQueue, &StopFlag) -> Result<(), OutputError> + Send>;

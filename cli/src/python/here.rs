@@ -1,0 +1,80 @@
+//! Batch of a client that runs as here: its interpreter ends with it, and its changes come home.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use essaim_base::locking::Locking;
+use essaim_jobs::output::STDERR_BYTES;
+use essaim_jobs::{BlobId, printable};
+use essaim_run::{Survey, Trace};
+use essaim_service::report::{Event, Observer, Reporter};
+use essaim_store::SealedOutput;
+use serde_json::{Value, json};
+
+use super::followed::unread;
+use super::frames::HereRequest;
+use crate::fail::Fail;
+
+/// Warnings about the files of one batch.
+#[derive(Default)]
+struct Warnings(Mutex<Vec<Value>>);
+
+impl Observer for Warnings {
+    fn event(&self, event: Event) {
+        self.0.locked().push(event.fields);
+    }
+}
+
+/// Run of a batch.
+pub struct Here {
+    trace: Trace,
+    warnings: Arc<Warnings>,
+}
+
+impl Here {
+    /// Begins the run of the interpreter `program` in the home folder of a node.
+    pub fn begin(home: &Path, program: &str, request: &HereRequest) -> Result<Here, Fail> {
+        let folder = request.folder.canonicalize().map_err(|error| {
+            Fail::new(
+                format!("cannot find the working folder: {error}"),
+                "change to one that exists",
+            )
+        })?;
+        let variables = request.variables.iter().map(|(name, value)| (name.into(), value.into()));
+        let survey = Survey {
+            folder,
+            variables: variables.collect(),
+            words: vec![program.to_owned()],
+            served: request.served.clone(),
+            software: request.read.clone(),
+        };
+        let warnings = Arc::<Warnings>::default();
+        let trace = Trace::begin(home, &survey, Reporter(Arc::clone(&warnings) as _))?;
+        Ok(Here { trace, warnings })
+    }
+
+    /// Returns the identifier by which the node knows the run.
+    pub fn id(&self) -> BlobId {
+        self.trace.id()
+    }
+
+    /// Makes the changes of the batch, and adds its `warnings` to the `fields` of its event. If its interpreter has failed,
+    /// adds those of a failure instead, and returns false. Blocks.
+    pub fn end(mut self, output: &SealedOutput, fields: &mut Value) -> Result<bool, Fail> {
+        let ending = output.ending().map_err(unread)?.ok_or_else(|| unread("it has no status"))?;
+        let status = ending.read(0, 1).map_err(unread)?.first().copied().unwrap_or(1);
+        if status == 0 {
+            self.trace.bring(output, None)?;
+        } else {
+            let start = ending.len().saturating_sub(STDERR_BYTES as u64).max(1);
+            let errors = ending.read(start, STDERR_BYTES).map_err(unread)?;
+            let errors = printable(&String::from_utf8_lossy(&errors));
+            let message = format!("the program has exited with status {status}\n{errors}");
+            fields["message"] = json!(message.trim_end());
+            fields["limit"] = Value::Null;
+        }
+        drop(self.trace);
+        fields["warnings"] = json!(*self.warnings.0.locked());
+        Ok(status == 0)
+    }
+}
