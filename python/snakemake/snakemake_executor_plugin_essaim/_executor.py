@@ -27,6 +27,13 @@ if TYPE_CHECKING:
 
 # Length of the options for a step's inputs above which a file lists them. Linux limits a command line, usually to 2 MiB.
 _INPUT_CHARACTERS = 100_000
+_AS_HERE = (
+    "essaim: jobs run as here: their machines can read this project, your software and your shell's variables, except secrets,"
+    " and their changes come home\n  hint: with --essaim-declared-only, a job gets only the files that its rule declares"
+)
+# Exit status of a shell that has not found a command.
+_NOT_FOUND = 127
+_SEND_COMMAND = "\n  hint: if the worker lacks a command that you have, send it with --essaim-options='--with COMMAND'\n"
 
 
 # Snakemake reads these annotations, and knows only `Optional`.
@@ -39,6 +46,12 @@ class ExecutorSettings(ExecutorSettingsBase):
     )
     options: Optional[str] = field(  # noqa: UP045
         default=None, metadata={"help": "Further options for `essaim exec`, such as '--cpus 0 --allow-network'."}
+    )
+    declared_only: bool = field(
+        default=False,
+        metadata={
+            "help": "Give a job only the files that its rule declares, and not your other files, software and variables."
+        },
     )
 
 
@@ -71,11 +84,16 @@ class Executor(RemoteExecutor):
                 "essaim: the command `essaim` is not in your PATH\n  hint: install it with `pip install essaim`"
             )
         hosts = [f"--sshlogin={settings.ssh}"] if settings.ssh else []
-        self._command = [command, "exec", *hosts, *shlex.split(settings.options or "")]
+        options = shlex.split(settings.options or "")
+        self._command = [command, "exec", *hosts, *options]
+        is_as_here = not settings.declared_only
+        if is_as_here:
+            _check_as_here(command)
+            self.logger.info(_AS_HERE)
         # A Snakefile can set variables for its commands. Lists of this machine's folders would be wrong elsewhere.
         changed = dict(os.environ.items() - _FIRST_VARIABLES.items())
         variables = {name: value for name, value in changed.items() if not name.endswith(("PATH", "TMPDIR", "_HOME"))}
-        self._steps = Steps(self.workflow, variables | self.envvars())
+        self._steps = Steps(self.workflow, variables | self.envvars(), is_as_here, "--no-software" not in options)
         self._running: set[subprocess.Popen[bytes]] = set()
         self._is_cancelled = False
         self._steps.refuse(self.workflow.dag.needrun_jobs())
@@ -111,7 +129,8 @@ class Executor(RemoteExecutor):
                 passed = [listing.fileno()]
                 inputs = [f"--in-from=/dev/fd/{listing.fileno()}"]
             try:
-                return subprocess.Popen([*self._command, *inputs, *step.words], cwd=step.folder, stdin=stdin, pass_fds=passed)
+                words = [*self._command, *inputs, *step.words]
+                return subprocess.Popen(words, cwd=step.folder, env=step.variables, stdin=stdin, pass_fds=passed)
             except OSError as error:
                 if error.errno != errno.E2BIG:
                     raise
@@ -144,7 +163,8 @@ class Executor(RemoteExecutor):
             else:
                 self.report_job_success(info)
         elif not self._is_cancelled:
-            self.report_job_error(info, msg=f"The step has ended with the exit status {status}. ")
+            hint = _SEND_COMMAND if status == _NOT_FOUND else ""
+            self.report_job_error(info, msg=f"The step has ended with the exit status {status}. {hint}")
 
     async def check_active_jobs(self, active_jobs: list[SubmittedJobInfo]) -> AsyncIterator[SubmittedJobInfo]:
         # Each job has a thread that reports its end at once.
@@ -163,13 +183,21 @@ class Executor(RemoteExecutor):
             process.wait()
 
 
+def _check_as_here(command: str) -> None:
+    """Raises an error if the command `essaim` is too old for `--as-here`."""
+    if b"--as-here" not in subprocess.run([command, "exec", "--help"], capture_output=True).stdout:
+        raise WorkflowError(f"essaim: {command} has no option --as-here\n  hint: upgrade it, or add --essaim-declared-only")
+
+
 async def _prepare(job: Any) -> None:
-    """Removes the earlier outputs of a job, so that none of their files remains in a folder."""
+    """Removes the earlier outputs of a job, so that none of their files remains in a folder, and creates their folders."""
     from snakemake.io import is_flagged
 
     for one in job.jobs if job.is_group() else [job]:
         await one.check_protected_output()
         await one.remove_existing_output()
+        for file in filter(None, [*one.output, *one.log, one.benchmark]):
+            os.makedirs(os.path.dirname(os.path.abspath(file)), exist_ok=True)
         for file in one.output:
             # After a failure, Snakemake deletes the outputs, and restores these.
             if is_flagged(file, "update") and os.path.exists(file):

@@ -10,6 +10,7 @@ TESTED = "9.27.2"
 NAMES = [
     "snakemake.common:Rules.has",
     "snakemake.common.tbdstring:TBDString",
+    "snakemake.deployment.conda:Conda.bin_path",
     "snakemake.executors.local:Executor.get_python_executable",
     "snakemake.io:IOFile",
     "snakemake.io:is_flagged",
@@ -18,10 +19,15 @@ NAMES = [
     "snakemake.iocontainers:Namedlist._take_names",
     "snakemake.jobs:Job.prepare",
     "snakemake.rules:Rule.expand_params",
+    "snakemake.script:get_source",
     "snakemake.settings.types:ResourceSettings._parsed_default_resources",
     "snakemake.shell:shell._get_process_prefix",
     "snakemake.shell:shell._process_prefix",
     "snakemake.shell:shell._process_suffix",
+    "snakemake.shell:shell.conda_block_conflicting_envvars",
+    "snakemake.sourcecache:LocalSourceFile",
+    "snakemake.sourcecache:SourceCache.try_access",
+    "snakemake.wrapper:get_script",
 ]
 
 

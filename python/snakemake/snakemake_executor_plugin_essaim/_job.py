@@ -7,9 +7,9 @@ import logging
 import os
 import pickle
 import shlex
-import shutil
 import sys
 import tempfile
+from pathlib import Path
 from typing import Any
 
 import snakemake.cli
@@ -21,8 +21,8 @@ from snakemake_interface_common.exceptions import WorkflowError
 from ._facts import LOCAL, Facts
 from ._values import Different
 
-# Target of the links that stand for files that were not sent. Patterns find their names, and reading them fails.
-_ABSENT = "/not sent: name this file among the inputs of the rule"
+# The arguments already have the settings of a profile, except those that hold only at home.
+_NO_PROFILE = ["--workflow-profile", "none"]
 
 
 def _guard(root: str, expected: list[Facts]) -> None:
@@ -57,42 +57,50 @@ def _member() -> None:
     with open(sys.argv[1], "rb") as file:
         _guard(*pickle.load(file))
     del sys.argv[1:4]
+    sys.argv += _NO_PROFILE
     snakemake.cli.main()
+
+
+def _own_cache(downloads: dict[str, bytes]) -> str:
+    """Returns a new folder for Snakemake's cache of a run, with the files that it has downloaded at home."""
+    cache = tempfile.mkdtemp()
+    for name, content in downloads.items():
+        file = Path(cache, name)
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(content)
+    return cache
+
+
+def _remove_empty(top: str) -> None:
+    """Removes the empty folders in a tree. With only the declared files, essaim would report them as lost."""
+    for folder, _, _ in os.walk(top, topdown=False):
+        with contextlib.suppress(OSError):
+            os.rmdir(folder)
 
 
 def _main() -> None:
     order = pickle.load(sys.stdin.buffer)
-    root = os.getcwd()
-    links = []
-    for name in order["names"]:
-        with contextlib.suppress(OSError):
-            os.makedirs(os.path.dirname(name) or ".", exist_ok=True)
-            os.symlink(_ABSENT, name)
-            links.append(name)
     paths = [word for option, each in order["paths"].items() for word in [option, *map(os.path.abspath, each)]]
-    own = [os.path.abspath(os.path.join(order[name], ".snakemake")) for name in ["start", "folder"]]
-    _guard(root, order["facts"])
+    paths += ["--runtime-source-cache-path", _own_cache(order["downloads"])]
+    own = [os.path.abspath(folder) for folder in order["own"]]
+    _guard(os.path.abspath(order["root"]), order["facts"])
     os.makedirs(order["start"], exist_ok=True)
     os.chdir(order["start"])
     sys.dont_write_bytecode = True
     os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
-    if order["interpreter"] and os.path.exists(python := os.path.join(os.environ["CONDA_PREFIX"], "bin", "python")):
+    for name in [*order["hidden"], "SNAKEMAKE_PROFILE"]:
+        os.environ.pop(name, None)
+    if order["interpreter"] and os.path.exists(python := os.path.join(os.get_exec_path()[0], "python")):
         # Snakemake runs a script with this one, as it does in an environment that it has activated itself.
         sys.executable = python
     # Snakemake reports the progress at home.
     package = os.path.join(snakemake.__path__[0], "")
     logger.addFilter(lambda record: record.levelno > logging.INFO or not record.pathname.startswith(package))
     try:
-        snakemake.cli.main([*order["arguments"], *paths])
+        snakemake.cli.main([*order["arguments"], *paths, *_NO_PROFILE])
     finally:
         for folder in own:
-            shutil.rmtree(folder, ignore_errors=True)
-        # essaim would report these links, and their folders, as lost.
-        os.chdir(root)
-        for link in filter(os.path.islink, links):
-            os.remove(link)
-            with contextlib.suppress(OSError):
-                os.removedirs(os.path.dirname(link))
+            _remove_empty(folder)
 
 
 if __name__ == "__main__":

@@ -1,40 +1,42 @@
 """Translation of a job to the words of `essaim exec`.
 
-A shell rule runs as its command. For all else, Snakemake starts again on the worker, from the environment that essaim
-sends there. Such a step runs in the folder that contains all its paths, and then changes to the workflow's folder.
+A shell rule runs as its command. For all else, Snakemake starts again on the worker.
+
+By default, a step runs with `--as-here` in the working folder. A worker with the *view* shows all files and software at
+their usual paths. Any other worker has the files at relative paths only, and the software of `--with`. The same words
+must suit both.
+
+With only the declared files, a step that starts Snakemake runs in the folder that contains all its paths, and then
+changes to the workflow's folder.
 """
 
 from __future__ import annotations
 
 import functools
-import glob
-import itertools
 import os
 import pickle
 import re
+import shlex
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
 
 from snakemake.io import is_flagged
 from snakemake.shell import shell
 from snakemake_interface_common.exceptions import WorkflowError
 from snakemake_interface_executor_plugins.settings import DeploymentMethod
 
+from . import _software, _sources
 from ._facts import LOCAL, Facts
 from ._shell import command_of, is_plain
 
-# Size in bytes up to which a file travels with each job that starts Snakemake, and the maximum number of such files.
-_SMALL, _SMALL_FILES = 1 << 20, 1_000
-# Maximum number of the other files whose names such a job gets.
-_NAMES = 100_000
+_T = TypeVar("_T")
+
 # Length of a command, in characters, above which Linux may refuse it as an argument.
 _ARGUMENT = 30_000
 # Memory that Snakemake itself takes on a worker, in MiB.
 _OWN_MEMORY = 256
-# Endings of the names of scripts.
-_SCRIPTS = (".py", ".r", ".rmd", ".sh", ".bash", ".pl", ".rb", ".jl", ".js", ".lua", ".awk")
 # Options of Snakemake that name a place on this machine, or software that essaim provides.
 _DROPPED = {
     "--apptainer-prefix",
@@ -50,26 +52,50 @@ _DROPPED = {
 }
 # Flags of the outputs that a job need not leave.
 _OPTIONAL = ["touch", "pipe", "service", "nodelocal"]
-# Variables with the number of threads that Snakemake sets, and essaim does not.
-_THREADS = ["GOTO_NUM_THREADS", "VECLIB_MAXIMUM_THREADS", "NUMEXPR_NUM_THREADS"]
-_ACTIVATE = 'for it in "$CONDA_PREFIX"/etc/conda/activate.d/*.sh; do if [ -e "$it" ]; then . "$it"; fi; done; '
+# Libraries for which Snakemake sets the number of threads.
+_THREADS = [f"{name}_NUM_THREADS" for name in ["OMP", "GOTO", "OPENBLAS", "MKL", "NUMEXPR"]] + ["VECLIB_MAXIMUM_THREADS"]
+# Variables that Snakemake hides from a conda environment.
+_SEARCH_PATHS = ["R_LIBS", "PYTHONPATH", "PERLLIB", "PERL5LIB"]
+_ACTIVATE = (
+    'export PATH="$CONDA_PREFIX/bin:$PATH"; '
+    'for it in "$CONDA_PREFIX"/etc/conda/activate.d/*.sh; do if [ -e "$it" ]; then . "$it"; fi; done; '
+)
+# The view has no such variable. Its /dev/shm is the step's own temporary folder, which lies on the disk.
+_TEMPORARY = 'export TMPDIR="${TMPDIR:-/dev/shm}"; '
 
 
 @dataclass
 class Step:
-    """Arguments of `essaim exec`, its inputs, the folder in which that runs, and its standard input."""
+    """Arguments of `essaim exec`, its inputs, its standard input, and its folder and variables unless they are ours."""
 
     words: list[str]
     inputs: list[str]
+    stdin: bytes
     folder: str | None
-    stdin: bytes = b""
+    variables: dict[str, str] | None
+
+
+@dataclass
+class _Program:
+    """Shell of a step, its script and its standard input, and what it needs beside the files and software of the job."""
+
+    shell: str
+    script: str
+    stdin: bytes
+    inputs: list[str]
+    environments: list[str]
+    folder: str | None = None
 
 
 class Steps:
-    """Translator of the jobs of a workflow, with the environment `variables` that it has declared."""
+    """Translator of the jobs of a workflow, with the environment `variables` that it has declared.
 
-    def __init__(self, workflow: Any, variables: dict[str, str]) -> None:
+    If `finds_software` is true, a step sends the environments in the `PATH` that have its commands.
+    """
+
+    def __init__(self, workflow: Any, variables: dict[str, str], is_as_here: bool, finds_software: bool) -> None:
         self._workflow, self._variables = workflow, variables
+        self._is_as_here, self._finds_software = is_as_here, finds_software
         self._methods = workflow.deployment_settings.deployment_method
 
     def refuse(self, jobs: Iterable[Any]) -> None:
@@ -82,18 +108,19 @@ class Steps:
             raise WorkflowError("\n  ".join(["essaim cannot run this workflow:", *sorted(reasons), f"hint: {LOCAL}"]))
 
     def _obstacle(self, job: Any) -> str | None:
-        environment = self._conda(job)
         if DeploymentMethod.APPTAINER in self._methods and job.container_img_url:
             return "has a container"
-        if DeploymentMethod.ENV_MODULES in self._methods and job.env_modules:
-            return "loads environment modules"
         if job.is_cwl:
             return "runs CWL"
-        if environment and environment.name:
-            return "names its conda environment, instead of giving its file or folder"
-        if is_plain(job):
+        return None if self._is_as_here else self._need_of_view(job)
+
+    def _need_of_view(self, job: Any) -> str | None:
+        """Returns the reason why only a worker with the view can run a job, if there is one."""
+        if self._modules(job):
+            return "loads environment modules"
+        if self._is_plain(job):
             return None
-        if sys.prefix == sys.base_prefix and not os.path.isdir(os.path.join(sys.prefix, "conda-meta")):
+        if not _software.is_environment(sys.prefix):
             return "needs Snakemake on the workers, which is in no venv and no conda environment here"
         home = os.path.join(os.path.commonpath([self._workflow.workdir_init, self._workflow.basedir]), "")
         files = [file for file in [*job.input, *job.output] if not is_flagged(file, "sourcecache_entry")]
@@ -101,83 +128,111 @@ class Steps:
             return f"is no plain shell rule, and has the absolute path {far}"
         return None
 
-    def _conda(self, job: Any) -> Any:
-        return job.conda_env if DeploymentMethod.CONDA in self._methods else None
+    def _is_plain(self, job: Any) -> bool:
+        # With only the declared files, the folder of a step already is a shadow.
+        return is_plain(job) and not (self._is_as_here and job.is_shadow)
+
+    def _conda(self, job: Any) -> str | None:
+        environment = job.conda_env if DeploymentMethod.CONDA in self._methods else None
+        return _software.conda_prefix(environment) if environment else None
+
+    def _modules(self, job: Any) -> tuple[str, ...]:
+        return tuple(job.env_modules.names) if DeploymentMethod.ENV_MODULES in self._methods and job.env_modules else ()
 
     def of(self, job: Any, arguments: Callable[[], list[str]]) -> Step:
         """Returns the step of a job. `arguments` returns those with which Snakemake runs it elsewhere."""
-        members = _members(job)
-        environments = {os.path.abspath(it.address) for one in members if (it := self._conda(one))}
-        if len(environments) > 1:
-            raise WorkflowError(
-                f"essaim cannot run the group {job.name}, which has several conda environments\n  hint: split it"
-            )
-        inputs, outputs, logs = _files(job)
-        command = command_of(job)
+        conda = _shared(job, self._conda, "conda environments")
+        modules = _shared(job, self._modules, "lists of modules")
+        start = self._guard(job) + _TEMPORARY if self._is_as_here else ""
+        start += _ACTIVATE if conda else ""
+        hidden = _SEARCH_PATHS if conda and shell.conda_block_conflicting_envvars else []
+        command = command_of(job) if self._is_plain(job) else None
+        if command:
+            program = self._shell(job, command, hidden)
+        else:
+            program = self._snakemake(job, arguments(), hidden, has_software=bool(conda or modules))
+        command_words = [program.shell, "-c", start + program.script]
+        environments = [*([conda] if conda else []), *program.environments]
         words = [f"--step={_name(job)}", *_resources(job, 0 if command else _OWN_MEMORY)]
+        inputs, outputs, logs = _files(job)
+        if self._is_as_here:
+            # Two steps can write different bytecode for one module, which would be a conflict.
+            words += ["--as-here", "--env=PYTHONDONTWRITEBYTECODE=1"]
+            # Only `--with` gives software to a worker without the view.
+            if self._finds_software:
+                environments += _software.environments_of(" ".join([*command_words, command or ""]), environments)
+            folders = [str(self._workflow.basedir), self._workflow.workdir_init]
+            inputs += [folder for folder in folders if os.path.relpath(folder).startswith(os.pardir)]
+        elif command and not job.is_shadow:
+            outputs.append(".")
+        if not command:
+            inputs = [file for file in inputs if not is_flagged(file, "sourcecache_entry")]
+            words.append(f"--env=ESSAIM_SNAKEMAKE={{environment}}{sys.executable}")
         words += [f"--with={it}" for it in environments]
         words += [f"--env={name}={value}" for name, value in self._variables.items()]
-        if command:
-            program = os.path.basename(job.resources.get("shell_exec") or shell.get_executable() or "sh")
-            script = " ".join([shell._get_process_prefix(program), command, shell._process_suffix]).strip()
-            inputs += self._mentioned(command, [*inputs, *outputs, *logs])
-            outputs += [] if job.is_shadow else ["."]
-            root = None
-            start = f"export {' '.join(f'{name}={job.threads}' for name in _THREADS)}; {_ACTIVATE if environments else ''}"
-            is_long = len(script) > _ARGUMENT
-            command_words = [program, "-c", start + ('eval "$(cat)"' if is_long else script)]
-            stdin = os.fsencode(script) if is_long else b""
-        else:
-            sources, names = self._sources
-            inputs = [file for file in inputs if not is_flagged(file, "sourcecache_entry")]
-            inputs += [*filter(os.path.exists, sources), *self._checkpoints(members)]
-            root = _root([*inputs, *outputs, *logs, self._workflow.workdir_init])
-            place = functools.partial(os.path.relpath, start=root)
-            order = self._order(members, arguments(), place) | {"names": [place(name) for name in names]}
-            made = {file for one in members for file in one.output}
-            order["facts"] = [Facts.of(one, root, made, list(self._variables)) for one in members]
-            order["interpreter"] = bool(environments) and not job.is_group() and job.is_script
-            words += [f"--with={sys.prefix}", f"--env=ESSAIM_SNAKEMAKE={{environment}}{sys.executable}"]
-            start = f'{_ACTIVATE if environments else ""}exec "$ESSAIM_SNAKEMAKE" -m {__package__}._job'
-            command_words, stdin = ["bash", "-c", start], pickle.dumps(order)
-        words += [f"--out={path}" for path in _distinct(outputs, root)]
-        words += [f"--log={path}" for path in _distinct(logs, root)]
-        return Step([*words, "--", *command_words], _distinct(inputs, root), root, stdin)
+        words += [f"--out={path}" for path in _distinct(outputs, program.folder)]
+        words += [f"--log={path}" for path in _distinct(logs, program.folder)]
+        return Step(
+            words=[*words, "--", *command_words],
+            inputs=_distinct([*inputs, *program.inputs], program.folder),
+            stdin=program.stdin,
+            folder=program.folder,
+            # essaim serves the software to which its own variables lead.
+            variables=_software.variables_with(modules) if modules else None,
+        )
 
-    def _order(self, members: list[Any], arguments: list[str], place: Callable[[str], str]) -> dict[str, Any]:
-        """Returns what `_job` needs to run jobs. `place` converts a path to one from the step's folder on."""
-        kept, option = [], ""
-        for word in arguments:
-            option = word if word.startswith("--") else option
-            kept += [word] if option not in _DROPPED else []
-        workflow = self._workflow
+    def _guard(self, job: Any) -> str:
+        """Returns the line that ends a step on a worker without the view, if its job needs that."""
+        reasons = [f"rule {one.rule.name} {reason}" for one in _members(job) if (reason := self._need_of_view(one))]
+        if not reasons:
+            return ""
+        message = (
+            f"essaim: {reasons[0]}, which needs a machine with user namespaces and FUSE\n"
+            f"  hint: `essaim doctor` there says what is missing; or {LOCAL}"
+        )
+        return f"{_has_view()} || {{ echo {shlex.quote(message)} >&2; exit 125; }}; "
+
+    def _shell(self, job: Any, command: str, hidden: list[str]) -> _Program:
+        """Returns the program that runs the command of a plain job, without the variables `hidden`."""
+        program = os.path.basename(job.resources.get("shell_exec") or shell.get_executable() or "sh")
+        script = " ".join([shell._get_process_prefix(program), command, shell._process_suffix]).strip()
+        if self._is_as_here:
+            inputs, outputs, logs = _files(job)
+            relative = _with_relative_paths(script, [os.getcwd(), str(self._workflow.basedir), *inputs, *outputs, *logs])
+            if relative != script:
+                script = f"if {_has_view()}; then eval {shlex.quote(script)}; else eval {shlex.quote(relative)}; fi"
+        start = f"export {' '.join(f'{name}={job.threads}' for name in _THREADS)}; "
+        start += f"unset {' '.join(hidden)}; " if hidden else ""
+        if len(script) > _ARGUMENT:
+            return _Program(program, start + 'eval "$(cat)"', os.fsencode(script), inputs=[], environments=[])
+        return _Program(program, start + script, b"", inputs=[], environments=[])
+
+    def _snakemake(self, job: Any, arguments: list[str], hidden: list[str], has_software: bool) -> _Program:
+        """Returns the program that starts Snakemake for a job. Its standard input is the order for `_job`."""
+        workflow, members = self._workflow, _members(job)
+        sources = [*self._workflow_sources, *(file for one in members for file in _sources.of_job(one))]
+        sources = [*filter(os.path.exists, sources), *self._checkpoints(members)]
+        files = [file for group in _files(job) for file in group if not is_flagged(file, "sourcecache_entry")]
+        root = _root([*files, *sources, workflow.workdir_init])
+        folder = None if self._is_as_here else root
+        place = functools.partial(os.path.relpath, start=folder or os.curdir)
         paths = {"--snakefile": [workflow.main_snakefile], "--configfiles": workflow.overwrite_configfiles}
         paths["--directory"] = [workflow.overwrite_workdir] if workflow.overwrite_workdir else []
-        return {
-            "arguments": kept,
+        made = {file for one in members for file in one.output}
+        order = {
+            "arguments": _for_worker(arguments),
             "paths": {option: [place(str(path)) for path in each] for option, each in paths.items() if each},
+            "root": place(root),
             "start": place(workflow.workdir_init),
-            "folder": place("."),
+            "own": [] if self._is_as_here else [place(os.path.join(it, ".snakemake")) for it in [workflow.workdir_init, "."]],
+            "downloads": _sources.downloads(workflow),
+            "facts": [Facts.of(one, root, made, list(self._variables)) for one in members],
+            "hidden": hidden,
+            "interpreter": has_software and not job.is_group() and (job.is_script or job.is_wrapper),
         }
-
-    def _mentioned(self, command: str, declared: list[str]) -> list[str]:
-        """Returns the files of the workflow that a command names without declaring them, also by a folder or a pattern.
-
-        A script may need others. So a command that names any such file, or that has a script among its inputs, gets
-        all small ones, too.
-        """
-        folders = [os.getcwd(), str(self._workflow.basedir), str(self._workflow.sourcecache.runtime_cache_path)]
-        paths = _paths_in(command)
-        known, starts = set(map(os.path.abspath, declared)), tuple(os.path.join(folder, "") for folder in folders)
-        named = [word for word, path in paths.items() if (path + os.sep).startswith(starts) and path not in known]
-        files, (small, large) = list(filter(os.path.isfile, named)), self._sources
-        inner = {paths[word] + os.sep: word for word in named if os.path.isdir(word)}
-        for folder, word in inner.items():
-            below = [*small, *([] if folder in starts else large)]
-            files += [os.path.join(word, it[len(folder) :]) for it in below if it.startswith(folder) and it not in known]
-        has_script = any(file in known and file.lower().endswith(_SCRIPTS) for file in small)
-        others = [os.path.relpath(file) for file in small if file not in known] if files or has_script else []
-        return list(filter(os.path.exists, [*files, *others]))
+        script = f'exec "$ESSAIM_SNAKEMAKE" -m {__package__}._job'
+        environments = [sys.prefix] if _software.is_environment(sys.prefix) else []
+        return _Program("bash", script, pickle.dumps(order), sources, environments, folder)
 
     def _checkpoints(self, members: list[Any]) -> Iterator[str]:
         """Returns the outputs of the checkpoints that the input functions of jobs may look at."""
@@ -191,21 +246,20 @@ class Steps:
                 yield from filter(os.path.exists, job.output)
 
     @functools.cached_property
-    def _sources(self) -> tuple[list[str], list[str]]:
-        """Files that Snakemake may read while it starts, and the other files that were there before the first job."""
-        workflow = self._workflow
-        made = {os.path.abspath(file) for job in workflow.dag.jobs for file in job.products()}
-        folders = dict.fromkeys([workflow.basedir, workflow.workdir_init, os.getcwd()])
-        files = list(itertools.islice(_files_below(list(folders), made), _NAMES))
-        small = itertools.islice((file for file in files if os.path.getsize(file) <= _SMALL), _SMALL_FILES)
-        included = [source.get_path_or_uri(secret_free=True) for source in workflow.included]
-        known = [*included, *workflow.configfiles, *workflow.overwrite_configfiles]
-        sources = dict.fromkeys([*small, *(os.path.abspath(file) for file in known if os.path.isfile(file))])
-        return list(sources), [file for file in files if file not in sources]
+    def _workflow_sources(self) -> list[str]:
+        return _sources.of_workflow(self._workflow)
 
 
 def _members(job: Any) -> list[Any]:
     return list(job.jobs) if job.is_group() else [job]
+
+
+def _shared(job: Any, software: Callable[[Any], _T], plural: str) -> _T | None:
+    """Returns the software of those members of a job that have any. Raises an error if they differ."""
+    found = {it for one in _members(job) if (it := software(one))}
+    if len(found) > 1:
+        raise WorkflowError(f"essaim cannot run the group {job.name}, which has several {plural}\n  hint: split it")
+    return next(iter(found), None)
 
 
 def _files(job: Any) -> tuple[list[str], list[str], list[str]]:
@@ -226,12 +280,36 @@ def _distinct(files: list[str], root: str | None) -> list[str]:
     return list(dict.fromkeys(os.path.relpath(file, root) if root else str(file) for file in files))
 
 
-def _paths_in(command: str) -> dict[str, str]:
-    """Returns the absolute path for each word of a command, and for each match of its patterns."""
-    words = set(re.split(r"""[\s'"=<>|;&(),`]+""", command)) - {""}
-    # A lone star is more likely a product, or for a folder that the command has entered.
-    patterns = [word for word in words if re.search(r"[*?[]", word) and re.search(r"\w", word) and word[:2] != "/*"]
-    return {word: os.path.abspath(word) for word in words.union(*map(glob.glob, patterns))}
+def _has_view() -> str:
+    """Returns a command for the start of a step that succeeds on a worker with the view."""
+    return f'[ "$(pwd -P)" = {shlex.quote(os.getcwd())} ]'
+
+
+def _with_relative_paths(script: str, paths: list[str]) -> str:
+    """Makes the absolute paths in a script relative, if they begin with one of `paths`."""
+    starts: list[str] = []
+    for path in sorted(path for path in map(str, paths) if os.path.isabs(path) and path != os.sep):
+        if not starts or not path.startswith(starts[-1]):
+            starts.append(path)
+    if not starts:
+        return script
+    # A path can follow an option directly, as in `-I/home/ada`.
+    pattern = rf"(?:(?<![\w./])|(?<=\s-\w))(?={'|'.join(map(re.escape, starts))})"
+    return re.sub(pattern, os.path.relpath(os.sep), script)
+
+
+def _for_worker(arguments: list[str]) -> list[str]:
+    """Returns the arguments of Snakemake without those that hold only on this machine."""
+    groups: list[list[str]] = [[]]
+    for word in arguments:
+        if word.startswith("--"):
+            groups.append([])
+        groups[-1].append(word)
+    for group in groups:
+        if group[:1] == ["--shared-fs-usage"]:
+            # Snakemake then keeps its records in a temporary folder. From `.snakemake`, they would come home.
+            group[1:] = [word for word in group[1:] if word != "persistence"] or ["none"]
+    return [word for group in groups for word in group if group[0] not in _DROPPED]
 
 
 def _name(job: Any) -> str:
@@ -243,24 +321,6 @@ def _root(files: Iterable[str]) -> str:
     here = os.getcwd()
     paths = (os.path.abspath(file) for file in files)
     return os.path.commonpath([here, *(path if os.path.isdir(path) else os.path.dirname(path) for path in paths)])
-
-
-def _files_below(folders: list[str], made: set[str]) -> Iterator[str]:
-    """Returns the files in some folders, the nearest first. Leaves out what jobs make, hidden folders, and environments."""
-    seen = {os.path.realpath(folder) for folder in folders}
-    for folder in folders:
-        try:
-            entries = sorted(os.scandir(folder), key=lambda entry: entry.name)
-        except OSError:
-            continue
-        if folder not in folders[:3] and any(entry.name in ["pyvenv.cfg", "conda-meta"] for entry in entries):
-            continue
-        for entry in (entry for entry in entries if entry.path not in made):
-            if entry.is_file() and os.access(entry, os.R_OK) and entry.name.isprintable() and "\\" not in entry.name:
-                yield entry.path
-            elif entry.is_dir() and not entry.name.startswith((".", "__pycache__")) and os.path.realpath(entry) not in seen:
-                seen.add(os.path.realpath(entry))
-                folders.append(entry.path)
 
 
 def _resources(job: Any, more_memory: int) -> list[str]:

@@ -75,8 +75,8 @@ class Values:
         self.pickles: dict[str, bytes] = {}
         self.failures: list[tuple[Variable, Exception]] = []
         self._workflow = workflow
-        self._folders = folders
-        self._any_folder = re.compile("|".join(map(re.escape, sorted(folders, key=len, reverse=True))))
+        self._folders = {here: at_home for here, at_home in folders.items() if here}
+        self._any_folder = re.compile("|".join(map(re.escape, sorted(self._folders, key=len, reverse=True))))
         self._variables: dict[str, Variable] = {}
         self._objects: dict[str, Any] = {}
         self._references: dict[int, str] = {}

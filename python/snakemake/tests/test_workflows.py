@@ -11,6 +11,10 @@ from pathlib import Path
 
 import pytest
 
+as_here = pytest.mark.parametrize("mode", ["view", "no view"])
+declared_only = pytest.mark.parametrize("mode", ["declared"])
+in_each_mode = pytest.mark.parametrize("mode", ["view", "no view", "declared"])
+
 
 def run(command, status=0):
     ran = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
@@ -22,6 +26,13 @@ def read(path):
     return Path(path).read_text()
 
 
+def write_command(path, script):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(0o755)
+
+
+@declared_only
 def test_shell_rules_get_their_files_and_resources_and_no_snakemake(workflow):
     Path("-it's a.txt").write_text("pear\nfig\n")
     Path("secret").touch()
@@ -45,7 +56,8 @@ def test_shell_rules_get_their_files_and_resources_and_no_snakemake(workflow):
     assert "Nothing to be done" in run(command)
 
 
-def test_python_rules_benchmarks_and_checkpoints_run_with_the_snakemake_that_travels(workflow):
+@in_each_mode
+def test_python_rules_benchmarks_and_checkpoints_run_with_the_snakemake_that_travels(workflow, mode):
     Path("double.py").write_text("open(snakemake.output[0], 'w').write(2 * open(snakemake.input[0]).read())")
     text = """
         import os, sys
@@ -70,7 +82,7 @@ def test_python_rules_benchmarks_and_checkpoints_run_with_the_snakemake_that_tra
     run(workflow(text, "--config", "names=ab"))
     assert read("all") == "aabb"
     assert read("times").startswith("s\th:m:s\t")
-    assert read("prefix") not in ["", sys.prefix]
+    assert (read("prefix") == sys.prefix) == (mode == "view")
 
 
 def test_a_command_is_the_one_that_snakemake_would_run(workflow):
@@ -92,6 +104,7 @@ def test_a_command_is_the_one_that_snakemake_would_run(workflow):
     assert read("out") == "inner its-own sourced set\n"
 
 
+@as_here
 def test_a_command_gets_the_folders_and_patterns_that_it_names(workflow):
     os.mkdir("db")
     for name, size in {"db/small": 1, "db/big": 2 << 20, "ref": 1, "ref.index": 2 << 20}.items():
@@ -108,6 +121,7 @@ def test_a_command_gets_the_folders_and_patterns_that_it_names(workflow):
     assert read("out") == "big small ref ref.index sourced\n"
 
 
+@in_each_mode
 def test_a_failed_job_leaves_its_log_and_no_output_and_is_tried_again(workflow):
     text = """
         rule:
@@ -154,6 +168,7 @@ def test_the_memory_that_a_rule_demands_is_its_limit(workflow):
     assert read("out") == f"{150 << 20}\n"
 
 
+@declared_only
 def test_what_cannot_run_is_refused_by_name_before_the_first_job(workflow):
     text = """
         rule last:
@@ -232,13 +247,32 @@ def test_an_interrupted_workflow_repeats_no_finished_step(workflow, sent):
 
 
 @pytest.mark.skipif(not shutil.which("conda"), reason="optional: needs conda, and conda-forge")
+@in_each_mode
 def test_a_conda_environment_is_built_here_and_used_there(workflow):
     Path("jq.yaml").write_text("channels: [conda-forge]\ndependencies: [jq=1.7.1]\n")
     text = """
         rule:
             output: "out"
             conda: "jq.yaml"
-            shell: "test -x $CONDA_PREFIX/bin/jq; jq --version >{output}"
+            shell: "test $(command -v jq) -ef $CONDA_PREFIX/bin/jq; jq --version >{output}"
     """
     run(workflow(text, "--sdm=conda"))
     assert read("out") == "jq-1.7.1\n"
+
+
+@pytest.mark.skipif(not shutil.which("conda"), reason="optional: needs conda")
+@in_each_mode
+def test_a_conda_environment_can_have_a_name(workflow, tmp_path, monkeypatch):
+    monkeypatch.setenv("CONDA_ENVS_PATH", str(tmp_path / "environments"))
+    monkeypatch.setenv("PERL5LIB", "of-the-shell")
+    write_command(tmp_path / "environments/tools/bin/greet", "echo hello ${PERL5LIB-alone}")
+    (tmp_path / "environments/tools/conda-meta").mkdir()
+    (tmp_path / "environments/tools/conda-meta/history").touch()
+    text = """
+        rule:
+            output: "out"
+            conda: "tools"
+            shell: "greet >{output}"
+    """
+    run(workflow(text, "--sdm=conda"))
+    assert read("out") == "hello alone\n"
