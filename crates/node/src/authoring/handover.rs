@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
-use crate::running::source::{BlobSource, LARGE_BYTES, rank};
+use crate::running::source::{BlobSource, Form, LARGE_BYTES, rank};
 use crate::segment::Segment;
 use crate::tuning::TUNING;
 use crate::wire::{BUNDLED, Bundle, Collected, Direct, KEPT};
@@ -305,7 +305,7 @@ pub async fn keep(
             kept
         };
         let is_kept = tokio::select! {
-            found = source.find(name) => match found {
+            found = source.get(name, Form::BySize) => match found {
                 Ok(found) => put(found).await,
                 Err(_) => false,
             },

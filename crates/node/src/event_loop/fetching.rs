@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use super::context::{Context, TaskEvent};
 use crate::authoring::step::{OutputFile, save_output};
 use crate::job::JobState;
-use crate::running::source::{BlobError, BlobSource, LARGE_BYTES};
+use crate::running::source::{BlobError, BlobSource, Form, LARGE_BYTES};
 use crate::tuning::TUNING;
 
 /// Place to which an accepted output is fetched.
@@ -117,7 +117,7 @@ impl Arrival {
                 fetched.map_err(|error| BlobError::Missing(error.to_string()))?;
                 (Blob::File { file, offset: 0, len: name.len }, Some(path))
             }
-            _ => (source.find(name).await?.0, None),
+            _ => (source.get(name, Form::BySize).await?.0, None),
         };
         Ok((checked(bytes).await?, file))
     }

@@ -17,7 +17,7 @@ use essaim_worker::{
 };
 use tokio::task::spawn_blocking;
 
-use super::source::{BlobError, BlobSource};
+use super::source::{BlobError, BlobSource, Form};
 
 /// Program and data files of one job.
 #[derive(Clone, Debug)]
@@ -89,7 +89,7 @@ impl Assets {
         // fetched.
         let found = match program {
             Some(bytes) => (Blob::Memory(bytes), None),
-            None => source.find(manifest.program).await?,
+            None => source.get(manifest.program, Form::BySize).await?,
         };
         let program = match found {
             (Blob::Memory(bytes), _) => bytes.into(),

@@ -35,6 +35,15 @@ const SOURCES: usize = 256;
 /// Blob, with the handle that keeps it in the cache if it is there.
 pub type Found = (Blob, Option<Arc<CachedBlob>>);
 
+/// Form in which a blob is needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// In memory if the blob has at most [`LARGE_BYTES`], and otherwise in a file.
+    BySize,
+    /// In a file that a chunk reads, however small the blob is.
+    File,
+}
+
 /// Reason why a blob could not be fetched.
 #[derive(Debug, thiserror::Error)]
 pub enum BlobError {
@@ -164,9 +173,9 @@ impl BlobSource {
     /// Fetches a small blob, and returns its bytes.
     ///
     /// # Errors
-    /// Returns an error in the cases of [`BlobSource::find`], and if the blob cannot be read.
+    /// Returns an error in the cases of [`BlobSource::get`], and if the blob cannot be read.
     pub async fn fetch(&self, name: BlobRef) -> Result<Bytes, BlobError> {
-        let (blob, _held) = self.find(name).await?;
+        let (blob, _held) = self.get(name, Form::BySize).await?;
         if let Blob::Memory(bytes) = blob {
             return Ok(bytes);
         }
@@ -175,37 +184,14 @@ impl BlobSource {
             .map_err(|e| BlobError::Missing(format!("cannot read it: {e}")))
     }
 
-    /// Returns a blob from this node's store, or fetches the blob from other nodes. A blob of up to
-    /// 1 MiB is returned in memory, a larger one in a verified file. The file stays on the disk as
-    /// long as the returned handle lives. A patient source waits for a holder.
+    /// Returns a verified blob from this node's store, or fetches it from other nodes. A file stays on
+    /// the disk as long as the returned handle lives. A patient source waits for a holder.
     ///
     /// # Errors
     /// Returns [`BlobError::InputFile`] if the blob is an input of this node's user, and otherwise the
     /// error of the last attempt.
-    pub async fn find(&self, name: BlobRef) -> Result<Found, BlobError> {
-        self.explained(name, self.search(name).await).await
-    }
-
-    /// Returns a blob as [`BlobSource::find_input`] does, but in a file, however small it is.
-    ///
-    /// # Errors
-    /// Returns the errors of [`BlobSource::find`].
-    pub async fn find_file(&self, name: BlobRef) -> Result<Found, BlobError> {
-        let found = match self.blobs.find(&name.id) {
-            _ if name.len > LARGE_BYTES => return self.find_input(name).await,
-            Some(blob) => own(&self.blobs, name, blob, false).await.map(|blob| (blob, None)),
-            None => self.download(name).await.map(|(held, blob)| (blob, Some(held))),
-        };
-        self.explained(name, found).await
-    }
-
-    /// Names the file of this node's user that is the reason why a blob is missing, if there is one.
-    async fn explained(
-        &self,
-        name: BlobRef,
-        found: Result<Found, BlobError>,
-    ) -> Result<Found, BlobError> {
-        match found {
+    pub async fn get(&self, name: BlobRef, form: Form) -> Result<Found, BlobError> {
+        match self.search(name, form).await {
             // Errors of other people's jobs do not contain the paths of this machine.
             Err(BlobError::Missing(reason)) if self.payer.is_none() => {
                 let blobs = Arc::clone(&self.blobs);
@@ -216,35 +202,23 @@ impl BlobSource {
         }
     }
 
-    /// Returns the input of a chunk, as [`BlobSource::find`] does. If the author's node is a local one
-    /// ([`net::Handle::is_local`]), first tries to copy a large input to a file of its own, which
-    /// leaves out the cache.
-    ///
-    /// # Errors
-    /// Returns the errors of [`BlobSource::find`].
-    pub async fn find_input(&self, name: BlobRef) -> Result<Found, BlobError> {
-        let author = self.holders.borrow().author;
-        if let Some(author) = author
-            && self.net.is_local(&author)
-            && name.len > LARGE_BYTES
-        {
-            let file = self.scratch(name.len).await?;
-            if self.net.copy_to(author, name, &file).await {
-                return Ok((Blob::File { file, offset: 0, len: name.len }, None));
-            }
-        }
-        self.find(name).await
-    }
-
-    /// Searches this node's store and the other nodes for a blob, as [`BlobSource::find`] does.
-    async fn search(&self, name: BlobRef) -> Result<Found, BlobError> {
+    /// Tries the places that may have a blob, the cheapest first.
+    async fn search(&self, name: BlobRef, form: Form) -> Result<Found, BlobError> {
+        let is_large = name.len > LARGE_BYTES;
+        let needs_file = form == Form::File;
         let mut pause = TUNING.fetch_pause;
         let mut tries = 0;
         loop {
             if let Some(blob) = self.blobs.find(&name.id) {
-                return Ok((own(&self.blobs, name, blob, name.len <= LARGE_BYTES).await?, None));
+                return Ok((own(&self.blobs, name, blob, !is_large && !needs_file).await?, None));
             }
-            if self.shared && name.len > LARGE_BYTES {
+            if needs_file
+                && is_large
+                && let Some(found) = self.of_local_author(name).await?
+            {
+                return Ok(found);
+            }
+            if needs_file || self.shared && is_large {
                 let (held, blob) = self.download(name).await?;
                 return Ok((blob, Some(held)));
             }
@@ -266,6 +240,18 @@ impl BlobSource {
             sleep(pause).await;
             pause = (pause * 2).min(TUNING.longest_fetch_pause);
         }
+    }
+
+    /// Copies a blob to a temporary file, if the author's node is a local one ([`net::Handle::is_local`]).
+    /// The next copy is as cheap, so the cache does not keep this one.
+    async fn of_local_author(&self, name: BlobRef) -> Result<Option<Found>, BlobError> {
+        let author = self.holders.borrow().author;
+        let Some(author) = author.filter(|author| self.net.is_local(author)) else {
+            return Ok(None);
+        };
+        let file = self.scratch(name.len).await?;
+        let is_copied = self.net.copy_to(author, name, &file).await;
+        Ok(is_copied.then_some((Blob::File { file, offset: 0, len: name.len }, None)))
     }
 
     /// Creates a temporary file for a blob of `len` bytes.
@@ -321,7 +307,7 @@ impl BlobSource {
         match opened(move || outputs.arriving(name)).await {
             Ok((pieces, blob)) => self.complete(&pieces).await.map(|()| blob),
             Err(BlobError::Disk(error)) if error.kind() == io::ErrorKind::FileTooLarge => {
-                Ok(self.find(name).await?.0)
+                Ok(self.get(name, Form::BySize).await?.0)
             }
             Err(error) => Err(error),
         }

@@ -15,7 +15,7 @@ use tokio::sync::{Mutex, Semaphore};
 
 use super::budget::{Budget, Permit};
 use super::input_watch::WatchedBlob;
-use super::source::{BlobError, BlobSource, LARGE_BYTES};
+use super::source::{BlobError, BlobSource, Form, LARGE_BYTES};
 
 /// Maximum number of inputs, or of a tree's blobs, that are fetched at the same time.
 pub const FETCHES: usize = 8;
@@ -224,7 +224,7 @@ impl Table {
         // The semaphore is never closed.
         let _turn = self.heavy.acquire_many(weight).await;
         let is_fetched = weight > 0 && !self.source.blobs.cache().contains(name);
-        let input = match self.source.find_file(name).await? {
+        let input = match self.source.get(name, Form::File).await? {
             (Blob::Memory(bytes), _) => bytes.into(),
             (Blob::File { file, offset, len }, held) => {
                 let mut stretch =
