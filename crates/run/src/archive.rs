@@ -2,18 +2,17 @@
 
 use std::ffi::OsStr;
 use std::fmt::Display;
-use std::fs;
 use std::io::{self, Read, Seek, Write};
 use std::path::Path;
 
 use essaim_jobs::archive::{Entry, INDEX_BYTES, Index};
 use essaim_jobs::bounds;
-use essaim_os::file::{FileId, identify};
 use essaim_service::Storage;
-use essaim_service::report::{Error, format};
+use essaim_service::report::Error;
 use essaim_store::{Draft, FileNumber};
 
 use super::files::{StoredInput, check_length, not_stored, unreadable};
+use super::trees::Listing;
 
 /// Maximum length of an encoded entry of the index without its path, in bytes.
 const ENTRY_BYTES: u64 = 16;
@@ -31,60 +30,33 @@ pub struct Item {
     pub len: u64,
 }
 
-/// Lists a folder with all its files and folders. `path` is the folder's path as seen by the
-/// program. `open` opens a file, and `above` identifies the folders that contain this one. Links are
-/// followed.
-///
-/// # Errors
-/// Returns an error if a folder cannot be read, if there are too many files, if a name is not
-/// UTF-8, or if something is neither a file nor a folder.
-pub fn list(
-    folder: &Path,
-    path: &str,
-    open: &mut dyn FnMut(&Path) -> Result<StoredInput, Error>,
-    items: &mut Vec<Item>,
-    above: &[FileId],
-) -> Result<(), Error> {
-    let unreadable = |error| unreadable(folder.as_os_str(), &error);
-    let (id, _) = identify(folder).map_err(unreadable)?;
-    if above.contains(&id) {
-        let message = format!("{} leads back to a folder that contains it", folder.display());
-        return Err(Error::new(message, "remove this link, or name the other files with --data"));
+impl Item {
+    fn folder(path: &str) -> Item {
+        Item { path: format!("{path}/"), file: None, len: 0 }
     }
-    let above = [above, &[id]].concat();
-    let before = items.len();
-    for entry in fs::read_dir(folder).map_err(unreadable)? {
-        let inside = entry.map_err(unreadable)?.path();
-        let Some(name) = inside.file_name().and_then(OsStr::to_str) else {
-            return Err(not_utf8(&inside));
-        };
-        let path = format!("{path}/{name}");
-        let about =
-            fs::metadata(&inside).map_err(|e| super::files::unreadable(inside.as_os_str(), &e))?;
-        if about.is_dir() {
-            list(&inside, &path, open, items, &above)?;
-        } else if about.is_file() {
-            let StoredInput { number, len, .. } = open(&inside)?;
-            items.push(Item { path, file: Some(number), len });
-        } else {
-            let message = format!("{} is neither a file nor a folder", inside.display());
-            return Err(Error::new(message, "programs can read only files: remove it"));
-        }
-        if items.len() > bounds::DATA_FILES {
-            return Err(too_many());
-        }
-    }
-    if items.len() == before {
-        items.push(Item { path: format!("{path}/"), file: None, len: 0 });
-    }
-    Ok(())
 }
 
-/// Returns the error for a job with too many data files.
-pub fn too_many() -> Error {
-    let most = format::count(bounds::DATA_FILES as u64, "data file");
-    let hint = "leave out what the program does not need, or pack several files into one";
-    Error::new(format!("at most {most} and folders are allowed"), hint).wrong_use()
+/// Lists a folder with all its files and folders. `name` is the folder's path as seen by the
+/// program, and `open` opens a file. Links are followed.
+///
+/// # Errors
+/// Returns the errors of [`Listing::followed`] and of `open`.
+pub fn list(
+    folder: &Path,
+    name: &str,
+    open: &mut dyn FnMut(&Path) -> Result<StoredInput, Error>,
+) -> Result<Vec<Item>, Error> {
+    let listing = Listing::followed(folder)?;
+    if listing.is_empty() {
+        return Ok(vec![Item::folder(name)]);
+    }
+    let item = |(inner, file): (&str, Option<&Path>)| {
+        let path = format!("{name}/{inner}");
+        let Some(file) = file else { return Ok(Item::folder(&path)) };
+        let StoredInput { number, len, .. } = open(file)?;
+        Ok(Item { path, file: Some(number), len })
+    };
+    listing.files().map(item).collect()
 }
 
 /// Returns the error for a file that is too long.

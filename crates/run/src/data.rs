@@ -19,7 +19,7 @@ use essaim_worker::{DataFile, Handle};
 use super::archive::{self, Item, not_utf8};
 use super::files::{OpenInput, StoredInput, hash, not_stored, unreadable};
 use super::software::Layer;
-use super::trees::{Known, Large, Listing};
+use super::trees::{Known, Large, Listing, too_many};
 use crate::options::{DataOption, is_dash};
 
 /// Maximum number of data files that are sent one by one. More are packed into archives, like all
@@ -101,10 +101,9 @@ impl Data {
                 data.listed.push((format!("{name}/"), listing.bytes() - before));
                 continue;
             } else if file.is_dir() {
-                let before = items.len();
-                archive::list(file, &name, &mut open, &mut items, &[])?;
-                let bytes = items[before..].iter().map(|item| item.len).sum();
-                data.listed.push((format!("{name}/"), bytes));
+                let inside = archive::list(file, &name, &mut open)?;
+                data.listed.push((format!("{name}/"), inside.iter().map(|item| item.len).sum()));
+                items.extend(inside);
                 packed.push((name, file));
                 continue;
             }
@@ -153,7 +152,7 @@ impl Data {
                         or `..`";
             Error::new(format!("no data file can have the name {name:?} here"), hint).wrong_use()
         })?;
-        if count > bounds::DATA_FILES { Err(archive::too_many()) } else { Ok(()) }
+        if count > bounds::DATA_FILES { Err(too_many()) } else { Ok(()) }
     }
 
     /// Adds the tree for all chunks, of whose files at most `most` are blobs of their own.

@@ -69,6 +69,16 @@ impl Listing {
         Ok(self)
     }
 
+    /// Lists all in a folder by its paths from there on, with the target of each link in the link's place.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Listing::add`].
+    pub fn followed(folder: &Path) -> Result<Listing, Error> {
+        let mut listing = Listing::default();
+        listing.walk(folder, "", None, &[])?;
+        Ok(listing)
+    }
+
     /// Creates a listing whose entries have their absolute paths, for a native program that starts in the folder `here`.
     pub fn around(here: &str) -> Listing {
         let moved = [(here.to_owned(), ".".to_owned())].into();
@@ -247,6 +257,14 @@ impl Listing {
         self.entries.keys().map(String::as_str)
     }
 
+    /// Returns the path of each entry for the program, with its path on this machine if it is a file.
+    pub fn files(&self) -> impl Iterator<Item = (&str, Option<&Path>)> {
+        self.entries.iter().map(|(inner, entry)| {
+            let is_file = matches!(entry.kind, Kind::File(..));
+            (inner.as_str(), is_file.then_some(entry.path.as_path()))
+        })
+    }
+
     /// Returns the total length of the files, in bytes.
     pub fn bytes(&self) -> u64 {
         self.entries
@@ -391,7 +409,8 @@ fn text(path: &str) -> Result<ArchivePath, Error> {
     path.to_owned().try_into().map_err(|error| Error::new(error, "give the file a shorter path"))
 }
 
-fn too_many() -> Error {
+/// Returns the error for too many files and folders.
+pub fn too_many() -> Error {
     let most = count(bounds::DATA_FILES as u64, "file");
     let hint = "leave out what the program does not need, or pack several files into one";
     Error::new(format!("a chunk can get at most {most} and folders"), hint).wrong_use()
