@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use essaim_base::blob::Blob;
 use essaim_base::description::Description;
 use essaim_base::saved::whole;
 use essaim_jobs::native::ENVIRONMENT;
-use essaim_jobs::tree::{BLOBS, Content, Entry, Kind, Tree};
+use essaim_jobs::tree::{BLOBS, Kind};
 use essaim_jobs::{BlobRef, Mount, bounds};
 use essaim_net::SwarmName;
 use essaim_node::NewJob;
 use essaim_os::file::{Stamp, stamp};
-use essaim_run::{Choices, Given, JobSpec, Settings};
+use essaim_run::{Choices, Given, JobSpec, Settings, TreeWriter};
 use essaim_service::Storage;
 use essaim_store::{Code, Draft, StoreError};
 use essaim_worker::{Engine, EngineConfig};
@@ -93,33 +93,25 @@ impl KnownFiles {
         values: &HashMap<String, ValueFacts>,
         draft: &mut Draft,
     ) -> Result<(), Fail> {
-        let mut tree = Tree::default();
         let packed = draft.begin_tree().map_err(unwritten)?;
+        let folder = draft.folder().to_owned();
+        let names = files.iter().map(|(name, _)| name.as_str());
+        let mut writer = TreeWriter::new(&packed, &folder, names)?;
         draft.expect_transient_files();
         for (name, path) in files {
-            let value = values.get(name);
-            let content = if tree.blobs.len() < BLOBS {
-                tree.blobs.push(match value {
-                    Some(value) => self.add_value(value, path, draft)?,
-                    None => self.mount(name.clone(), path, draft)?.blob,
-                });
-                Content::Blob(tree.blobs.len() as u16 - 1)
-            } else {
-                let mut file = File::open(path).map_err(|error| unread(path, &error))?;
-                let (offset, len) = value.map_or((0, u64::MAX), |value| (value.offset, value.len));
-                file.seek(SeekFrom::Start(offset)).map_err(|error| unread(path, &error))?;
-                Content::Packed(io::copy(&mut file.take(len), &mut &*packed).map_err(unwritten)?)
+            let has_room = writer.blobs() < BLOBS;
+            let content = match values.get(name) {
+                Some(value) if has_room => writer.refer(self.add_value(value, path, draft)?),
+                Some(value) => writer.copy(path, value.offset, value.len)?,
+                None if has_room => writer.refer(self.mount(name.clone(), path, draft)?.blob),
+                None => {
+                    let about = path.metadata().map_err(|error| unread(path, &error))?;
+                    writer.copy(path, 0, about.len())?
+                }
             };
-            let path = name
-                .clone()
-                .try_into()
-                .map_err(|error| Fail::of(&error, "choose a shorter name"))?;
-            tree.entries.push(Entry { path, age: 0, kind: Kind::File(content, false) });
+            writer.add(name, 0, Kind::File(content, false))?;
         }
-        (&*packed)
-            .write_all(&tree.to_end())
-            .and_then(|()| draft.end_tree(&tree.blobs))
-            .map_err(unwritten)
+        draft.end_tree(&writer.finish()?.blobs).map_err(unwritten)
     }
 
     /// Returns the hash of a program. Checks the program when it is named for the first time.

@@ -19,7 +19,8 @@ use essaim_worker::{DataFile, Handle};
 use super::archive::{self, Item, not_utf8};
 use super::files::{OpenInput, StoredInput, hash, not_stored, unreadable};
 use super::software::Layer;
-use super::trees::{Known, Large, Listing, too_many};
+use super::tree_writer::too_many;
+use super::trees::{Known, Large, Listing};
 use crate::options::{DataOption, is_dash};
 
 /// Maximum number of data files that are sent one by one. More are packed into archives, like all

@@ -45,6 +45,7 @@ mod start;
 pub mod stored;
 mod table;
 mod template;
+mod tree_writer;
 mod trees;
 mod trial;
 mod used_files;
@@ -79,6 +80,8 @@ pub use self::socket::answer;
 pub use self::spec::{JobSpec, Options};
 pub use self::start::{follow, start, start_chosen};
 pub use self::table::TABLE;
+#[doc(hidden)]
+pub use self::tree_writer::TreeWriter;
 pub use self::used_files::{Purpose, UsedFiles, check_writable};
 pub use self::view::JobView;
 pub use self::writes::read_files;

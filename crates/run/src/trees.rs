@@ -1,24 +1,24 @@
 //! Files and folders that chunks find under the paths that the user has typed (`--in`), packed into trees
 //! ([`essaim_jobs::tree`]). Large files stay where they are, and small ones are copied.
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{self, File, Metadata};
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use essaim_jobs::archive::{ArchivePath, INDEX_BYTES};
-use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::archive_path;
-use essaim_jobs::tree::{self, Content, Entry, Kind, Tree, is_inner};
+use essaim_jobs::tree::{Content, Kind, Tree, is_inner};
 use essaim_jobs::{BlobRef, bounds};
 use essaim_os::file::{FileId, identify, is_executable, with_slashes};
 use essaim_service::report::Error;
-use essaim_service::report::format::{count, size};
+use essaim_service::report::format::size;
 use essaim_store::Draft;
 
-use super::files::{check_length, hash, metadata, name_for_program, not_stored, unreadable};
+use super::files::{hash, metadata, name_for_program, unreadable};
+use super::tree_writer::{TreeWriter, text, too_many};
 
 /// Maximum length of a file that travels together with others, in bytes, unless there are too many others.
 const SMALL_BYTES: u64 = 64 << 10;
@@ -51,6 +51,15 @@ pub struct Listing {
 pub struct Large {
     pub blob: BlobRef,
     pub path: PathBuf,
+}
+
+impl Large {
+    /// Hashes the first `len` bytes of a file.
+    fn of(path: &Path, len: u64, draft: &Draft) -> Result<Large, Error> {
+        let name = path.as_os_str();
+        let file = File::open(path).map_err(|error| unreadable(name, &error))?;
+        Ok(Large { blob: hash(name, &Arc::new(file), len, draft)?, path: path.to_owned() })
+    }
 }
 
 /// Large files that have been hashed.
@@ -299,11 +308,7 @@ impl Listing {
         known: &mut Known,
         draft: &Draft,
     ) -> Result<(Tree, Vec<Large>), Error> {
-        let count = check_names(self.names()).map_err(|name| {
-            let hint =
-                "a path has at most 64 parts, has no backslash, and leads through no other file";
-            Error::new(format!("no file of a chunk can have the path {name:?}"), hint).wrong_use()
-        })?;
+        let mut writer = TreeWriter::new(to, home, self.names())?;
         let lengths = self.entries.values().filter_map(|entry| match entry.kind {
             Kind::File(len, _) => Some((len, entry.id?)),
             _ => None,
@@ -312,63 +317,33 @@ impl Listing {
         lengths.sort_by_key(|(len, _)| std::cmp::Reverse(*len));
         lengths.truncate(most);
         let times = self.times();
-        let not_stored = |error| not_stored(home, &error);
-        let mut tree = Tree::default();
-        let mut large = Vec::<Large>::new();
-        let mut to = BufWriter::new(to);
+        let mut large = Vec::new();
         for (inner, Listed { path, id, modified, kind }) in &self.entries {
-            let name = path.as_os_str();
-            let mut content = Content::Packed(0);
-            let open = || File::open(path).map_err(|error| unreadable(name, &error));
-            match (kind, id) {
+            let content = match (kind, id) {
                 (Kind::File(len, _), _) if *len > bounds::FILE_BYTES => {
                     let message =
                         format!("{} has more than {}", path.display(), size(bounds::FILE_BYTES));
                     return Err(Error::new(message, "cut it into several files"));
                 }
                 (Kind::File(len, _), Some(id))
-                    if lengths.contains(&(*len, *id)) && large.len() < most =>
+                    if lengths.contains(&(*len, *id)) && writer.blobs() < most =>
                 {
-                    let file = match known.get(&(*id, *len)) {
-                        Some(file) => file.clone(),
-                        None => Large {
-                            blob: hash(name, &Arc::new(open()?), *len, draft)?,
-                            path: path.clone(),
-                        },
+                    let file = match known.entry((*id, *len)) {
+                        Entry::Occupied(file) => file.into_mut(),
+                        Entry::Vacant(place) => place.insert(Large::of(path, *len, draft)?),
                     };
-                    content = Content::Blob(large.len() as u16);
-                    large.push(known.entry((*id, *len)).or_insert(file).clone());
+                    large.push(file.clone());
+                    writer.refer(file.blob)
                 }
-                (Kind::File(len, _), _) => {
-                    let copied = io::copy(&mut open()?.take(*len), &mut to).map_err(not_stored)?;
-                    check_length(name, copied, *len)?;
-                    content = Content::Packed(*len);
-                }
-                (Kind::Folder | Kind::Link(_), _) => {}
-            }
-            let age = age(*modified, &times, common);
-            let kind = kind.clone().map(|_| content);
-            tree.entries.push(Entry { path: text(inner)?, age, kind });
+                (Kind::File(len, _), _) => writer.copy(path, 0, *len)?,
+                (Kind::Folder | Kind::Link(_), _) => Content::Packed(0),
+            };
+            writer.add(inner, age(*modified, &times, common), kind.clone().map(|_| content))?;
         }
-        tree.blobs = large.iter().map(|file| file.blob).collect();
-        tree.moved = self
-            .moved
-            .iter()
-            .map(|(a, b)| Ok((text(a)?, text(b)?)))
-            .collect::<Result<_, Error>>()?;
-        let end = tree.to_end();
-        if tree.moved.len() > tree::MOVED {
-            let message = format!(
-                "the paths of a chunk that begin with `/` or `..` can lie in at most {} folders",
-                tree::MOVED
-            );
-            let hint = "name a folder that contains them, or give their paths from this folder on";
-            return Err(Error::new(message, hint).wrong_use());
-        } else if count > bounds::DATA_FILES || end.len() > INDEX_BYTES {
-            return Err(too_many());
+        for (typed, inner) in &self.moved {
+            writer.add_moved(typed, inner)?;
         }
-        to.write_all(&end).and_then(|()| to.flush()).map_err(not_stored)?;
-        Ok((tree, large))
+        Ok((writer.finish()?, large))
     }
 }
 
@@ -403,17 +378,6 @@ fn age(time: SystemTime, own: &[SystemTime], common: &[SystemTime]) -> u64 {
     let within =
         if is_common { AGE_GAP } else { (later(own) + 1) * AGE_GAP / (own.len() as u64 + 1) };
     later(common) * AGE_GAP + within
-}
-
-fn text(path: &str) -> Result<ArchivePath, Error> {
-    path.to_owned().try_into().map_err(|error| Error::new(error, "give the file a shorter path"))
-}
-
-/// Returns the error for too many files and folders.
-pub fn too_many() -> Error {
-    let most = count(bounds::DATA_FILES as u64, "file");
-    let hint = "leave out what the program does not need, or pack several files into one";
-    Error::new(format!("a chunk can get at most {most} and folders"), hint).wrong_use()
 }
 
 #[cfg(test)]
