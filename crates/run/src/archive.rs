@@ -1,10 +1,12 @@
 //! Packs data files into archives, so that any number of files travels as few blobs.
 
+use std::cmp::Reverse;
 use std::ffi::OsStr;
 use std::fmt::Display;
 use std::io::{self, Read, Seek, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use essaim_base::blob::HEAVY_BYTES;
 use essaim_jobs::archive::{Entry, INDEX_BYTES, Index};
 use essaim_jobs::bounds;
 use essaim_service::Storage;
@@ -18,6 +20,8 @@ use super::trees::Listing;
 const ENTRY_BYTES: u64 = 16;
 /// Maximum length of a file in an archive, in bytes. The rest is for its entry in the index.
 const FILE_BYTES: u64 = bounds::BLOB_BYTES - bounds::PATH_BYTES as u64 - 2 * ENTRY_BYTES;
+/// Folder in which the name of a blob has a meaning for workers, such as [`essaim_jobs::tree::MOUNTS`].
+const RESERVED_FOLDER: &str = "essaim/";
 
 /// File or empty folder to be packed.
 #[derive(Debug)]
@@ -26,13 +30,21 @@ pub struct Item {
     pub path: String,
     /// File in the draft that is used for packing; `None` for an empty folder.
     pub file: Option<FileNumber>,
+    /// Path of the user's file, unless the draft has a copy.
+    pub original: Option<PathBuf>,
     /// Length of the file, in bytes.
     pub len: u64,
 }
 
 impl Item {
+    /// Describes the file `original`, which has been opened as `input`.
+    pub fn file(path: String, original: &Path, input: &StoredInput) -> Item {
+        let original = (!input.is_copy).then(|| original.to_owned());
+        Item { path, file: Some(input.number), original, len: input.len }
+    }
+
     fn folder(path: &str) -> Item {
-        Item { path: format!("{path}/"), file: None, len: 0 }
+        Item { path: format!("{path}/"), file: None, original: None, len: 0 }
     }
 }
 
@@ -53,8 +65,7 @@ pub fn list(
     let item = |(inner, file): (&str, Option<&Path>)| {
         let path = format!("{name}/{inner}");
         let Some(file) = file else { return Ok(Item::folder(&path)) };
-        let StoredInput { number, len, .. } = open(file)?;
-        Ok(Item { path, file: Some(number), len })
+        Ok(Item::file(path, file, &open(file)?))
     };
     listing.files().map(item).collect()
 }
@@ -101,6 +112,18 @@ pub fn count(items: &[Item]) -> Option<usize> {
     let count = usize::from(!items.is_empty())
         + items.iter().filter(|item| filling.begins_next(item)).count();
     items.iter().all(|item| item.len <= FILE_BYTES).then_some(count)
+}
+
+/// Removes the heavy files from `items`, the longest first, and returns at most `most`. In an archive, such a file
+/// would travel again with each other set of files.
+pub fn take_heavy(items: &mut Vec<Item>, most: usize) -> Vec<Item> {
+    let can_be_named =
+        |path: &str| path.len() <= bounds::NAME_BYTES && !path.starts_with(RESERVED_FOLDER);
+    let heavy = items.iter().filter(|item| item.len >= HEAVY_BYTES && can_be_named(&item.path));
+    let mut heavy: Vec<&Item> = heavy.collect();
+    heavy.sort_by_key(|item| Reverse(item.len));
+    let taken: Vec<String> = heavy.iter().take(most).map(|item| item.path.clone()).collect();
+    items.extract_if(.., |item| taken.contains(&item.path)).collect()
 }
 
 /// Archive that is being written.

@@ -24,7 +24,7 @@ use super::trees::{Known, Large, Listing};
 use crate::options::{DataOption, is_dash};
 
 /// Maximum number of data files that are sent one by one. More are packed into archives, like all
-/// folders.
+/// folders, except for the [heavy ones](archive::take_heavy).
 const SINGLE_FILES: usize = bounds::MOUNTS / 2;
 
 /// Files that all chunks of a run are to get.
@@ -116,15 +116,23 @@ impl Data {
                 data.add(name, Some(file.as_path()), input, draft)?;
             } else {
                 packed.push((name.clone(), file));
-                items.push(Item { path: name, file: Some(input.number), len: input.len });
+                items.push(Item::file(name, file, &input));
             }
         }
         items.sort_unstable_by(|one, other| one.path.cmp(&other.path));
-        if archive::count(&items).is_none_or(|count| data.mounts.len() + count > bounds::MOUNTS) {
+        let spare_mounts = archive::count(&items)
+            .and_then(|archives| bounds::MOUNTS.checked_sub(data.mounts.len() + archives));
+        if spare_mounts.is_none() {
             items.clear();
             packed.into_iter().try_for_each(|(name, file)| listing.add(file, &name))?;
         }
         data.check_names(&items, &listing)?;
+        for item in archive::take_heavy(&mut items, spare_mounts.unwrap_or(0)) {
+            let Item { path: name, file: Some(number), original, len } = item else { continue };
+            let file = copies.open(number).map_err(|error| unreadable(name.as_ref(), &error))?;
+            let input = StoredInput { number, file, len, is_copy: original.is_none() };
+            data.add(name, original.as_deref(), input, draft)?;
+        }
         if !items.is_empty() {
             for archive in archive::pack(items, home, &mut copies)? {
                 data.add(String::new(), None, archive, draft)?;
@@ -275,7 +283,8 @@ mod tests {
     use super::*;
 
     fn check(paths: impl Iterator<Item = String>) -> Result<(), Error> {
-        let items: Vec<Item> = paths.map(|path| Item { path, file: None, len: 0 }).collect();
+        let items: Vec<Item> =
+            paths.map(|path| Item { path, file: None, original: None, len: 0 }).collect();
         Data::default().check_names(&items, &Listing::default())
     }
 

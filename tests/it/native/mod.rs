@@ -17,6 +17,7 @@ mod logs;
 mod losses;
 mod machines;
 mod memory;
+mod once;
 mod pipeline;
 mod placeholders;
 mod shells;
