@@ -102,6 +102,18 @@ fn a_large_file_travels_and_lies_once_whichever_option_names_it() {
 }
 
 #[test]
+fn a_cached_file_is_not_copied_again_from_a_shared_folder() {
+    // A second copy would have room only in the place of the first.
+    let lab = Lab::new(|join, world| {
+        join.args(["--disk", "16MiB", "--shared-files"]).arg(world.dir.path().join("model"));
+    });
+    for options in [["--in", "model"], ["--in", "{}"], ["--data", "model"]] {
+        lab.run_native(&[&options[..], &["--shared-files", "model"]].concat());
+        lab.assert_once(&options);
+    }
+}
+
+#[test]
 fn a_program_reads_more_large_data_files_than_a_job_has_blobs() {
     let world = World::new("heavy");
     let mut names = Vec::new();

@@ -242,13 +242,30 @@ impl BlobSource {
         }
     }
 
-    /// Copies a blob to a temporary file, if the author's node is a local one ([`net::Handle::is_local`]).
-    /// The next copy is as cheap, so the cache does not keep this one.
+    /// Returns a blob if the cache has all of it. Blocks.
+    pub fn cached(&self, name: BlobRef) -> Option<Arc<CachedBlob>> {
+        let cache = self.blobs.cache();
+        let is_there = match self.payer {
+            Some(author) => cache.has_for(author, name),
+            None => cache.contains(name),
+        };
+        is_there
+            .then(|| cache.open(self.payer, name).ok())
+            .flatten()
+            .filter(|held| held.is_complete())
+    }
+
+    /// Copies a blob to a temporary file, if the author's node is a local one ([`net::Handle::is_local`]) and the
+    /// cache lacks the blob. The next copy is as cheap, so the cache does not keep this one.
     async fn of_local_author(&self, name: BlobRef) -> Result<Option<Found>, BlobError> {
         let author = self.holders.borrow().author;
         let Some(author) = author.filter(|author| self.net.is_local(author)) else {
             return Ok(None);
         };
+        let source = self.clone();
+        if let Some(held) = opened(move || Ok(source.cached(name))).await? {
+            return Ok(held.blob().map(|blob| (blob, Some(held))));
+        }
         let file = self.scratch(name.len).await?;
         let is_copied = self.net.copy_to(author, name, &file).await;
         Ok(is_copied.then_some((Blob::File { file, offset: 0, len: name.len }, None)))

@@ -101,11 +101,7 @@ impl Link for ViewLink {
     }
 
     fn cached(&self, name: BlobRef) -> Option<Opened> {
-        let cache = self.source.blobs.cache();
-        if !cache.contains(name) {
-            return None;
-        }
-        opened(cache.open(self.source.payer, name).ok().filter(|held| held.is_complete())?)
+        opened(self.source.cached(name)?)
     }
 
     fn fetch(&self, name: BlobRef) -> Result<Opened, String> {
