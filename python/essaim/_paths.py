@@ -22,10 +22,14 @@ from typing import NamedTuple
 from . import _files, _system
 from ._errors import CannotSend, tell
 from ._files import DataFile
+from ._guest.paths import OWN, is_below
 from ._wasm import unsigned
 
 # Maximum number of files and folders of a job; see `jobs/src/bounds.rs`.
 _MOST = 65_000
+# Maximum length of the name of a data file, and length from which a file is heavy, in bytes; see the same file.
+_NAME_BYTES = 255
+_HEAVY_BYTES = 8 << 20
 # Length that an entry adds to an archive beside its path and its content, at most, in bytes.
 _ENTRY_BYTES = 32
 # Number of full archives beyond which archives become longer, and number of bytes that are copied at once.
@@ -127,6 +131,16 @@ def _groups(entries: list[_Entry]) -> Iterator[list[_Entry]]:
     yield from [group] if group else []
 
 
+def _own_name(group: list[_Entry]) -> str:
+    """Returns the name of a heavy file that is alone in its group, or else nothing.
+
+    Such a file travels without an index, so it is the blob that a worker may have of `essaim.file` or of a command.
+    """
+    path, length, _ = group[0]
+    can_be_named = len(path[1:].encode()) <= _NAME_BYTES and not is_below(path, OWN)
+    return path[1:] if len(group) == 1 and length >= _HEAVY_BYTES and can_be_named else ""
+
+
 def archive_end(files: Sequence[tuple[str, int]]) -> bytes:
     """Returns the bytes that follow the contents in an archive. `files` has the absolute path and the length of each."""
     index = [unsigned(len(files))]
@@ -145,7 +159,7 @@ class Snapshot:
         for group in _groups(entries):
             with _files.writing(folder):
                 archive = tempfile.NamedTemporaryFile(dir=folder, delete=False)
-            self.archives.append(DataFile("", archive.name))
+            self.archives.append(DataFile(name := _own_name(group), archive.name))
             index = []
             with archive:
                 for path, length, _ in group:
@@ -157,7 +171,8 @@ class Snapshot:
                                 archive.write(content)
                             left -= len(content)
                     index.append((path, length - left))
-                archive.write(archive_end(index))
+                if not name:
+                    archive.write(archive_end(index))
 
     def keep(self) -> None:
         """Leaves the archives to the owner of their folder."""

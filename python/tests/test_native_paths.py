@@ -1,5 +1,6 @@
 """Absolute paths in the machine code of native calls, and files that only one call gets."""
 
+import json
 import os
 import shutil
 import sqlite3
@@ -12,10 +13,11 @@ from pathlib import Path
 
 import pandas as pd
 import pytest
-from conftest import CACHE, linux, write
+from conftest import CACHE, linux, until, write
 
 import essaim
 from essaim import CannotSend, DifferenceWarning, Swarm
+from essaim._connection import command
 
 pytestmark = [linux, pytest.mark.filterwarnings("error::essaim.DifferenceWarning")]
 as_root = pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="needs Linux: root, who has namespaces")
@@ -192,3 +194,39 @@ def test_a_database_without_its_log_gives_a_warning(kind, name, request, tmp_pat
     assert "base-wal" in str(pool.submit(lambda: sqlite3.connect(name, uri=True).close()).exception())
     base.close()
     assert pool.submit(lambda: sqlite3.connect(name, uri=True).close()).result() is None
+
+
+def test_a_large_file_that_a_command_has_sent_does_not_travel_again(key, start, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    length = Path("weights").write_bytes(os.urandom(9 << 20))
+    home = ["--home", tmp_path / "home"]
+    node = ["--swarm", key, "--no-mdns"]
+    worker = start(command(), "join", "--native", "--json", "--cpus", "1", "--on-battery", "--nice", "0", *node, *home)
+    address = until(lambda: json.loads(worker.stderr.readline()).get("addresses"))[0]
+
+    def received():
+        status = json.loads(subprocess.check_output([command(), "status", "--json", *home]))
+        return sum(count["received_bytes"] for count in status["traffic"]["streams"].values())
+
+    def stored():
+        return sum(file.stat().st_size for file in (tmp_path / "home/blobs").iterdir() if file.stat().st_size >= length)
+
+    job = ["--native", "--cpus", "0", "--peer", address, "--data", "weights", "wc", "--", "-c", "{}", ":::", "weights"]
+    subprocess.check_call([command(), "run", *node, *job])
+    with Swarm(key, python="native", cpus=0, peers=[address], node_options=["--no-mdns"]) as swarm:
+        # The first call sends the interpreter.
+        assert swarm.submit(os.path.getsize, essaim.file(__file__)).result()
+        before = received(), stored()
+        assert swarm.submit(os.path.getsize, essaim.file("weights")).result() == length
+        assert list(swarm.map(os.path.getsize, [essaim.file("weights")])) == [length]
+        assert swarm.options(files=["weights"]).submit(os.path.getsize, "weights").result() == length
+        assert received() - before[0] < length / 2
+        assert stored() <= before[1]
+
+
+@pytest.mark.parametrize("name", ["weights", "long" * 60 + "/weights"], ids=["short", "long"])
+def test_a_call_finds_a_large_file_as_it_was_sent(native, tmp_path, monkeypatch, name):
+    monkeypatch.chdir(tmp_path)
+    for first in "ab":
+        write(tmp_path, {name: first * (9 << 20)})
+        assert native.options(files=[name]).submit(shell, f"head -c 1 {name}").result() == first
