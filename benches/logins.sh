@@ -6,8 +6,8 @@
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin:$PATH LC_ALL=C
 need sshd:openssh-server ssh:openssh-client
 # shellcheck disable=SC2034
-ada=4242 environment=(PATH=/opt/bin:/usr/bin:/bin OMP_NUM_THREADS=1) home=$lab/head/home/ada
-mkdir -p /run/sshd "$lab"/opt/bin "$lab/times"
+ada=4242 environment=(PATH=/opt/bin:/usr/bin:/bin OMP_NUM_THREADS=1) home=$lab/head/home/ada work=/home/ada/work
+mkdir -p /run/sshd "$lab"/opt/{bin,own} "$lab/times"
 for key in server user; do ssh-keygen -q -t ed25519 -N '' -f "$lab/$key"; done
 { cat /etc/passwd && echo "ada:*:$ada:$ada::/home/ada:/bin/sh"; } >"$lab/passwd"
 { printf '127.0.0.1 localhost\n10.42.0.254 head\n' && for n in {1..9}; do echo "10.42.0.$n n$n"; done; } >"$lab/hosts"
@@ -33,6 +33,18 @@ add_login() {
     within 10 "sshd runs" test -s tmp/sshd
 }
 
+as_root() { nsenter --target "$(<"$lab/$1/tmp/sshd")" --mount "${@:2}"; }
+
+# Leaves the host $1 the software of a minimal Debian, and an empty /opt/own.
+strip_bare() {
+    [ -d "$lab/opt/minimal" ] || cp -a "$(debian)/usr" "$lab/opt/minimal"
+    as_root "$1" sh -ec 'mount -t tmpfs none /opt/own; mount --bind /opt/minimal /usr'
+    # Only with a /proc of which nothing is covered does the kernel let a user mount another, and so have namespaces.
+    as_root "$1" sh -ec 'mkdir /home/proc; mount -t proc proc /home/proc'
+    # Without udev, only root can use the device. Each distribution lets all users.
+    as_root "$1" sh -ec 'mkdir /home/dev; mount -t tmpfs none /home/dev; mknod -m 666 /home/dev/fuse c 10 229; mount --bind /home/dev/fuse /dev/fuse'
+}
+
 # Runs the command $2 as `ada` on the head, in the folder $1.
 type_in() (
     enter head
@@ -40,5 +52,18 @@ type_in() (
         env -i -C "$1" HOME=/home/ada "${environment[@]}" bash -c "$2" </dev/null
 )
 
+sent() { on head cat /proc/net/dev | awk '/to-n/ { sum += $10 } END { printf "%.0f", sum }'; }
+
+# Runs the command $2 in the folder $3, and notes its seconds and the megabytes that the head has sent under the name $1.
+metered() {
+    local bytes began
+    bytes=$(sent) began=$(now)
+    type_in "${3:-$work}" "$2" >"$lab/out" 2>"$lab/job.log" || fail "$2"
+    awk -v began="$began" -v now="$(now)" 'BEGIN { print now - began }' >>"$lab/times/$1"
+    echo "$(($(sent) - bytes))e-6" >>"$lab/times/$1-sent"
+}
+
 # Prints the median of the numbers in a file of $lab/times.
 median() { sort -g "$lab/times/$1" | awk '{ all[NR] = $1 } END { print (all[int((NR + 1) / 2)] + all[int(NR / 2) + 1]) / 2 }'; }
+metered_row() { printf '%-28s %8.3f s %9.2f MB\n' "$1" "$(median "$1")" "$(median "$1-sent")"; }
+quotient() { awk -v a="$(median "$2")" -v b="$(median "$3")" -v what="$1" 'BEGIN { printf "%s: %.2f\n", what, a / b }'; }

@@ -148,6 +148,18 @@ def test_the_initializer_and_the_users_modules_run(run, tmp_path):
     assert run(text) == ["bee beebee"]
 
 
+@with_view
+def test_calls_fail_with_the_reason_if_no_machine_has_a_view(run, tmp_path):
+    write(tmp_path, {"python": f"#!/bin/sh\nexec unshare -m sh -c 'mount --bind /dev/null /dev/fuse; exec {sys.executable} $0' $1"})
+    (tmp_path / "python").chmod(0o755)
+    text = """
+        with swarm(as_here=True) as pool:
+            print(repr(str(next(pool.map(abs, range(500), return_exceptions=True)))))
+    """
+    (said,) = run(text, python=tmp_path / "python")
+    assert "no FUSE" in said and "leave out as_here" in said
+
+
 def test_the_warning_for_a_missing_file_names_the_option(native, tmp_path):
     write(tmp_path, {"a": ""})
     assert "as_here=True" in str(native.submit(lambda: os.path.exists(tmp_path / "a")).exception())

@@ -16,7 +16,7 @@ const FILE: Attributes = Attributes {
 };
 
 pub fn inquiries() -> Vec<Vec<u8>> {
-    let subject = Subject { job: JobId([1; 32]), step: Some(ChunkIndex(300)) };
+    let subject = Subject::Step(JobId([1; 32]), ChunkIndex(300));
     let questions = [
         Question::Begin,
         Question::Look("/usr/bin/env".into()),

@@ -7,14 +7,14 @@ use essaim_jobs::Diagnostic;
 use essaim_service::report::{Event, Observer, Reporter, Wants, Writer};
 use serde_json::json;
 
-use crate::args::correction::{self, Stdin, Words};
+use crate::args::correction::{self, Words};
 use crate::console::Console;
 use crate::fail::Fail;
 
 /// Warns if essaim has taken an option that stands directly behind a native command.
 pub fn report_taken_option(console: Console, typed: &Words) {
     let Some(option) = correction::taken_option(typed) else { return };
-    let Some(line) = correction::line(typed, Stdin::Input) else { return };
+    let Some(line) = correction::line(typed, false) else { return };
     let message =
         format!("`{option}` counts as an option of essaim, and the command does not get it");
     let hint =
@@ -36,9 +36,8 @@ struct Correcting {
 
 impl Observer for Correcting {
     fn event(&self, mut event: Event) {
-        let stdin = Stdin::Values { are_files: event.fields["files"] == true };
         if event.name == "value-on-stdin"
-            && let Some(line) = correction::line(&self.typed, stdin)
+            && let Some(line) = correction::line(&self.typed, true)
         {
             let hint = format!("to pass each one as an argument, write:\n{line}");
             let message = event.fields["message"].as_str().unwrap_or_default();

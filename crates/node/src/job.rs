@@ -22,7 +22,6 @@ use super::authoring::collecting::CollectingPlaces;
 use super::authoring::handover::{Answer, Handed};
 use super::authoring::job_handle::{End, Progress};
 use super::authoring::reputation::Observations;
-use super::authoring::views::Served;
 use super::lending::safekeeping::{Current, Safekeeping, Save};
 use super::lending::weights::Place;
 use super::observing::bottleneck::{Bottleneck, Usage};
@@ -36,6 +35,7 @@ use super::running::source::{Holders, LARGE_BYTES};
 use super::segment::Segment;
 use super::tabs::offer::BROWSERS;
 use super::tuning::TUNING;
+use super::views::Served;
 use super::wire::{AuthorLocation, VerifiedAnnouncement};
 
 /// Approximate memory for the index entry of a stored blob, in bytes.

@@ -35,6 +35,7 @@ mod spans;
 mod submitting;
 mod tabs;
 mod tuning;
+mod views;
 pub mod wire;
 
 use std::fmt::Display;

@@ -112,7 +112,8 @@ async fn the_inputs_of_dropped_chunks_are_not_fetched_any_further() {
             ..Description::default().manifest(BlobRef::of(b"program"), &[]).unwrap()
         }),
         source: node.source().await,
-        views: crate::authoring::views::Views::new(Default::default(), Arc::clone(&node.blobs)),
+        host: None,
+        views: crate::views::Views::new(Default::default(), Arc::clone(&node.blobs)),
         input_watch: Default::default(),
         budgets: InputBudgets::new(1 << 20),
         pool: Arc::new(Workers::new(Sandbox::Threads(engine, 1), drop).unwrap()),

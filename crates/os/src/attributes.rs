@@ -61,8 +61,7 @@ impl Attributes {
             _ => return None,
         };
         let modified = Moment::from(about.modified().ok()?);
-        let changed = crate::file::stamp(about).changed.map(|since| UNIX_EPOCH + since);
-        let changed = changed.map_or(modified, Moment::from);
+        let changed = changed(about).unwrap_or(modified);
         Some(Attributes { form, mode: mode(about), len: about.len(), modified, changed })
     }
 
@@ -70,6 +69,17 @@ impl Attributes {
     pub fn at(path: &Path) -> Option<Attributes> {
         Attributes::of(&fs::symlink_metadata(path).ok()?)
     }
+}
+
+#[cfg(unix)]
+fn changed(about: &Metadata) -> Option<Moment> {
+    use std::os::unix::fs::MetadataExt;
+    Some(Moment(about.ctime().checked_mul(1_000_000_000)?.checked_add(about.ctime_nsec())?))
+}
+
+#[cfg(not(unix))]
+fn changed(_: &Metadata) -> Option<Moment> {
+    None
 }
 
 #[cfg(unix)]

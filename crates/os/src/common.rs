@@ -71,6 +71,19 @@ pub enum User {
 /// Maximum number of open files in one message to another process.
 pub const FILES: usize = 16;
 
+/// Signal for all processes of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupSignal {
+    /// SIGTERM.
+    Terminate,
+    /// SIGKILL.
+    Kill,
+    /// SIGSTOP.
+    Suspend,
+    /// SIGCONT.
+    Resume,
+}
+
 /// Signal that asks a process to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interrupt {
@@ -211,6 +224,8 @@ pub struct Rules {
     pub threads: u64,
     /// Observer of the paths for which programs look. It needs a deputy.
     pub lookups: Option<Arc<dyn Lookups>>,
+    /// True if the files to which programs append are noted. It needs a deputy.
+    pub notes_appends: bool,
 }
 
 /// Files of another machine, which a mount shows. Each path is absolute, and leads through no link. All calls may block.

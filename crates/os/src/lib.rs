@@ -145,16 +145,16 @@ pub mod channel {
 
 /// Requests to end this process.
 pub mod signal {
-    pub use crate::common::Interrupt;
-    pub use crate::system::signal::{Signals, survive_long_files};
+    pub use crate::common::{GroupSignal, Interrupt};
+    pub use crate::system::signal::{Signals, Suspensions, signal_group, survive_long_files};
 }
 
 /// This process and its children: their start, limits, CPU time and end.
 pub mod process {
     pub use crate::common::{Death, Resource};
     pub use crate::system::process::{
-        CPU_TIME_STEP, apart_from_terminal, bare_command, begin_bare, close_window, cpu_time,
-        death, describe_end, has_cpu_time, is_single_threaded, limit, raise_file_limit,
+        CPU_TIME_STEP, ancestors, apart_from_terminal, bare_command, begin_bare, close_window,
+        cpu_time, death, describe_end, has_cpu_time, is_single_threaded, limit, raise_file_limit,
         set_suspended, shell_status, this_executable, thread_cpu_nanos, with_main_stack,
     };
 }
@@ -191,8 +191,8 @@ pub mod native {
         suspend_descendants, usage, was_terminated, why_no_landlock,
     };
     pub use system::{
-        Mount, account_number, has_lost_lookup, in_copy, is_opaque, is_removal, own_mounts,
-        serve_view, set_umask, socket_pair,
+        Mount, account_number, appended_files, has_lost_lookup, in_copy, is_opaque, is_removal,
+        own_mounts, serve_view, set_umask, socket_pair,
     };
 }
 

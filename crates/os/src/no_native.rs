@@ -217,3 +217,8 @@ pub fn set_umask(_: u16) {}
 pub fn has_lost_lookup() -> bool {
     false
 }
+
+/// Returns no files: there are no programs.
+pub fn appended_files() -> std::collections::BTreeMap<PathBuf, u64> {
+    std::collections::BTreeMap::new()
+}

@@ -3,15 +3,17 @@
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use essaim_jobs::bounds::{self, DATA_FILES};
-use essaim_os::file::{Attributes, Form, Moment, set_mode};
+use essaim_os::file::{AtOffset, Attributes, Form, Moment, set_mode};
 use essaim_os::native::{is_opaque, is_removal};
 use serde::{Deserialize, Serialize};
 
 use crate::places::{self, below};
+use crate::relay::PIECE_BYTES;
 use crate::wire::{RawPath, Setting};
 
 /// Maximum number of the changes of a chunk. The archive of its output has some further entries.
@@ -42,15 +44,32 @@ pub struct Change {
 /// Entry that a chunk has left.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Left {
-    File { mode: u16, time: Time },
-    Folder { mode: u16, time: Time },
+    File {
+        mode: u16,
+        time: Time,
+    },
+    Folder {
+        mode: u16,
+        time: Time,
+    },
     Link(RawPath),
+    /// Bytes that the chunk has appended to a file, which had this mode or has got it.
+    Tail {
+        mode: u16,
+    },
+}
+
+impl Change {
+    /// True if a content comes with the change.
+    pub fn has_content(&self) -> bool {
+        self.after.as_ref().is_some_and(|left| left.form() == Form::File)
+    }
 }
 
 impl Left {
     pub fn form(&self) -> Form {
         match self {
-            Left::File { .. } => Form::File,
+            Left::File { .. } | Left::Tail { .. } => Form::File,
             Left::Folder { .. } => Form::Folder,
             Left::Link(_) => Form::Link,
         }
@@ -73,8 +92,8 @@ pub struct Search<'a> {
     /// Times of the chunk's beginning and end, by the clock of the disk.
     span: std::ops::RangeInclusive<Moment>,
     pub found: Changes,
-    /// Place of each file among the changes, and its length.
-    pub files: Vec<(PathBuf, u64)>,
+    /// Place of each content among the changes, and its range in that file.
+    pub files: Vec<(PathBuf, Range<u64>)>,
 }
 
 fn too_many() -> io::Error {
@@ -201,7 +220,7 @@ impl Search<'_> {
             Form::Folder => Left::Folder { mode, time },
             Form::Link => Left::Link((&fs::read_link(place)?).into()),
             Form::File => {
-                self.files.push((place.to_owned(), now.len));
+                self.files.push((place.to_owned(), 0..now.len));
                 Left::File { mode, time }
             }
         };
@@ -269,23 +288,53 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Keeps only the files at or below some paths. Returns another file that has bytes, if there is one.
+    /// Replaces each file to which the chunk has only appended by its new bytes, so that others can append, too.
+    ///
+    /// `opened` returns the length that a file had when the chunk first opened it in order to append. `original` reads
+    /// a file as the chunk has found it.
+    pub fn find_tails(
+        &mut self,
+        opened: impl Fn(&Path) -> Option<u64>,
+        original: impl Fn(&Path, u64, u32) -> io::Result<Vec<u8>>,
+    ) {
+        let changes = self.found.changes.iter_mut().filter(|change| change.has_content());
+        for (Change { path, before, after }, (place, range)) in changes.zip(&mut self.files) {
+            let Some(Left::File { mode, time: Time::Ago(_) }) = *after else { continue };
+            let start = before.map_or(0, |before| before.len);
+            let is_kept = |at: u64| {
+                let mut piece = vec![0; (start - at).min(PIECE_BYTES.into()) as usize];
+                File::open(&*place)?.read_exact_at(&mut piece, at)?;
+                io::Result::Ok(piece == original(path, at, piece.len() as u32)?)
+            };
+            if opened(path) == Some(start)
+                && before.is_none_or(|before| before.form == Form::File && before.mode == mode)
+                && (0..start).step_by(PIECE_BYTES as usize).all(|at| is_kept(at).unwrap_or(false))
+                // A program such as `touch` only sets the time.
+                && (range.end > start || before.is_none())
+            {
+                range.start = start;
+                *after = Some(Left::Tail { mode });
+            }
+        }
+    }
+
+    /// Keeps only the changes at or below some paths. Returns another file that has bytes, if there is one.
     pub fn keep_only(&mut self, paths: &[PathBuf]) -> Option<PathBuf> {
+        let is_kept = |inner: &Path| paths.iter().any(|path| inner.starts_with(path));
         let mut files = std::mem::take(&mut self.files).into_iter();
         let mut other = None;
-        self.found.unsent.clear();
+        self.found.unsent.retain(|path| is_kept(path));
         self.found.changes.retain(|change| {
-            let is_kept = paths.iter().any(|path| change.path.starts_with(path));
-            let is_above = paths.iter().any(|path| path.starts_with(&*change.path));
-            match change.after {
-                Some(Left::File { .. }) if is_kept => self.files.extend(files.next()),
-                Some(Left::File { .. }) if files.next().is_some_and(|(_, len)| len > 0) => {
-                    other.get_or_insert(change.path.to_path_buf());
-                }
-                Some(Left::Folder { .. }) => return is_kept || is_above && change.before.is_none(),
-                _ => {}
+            let file = if change.has_content() { files.next() } else { None };
+            if is_kept(&change.path) {
+                self.files.extend(file);
+                return true;
+            } else if file.is_some_and(|(_, range)| !range.is_empty()) {
+                other.get_or_insert(change.path.to_path_buf());
             }
-            is_kept && change.after.is_some()
+            let is_new_folder =
+                change.before.is_none() && matches!(change.after, Some(Left::Folder { .. }));
+            is_new_folder && paths.iter().any(|path| path.starts_with(&*change.path))
         });
         other
     }

@@ -2,10 +2,11 @@
 //!
 //! All new files are written beside their places first. Only then do they get their names, and only after that is anything
 //! removed. So a full disk changes nothing, and an end at any moment leaves each file whole, and loses none.
+//! Only bytes that a step has appended are written to the file itself.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -14,12 +15,11 @@ use essaim_os::private;
 use tempfile::{Builder, TempPath};
 
 use crate::changes::{Change, Changes, Left, Time, are_equal};
+use crate::drafts::Drafts;
 use crate::journal::{Record, Run};
 use crate::places::{self, Trail};
 use crate::scope::{Access, Judge};
 
-/// Beginning of the name of a file that has not got its own yet.
-const STAGE: &str = ".essaim-";
 /// Ending of the name of a chunk's version of a file that has changed here, too.
 const OTHER_VERSION: &str = "essaim-conflict";
 /// Maximum time for which the changes of one command wait for those of others.
@@ -66,17 +66,17 @@ pub fn bring(
         ..Outcome::default()
     };
     let judge = Judge::new(&run.scope);
+    let mut drafts = Drafts::new(run.journal.folder());
     let mut staged = Vec::new();
     let mut seen = HashSet::new();
     let mut files = 0..;
     for change in changes {
         let path = &*change.path;
-        let index =
-            if matches!(change.after, Some(Left::File { .. })) { files.next() } else { None };
+        let index = if change.has_content() { files.next() } else { None };
         if seen.insert(path) && is_allowed(&judge, change) {
             staged.push(Staged {
                 change,
-                draft: stage(change, index, write, now).map_err(at(path))?,
+                draft: stage(change, index, write, now, &mut drafts).map_err(at(path))?,
             });
         } else if is_missed(change, &run.scope.home) {
             outcome.refused.push(path.to_owned());
@@ -156,29 +156,31 @@ fn stage(
     index: Option<usize>,
     write: &dyn Fn(usize, &File) -> io::Result<()>,
     now: SystemTime,
+    drafts: &mut Drafts,
 ) -> io::Result<Option<TempPath>> {
-    let folder = || {
-        path.ancestors()
-            .skip(1)
-            .find(|folder| is_real_folder(folder))
-            .ok_or(io::ErrorKind::NotFound)
+    let Some(left) = after.as_ref().filter(|left| left.form() != Form::Folder) else {
+        return Ok(None);
     };
+    let folder = path.ancestors().skip(1).find(|folder| is_real_folder(folder));
+    let folder = folder.ok_or(io::ErrorKind::NotFound)?;
+    let prefix = drafts.prefix_in(folder)?;
     let mut builder = Builder::new();
-    builder.prefix(STAGE);
-    Ok(match (after, index) {
-        (Some(Left::Link(target)), _) => {
-            Some(builder.make_in(folder()?, |draft| symlink(&**target, draft))?.into_temp_path())
-        }
-        (Some(Left::File { mode, time }), Some(index)) => {
-            let draft = builder.tempfile_in(folder()?)?;
-            write(index, draft.as_file())?;
-            draft.as_file().set_modified(moment(*time, now))?;
-            // Some disks have no permissions.
-            let _ = set_mode(draft.path(), *mode | 0o400);
-            Some(draft.into_temp_path())
-        }
-        _ => None,
-    })
+    builder.prefix(&prefix);
+    if let Left::Link(target) = left {
+        return Ok(Some(
+            builder.make_in(folder, |draft| symlink(&**target, draft))?.into_temp_path(),
+        ));
+    }
+    let draft = builder.tempfile_in(folder)?;
+    index.into_iter().try_for_each(|index| write(index, draft.as_file()))?;
+    if let Left::File { time, .. } = left {
+        draft.as_file().set_modified(moment(*time, now))?;
+    }
+    if let Left::File { mode, .. } | Left::Tail { mode } = left {
+        // Some disks have no permissions.
+        let _ = set_mode(draft.path(), *mode | 0o400);
+    }
+    Ok(Some(draft.into_temp_path()))
 }
 
 /// Waits until no other command of this home makes changes. The turn ends when the file is dropped.
@@ -194,9 +196,11 @@ fn wait_for_turn(folder: &Path) -> io::Result<File> {
 }
 
 /// True if the place of a change is as the chunk has found it.
-fn is_as_found(Change { path, before, .. }: &Change) -> bool {
+fn is_as_found(Change { path, before, after }: &Change) -> bool {
     let is_direct = path.parent().is_some_and(is_real_folder);
     match (before, Attributes::at(path).filter(|_| is_direct)) {
+        // Others may have appended, too.
+        (_, Some(now)) if matches!(after, Some(Left::Tail { .. })) => now.form == Form::File,
         (Some(before), Some(now)) => {
             *before == now || before.form == Form::Folder && now.form == Form::Folder
         }
@@ -239,8 +243,7 @@ fn commit(
         .map(|one| &*one.change.path)
         .collect();
     if !removals.is_empty() {
-        let mut drafts =
-            staged.iter().filter(|one| matches!(one.change.after, Some(Left::File { .. })));
+        let mut drafts = staged.iter().filter(|one| one.change.has_content());
         drafts.try_for_each(|one| {
             one.draft.as_deref().map_or(Ok(()), sync).map_err(at(&one.change.path))
         })?;
@@ -307,6 +310,7 @@ fn place(
         }
     }
     match draft.take() {
+        Some(draft) if matches!(left, Left::Tail { .. }) => append(&draft, path)?,
         Some(draft) => {
             rename(&draft, path)?;
             draft.keep().map_err(|error| error.error)?;
@@ -320,6 +324,23 @@ fn place(
         set_mode(path, *mode)?;
     }
     Ok(true)
+}
+
+/// Appends a draft to a file, or creates that. The file stays the same one, because programs here may have it open.
+fn append(draft: &Path, path: &Path) -> io::Result<()> {
+    let mut from = File::open(draft)?;
+    let is_new = path.symlink_metadata().is_err();
+    let to = File::options().append(true).create(true).open(path)?;
+    if is_new {
+        // Some disks have no permissions.
+        let _ = to.set_permissions(from.metadata()?.permissions());
+    }
+    let len = to.metadata()?.len();
+    // With few writes, the lines of such a program rarely come in between.
+    let mut buffered = BufWriter::with_capacity(1 << 20, &to);
+    let appended = io::copy(&mut from, &mut buffered).and_then(|_| buffered.flush());
+    drop(buffered);
+    appended.inspect_err(|_| _ = to.set_len(len))
 }
 
 /// Removes a file or an empty folder. Returns false if the folder has got further entries.

@@ -15,6 +15,7 @@
 
 mod ahead;
 pub mod changes;
+mod drafts;
 pub mod homecoming;
 pub mod journal;
 pub mod mirror;

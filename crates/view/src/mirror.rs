@@ -155,6 +155,11 @@ impl Mirror {
         Ok(())
     }
 
+    /// Reads a file as the author has it.
+    pub fn read_original(&self, path: &Path, at: u64, len: u32) -> io::Result<Vec<u8>> {
+        self.files.read(path, at, len)
+    }
+
     /// Returns the paths of this machine at which the program has looked in vain.
     pub fn missed(&self) -> Vec<PathBuf> {
         let outside = std::mem::take(&mut locked(&self.state).outside);

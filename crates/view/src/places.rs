@@ -89,6 +89,8 @@ pub fn is_idle_probe(path: &Path, home: &Path) -> bool {
     is_in(path, &PROBED) && !path.starts_with(MEDIA)
         || is_in(path, &LOCAL)
         || path.strip_prefix(home).is_ok_and(|inner| is_in(inner, &PROBED_AT_HOME))
+        // Such a file tells of a container.
+        || path.parent() == Some(Path::new("/")) && name.starts_with('.')
         || is_temporary && (name.starts_with('.') || name.starts_with("hsperfdata_"))
         || path.parent() == Some(home) && name.starts_with('.') && name.ends_with("_history")
 }

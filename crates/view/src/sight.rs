@@ -50,6 +50,8 @@ pub trait Link: Send + Sync {
     fn fetch(&self, name: BlobRef) -> Result<Opened, String>;
     /// Adds a blob to the cache, if there is room.
     fn keep(&self, bytes: &Bytes);
+    /// Adds a blob to the software that this machine keeps for all its nodes. [`Link::cached`] finds it there, too.
+    fn keep_software(&self, name: BlobRef, body: &Body);
 }
 
 /// Reason why a chunk has not got something that it should have. Its result must not count.
@@ -115,7 +117,7 @@ impl View {
 
 /// Content of a file that a chunk reads.
 #[derive(Debug)]
-enum Body {
+pub enum Body {
     Memory(Bytes),
     Cached(Opened),
     /// File of this node's user, which may change.
@@ -141,6 +143,8 @@ struct Known {
     root: Option<Entry>,
     folders: HashMap<PathBuf, Folder>,
     contents: HashMap<PathBuf, (Attributes, Content)>,
+    /// Files among them that are software.
+    software: HashSet<RawPath>,
     /// Memory that all this takes, in bytes.
     bytes: usize,
     /// Bodies of the latest files, oldest first.
@@ -156,6 +160,11 @@ impl Known {
         for fact in facts {
             self.bytes += FACT_BYTES;
             match fact {
+                Fact::Run(_) => {}
+                Fact::Software(path) => {
+                    self.bytes += path.0.len();
+                    self.software.insert(path);
+                }
                 Fact::Setting(setting) => self.setting = *setting,
                 Fact::Entry(path, entry) => {
                     self.bytes += path.0.len();
@@ -343,20 +352,32 @@ impl Sight {
             ask()?;
             found = content();
         }
-        match found {
+        let is_software = locked(&self.known).software.remove(&path.into());
+        let (name, body) = match found {
             Some(Content::Inline(bytes)) if bytes.len() as u64 == attributes.len => {
-                link.keep(&bytes);
-                let name = Content::Blob(BlobRef::of(&bytes));
-                locked(&self.known).add(Facts(vec![Fact::Content(path.into(), attributes, name)]));
-                Ok(Body::Memory(bytes))
+                if !is_software {
+                    link.keep(&bytes);
+                }
+                let name = BlobRef::of(&bytes);
+                let fact = Fact::Content(path.into(), attributes, Content::Blob(name));
+                locked(&self.known).add(Facts(vec![fact]));
+                (name, Body::Memory(bytes))
             }
-            Some(Content::Blob(name)) if name.len == attributes.len => match link.fetch(name) {
-                Ok(opened) => Ok(Body::Cached(opened)),
-                // The author may know a better reason.
-                Err(reason) => ask().and(Err(Fault::NotFetched(path.to_owned(), reason))),
-            },
-            _ => Err(Fault::Refused(path.to_owned(), Refusal::Unreadable)),
+            Some(Content::Blob(name)) if name.len == attributes.len => {
+                match link.cached(name).map_or_else(|| link.fetch(name), Ok) {
+                    Ok(opened) => (name, Body::Cached(opened)),
+                    // The author may know a better reason.
+                    Err(reason) => {
+                        return ask().and(Err(Fault::NotFetched(path.to_owned(), reason)));
+                    }
+                }
+            }
+            _ => return Err(Fault::Refused(path.to_owned(), Refusal::Unreadable)),
+        };
+        if is_software {
+            link.keep_software(name, &body);
         }
+        Ok(body)
     }
 
     fn read(&self, path: &Path, at: u64, len: u32) -> Result<Vec<u8>, Fault> {

@@ -99,8 +99,8 @@ impl Source {
                     reply.add_neighbours(file, *attributes);
                 }
                 Question::Used(trace) => reply.remember(trace),
-                // The node stores them for the author's command.
-                Question::Missed(_) => {}
+                // The node answers these itself.
+                Question::Missed(_) | Question::Run => {}
             }
             Ok(Facts(std::mem::take(&mut reply.facts)))
         })
@@ -381,6 +381,7 @@ impl Reply<'_> {
         // A program can change the user's data through a mapping, which changes no time at once.
         if self.is_common(path) && !self.run.scope.is_served(path) && has_reliable_times(&file) {
             memory.add_name(path, attributes, name, began);
+            self.facts.push(Fact::Software(path.into()));
         }
         if matches!(content, Content::Blob(_)) {
             lender.lend(name, file);

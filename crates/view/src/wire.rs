@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use essaim_jobs::step::NEAR_BYTES;
-use essaim_jobs::{BlobRef, ChunkIndex, JobId, bounds};
+use essaim_jobs::{BlobId, BlobRef, ChunkIndex, JobId, bounds};
 use essaim_os::file::{Attributes, bytes_of_name, name_of_bytes};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -71,10 +71,11 @@ impl From<RawPath> for PathBuf {
 
 /// Run whose files a question concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Subject {
-    pub job: JobId,
-    /// Number of the step, if the job is open. Each step is a run of its own.
-    pub step: Option<ChunkIndex>,
+pub enum Subject {
+    /// The run with this identifier.
+    Run(BlobId),
+    /// The run of a step. Several steps can have the same.
+    Step(JobId, ChunkIndex),
 }
 
 /// Question with its subject.
@@ -99,6 +100,8 @@ pub enum Question {
     Used(#[serde(deserialize_with = "bounds::seq::<_, _, AHEAD>")] Vec<(RawPath, Use)>),
     /// Tells what a chunk without a mount has looked for in vain. The answer says nothing.
     Missed(Paths),
+    /// Asks for the identifier of the run.
+    Run,
 }
 
 /// Paths that a chunk has missed. `~` stands for its home folder.
@@ -152,6 +155,10 @@ pub enum Fact {
     },
     /// Content of a file with these attributes.
     Content(RawPath, Attributes, Content),
+    /// The file is none of the user's data, so a worker may keep its content after its own end.
+    Software(RawPath),
+    /// Identifier of the run.
+    Run(BlobId),
 }
 
 /// Entry of a folder.

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
-use essaim_test_support::native::{author, fails, private, worker};
-use essaim_test_support::{cannot_run, noise, process, run, until};
+use essaim_test_support::native::{author, fails, open_folder, private, worker};
+use essaim_test_support::{Process, cannot_run, copy_env, noise, process, run, until};
 
 use super::machines::on_each_machine;
 use super::pipeline::Pipeline;
@@ -125,6 +125,20 @@ fn commands_leave_the_files_that_they_leave_in_a_shell_on_a_worker() {
 }
 
 #[test]
+fn commands_leave_the_files_that_they_leave_in_a_shell_with_namespaces_and_without_fuse() {
+    let world = private();
+    if fs::metadata("/proc/self").unwrap().uid() != 0 {
+        return cannot_run("as root");
+    }
+    let inner = author(&world, &[]);
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-c", "mount --bind /dev/null /dev/fuse; exec \"$@\"", "sh"]);
+    command.arg(inner.get_program()).args(inner.get_args());
+    copy_env(&inner, &mut command);
+    compare(world.dir.path(), 0, command);
+}
+
+#[test]
 fn a_step_has_the_paths_and_the_software_of_its_author() {
     if !has_fuse() {
         return;
@@ -194,6 +208,44 @@ fn what_a_step_does_not_get_or_cannot_return_is_named() {
         step(&["--serve", ".env", "--serve", "../diary", "--env", "MY_TOKEN"]).stdout,
         b"secretprivatet\n"
     );
+}
+
+#[test]
+fn the_drafts_of_a_killed_command_go_with_the_next_one() {
+    let pipeline = Pipeline::new(1);
+    pipeline.run(&["--as-here"], "true").well();
+    // The lock keeps the step from giving its drafts their names.
+    let turn = File::create(pipeline.home().join("views/turn")).unwrap();
+    turn.lock().unwrap();
+    let mut step = Process(pipeline.shell(&["--as-here"], "echo new >out").spawn().unwrap());
+    until("the step has written a draft", || !pipeline.names().is_empty());
+    pipeline.run(&["--as-here"], "true").well();
+    assert!(pipeline.names()[0].starts_with(".essaim-"));
+    step.0.kill().unwrap();
+    step.0.wait().unwrap();
+    pipeline.run(&["--as-here"], "true").well();
+    assert_eq!(pipeline.names(), [""; 0]);
+}
+
+#[test]
+fn a_full_disk_of_the_worker_fails_a_step_that_ignores_it() {
+    if fs::metadata("/proc/self").unwrap().uid() != 0 {
+        return cannot_run("as root");
+    }
+    let pipeline = Pipeline::new(0);
+    let scratch = open_folder(&pipeline.world, "small");
+    let inner = pipeline.shell(
+        &["--as-here", "--scratch", scratch.to_str().unwrap()],
+        "head -c 9M /dev/zero >z; true",
+    );
+    let mut command = Command::new("unshare");
+    command
+        .args(["--mount", "sh", "-c", "mount -t tmpfs -o size=8m none \"$0\"; exec \"$@\""])
+        .arg(scratch);
+    command.arg(inner.get_program()).args(inner.get_args()).current_dir(pipeline.path(""));
+    copy_env(&inner, &mut command);
+    fails(&run(&mut command, b""), &["disk", "hint: "]);
+    assert_eq!(pipeline.names(), [""; 0]);
 }
 
 #[test]

@@ -12,4 +12,3 @@ pub mod owners;
 pub mod reputation;
 pub mod step;
 pub mod survey;
-pub mod views;

@@ -88,7 +88,6 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 use tracing::Instrument;
 
 use crate::authoring::own_nodes::OwnNodes;
-use crate::authoring::views::Views;
 use crate::config::{Config, StartError, Volunteering};
 use crate::failure::{Alarm, NodeFailure};
 use crate::job::JobState;
@@ -101,6 +100,7 @@ use crate::running::table::InputBudgets;
 use crate::since_1970;
 use crate::tabs::port::{TabEvent, TabPort};
 use crate::tuning::TUNING;
+use crate::views::Views;
 use crate::wire::Ownership;
 use crate::{explanations, spans};
 

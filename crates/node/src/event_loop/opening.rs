@@ -12,7 +12,6 @@ use essaim_jobs::native::layer_of;
 use essaim_jobs::step::STEPS_PER_JOB;
 use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed};
 use essaim_store::KeptJob;
-use essaim_view::wire::Subject;
 use essaim_worker::Author;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -193,7 +192,7 @@ impl EventLoop {
             .and_then(|as_here| as_here.run)
             .filter(|_| author.is_some());
         let mut state = JobState {
-            _served: run.map(|run| self.ctx.node.views.serve(Subject { job, step: None }, run)),
+            _served: run.map(|run| self.ctx.node.views.serve(run, job, None)),
             number,
             program: program_of(&manifest, Some(&description)),
             spec: wide,
@@ -345,6 +344,7 @@ fn start_prefetch(
         description: description.clone(),
         source: BlobSource { near_bytes: near_bytes(manifest), ..source },
         views: Arc::clone(&ctx.node.views),
+        host: ctx.node.native.clone(),
         budgets: ctx.tasks.input_budgets.clone(),
         pool: Arc::clone(&ctx.node.pool),
         input_watch: ctx.node.input_watch.clone(),

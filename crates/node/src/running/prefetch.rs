@@ -12,8 +12,8 @@ use essaim_base::description::{Description, Purpose};
 use essaim_base::locking::Locking;
 use essaim_jobs::placeholder::replace_in_path;
 use essaim_jobs::{ChunkIndex, Manifest};
-use essaim_view::wire::Subject;
-use essaim_worker::{Chunk, Held, Input, Request, Workers};
+use essaim_worker::native::Host;
+use essaim_worker::{Chunk, Input, Request, Workers};
 use futures::future::{AbortHandle, AbortRegistration, Abortable, OptionFuture};
 use futures::{StreamExt, stream};
 use tokio::sync::mpsc;
@@ -23,10 +23,10 @@ use super::entries::Entries;
 use super::input_watch::InputWatch;
 use super::source::{BlobError, BlobSource};
 use super::table::{FETCHES, Fetched, InputBudgets, Table};
-use super::view_link::view_of;
-use crate::authoring::views::Views;
+use super::view_link::JobViews;
 use crate::failure::Watch;
 use crate::tabs::port::TabEvent;
+use crate::views::Views;
 
 /// Maximum number of chunks in one request to the worker pool.
 const BATCH: usize = 256;
@@ -72,6 +72,8 @@ pub struct PrefetchConfig {
     pub source: BlobSource,
     /// Runs of this node's user, of which the job may be one.
     pub views: Arc<Views>,
+    /// This machine as a place for native programs, if it is one.
+    pub host: Option<Arc<Host>>,
     /// Limits on prefetched inputs, shared by all jobs.
     pub budgets: InputBudgets,
     /// Worker pool that runs the chunks.
@@ -185,11 +187,16 @@ async fn run(
     let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
     let is_open = config.description.purpose == Purpose::Steps;
     let job = config.manifest.id();
-    let view = |step| match config.description.as_here {
-        Some(_) => view_of(Subject { job, step }, &config.source, &config.views),
-        None => Held::default(),
-    };
-    let common_view = view(None);
+    let views = config.description.as_here.as_ref().map(|as_here| {
+        JobViews::new(
+            job,
+            as_here.run,
+            config.source.clone(),
+            Arc::clone(&config.views),
+            config.host.clone(),
+        )
+    });
+    let views = views.as_ref();
     if config.manifest.pages.len() == 1 && !is_open {
         // The page travels while the member asks for chunks. After a failure, it is asked for again.
         let _ = table.page(0).await;
@@ -224,7 +231,12 @@ async fn run(
             }
             let fetch = async move { table.fetch(reserved?).await }
                 .instrument(crate::spans::chunk(None, chunk));
-            Abortable::new(async move { (chunk, fetch.await) }, stopped)
+            let with_view = async move {
+                let view = OptionFuture::from(views.map(|views| views.of(chunk)));
+                let (input, view) = tokio::join!(fetch, view);
+                (chunk, input, view.unwrap_or_default())
+            };
+            Abortable::new(with_view, stopped)
         });
     // Steps have no order, and each has a thread that waits for it.
     let inputs = if is_open {
@@ -238,7 +250,7 @@ async fn run(
         // With the place reserved, a chunk is either wanted or in the queue of the event loop.
         let place = OptionFuture::from(detour.get().map(mpsc::Sender::reserve)).await;
         let mut chunks = Vec::with_capacity(batch.len());
-        for (chunk, input) in batch.into_iter().flatten() {
+        for (chunk, input, view) in batch.into_iter().flatten() {
             // The chunk may have been dropped while its input waited for earlier ones.
             let is_wanted = wanted.lock().remove(&chunk).is_some();
             match input {
@@ -246,7 +258,6 @@ async fn run(
                 Ok(Fetched { file, input, tree, step, watched }) => {
                     config.input_watch.watch((config.number, Some(chunk)), watched);
                     let ticket = ticket(config.number, chunk);
-                    let view = if is_open { view(Some(chunk)) } else { common_view.clone() };
                     // The random numbers of a step must not depend on its place in the job.
                     let chunk = if is_open { 0 } else { config.manifest.first_chunk + chunk.0 };
                     let mut chunk =

@@ -1,44 +1,99 @@
 //! Way from the view of a native chunk to its author's node, and to this node's cache.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_base::blob::Blob;
-use essaim_jobs::{BlobRef, decode, encode};
+use essaim_base::locking::Locking;
+use essaim_jobs::{BlobId, BlobRef, ChunkIndex, JobId, decode, encode};
 use essaim_store::CachedBlob;
-use essaim_view::sight::{Link, Opened, View};
+use essaim_view::sight::{Body, Link, Opened, View};
 use essaim_view::source::Source;
-use essaim_view::wire::{ANSWER_BYTES, Answer, Inquiry, Question, Refusal, Subject};
-use essaim_worker::Held;
+use essaim_view::wire::{ANSWER_BYTES, Answer, Fact, Inquiry, Question, Refusal, Subject};
+use essaim_worker::native::Host;
+use essaim_worker::{Held, Input, Stretch};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
 use super::source::BlobSource;
-use crate::authoring::views::Views;
 use crate::tuning::TUNING;
+use crate::views::Views;
 
 /// Pause before a question is asked again.
 const PAUSE: Duration = Duration::from_millis(200);
+/// Number of the runs of one job whose views are kept.
+const RUNS: usize = 3;
 
 #[derive(Clone)]
 struct ViewLink {
     subject: Subject,
     source: BlobSource,
     views: Arc<Views>,
+    host: Option<Arc<Host>>,
     /// Runtime for the calls of the threads that serve a mount.
     runtime: Handle,
 }
 
-/// Returns the view of a run, for its chunks. `source` is that of their job.
-pub fn view_of(subject: Subject, source: &BlobSource, views: &Arc<Views>) -> Held {
-    let link = ViewLink {
-        subject,
-        source: source.clone(),
-        views: Arc::clone(views),
-        runtime: Handle::current(),
-    };
-    Held(Some(Arc::new(View::new(Arc::new(link)))))
+/// Views for the chunks of one job with files on demand.
+pub struct JobViews {
+    job: JobId,
+    /// Run of the job, unless each step has its own.
+    run: Option<BlobId>,
+    source: BlobSource,
+    views: Arc<Views>,
+    host: Option<Arc<Host>>,
+    /// Views of the latest runs, the newest last. Steps of the same run share what they have learned.
+    latest: Mutex<Vec<(BlobId, Held)>>,
+}
+
+impl JobViews {
+    /// `source` is that of the job.
+    pub fn new(
+        job: JobId,
+        run: Option<BlobId>,
+        source: BlobSource,
+        views: Arc<Views>,
+        host: Option<Arc<Host>>,
+    ) -> JobViews {
+        JobViews { job, run, source, views, host, latest: Mutex::default() }
+    }
+
+    fn link(&self, subject: Subject) -> ViewLink {
+        ViewLink {
+            subject,
+            source: self.source.clone(),
+            views: Arc::clone(&self.views),
+            host: self.host.clone(),
+            runtime: Handle::current(),
+        }
+    }
+
+    async fn run_of(&self, step: ChunkIndex) -> Option<BlobId> {
+        let link = self.link(Subject::Step(self.job, step));
+        let answer = if link.is_here() {
+            link.ask(Question::Run)
+        } else {
+            link.ask_author(Question::Run, TUNING.download_patience).await
+        };
+        if let [Fact::Run(id)] = answer.ok()?.0[..] { Some(id) } else { None }
+    }
+
+    /// Returns the view of a chunk. It has none if its run has ended.
+    pub async fn of(&self, chunk: ChunkIndex) -> Held {
+        let run = if self.run.is_some() { self.run } else { self.run_of(chunk).await };
+        let Some(run) = run else { return Held::default() };
+        let mut latest = self.latest.locked();
+        let known =
+            latest.iter().position(|(other, _)| *other == run).map(|at| latest.remove(at).1);
+        let new = || Held(Some(Arc::new(View::new(Arc::new(self.link(Subject::Run(run)))))));
+        let view = known.unwrap_or_else(new);
+        if latest.len() == RUNS {
+            latest.remove(0);
+        }
+        latest.push((run, view.clone()));
+        view
+    }
 }
 
 fn opened(held: Arc<CachedBlob>) -> Option<Opened> {
@@ -101,7 +156,9 @@ impl Link for ViewLink {
     }
 
     fn cached(&self, name: BlobRef) -> Option<Opened> {
-        opened(self.source.cached(name)?)
+        let kept = self.host.as_ref().and_then(|host| host.software(name));
+        kept.map(|file| Opened { file: Arc::new(file), held: None })
+            .or_else(|| opened(self.source.cached(name)?))
     }
 
     fn fetch(&self, name: BlobRef) -> Result<Opened, String> {
@@ -116,5 +173,16 @@ impl Link for ViewLink {
         let bytes = bytes.clone();
         // Without the copy, a later run asks again.
         self.runtime.spawn_blocking(move || drop(blobs.cache().keep(payer, bytes)));
+    }
+
+    fn keep_software(&self, name: BlobRef, body: &Body) {
+        let Some(host) = self.host.clone() else { return };
+        let content = match body {
+            Body::Memory(bytes) => Input::Bytes(bytes.clone()),
+            Body::Cached(Opened { file, .. }) | Body::Original(file) => {
+                Input::File(Stretch::of(essaim_worker::Handle::new(Arc::clone(file)), name.len))
+            }
+        };
+        self.runtime.spawn_blocking(move || host.keep_software(name, &content));
     }
 }

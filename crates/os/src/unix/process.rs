@@ -43,6 +43,21 @@ pub fn apart_from_terminal(command: &mut Command) {
     command.process_group(0);
 }
 
+/// Returns the first word of the command line of this process's parent, of its parent, and so on. Only Linux tells them.
+pub fn ancestors() -> impl Iterator<Item = PathBuf> {
+    let parent = |id: &u32| {
+        let status = std::fs::read(format!("/proc/{id}/stat")).ok()?;
+        // The name before the state and the parent can have any characters.
+        let rest = std::str::from_utf8(status.rsplit(|byte| *byte == b')').next()?).ok()?;
+        rest.split_whitespace().nth(1)?.parse().ok()
+    };
+    let program = |id: u32| {
+        let words = std::fs::read(format!("/proc/{id}/cmdline")).ok()?;
+        Some(super::names::name_of_bytes(words.split(|byte| *byte == 0).next()?).into())
+    };
+    std::iter::successors(Some(std::os::unix::process::parent_id()), parent).map_while(program)
+}
+
 /// Does nothing: the system opens no window for a process.
 pub fn close_window() {}
 

@@ -1,8 +1,9 @@
 //! Unix signals for tokio.
 
+use rustix::process::{self, Pid};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::common::Interrupt;
+use crate::common::{GroupSignal, Interrupt};
 
 /// Listener for the signals that ask a process to end. From its creation on, the signals no longer
 /// end the process by themselves, even after it is dropped.
@@ -35,6 +36,45 @@ impl Signals {
             () = received(&mut self.hang_up) => Interrupt::HangUp,
         }
     }
+}
+
+/// Listener for Ctrl-Z. From its creation on, that no longer suspends the process by itself.
+#[derive(Debug)]
+pub struct Suspensions(Option<Signal>);
+
+impl Suspensions {
+    /// Starts to listen. Needs a tokio runtime.
+    pub fn listen() -> Suspensions {
+        Suspensions(signal(SignalKind::from_raw(libc::SIGTSTP)).ok())
+    }
+
+    /// Waits for the next Ctrl-Z.
+    pub async fn next(&mut self) {
+        received(&mut self.0).await;
+    }
+
+    /// Suspends this process, and returns when it goes on.
+    #[allow(
+        unsafe_code,
+        reason = "a signal for the whole process would let this thread run on for a moment"
+    )]
+    pub fn suspend(&self) {
+        // SAFETY: the call has no pointer, and this signal has no handler.
+        unsafe { libc::raise(libc::SIGSTOP) };
+    }
+}
+
+/// Sends a signal to the group of a child that was started [apart from the terminal](super::process::apart_from_terminal).
+/// Returns false if the group has no process.
+pub fn signal_group(leader: u32, signal: GroupSignal) -> bool {
+    let signal = match signal {
+        GroupSignal::Terminate => process::Signal::TERM,
+        GroupSignal::Kill => process::Signal::KILL,
+        GroupSignal::Suspend => process::Signal::STOP,
+        GroupSignal::Resume => process::Signal::CONT,
+    };
+    Pid::from_raw(leader.cast_signed())
+        .is_some_and(|group| process::kill_process_group(group, signal).is_ok())
 }
 
 async fn received(signal: &mut Option<Signal>) {

@@ -78,6 +78,11 @@ pub fn apart_from_terminal(command: &mut Command) {
     command.creation_flags(CREATE_NEW_PROCESS_GROUP | CREATE_NO_WINDOW);
 }
 
+/// Returns nothing: no process here is a shell for commands of Unix.
+pub fn ancestors() -> impl Iterator<Item = PathBuf> {
+    std::iter::empty()
+}
+
 /// Closes the window that the system has opened for this process.
 pub fn close_window() {
     // SAFETY: the call has no arguments. Later writes to the console fail.

@@ -4,7 +4,7 @@ use tokio::signal::windows::{
     CtrlBreak, CtrlC, CtrlClose, CtrlShutdown, ctrl_break, ctrl_c, ctrl_close, ctrl_shutdown,
 };
 
-use crate::common::Interrupt;
+use crate::common::{GroupSignal, Interrupt};
 
 /// Listener for the events that ask a process to end. From its creation on, Ctrl-C and Ctrl-Break no
 /// longer end the process by themselves. After the console is closed, Windows waits five seconds.
@@ -33,6 +33,30 @@ impl Signals {
             _ = close.recv() => Interrupt::HangUp,
         }
     }
+}
+
+/// Listener that hears nothing: Windows has no Ctrl-Z.
+#[derive(Debug)]
+pub struct Suspensions;
+
+impl Suspensions {
+    /// Starts to listen.
+    pub fn listen() -> Suspensions {
+        Suspensions
+    }
+
+    /// Waits for ever.
+    pub async fn next(&mut self) {
+        std::future::pending().await
+    }
+
+    /// Does nothing.
+    pub fn suspend(&self) {}
+}
+
+/// Returns false: Windows has no signals.
+pub fn signal_group(_leader: u32, _signal: GroupSignal) -> bool {
+    false
 }
 
 /// Does nothing: Windows has no limit on the length of files.

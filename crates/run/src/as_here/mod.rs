@@ -1,7 +1,5 @@
 //! The author's command in a run whose chunks get its files on demand (`--as-here`).
 
-mod home;
-mod missed;
 mod trace;
 
 use std::path::{Path, PathBuf};
@@ -23,7 +21,6 @@ use crate::native;
 use crate::options::RunOptions;
 use crate::software::Software;
 
-pub use self::home::Home;
 pub use self::trace::Trace;
 
 /// Number of the words that are examined at once for paths.

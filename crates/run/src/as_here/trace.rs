@@ -1,4 +1,4 @@
-//! Run of one step with files on demand.
+//! Run of steps with files on demand.
 
 use std::path::{Path, PathBuf};
 
@@ -7,14 +7,16 @@ use essaim_service::report::{Error, Reporter};
 use essaim_store::SealedOutput;
 use essaim_view::survey::Survey;
 
-use super::{Home, begin, new_id};
-use crate::output::OutputError;
+use super::{begin, new_id};
+use crate::output::{Home, OutputError};
 
-/// Run of a step. When it is dropped, the user hears what the step has lacked.
+/// Run of a step, or of several. When it is dropped, the user hears what they have lacked.
 #[derive(Debug)]
 pub struct Trace {
     home: Home,
     reporter: Reporter,
+    /// Number of the steps whose changes have been made.
+    brought: u32,
 }
 
 impl Trace {
@@ -24,7 +26,7 @@ impl Trace {
     /// Returns an error if its journal cannot be written.
     pub fn begin(folder: &Path, survey: &Survey, reporter: Reporter) -> Result<Trace, Error> {
         let id = new_id();
-        Ok(Trace { home: Home::new(folder, id, begin(folder, id, survey)?), reporter })
+        Ok(Trace { home: Home::new(folder, id, begin(folder, id, survey)?), reporter, brought: 0 })
     }
 
     /// Returns the identifier by which the node knows the run.
@@ -33,18 +35,29 @@ impl Trace {
         self.home.id
     }
 
-    /// Makes the changes in the output of the step. With `only`, makes none but those at and below these paths. Blocks.
+    /// Makes the changes in the output of a step. With `only`, makes none but those at and below these paths. Blocks.
     ///
     /// # Errors
     /// Returns an error if a file cannot be written, or has changed here meanwhile.
     pub fn bring(&mut self, output: &SealedOutput, only: Option<&[PathBuf]>) -> Result<(), Error> {
-        self.home.bring(0, output, only).map_err(OutputError::of_step)
+        self.brought += 1;
+        self.home.bring(self.brought, output, only).map_err(OutputError::of_step)
+    }
+
+    /// Lets the run have the paths among the words of a further step.
+    pub(crate) fn name<'a>(&mut self, words: impl Iterator<Item = &'a str>) -> Result<(), Error> {
+        self.home.name(words)
+    }
+
+    /// Tells the user what the steps have lacked since the last time.
+    pub(crate) fn report(&mut self) {
+        self.home.report(&self.reporter);
     }
 }
 
 impl Drop for Trace {
     fn drop(&mut self) {
-        self.home.report(&self.reporter);
+        self.report();
         self.home.forget();
     }
 }

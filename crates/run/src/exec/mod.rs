@@ -2,6 +2,7 @@
 
 mod files;
 mod outputs;
+mod series;
 mod streams;
 
 use std::io::{self, Read};
@@ -33,6 +34,7 @@ use crate::trees::Listing;
 use crate::{as_here, native, variables};
 
 pub use self::files::ExecFiles;
+pub use self::series::{Series, SeriesEnd, SeriesStep};
 
 /// Number of the reports that no machine takes a step after which its user is told. They are two seconds apart.
 const PATIENCE: u32 = 3;
@@ -268,7 +270,7 @@ impl Exec {
             }
             StepEnd::Failed(machine, note) => {
                 let is_shown = streams.fail().map_err(OutputError::of_step)?;
-                let error = self.failure(machine, &note);
+                let error = self.error(failure(machine.as_deref(), &note));
                 let status = match note.exit_status() {
                     Some(status) if note.kind == FailureKind::Exit => status,
                     _ => return Err(error),
@@ -287,16 +289,6 @@ impl Exec {
         }
     }
 
-    fn failure(&self, machine: Option<String>, note: &FailureNote) -> Error {
-        let Diagnostic { message, hint } = note.diagnostic();
-        let hint = match note.kind {
-            FailureKind::OutFile => "check what the command writes at the paths of --out",
-            _ => remedy(note).unwrap_or(&hint),
-        };
-        let place = machine.map(|machine| format!("on {machine}, ")).unwrap_or_default();
-        self.error(Error::new(format!("{place}{message}"), hint))
-    }
-
     fn error(&self, error: Error) -> Error {
         if error.parts().0.is_empty() {
             error
@@ -304,6 +296,17 @@ impl Exec {
             error.in_context(format!("step {}", self.name))
         }
     }
+}
+
+/// Returns the error for a step that has failed, perhaps on some machine.
+fn failure(machine: Option<&str>, note: &FailureNote) -> Error {
+    let Diagnostic { message, hint } = note.diagnostic();
+    let hint = match note.kind {
+        FailureKind::OutFile => "check what the command writes at the paths of --out",
+        _ => remedy(note).unwrap_or(&hint),
+    };
+    let place = machine.map(|machine| format!("on {machine}, ")).unwrap_or_default();
+    Error::new(format!("{place}{message}"), hint)
 }
 
 impl StepOutput<'_> {

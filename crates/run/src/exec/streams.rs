@@ -82,10 +82,15 @@ impl Streams {
     pub fn new(reporter: &Reporter) -> Result<Streams, Error> {
         let errors: Writer = Box::new(essaim_os::stdio::Writer::stderr());
         let (out, is_terminal) = reporter.0.output()?;
-        Ok(Streams {
+        Ok(Streams::to(out, is_terminal, errors))
+    }
+
+    /// Prints to writers, of which `errors` leads to the standard error of this process.
+    pub fn to(out: Writer, is_terminal: bool, errors: Writer) -> Streams {
+        Streams {
             out: Stream::new(out, is_terminal),
             errors: Stream::new(errors, io::stderr().is_terminal()),
-        })
+        }
     }
 
     /// Prints what a run has printed. Only the first run that does so gets standard output.

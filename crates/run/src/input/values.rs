@@ -73,6 +73,7 @@ impl InputCutter<'_> {
             let are_files = values.all(|value| Path::new(&value).exists());
             return self.warn_of_stdin(Diagnostic::new(message, hint), are_files);
         } else if spec.values == 0
+            || spec.as_here.is_some()
             || !spec.data.files().is_empty()
             || !self.own_files.paths.is_empty()
         {

@@ -19,10 +19,10 @@ use essaim_store::SealedOutput;
 use serde_json::json;
 
 use super::files::ChunkFiles;
+use super::home::Home;
 use super::job_log::JobLog;
 use super::live::Logs;
 use super::{OutputError, unreadable};
-use crate::as_here::Home;
 
 /// Thread that handles the outputs as they arrive. Dropping the sender ends it. The sender waits
 /// until the thread has handled all earlier segments; `None` only waits.

@@ -37,6 +37,14 @@ impl Login {
         let is_here = |word: &str| word.rsplit('/').next() == Some(":");
         words.into_iter().filter(|word| !is_here(word)).map(str::parse).collect()
     }
+
+    /// Returns the arguments by which ssh finds the host. A command can follow them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn arguments(&self) -> Vec<String> {
+        let port = self.port.iter().flat_map(|port| ["-p".to_owned(), port.to_string()]);
+        port.chain(["--".to_owned(), self.destination.clone()]).collect()
+    }
 }
 
 impl FromStr for Login {

@@ -184,9 +184,8 @@ impl Sessions {
         let script = lines.filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join(" ");
         let mut ssh = std::process::Command::new("ssh");
         ssh.arg("-T").args(OPTIONS.into_iter().flat_map(|option| ["-o", option]));
-        ssh.args(login.port.iter().flat_map(|port| ["-p".to_owned(), port.to_string()]));
         let copy = copy_name(self.ssh.command.as_deref());
-        ssh.args(["--", &login.destination, &format!("sh -c '{script}' sh {copy}")]);
+        ssh.args(login.arguments()).arg(format!("sh -c '{script}' sh {copy}"));
         essaim_os::process::apart_from_terminal(&mut ssh);
         let mut ssh = Command::from(ssh);
         ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);

@@ -12,6 +12,7 @@ use essaim_jobs::{BlobId, encode};
 use essaim_os::file::umask;
 use essaim_os::place::{self, Kind};
 
+use crate::drafts;
 use crate::journal::{self, Journal, Record, Run};
 use crate::places::{self, Trail};
 use crate::scope::{Grant, Role};
@@ -30,6 +31,8 @@ pub struct Survey {
     pub served: Vec<PathBuf>,
     /// Further folders with software.
     pub software: Vec<PathBuf>,
+    /// True if the variables that look like secrets travel, too.
+    pub sends_secrets: bool,
 }
 
 /// Returns the grants that let a run reach a path, and give it a role.
@@ -56,7 +59,7 @@ impl Survey {
             variables: env::vars_os().collect(),
             words,
             served,
-            software: Vec::new(),
+            ..Survey::default()
         })
     }
 
@@ -105,6 +108,7 @@ impl Survey {
         };
         let records = [Record::Begun(Box::new(setting), self.kind()), Record::Granted(all)];
         Journal::of_run(of_essaim, id).append(&records)?;
+        drafts::remove_abandoned(&of_essaim.join(journal::FOLDER));
         // One in 64 runs pays for a look at the whole folder.
         if id.0[0] < 4 {
             journal::sweep(of_essaim);

@@ -10,7 +10,7 @@ use crate::secrets::is_secret_variable;
 use crate::wire::{Raw, VARIABLE_BYTES, VARIABLES};
 
 /// Variables that describe this machine or this login.
-const LOCAL: [&str; 12] = [
+const LOCAL: [&str; 13] = [
     "DISPLAY",
     "WAYLAND_DISPLAY",
     "XAUTHORITY",
@@ -19,6 +19,7 @@ const LOCAL: [&str; 12] = [
     "TMP",
     "TEMP",
     "PWD",
+    "OLDPWD",
     "HOSTNAME",
     "CUDA_VISIBLE_DEVICES",
     "ROCR_VISIBLE_DEVICES",
@@ -38,7 +39,7 @@ pub(super) fn of(
             LOCAL.contains(&&*name) || LOCAL_FAMILIES.iter().any(|start| name.starts_with(start));
         !is_local
             && value.len() <= VARIABLE_BYTES
-            && !is_secret_variable(&name, &value.to_string_lossy())
+            && (survey.sends_secrets || !is_secret_variable(&name, &value.to_string_lossy()))
     };
     let variable = |(name, value): &(OsString, OsString)| match value.to_str() {
         Some(flags) if name == "MAKEFLAGS" || name == "MFLAGS" => {

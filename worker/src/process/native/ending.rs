@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::path::Path;
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -122,11 +123,17 @@ pub(super) struct Delivery<'a> {
 }
 
 impl Delivery<'_> {
-    /// Adds the `len` bytes of a file to an output.
-    pub(super) fn add(&self, output: &mut Collector, file: &Path, len: u64) -> io::Result<()> {
+    /// Adds a range of a file to an output.
+    pub(super) fn add(
+        &self,
+        output: &mut Collector,
+        file: &Path,
+        range: Range<u64>,
+    ) -> io::Result<()> {
         let file = File::open(file)?;
-        if len < self.heavy_bytes {
-            return output.copy(len, |into, at| file.read_exact_at(into, at));
+        let len = range.end - range.start;
+        if len < self.heavy_bytes || range.start > 0 {
+            return output.copy(len, |into, at| file.read_exact_at(into, range.start + at));
         }
         let report = Report::File {
             ticket: self.ticket,

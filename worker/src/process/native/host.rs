@@ -9,7 +9,7 @@ use bytes::Bytes;
 use essaim_jobs::as_here::AsHere;
 use essaim_jobs::extras::WHOLE_GPU;
 use essaim_jobs::native::{Native, Origin, platform};
-use essaim_jobs::{BlobId, Diagnostic};
+use essaim_jobs::{BlobId, BlobRef, Diagnostic};
 use essaim_os::file::AtOffset;
 use essaim_os::native::{self as system, Support};
 use essaim_wasi::{Author, Input, ProgramSpec};
@@ -302,6 +302,22 @@ impl Host {
         self.state.as_ref().is_ok_and(|place| layers::has(&place.scratch, layer, is_checked))
     }
 
+    /// Opens a file of software that this machine has kept. Blocks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn software(&self, name: BlobRef) -> Option<File> {
+        layers::open_file(&self.state.as_ref().ok()?.scratch, name)
+    }
+
+    /// Keeps a file of software for later jobs of any node, if there is room. Blocks.
+    #[doc(hidden)]
+    pub fn keep_software(&self, name: BlobRef, content: &Input) {
+        if let Ok(place) = &self.state {
+            // Without the copy, a later job fetches the file again.
+            let _ = layers::keep_file(&place.scratch, name, content, place.disk_bytes);
+        }
+    }
+
     /// True if the chunks of a job get the root folder of its author here, and so need none of its layers.
     #[doc(hidden)]
     #[must_use]
@@ -470,7 +486,14 @@ impl Host {
 pub fn no_view(support: Support) -> (&'static str, &'static str) {
     let is_ubuntu = std::fs::read("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")
         .is_ok_and(|text| text.starts_with(b"1"));
+    let is_closed =
+        File::open("/dev/fuse").is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
+    let are_off =
+        std::fs::read("/proc/sys/user/max_user_namespaces").is_ok_and(|text| text == b"0\n");
     match support.has_namespaces {
+        true if is_closed => {
+            ("it does not let you use FUSE", "run `sudo chmod 666 /dev/fuse` there")
+        }
         true => (
             "it has no FUSE",
             "run `sudo modprobe fuse` there; a container needs `--device /dev/fuse`",
@@ -479,9 +502,13 @@ pub fn no_view(support: Support) -> (&'static str, &'static str) {
             "it allows no user namespaces",
             "run `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0` there",
         ),
-        false => (
+        false if are_off => (
             "it allows no user namespaces",
-            "allow them there, as with `sudo sysctl user.max_user_namespaces=10000`",
+            "run `sudo sysctl user.max_user_namespaces=10000` there",
+        ),
+        false => (
+            "it allows no user namespaces, or no /proc in them",
+            "allow both there; a container needs `--security-opt seccomp=unconfined --security-opt systempaths=unconfined`",
         ),
     }
 }

@@ -1,5 +1,6 @@
 //! Layers of environments: archives that a machine unpacks once, for all jobs of its user's nodes.
-//! Their files are linked into trees, so a layer can be removed at any time.
+//! Their files are linked into trees, so a layer can be removed at any time. A file of software that a view has fetched is
+//! a layer of its own.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -9,7 +10,7 @@ use std::time::SystemTime;
 
 use essaim_jobs::archive::{Entry, Index, malformed};
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::{BlobId, decode, encode};
+use essaim_jobs::{BlobId, BlobRef, decode, encode};
 use essaim_os::native::{create_folder, scratch_path};
 use essaim_os::private::{is_own_folder, new_folder, temporary_folder};
 use essaim_wasi::{DataFile, Input, Layer, Stretch};
@@ -48,13 +49,23 @@ fn unpack_one(layer: &Layer, layers: &Path, folder: &Path) -> io::Result<()> {
     { names }
         .try_for_each(|name| check_names([name].into_iter()).map(drop))
         .map_err(|_| malformed())?;
+    write(&index, layers, folder, |at, len| pieces(layer, at, len))
+}
+
+/// Creates the `folder` of a layer in `layers`. `content` returns some bytes of its files, which follow each other.
+fn write(
+    index: &Index,
+    layers: &Path,
+    folder: &Path,
+    content: impl Fn(u64, u64) -> Vec<Input>,
+) -> io::Result<()> {
     let draft = temporary_folder(layers, "draft")?;
     let mut at = 0;
     for (number, entry) in index.0.iter().enumerate() {
-        write_file(&draft.path().join(number.to_string()), &pieces(layer, at, entry.len), true, 0)?;
+        write_file(&draft.path().join(number.to_string()), &content(at, entry.len), true, 0)?;
         at += entry.len;
     }
-    fs::write(draft.path().join(INDEX), encode(&index))?;
+    fs::write(draft.path().join(INDEX), encode(index))?;
     // A cleaner of temporary files may have removed the index alone. A new folder appears with its index.
     if folder.exists() && !folder.join(INDEX).exists() {
         let _ = fs::remove_dir_all(folder);
@@ -89,6 +100,37 @@ pub(super) fn has(scratch: &Path, layer: BlobId, is_checked: bool) -> bool {
     let index = File::options().append(true).open(folder.join(INDEX));
     index.and_then(|index| index.set_modified(SystemTime::now())).is_ok()
         && (!is_checked || read_whole_index(&folder).is_ok())
+}
+
+/// Opens the file with the content `name`, if `scratch` keeps it.
+pub(super) fn open_file(scratch: &Path, name: BlobRef) -> Option<File> {
+    let path = scratch.join(LAYERS).join(name.id.to_string()).join("0");
+    // After a loss of power, a file may be shorter.
+    let is_whole = |file: &File| file.metadata().is_ok_and(|about| about.len() == name.len);
+    File::open(path).ok().filter(|file| is_whole(file) && has(scratch, name.id, false))
+}
+
+/// Keeps a file with the content `name`. From time to time, removes layers until all have at most `most` bytes.
+pub(super) fn keep_file(
+    scratch: &Path,
+    name: BlobRef,
+    content: &Input,
+    most: u64,
+) -> io::Result<()> {
+    let layers = scratch.join(LAYERS);
+    let folder = layers.join(name.id.to_string());
+    if name.len > most || has(scratch, name.id, true) {
+        return Ok(());
+    }
+    new_folder(&layers)?;
+    // A look at all layers takes long. It is the more likely the longer the file is: about once per 64th of the room.
+    let chance = u64::from(name.id.0[0]) << 8 | u64::from(name.id.0[1]);
+    if name.len.saturating_mul(64 << 16) > chance.saturating_mul(most) {
+        evict(&layers, &[], most - name.len, false);
+    }
+    let entry =
+        Entry { path: "file".to_owned().try_into().map_err(|_| malformed())?, len: name.len };
+    write(&Index(vec![entry]), &layers, &folder, |_, _| vec![content.clone()])
 }
 
 /// Unpacks the layers that `scratch` lacks, and returns the folders of all. Removes those that were

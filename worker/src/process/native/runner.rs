@@ -377,7 +377,7 @@ impl Runner {
             {
                 return add_bytes(output, ending);
             }
-            delivery.add(output, &self.scratch.folder.join(path), len).map_err(|error| {
+            delivery.add(output, &self.scratch.folder.join(path), 0..len).map_err(|error| {
                 let message = format!("the file `{path}` cannot be read: {error}");
                 ChunkError::OutFile { message, stderr: stderr.text() }
             })

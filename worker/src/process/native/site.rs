@@ -63,6 +63,7 @@ impl Site {
             // The watch ends a chunk earlier, with a better message.
             threads: 4 * THREADS,
             lookups: None,
+            notes_appends: false,
         };
         system::keep(&rules.folder, support)?;
         let temporary = rules.temporary.clone();

@@ -14,10 +14,10 @@ use essaim_worker::native::Host;
 use tokio::time::Instant;
 use tracing::debug;
 
-use crate::authoring::views::Views;
 use crate::failure::Alarm;
 use crate::lending::admission::Admission;
 use crate::running::input_watch::InputWatch;
+use crate::views::Views;
 use crate::wire::{Added, Direct, Ownership};
 
 /// Network, storage, worker pool and settings of this node.

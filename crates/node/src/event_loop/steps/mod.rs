@@ -19,7 +19,6 @@ use essaim_jobs::{
     BlobId, ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, Manifest, NodeId, encode,
 };
 use essaim_store::SealedOutput;
-use essaim_view::wire::Subject;
 use tracing::debug;
 
 use self::latecomers::Latecomers;
@@ -29,12 +28,12 @@ use super::context::Context;
 use super::fetching::{Destination, fetch};
 use crate::authoring::job_handle::Progress;
 use crate::authoring::step::{NewStep, OutputFile, StartingHosts, StepEnd, StepNews};
-use crate::authoring::views::Served;
 use crate::observing::diagnosis::{Cause, Finding};
 use crate::observing::outcome::{JobOutcome, StepsTally};
 use crate::observing::timeline::{Delay, StepRun, Timeline};
 use crate::running::input_watch;
 use crate::spans;
+use crate::views::Served;
 
 /// Time for which a job stays open without steps.
 const IDLE: Duration = Duration::from_secs(30);
@@ -109,8 +108,7 @@ impl Steps {
             ctx.node.blobs.serve(served_as(id), Arc::clone(&order.inputs));
             state.member.set_input_bytes(inputs.bytes);
         }
-        let subject = Subject { job: id.job, step: Some(id.chunk) };
-        let _served = order.run.map(|run| ctx.node.views.serve(subject, run));
+        let _served = order.run.map(|run| ctx.node.views.serve(run, id.job, Some(id.chunk)));
         let step = Step {
             order,
             runs: 0,

@@ -244,6 +244,7 @@ impl Rights {
             moves,
             names_threads,
             observes: rules.lookups.is_some(),
+            notes_appends: rules.notes_appends,
             sockets,
             made_sockets: Default::default(),
             secret: Default::default(),

@@ -15,6 +15,7 @@ mod tree;
 mod view;
 
 pub use confinement::Confined;
+pub use deputy::appends::appended_files;
 pub use deputy::signals::has_lost_lookup;
 pub use files::{
     create_file, create_folder, hand_over, is_private, list_unnoticed, open_scratch, path_of,

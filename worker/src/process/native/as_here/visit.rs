@@ -14,7 +14,7 @@ use essaim_jobs::native::platform;
 use essaim_jobs::step::{ENDING, NEAR_BYTES};
 use essaim_jobs::{Role, encode};
 use essaim_os::channel::ToParent;
-use essaim_os::file::{Attributes, Moment};
+use essaim_os::file::{AtOffset, Attributes, Moment, free_bytes};
 use essaim_os::native::{self as system, Confined, Lookups, Need, Overlay, Rules, Viewed, path_of};
 use essaim_os::process::shell_status;
 use essaim_view::changes::Search;
@@ -37,6 +37,9 @@ use crate::message::Report;
 use crate::meter::Spent;
 use crate::process::child::Message;
 use crate::process::frame;
+
+/// Free space below which a disk counts as full, in bytes.
+const FULL_BYTES: u64 = 1 << 20;
 
 /// Way in which a sandbox process gets at the files of a run.
 pub(super) enum Access {
@@ -66,6 +69,25 @@ enum Root {
     Overlay { lower: File, files: File, prepared: Vec<PathBuf> },
     /// The folder at this path is filled on demand.
     Mirror(PathBuf, Arc<Mirror>),
+}
+
+impl Root {
+    /// Returns the path at which the program has had a file of its author.
+    fn inside(&self, path: &Path) -> PathBuf {
+        if let Root::Mirror(root, _) = self { below(root, path) } else { path.to_owned() }
+    }
+
+    /// Reads a file as the chunk has found it.
+    fn read_original(&self, path: &Path, at: u64, len: u32) -> io::Result<Vec<u8>> {
+        match self {
+            Root::Mirror(_, mirror) => mirror.read_original(path, at, len),
+            Root::Overlay { lower, .. } => {
+                let mut bytes = vec![0; len as usize];
+                File::open(below(path_of(lower).as_ref(), path))?.read_exact_at(&mut bytes, at)?;
+                Ok(bytes)
+            }
+        }
+    }
 }
 
 /// Confined process, and its folders.
@@ -110,6 +132,8 @@ impl Visit<'_> {
     /// Creates the folders of the chunk, and confines this process.
     fn enter(&self, devices: &[PathBuf]) -> Result<Room, Failure> {
         let Site { rules, commands, .. } = self.site;
+        // The changes of a job's chunk may be made twice after a crash, and those of a step never are.
+        let rules = &Rules { notes_appends: self.chunk.step.is_some(), ..rules.clone() };
         let support = commands.host.support;
         let own = rules.folder.join("own");
         let of_disk = |error| Failure::of_disk(&error);
@@ -265,6 +289,10 @@ impl Visit<'_> {
         if shell_status(status) == Some(watch::TOO_LONG) && is_full() {
             return Err(watch::no_room(host.disk_bytes, streams.stderr.text()));
         }
+        // The program may have ignored an error that it would not have had at home.
+        if free_bytes(&room.written).is_ok_and(|free| free < FULL_BYTES) {
+            return Err(Failure::of_disk(&ErrorKind::StorageFull.into()));
+        }
         let code =
             self.chunk.step.as_ref().and_then(|_| ending::of_step(job, host, status, &mut streams));
         let mut search = Search::new(self.setting, room.began);
@@ -307,11 +335,16 @@ impl Visit<'_> {
                 .iter()
                 .for_each(|hint| streams.remark(hint));
         }
-        let inside = |path: &Path| {
-            if let Root::Mirror(root, _) = &room.root { below(root, path) } else { path.to_owned() }
-        };
-        if let Some(change) =
-            search.found.changes.iter().find(|change| unfinished.contains(&inside(&change.path)))
+        let appended = system::appended_files();
+        search.find_tails(
+            |path| appended.get(&room.root.inside(path)).copied(),
+            |path, at, len| room.root.read_original(path, at, len),
+        );
+        if let Some(change) = search
+            .found
+            .changes
+            .iter()
+            .find(|change| unfinished.contains(&room.root.inside(&change.path)))
         {
             return Err(ending::unfinished(&change.path.to_string_lossy(), streams.stderr.text()));
         }
@@ -327,7 +360,7 @@ impl Visit<'_> {
             ));
         }
         let (reason, remedy) = no_view(self.site.commands.host.support);
-        streams.remark(&format!("a machine gets your project by relative paths only, and runs its own software: {reason}; {remedy}"));
+        streams.remark(&format!("a machine gets your project by relative paths only, and runs its own software, except what --with sends: {reason}; {remedy}"));
     }
 
     /// Joins what the program has printed, its changes, and its standard error. A step has an exit `status`.
@@ -344,15 +377,15 @@ impl Visit<'_> {
         let Streams { stdout, stderr, .. } = streams;
         let delivery =
             Delivery { node: self.node, ticket: self.chunk.ticket, heavy_bytes: NEAR_BYTES };
-        let add = |output: &mut Collector, path: &str, len| {
+        let add = |output: &mut Collector, path: &str, _| {
             let file = path
                 .strip_prefix(CHANGED)
                 .and_then(|index| search.files.get(index.parse::<usize>().ok()?));
-            let Some((file, _)) = file else {
+            let Some((file, range)) = file else {
                 let mut all = in_memory.iter().filter(|(name, _)| *name == path);
                 return all.try_for_each(|(_, bytes)| add_bytes(output, bytes));
             };
-            delivery.add(output, file, len).map_err(|error| {
+            delivery.add(output, file, range.clone()).map_err(|error| {
                 let message = format!("a changed file cannot be read: {error}");
                 ChunkError::OutFile { message, stderr: stderr.text() }
             })
@@ -361,7 +394,7 @@ impl Visit<'_> {
             .files
             .iter()
             .enumerate()
-            .map(|(index, (_, len))| (format!("{CHANGED}{index}"), *len));
+            .map(|(index, (_, range))| (format!("{CHANGED}{index}"), range.end - range.start));
         let others = in_memory.iter().map(|(name, bytes)| ((*name).to_owned(), bytes.len() as u64));
         Ok(with_archive(stdout, files.chain(others).collect(), None, add, stderr.bytes())?)
     }

@@ -113,9 +113,27 @@ impl Call {
     }
 
     /// Writes bytes to the place to which the argument with the index `at` points.
+    #[allow(unsafe_code, reason = "no crate in use has this call")]
     pub(super) fn write(&self, at: usize, bytes: &[u8]) -> io::Result<()> {
-        let memory = File::options().write(true).open(format!("/proc/{}/mem", self.thread))?;
-        self.still(memory)?.write_all_at(bytes, self.args[at]).map_err(|_| Errno::FAULT.into())
+        let memory = File::options().write(true).open(format!("/proc/{}/mem", self.thread));
+        if !memory.as_ref().is_err_and(|error| error.kind() == ErrorKind::ReadOnlyFilesystem) {
+            return self
+                .still(memory?)?
+                .write_all_at(bytes, self.args[at])
+                .map_err(|_| Errno::FAULT.into());
+        }
+        // With namespaces, /proc is read-only, and only a process of this chunk can get the thread's number.
+        let thread = self.still(self.thread.cast_signed())?;
+        let from = libc::iovec { iov_base: bytes.as_ptr().cast_mut().cast(), iov_len: bytes.len() };
+        let to = libc::iovec { iov_base: self.args[at] as *mut _, iov_len: bytes.len() };
+        // SAFETY: in this process, the call only reads the bytes.
+        let written =
+            unsafe { libc::process_vm_writev(thread, &raw const from, 1, &raw const to, 1, 0) };
+        if checked(written as i64)? == bytes.len() as i64 {
+            Ok(())
+        } else {
+            Err(Errno::FAULT.into())
+        }
     }
 
     /// Copies the text to which the argument with the index `at` points.

@@ -212,7 +212,7 @@ fn errno(error: &io::Error) -> io::Error {
 }
 
 /// Returns the absolute form of the path that is the argument with the index `at`, unless it is empty.
-fn path_in(call: &Call, at: usize, has_folder: bool) -> Option<PathBuf> {
+pub(super) fn path_in(call: &Call, at: usize, has_folder: bool) -> Option<PathBuf> {
     if call.args[at] == 0 {
         return None;
     }

@@ -5,6 +5,7 @@
 //! program gains nothing by changing them meanwhile. It passes a call back to the kernel only if
 //! Landlock guards this call anyway.
 
+pub(super) mod appends;
 mod attributes;
 mod call;
 pub(super) mod lookups;
@@ -43,6 +44,8 @@ pub(super) struct Deputy {
     pub(super) names_threads: bool,
     /// True if each call with a path waits for an observer of [lookups].
     pub(super) observes: bool,
+    /// True if the deputy notes [appends].
+    pub(super) notes_appends: bool,
     /// Landlock's rules that allow new sockets only where programs may write.
     pub(super) sockets: OwnedFd,
     pub(super) made_sockets: sockets::Made,
@@ -79,6 +82,9 @@ impl Deputy {
         calls.extend(filter::always(sockets::CALLS));
         calls.extend(if owns_files { attribute_calls()? } else { Calls::new() });
         calls.extend(if self.observes { lookups::calls() } else { Calls::new() });
+        if self.notes_appends {
+            appends::add_calls(&mut calls)?;
+        }
         Ok(calls)
     }
 
@@ -124,6 +130,9 @@ impl Deputy {
             return thread::Builder::new()
                 .spawn(serve)
                 .map_or_else(|error| call.answer(Answer::Done(Err(error))), drop);
+        }
+        if self.notes_appends {
+            appends::note(&call);
         }
         let made = attributes::make(self, &call).or_else(|| names::make(self, &call));
         call.answer(made.map_or(Answer::Pass, Answer::Done));

@@ -1,6 +1,7 @@
 //! Runs of this node's user with `--as-here`, about whose files workers may ask.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
@@ -9,12 +10,13 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
-use essaim_jobs::{BlobId, BlobRef, decode, encode};
+use essaim_jobs::{BlobId, BlobRef, ChunkIndex, JobId, decode, encode};
 use essaim_store::Blobs;
 use essaim_view::journal::Log;
 use essaim_view::source::{Lender, Memory, Source};
 use essaim_view::wire::{
-    ANSWER_BYTES, Answer, Facts, INQUIRY_BYTES, Inquiry, MISSED, Paths, Question, Refusal, Subject,
+    ANSWER_BYTES, Answer, Fact, Facts, INQUIRY_BYTES, Inquiry, MISSED, Paths, Question, Refusal,
+    Subject,
 };
 
 /// Maximum number of the missed paths that are stored of one run.
@@ -26,12 +28,15 @@ pub struct Views {
     home: PathBuf,
     blobs: Arc<Blobs>,
     memory: Arc<Memory>,
-    runs: Mutex<HashMap<Subject, Arc<Run>>>,
+    /// Each run, with the number of the jobs or steps that its subject stands for.
+    runs: Mutex<HashMap<Subject, (Arc<Run>, usize)>>,
 }
 
 #[derive(Debug)]
 struct Run {
     id: BlobId,
+    /// First job of the run.
+    job: JobId,
     /// Source of the run's files, once a worker has asked, unless its journal is lost.
     source: OnceLock<Option<Arc<Source>>>,
     /// Number of the missed paths that workers have reported.
@@ -42,13 +47,20 @@ struct Run {
 #[derive(Debug)]
 pub struct Served {
     views: Arc<Views>,
-    subject: Subject,
+    subjects: Vec<Subject>,
 }
 
 impl Drop for Served {
     fn drop(&mut self) {
         let mut runs = self.views.runs.locked();
-        runs.remove(&self.subject);
+        for subject in &self.subjects {
+            if let Entry::Occupied(mut entry) = runs.entry(*subject) {
+                entry.get_mut().1 -= 1;
+                if entry.get().1 == 0 {
+                    entry.remove();
+                }
+            }
+        }
         if runs.is_empty() {
             self.views.blobs.stop_lending();
         }
@@ -72,22 +84,22 @@ impl Views {
         Arc::new(Views { home, blobs, memory: Arc::default(), runs: Mutex::default() })
     }
 
-    /// Lets workers ask about a job or a step, which belongs to the run `id`.
-    pub fn serve(self: &Arc<Views>, subject: Subject, id: BlobId) -> Served {
+    /// Lets workers ask about the run `id`, to which a job belongs, or one of its steps.
+    pub fn serve(self: &Arc<Views>, id: BlobId, job: JobId, step: Option<ChunkIndex>) -> Served {
         let mut runs = self.runs.locked();
-        // An endless input has several jobs.
-        let earlier = if subject.step.is_none() {
-            runs.values().find(|run| run.id == id).cloned()
-        } else {
-            None
-        };
-        let new = || Arc::new(Run { id, source: OnceLock::new(), missed: AtomicUsize::new(0) });
-        runs.insert(subject, earlier.unwrap_or_else(new));
-        Served { views: Arc::clone(self), subject }
+        let new =
+            || Arc::new(Run { id, job, source: OnceLock::new(), missed: AtomicUsize::new(0) });
+        let run = runs.get(&Subject::Run(id)).map_or_else(new, |(run, _)| Arc::clone(run));
+        let of_step = step.map(|step| Subject::Step(job, step));
+        let subjects: Vec<Subject> = of_step.into_iter().chain([Subject::Run(id)]).collect();
+        for subject in &subjects {
+            runs.entry(*subject).or_insert_with(|| (Arc::clone(&run), 0)).1 += 1;
+        }
+        Served { views: Arc::clone(self), subjects }
     }
 
     fn run(&self, subject: Subject) -> Option<Arc<Run>> {
-        self.runs.locked().get(&subject).cloned()
+        self.runs.locked().get(&subject).map(|(run, _)| Arc::clone(run))
     }
 
     /// Returns the source of a run's files. Blocks.
@@ -95,7 +107,7 @@ impl Views {
         let run = self.run(subject)?;
         let shelf = || Arc::new(Shelf(Arc::clone(&self.blobs)));
         let open = || {
-            Source::open(&self.home, run.id, subject.job, Arc::clone(&self.memory), shelf())
+            Source::open(&self.home, run.id, run.job, Arc::clone(&self.memory), shelf())
                 .map(Arc::new)
         };
         run.source.get_or_init(open).clone()
@@ -103,14 +115,19 @@ impl Views {
 
     /// Answers a question. Blocks.
     pub fn answer(&self, Inquiry { subject, question }: &Inquiry) -> Answer {
-        let Question::Missed(Paths(paths)) = question else {
-            return self.source(*subject).ok_or(Refusal::NoRun)?.answer(question);
-        };
         let run = self.run(*subject).ok_or(Refusal::NoRun)?;
-        if run.missed.fetch_add(paths.len(), Ordering::Relaxed) < MISSED_PER_RUN {
-            Log::missed(&self.home, run.id).append(paths).map_err(|_| Refusal::Unreadable)?;
+        match question {
+            Question::Run => Ok(Facts(vec![Fact::Run(run.id)])),
+            Question::Missed(Paths(paths)) => {
+                if run.missed.fetch_add(paths.len(), Ordering::Relaxed) < MISSED_PER_RUN {
+                    Log::missed(&self.home, run.id)
+                        .append(paths)
+                        .map_err(|_| Refusal::Unreadable)?;
+                }
+                Ok(Facts::default())
+            }
+            _ => self.source(*subject).ok_or(Refusal::NoRun)?.answer(question),
         }
-        Ok(Facts::default())
     }
 
     /// Answers the encoded question of a peer. Blocks.

@@ -11,13 +11,13 @@ use essaim_jobs::{BlobId, Diagnostic, decode};
 use essaim_os::file::copy_range;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::SealedOutput;
-use essaim_view::changes::{Changes, Left};
+use essaim_view::changes::Changes;
 use essaim_view::homecoming::{NotWritten, bring};
 use essaim_view::journal::{Record, Run};
 
 use super::missed::{NAMED, listed, report_missed, spelled};
-use crate::files::shell_word;
-use crate::output::{OutputError, not_written, unreadable};
+use super::{OutputError, not_written, unreadable};
+use crate::files::{not_stored, shell_word};
 
 /// Run whose chunks come home.
 #[derive(Debug)]
@@ -48,11 +48,7 @@ fn changes_in(output: &SealedOutput) -> io::Result<(Changes, Vec<Blob>)> {
     let Some((list, files)) = output.changes()? else { return Ok(Default::default()) };
     let changes: Changes =
         decode(&list.read(0, INDEX_BYTES + 1)?, INDEX_BYTES).map_err(|_| malformed())?;
-    let count = changes
-        .changes
-        .iter()
-        .filter(|change| matches!(change.after, Some(Left::File { .. })))
-        .count();
+    let count = changes.changes.iter().filter(|change| change.has_content()).count();
     if count == files.len() { Ok((changes, files)) } else { Err(malformed()) }
 }
 
@@ -115,6 +111,11 @@ impl Home {
             None => "nothing was removed either; let only one command change a file".to_owned(),
         };
         Err(OutputError::Failed(Error::new(message, hint)))
+    }
+
+    /// Lets the run have the paths among some words.
+    pub fn name<'a>(&mut self, words: impl Iterator<Item = &'a str>) -> Result<(), Error> {
+        self.run.name(words).map_err(|error| not_stored(&self.folder, &error))
     }
 
     /// Warns of the files that chunks have not got since the last call.

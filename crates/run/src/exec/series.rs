@@ -1,0 +1,203 @@
+//! Many steps of one process that run as here, as the jobs of `essaim parallel` do. Their changes come home with any status.
+//!
+//! Steps that run at the same time share a run, so that a worker learns each fact about the files once. A step begins a
+//! new run if no other one is running, or if it names a file that is newer than the present run.
+
+use std::cell::RefCell;
+use std::io::{self, IsTerminal, Read};
+use std::path::PathBuf;
+use std::rc::{Rc, Weak};
+use std::sync::Mutex;
+use std::time::{Duration, SystemTime};
+
+use essaim_base::locking::Locking;
+use essaim_jobs::step::Step;
+use essaim_jobs::{Diagnostic, FailureNote};
+use essaim_node::{StepEnd, StepNews};
+use essaim_os::file::{Attributes, Moment};
+use essaim_service::report::{Error, Reporter, Writer};
+use essaim_service::{Service, StepOrder, StepUpdate};
+use essaim_store::SealedOutput;
+use essaim_view::survey::Survey;
+
+use super::streams::Streams;
+use super::{Exec, ExecFiles, PATIENCE};
+use crate::as_here::{self, Trace};
+use crate::choices::Choices;
+use crate::output::{OutputError, unreadable};
+
+/// Maximum number of the steps of a run. Its journal grows with each.
+const STEPS_PER_RUN: u32 = 1_000;
+/// Time by which the clock of a disk may lag.
+const LAG: Duration = Duration::from_millis(20);
+
+/// Steps that differ only in their arguments and their input.
+#[derive(Debug)]
+pub struct Series {
+    exec: Exec,
+    survey: Survey,
+    latest: RefCell<Weak<RefCell<Shared>>>,
+}
+
+/// Run of several steps.
+#[derive(Debug)]
+struct Shared {
+    trace: Trace,
+    began: Moment,
+    steps: u32,
+}
+
+/// Step of a series.
+#[allow(missing_debug_implementations, reason = "its streams have none")]
+pub struct SeriesStep<'a> {
+    /// Name for people.
+    pub name: String,
+    pub arguments: Vec<String>,
+    /// Words that may be paths, beside the arguments.
+    pub values: Vec<PathBuf>,
+    pub stdin: &'a mut dyn Read,
+    /// Receivers of standard output and standard error.
+    pub streams: [Writer; 2],
+    /// True if they get the streams while the step runs.
+    pub is_live: bool,
+    /// True if the step needs a run of its own, as after a failure.
+    pub is_alone: bool,
+    /// True if the step gives up once it has waited for a machine.
+    pub is_impatient: bool,
+    /// Lock that is held while its changes are made.
+    pub changing: &'a Mutex<()>,
+}
+
+/// End of a step of a series.
+#[derive(Debug)]
+pub enum SeriesEnd {
+    /// The command has ended on a machine with a status. Its changes are made, unless there is an error.
+    Exited(String, u8, Option<Error>),
+    /// The step has failed, and has changed nothing. If the note blames no limit, another attempt may succeed.
+    Failed(Option<String>, FailureNote, Error),
+    /// No machine has run the step.
+    Unplaced(Error),
+}
+
+impl Series {
+    /// Checks the options that all steps have. `words` are those of a typical command.
+    ///
+    /// With `are_hosts_named`, the steps run only on hosts that the user has named, and has a shell on. These get all
+    /// variables, and run their own software if they have no view.
+    ///
+    /// # Errors
+    /// Returns an error if the options do not fit steps that run as here.
+    pub fn new(
+        choices: Choices,
+        words: Vec<String>,
+        are_hosts_named: bool,
+        reporter: Reporter,
+    ) -> Result<Series, Error> {
+        let mut exec = Exec::new(choices, &ExecFiles::default(), None, reporter)?;
+        if let Some(job) = exec.description.as_here.as_mut().filter(|_| !are_hosts_named) {
+            job.unsent = Some("software".to_owned());
+        }
+        let survey = as_here::survey(words, &exec.choices.env, &exec.choices.more)?;
+        let survey = Survey { sends_secrets: are_hosts_named, ..survey };
+        Ok(Series { exec, survey, latest: RefCell::default() })
+    }
+
+    /// Returns the run of a step, which has its paths.
+    fn run_for(
+        &self,
+        service: &Service,
+        step: &SeriesStep<'_>,
+    ) -> Result<Rc<RefCell<Shared>>, Error> {
+        let fits = |shared: &Rc<RefCell<Shared>>| {
+            let Shared { began, steps, .. } = *shared.borrow();
+            let is_newer = |path: &PathBuf| {
+                let about = path.metadata().ok();
+                about
+                    .and_then(|about| Attributes::of(&about))
+                    .is_some_and(|file| file.changed >= began)
+            };
+            !step.is_alone && steps < STEPS_PER_RUN && !step.values.iter().any(is_newer)
+        };
+        let latest = self.latest.borrow().upgrade().filter(fits);
+        let shared = match latest {
+            Some(shared) => shared,
+            None => {
+                let began = (SystemTime::now() - LAG).into();
+                let trace =
+                    Trace::begin(service.home().dir(), &self.survey, self.exec.reporter.clone())?;
+                Rc::new(RefCell::new(Shared { trace, began, steps: 0 }))
+            }
+        };
+        if !step.is_alone {
+            self.latest.replace(Rc::downgrade(&shared));
+        }
+        let values = step.values.iter().filter_map(|value| value.to_str());
+        let script = step.arguments.last().map(String::as_str);
+        shared.borrow_mut().steps += 1;
+        shared.borrow_mut().trace.name(values.chain(script))?;
+        Ok(shared)
+    }
+
+    /// Runs a step through the node of another process. Dropping the future cancels the step.
+    ///
+    /// # Errors
+    /// Returns an error if this machine's disk or a stream cannot be written.
+    pub async fn run(&self, service: &Service, step: SeriesStep<'_>) -> Result<SeriesEnd, Error> {
+        let shared = self.run_for(service, &step)?;
+        let (work, _) = self.exec.job(&service.home(), step.stdin)?;
+        let order = StepOrder {
+            name: step.name,
+            step: Step { argv: step.arguments, logs: vec!["/".to_owned()], ..Step::default() },
+            run: Some(shared.borrow().trace.id()),
+            ..StepOrder::default()
+        };
+        let gone =
+            || Error::new("your node has ended", "unless it has said why, run the command again");
+        let Ok(Some(mut running)) = service.step(work, order).await else {
+            return Ok(SeriesEnd::Unplaced(gone()));
+        };
+        let [out, errors] = step.streams;
+        let mut streams = Streams::to(out, io::stdout().is_terminal(), errors);
+        let mut waited = 0;
+        let end = loop {
+            match running.next().await {
+                Some(StepUpdate::News(StepNews::Printed(run, pieces))) if step.is_live => {
+                    streams.add(run, &pieces).map_err(OutputError::of_step)?;
+                }
+                Some(StepUpdate::News(StepNews::Waiting { reasons, .. })) => {
+                    waited += 1;
+                    let text = StepNews::with_reasons("jobs wait for a machine", &reasons);
+                    if waited == PATIENCE && step.is_impatient {
+                        return Ok(SeriesEnd::Unplaced(Error::new(text.message, text.hint)));
+                    } else if waited == PATIENCE {
+                        self.exec.reporter.warn(&text, "waiting");
+                    }
+                }
+                Some(StepUpdate::News(StepNews::Again(Diagnostic { message, .. }))) => {
+                    let message = format!("a job runs again: {message}");
+                    self.exec.reporter.warn(&Diagnostic::new(message, ""), "retry");
+                }
+                Some(StepUpdate::News(_)) => {}
+                Some(StepUpdate::Ended(Ok(end))) => break end,
+                Some(StepUpdate::Ended(Err(error))) => return Ok(SeriesEnd::Unplaced(error)),
+                None => return Ok(SeriesEnd::Unplaced(gone())),
+            }
+        };
+        let (machine, file) = match end {
+            StepEnd::Output(machine, file) => (machine, file),
+            StepEnd::Failed(machine, note) => {
+                let error = super::failure(machine.as_deref(), &note);
+                return Ok(SeriesEnd::Failed(machine, note, error));
+            }
+        };
+        let output = SealedOutput::of_step(file.path.as_ref())
+            .map_err(|error| unreadable(&error).of_step())?;
+        let trace = &mut shared.borrow_mut().trace;
+        let changing = step.changing.locked();
+        let error = trace.bring(&output, None).err();
+        drop(changing);
+        let status = streams.finish(&output).map_err(OutputError::of_step)?;
+        trace.report();
+        Ok(SeriesEnd::Exited(machine, status, error))
+    }
+}
