@@ -30,6 +30,7 @@ mod new;
 mod node;
 mod node_failure;
 mod pair;
+mod parallel;
 mod peers;
 mod programs;
 mod python;
@@ -82,8 +83,13 @@ fn main() -> ExitCode {
 
 fn command() -> ExitCode {
     essaim_node::sandbox::run_if_started_as_sandbox();
+    let words: Vec<_> = std::env::args_os().collect();
+    // Its jobs keep the user's limit on open files.
+    if let Some(line) = args::parallel::Line::of(&words) {
+        return parallel::main(&line);
+    }
     raise_file_limit();
-    let (order, words) = match remote_worker::order(std::env::args_os().collect()) {
+    let (order, words) = match remote_worker::order(words) {
         Ok(started) => started,
         Err(fail) => return Console::default().report_error(&fail),
     };
@@ -179,6 +185,7 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
         Command::Service(args) => service::manage(console, options, &args).await,
         Command::Run(run) => run_job(console, options, *run).await,
         Command::Exec(step) => exec::serve(console, options, &step).await,
+        Command::Parallel(_) => unreachable!("the verb is found before clap parses the line"),
         Command::Serve(serve) if serve.stdio => python::serve(console, options, &serve).await,
         Command::Serve(serve) => serve::serve(console, options, &serve).await,
         Command::Open(open) => http::open(console, options, &open).await,

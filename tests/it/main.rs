@@ -56,6 +56,8 @@ mod out_files;
 mod own_past;
 mod owner;
 #[cfg(linux)]
+mod parallel;
+#[cfg(linux)]
 mod printing;
 mod private;
 mod programs;

@@ -16,6 +16,7 @@ Examples:
   essaim run wordcount.wasm corpus.txt   run a program on the lines of a text
   essaim run primes 0..1000000           run an example that is built in
   essaim run simulate.wasm ::: 1 2 3 4   run a program once for each value
+  essaim parallel gzip ::: *.log         run a line of GNU parallel
   essaim new hello                       create a Rust program to start from
   essaim pair                            create a swarm of your own machines
   essaim peers                           list the machines that lend cores
@@ -88,6 +89,7 @@ fn with_options(verb: Command) -> Command {
         "new" => super::New::augment_args,
         "open" => super::Open::augment_args,
         "pair" => super::Pair::augment_args,
+        "parallel" => super::Parallel::augment_args,
         "peers" => super::Peers::augment_args,
         "programs" => super::ListPrograms::augment_args,
         "results" => super::Results::augment_args,

@@ -10,7 +10,7 @@ use super::global::NETWORK;
 
 /// All commands, grouped by their purpose.
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("run jobs", &["run", "exec", "attach", "results", "cancel"]),
+    ("run jobs", &["run", "parallel", "exec", "attach", "results", "cancel"]),
     ("watch jobs", &["jobs", "top", "explain", "logs", "serve", "open"]),
     ("lend this machine", &["join", "status", "pause", "resume", "stop", "service"]),
     ("connect machines", &["peers", "pair", "invite", "swarm", "bench"]),

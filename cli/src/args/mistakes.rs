@@ -171,8 +171,11 @@ fn unknown_option(
     let for_text = if has_values { &[] } else { FOR_TEXT };
     let mut hints = for_text.iter().chain(OF_PARALLEL);
     let (_, hint) = hints.find(|(names, _)| is_run && names.contains(&option))?;
-    let message = format!("GNU parallel has the option `{option}`, but essaim does not");
-    Some(Diagnostic::new(message, hint))
+    let message = format!("GNU parallel has the option `{option}`, but `essaim run` does not");
+    Some(Diagnostic::new(
+        message,
+        format!("{hint}; `essaim parallel` takes whole lines of GNU parallel"),
+    ))
 }
 
 /// Returns a message if two options contradict one another because of their values.

@@ -13,6 +13,7 @@ pub mod invite;
 mod job;
 mod mistakes;
 mod native;
+pub mod parallel;
 mod parsing;
 pub mod programs;
 mod run;
@@ -33,6 +34,7 @@ use self::http::{HttpArgs, Open};
 use self::invite::{Invite, InviteArgs};
 pub use self::native::NativeArgs;
 use self::native::{NATIVE, Tags};
+use self::parallel::Parallel;
 use self::programs::{Install, ListPrograms, Uninstall};
 use self::service::ServiceArgs;
 use self::swarm::{Pair, SwarmKeys};
@@ -74,6 +76,7 @@ pub enum Command {
     #[command(alias = "submit")]
     Run(Box<Run>),
     Exec(Box<Exec>),
+    Parallel(Parallel),
     New(New),
     Install(Install),
     Programs(ListPrograms),

@@ -11,14 +11,13 @@ use essaim_jobs::Diagnostic;
 use essaim_os::signal::survive_long_files;
 use essaim_run::{ErrorKind, Exec};
 
-use self::node::StepNode;
 use crate::args;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::interrupts::Interrupts;
 use crate::node::NodeOptions;
 
-pub use self::node::serve;
+pub use self::node::{StepNode, serve};
 
 /// Exit status if essaim has failed, and not the command. `env` and `timeout` have the same.
 const OWN_FAILURE: u8 = 125;

@@ -15,7 +15,7 @@ fn corrected(world: &World, words: &[&str]) -> String {
     let line = said
         .lines()
         .map(str::trim)
-        .find(|line| line.starts_with("essaim ") && line.contains("--native"));
+        .find(|line| line.starts_with("essaim ") && line.contains("--listen"));
     line.unwrap().split("\",\"").next().unwrap().to_owned()
 }
 
@@ -26,10 +26,7 @@ fn the_corrected_command_does_what_the_shell_does() {
         world.file(name, name);
     }
     let line = corrected(&world, &["gzip", "-k", "{}", ":::", "a.log", "b c.log"]);
-    assert!(
-        line.ends_with(" --native --transfer --return . gzip -- -k {} ::: a.log 'b c.log'"),
-        "{line}"
-    );
+    assert!(line.ends_with(" parallel -k gzip -k {} ::: a.log 'b c.log'"), "{line}");
     let mut shell = Command::new("sh");
     copy_env(&world.author("run"), &mut shell);
     let script = format!("essaim() {{ \"$0\" \"$@\"; }}; {line} && zcat *.gz");
@@ -37,8 +34,8 @@ fn the_corrected_command_does_what_the_shell_does() {
     assert!(!ran.stderr.contains("earlier-"), "{}", ran.stderr);
     assert_eq!(text(ran), "a.logb c.log");
     for (typed, right) in [
-        (&["wc", "-l", ":::", "1", "2"][..], "--native wc -- -l {} ::: 1 2"),
-        (&["--native", "echo", "x{}", ":::", "1"], "--native echo -- 'x{}' ::: 1"),
+        (&["wc", "-l", ":::", "1", "2"][..], "parallel -k wc -l {} ::: 1 2"),
+        (&["--native", "--cpus", "1", "echo", "x{}", ":::", "1"], "--cpus 1 echo -- 'x{}' ::: 1"),
         (&["gzip", "-9", "a.log"], "--native gzip a.log -- -9"),
         (&["gzip", "--lines", "5", "a.log", "--", "-9"], "--native gzip --lines 5 a.log -- -9"),
     ] {

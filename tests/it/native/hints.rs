@@ -54,13 +54,22 @@ fn follow(wrong: &str, meant: &str, stdin: &str) -> Ran {
     let (first, _) = piped(wrong);
     let line = offer(&first).unwrap_or_else(|| panic!("{wrong}: no line in {}", first.stderr));
     let (second, effect) = piped(line);
-    assert!(second.status == 0 && offer(&second).is_none(), "{line}: {}", second.stderr);
-    assert_eq!(effect, piped(meant).1, "{line}");
+    assert!(offer(&second).is_none(), "{line}: {}", second.stderr);
+    let (oracle, expected) = piped(meant);
+    assert_eq!(
+        (second.status.max(oracle.status), effect),
+        (oracle.status, expected),
+        "{line}: {}",
+        second.stderr
+    );
     first
 }
 
 fn offer(ran: &Ran) -> Option<&str> {
-    ran.stderr.lines().map(str::trim).find(|line| line.starts_with("essaim run --listen"))
+    ran.stderr
+        .lines()
+        .map(str::trim)
+        .find(|line| line.starts_with("essaim run --listen") || line.starts_with("essaim --home"))
 }
 
 fn has_parallel() -> bool {
@@ -102,7 +111,7 @@ fn a_line_that_says_what_it_means_gets_no_other() {
         let ran = typed(&world, &format!("RUN --native {words}")).0.well();
         assert!(!ran.stderr.contains("hint:"), "{words}: {}", ran.stderr);
     }
-    for words in ["cat misspelt", "cat a.txt misspelt", "echo {} '>' out ::: a ::: b"] {
+    for words in ["cat misspelt", "cat a.txt misspelt"] {
         let (ran, _) = typed(&world, &format!("RUN --native {words}"));
         assert!(ran.status > 0 && offer(&ran).is_none(), "{words}: {}", ran.stderr);
     }
@@ -121,7 +130,7 @@ fn a_corrected_line_does_what_the_shell_does() {
         follow(&format!("RUN {words}"), words, "numbers");
     }
     follow("RUN wc a.txt -- -l {}", "wc -l a.txt", "numbers");
-    follow("RUN --out-file out=copy cp {} copy ::: a.txt", "cp a.txt out", "numbers");
+    follow("RUN --transfer --out-file out=copy cp {} copy ::: a.txt", "cp a.txt out", "numbers");
     follow("RUN grep -c '>' ::: a.txt", "grep -c '>' a.txt", "numbers");
     follow("RUN cut -d '|' -f2 ::: a.txt", "cut -d '|' -f2 a.txt", "numbers");
 }
@@ -143,29 +152,10 @@ fn a_corrected_line_does_what_gnu_parallel_does() {
         ("cat {} '|' tr o 0 '>{.}.out' ::: *.txt", "names"),
         ("'echo -n {}\" \"; wc -l <{}' ::: *.txt", "names"),
         ("'echo {} >{#}.out' ::: '$(a)' \"b'\"", "names"),
+        ("echo {} '>' out ::: a ::: b", "names"),
+        ("sed -i s/old/new/ ::: *.txt", "names"),
     ] {
         follow(&format!("RUN --native {words}"), &format!("parallel -k {words}"), stdin);
-    }
-}
-
-#[test]
-fn a_command_that_edits_in_place_is_offered_copies() {
-    let world = private();
-    for (command, arguments) in [("sed", "-i s/old/new/"), ("perl", "-pi -e s/old/new/")] {
-        let (ran, _) = typed(&world, &format!("RUN --native {command} {arguments} ::: *.txt"));
-        fails(&ran, &["replaces none of its inputs"]);
-        let offered = ran.stderr.split('`').find(|code| code.starts_with("--native")).unwrap();
-        let words = offered
-            .replace("COMMAND", command)
-            .replace("ARGS", arguments)
-            .replace("FILES", "*.txt");
-        let (ran, effect) = typed(&world, &format!("RUN {words} && mv edited/* . && rmdir edited"));
-        assert_eq!(
-            effect,
-            typed(&world, &format!("{command} {arguments} *.txt")).1,
-            "{}",
-            ran.stderr
-        );
     }
 }
 

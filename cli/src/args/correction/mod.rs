@@ -1,8 +1,7 @@
 //! Correction of `essaim run` with a command of the system that was typed as for a shell or for GNU parallel.
-//! The corrected line has none of the mistakes, and is ready to paste.
+//! The corrected line is ready to paste. If it has values, it is usually one of `essaim parallel`.
 
-mod files;
-mod script;
+mod parallel;
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -70,17 +69,6 @@ fn is_command(word: &str) -> bool {
         && File::open(word).and_then(|file| file.take(4).read_to_end(&mut start)).is_ok()
         && is_executable(&start)
         && !word.ends_with(".py")
-}
-
-/// Knowledge about the standard input of the command.
-#[derive(Clone, Copy, Debug)]
-pub enum Stdin {
-    /// The command line is refused, so the correction may read standard input.
-    Unneeded,
-    /// The job may read standard input.
-    Input,
-    /// The job has read values, or lines that were meant as such, and passes none as an argument.
-    Values { are_files: bool },
 }
 
 /// Finder of the placeholders in words.
@@ -183,11 +171,6 @@ impl<'a> Sorted<'a> {
         [&[self.program][..], &self.arguments, &self.moved].concat()
     }
 
-    /// True if the command is to change the user's own files, which no job can.
-    fn edits_inputs(&self) -> bool {
-        !self.has(&["out_file", "collect"]) && files::edits_in_place(&self.command())
-    }
-
     /// True if essaim would not run the command with the words that are meant for it. A word that is neither a file
     /// nor an option may be a misspelt input.
     fn is_mistaken(&self) -> bool {
@@ -246,14 +229,15 @@ fn shown(word: &str) -> String {
 }
 
 /// Returns the corrected command line. Returns `None` if the words run no command of the system, if they need no
-/// correction, or if there is none.
-pub fn line(typed: &Words, stdin: Stdin) -> Option<String> {
+/// correction, or if there is none. `has_unused_values` is true if the job has read values, or lines that were meant as
+/// such, and passes none as an argument.
+pub fn line(typed: &Words, has_unused_values: bool) -> Option<String> {
     let mut sorted = Sorted::of(typed)?;
     let placeholders = Placeholders::new(sorted.has(&["header"]));
     let mut command = sorted.command();
     let has_placeholder = command.iter().any(|word| placeholders.in_word(word).next().is_some());
-    let lacks_values = matches!(stdin, Stdin::Values { .. }) && !has_placeholder;
-    if !lacks_values && !sorted.is_mistaken() || sorted.edits_inputs() {
+    let lacks_values = has_unused_values && !has_placeholder;
+    if !lacks_values && !sorted.is_mistaken() {
         return None;
     }
     let mut added = Vec::from_iter((!sorted.has(&["native"])).then_some("--native"));
@@ -275,39 +259,29 @@ pub fn line(typed: &Words, stdin: Stdin) -> Option<String> {
     if sorted.program == "grep" && !sorted.has(&["ok"]) {
         added.extend(["--ok", "0,1"]);
     }
-    let needs_shell = !is_command(sorted.program)
-        || typed.arguments.is_none() && !sorted.lists.is_empty() && script::has_operator(&command);
-    let for_files = files::options(&sorted, &command, needs_shell, stdin);
-    added.extend(for_files.iter().map(String::as_str));
-    let with_shell;
-    if needs_shell {
-        let lists = split::parameter_lists(sorted.lists.iter().map(|word| word.as_bytes()));
-        let has_one_value =
-            lists.unwrap_or_default().len() < 2 && !sorted.has(&["max_args", "colsep", "csv"]);
-        with_shell = script::for_shell(&command, &placeholders, has_one_value)?;
-        command = with_shell.iter().map(String::as_str).collect();
+    if !sorted.has(&["in", "transfer", "trc", "data"]) {
+        let is_own_file = |word: &&&str| Path::new(word).is_relative() && Path::new(word).is_file();
+        added.extend(command[1..].iter().filter(is_own_file).flat_map(|file| ["--in", file]));
     }
-    if command.len() > 1 {
-        command.insert(1, "--");
-    }
+    let for_parallel = if sorted.lists.is_empty() { None } else { parallel::start(&sorted) };
     let Sorted { before, own, lists, .. } = sorted;
-    let lists = if lists.concat().len() > LIST_BYTES { vec![lists[0], "…"] } else { lists };
-    let words =
-        [&["essaim"][..], &before, &added, &command[..1], &own, &command[1..], &lists].concat();
+    let mut words = vec!["essaim"];
+    if let Some(start) = &for_parallel {
+        words.extend(start.iter().map(String::as_str).chain(command));
+    } else if is_command(command[0]) {
+        let dashes = if command.len() > 1 { &["--"][..] } else { &[] };
+        words.extend([&before, &added, &command[..1], &own, dashes, &command[1..]].concat());
+    } else {
+        return None;
+    }
+    words.extend(if lists.concat().len() > LIST_BYTES { vec![lists[0], "…"] } else { lists });
     Some(words.into_iter().map(shown).collect::<Vec<_>>().join(" "))
 }
 
 /// Returns a hint with the corrected line for a command line that is refused.
 pub fn hint(typed: &Words) -> Option<String> {
-    let sorted = Sorted::of(typed)?;
-    let program = sorted.program;
-    if sorted.is_mistaken() && sorted.edits_inputs() {
-        return Some(format!(
-            "`{program}` changes files in place, but a job replaces none of its inputs; \
-             `--native --transfer --out-file 'edited/{{}}={{}}' COMMAND -- ARGS {{}} ::: FILES` saves changed copies"
-        ));
-    }
-    let line = line(typed, Stdin::Unneeded)?;
+    let program = Sorted::of(typed)?.program;
+    let line = line(typed, false)?;
     let what = if is_command(program) {
         "a command of the system"
     } else {

@@ -1,0 +1,252 @@
+//! Jobs on other machines. Each is a step that runs as here, through the node for steps. That node runs none itself.
+
+use std::cell::OnceCell;
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::ffi::OsString;
+use std::io::{self, Read};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use essaim_base::blob::Blob;
+use essaim_base::locking::Locking;
+use essaim_os::file::name_of_bytes;
+use essaim_run::{Series, SeriesEnd, SeriesStep};
+use essaim_service::Service;
+use essaim_service::report::{Event, Observer, Reporter};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::attempt::{Attempt, Ending, Outcome};
+use super::groups::Groups;
+use super::options::{Grouping, path};
+use super::plan::{Plan, shown};
+use super::printer::Inlet;
+use crate::args::{self, Cli, Command};
+use crate::console::Console;
+use crate::exec::StepNode;
+use crate::fail::Fail;
+
+/// Command that starts the shell with the variables of a job.
+const STARTER: &str = "/usr/bin/env";
+/// Time after which a run that has named no hosts asks the user's swarm for help. A shorter run would gain nothing.
+const ALONE: Duration = Duration::from_millis(500);
+/// Shortest and longest interval between two counts of the cores of other machines.
+const FIRST_COUNT: Duration = Duration::from_millis(100);
+const LAST_COUNT: Duration = Duration::from_secs(3);
+/// Number of the runs of a job that may fail without its fault, as when a file changes while it is fetched.
+const RUNS: u32 = 5;
+/// Maximum number of the warnings of one kind.
+const WARNINGS: usize = 5;
+
+/// Observer that passes on only the first different warnings of each kind. Thousands of jobs can have the same.
+struct Firsts(Reporter, Mutex<HashMap<String, Vec<serde_json::Value>>>);
+
+impl Observer for Firsts {
+    fn event(&self, event: Event) {
+        let mut all = self.1.locked();
+        let told = all.entry(event.name.to_string()).or_default();
+        if told.len() < WARNINGS && !told.contains(&event.fields) {
+            told.push(event.fields.clone());
+            self.0.0.event(event);
+        }
+    }
+}
+
+/// Node whose last messages are passed on when it is dropped. They say why no host has worked.
+struct Heard<'a>(StepNode<'a>);
+
+impl Drop for Heard<'_> {
+    fn drop(&mut self) {
+        self.0.finish();
+    }
+}
+
+/// Reader of the parts of an input.
+struct Parts<'a>(&'a [Blob], u64);
+
+impl Read for Parts<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        while let Some((part, rest)) = self.0.split_first() {
+            if self.1 < part.len() {
+                return part.read_at(into, self.1).inspect(|len| self.1 += *len as u64);
+            }
+            *self = Parts(rest, 0);
+        }
+        Ok(0)
+    }
+}
+
+/// Runner of jobs on other machines.
+pub struct Remote<'a> {
+    console: Console,
+    plan: &'a Plan,
+    groups: &'a Groups,
+    /// Options that stand before the verb.
+    global: &'a [OsString],
+    connected: OnceCell<(Series, Service)>,
+    /// Number of the jobs that other machines can run at once.
+    pub slots: watch::Sender<usize>,
+}
+
+impl<'a> Remote<'a> {
+    pub fn new(
+        console: Console,
+        plan: &'a Plan,
+        groups: &'a Groups,
+        global: &'a [OsString],
+    ) -> Remote<'a> {
+        Remote {
+            console,
+            plan,
+            groups,
+            global,
+            connected: OnceCell::new(),
+            slots: watch::Sender::new(0),
+        }
+    }
+
+    /// True if the user has named other hosts.
+    pub fn is_named(&self) -> bool {
+        !self.plan.places.logins.is_empty()
+    }
+
+    /// Returns the line of `essaim exec` with the options of all steps.
+    fn command_line(&self) -> Result<Cli, Fail> {
+        let mut words: Vec<OsString> = [&["essaim".into()], self.global].concat();
+        words.extend(["exec", "--as-here", "--cpus=0"].map(Into::into));
+        if self.is_named() {
+            words.extend([
+                "--allow-network".into(),
+                format!("--sshlogin={}", self.plan.places.logins.join(",")).into(),
+            ]);
+            // In a swarm for the occasion, no other machine gets the jobs and the variables.
+            let has_swarm =
+                self.global.iter().any(|word| word.to_string_lossy().starts_with("--swarm"));
+            words.extend((!has_swarm).then(|| "--swarm=public".into()));
+        }
+        words.extend(self.plan.options.of_steps.iter().map(|word| name_of_bytes(word)));
+        words.extend(["--", STARTER].map(Into::into));
+        args::parse(words).map_err(|error| {
+            Fail::new(error.to_string().trim_start_matches("error: ").trim_end(), "")
+        })
+    }
+
+    /// Connects to the node, and then keeps counting the slots. Never returns if the run is to use no other machine.
+    ///
+    /// # Errors
+    /// Returns an error if no node starts.
+    pub async fn attend(&self) -> Result<Infallible, Fail> {
+        let Plan { options, places, .. } = self.plan;
+        let is_limited = options.slots.is_some()
+            || !options.logins.is_empty()
+            || !options.login_files.is_empty();
+        if options.is_dry_run || is_limited && !self.is_named() {
+            return std::future::pending().await;
+        } else if !self.is_named() {
+            sleep(ALONE).await;
+        }
+        let Cli { global, command: Command::Exec(step) } = self.command_line()? else {
+            unreachable!("the line has this verb");
+        };
+        let node_options = global.node_options();
+        if !self.is_named() && !node_options.swarm.is_private() {
+            return std::future::pending().await;
+        }
+        let Heard(node) = &mut Heard(StepNode::of(self.console, &node_options, &step)?);
+        let choices = step.choices(&node.swarm())?;
+        let service = node.connect(choices.limits.memory_bytes, false).await?;
+        let _reservation = service.reserve().await;
+        let words = [
+            self.plan.shell.path.to_string_lossy().into_owned(),
+            "-c".to_owned(),
+            shown(&options.command.join(&b' ')),
+        ];
+        let reporter = Reporter(Arc::new(Firsts(self.console.reporter(), Mutex::default())));
+        let series =
+            Series::new(choices, words.into(), !node_options.swarm.is_private(), reporter)?;
+        let (_, service) = self.connected.get_or_init(|| (series, service));
+        // A first job learns why no host works.
+        let least = usize::from(places.here == 0);
+        let mut pause = FIRST_COUNT;
+        loop {
+            self.slots.send_modify(|slots| *slots = least.max(*slots));
+            let cores: u64 = service.lenders().await.iter().map(|lender| lender.cores).sum();
+            self.slots.send_replace(least.max(cores as usize));
+            node.finish();
+            sleep(pause).await;
+            pause = (pause + pause / 2).min(LAST_COUNT);
+        }
+    }
+
+    /// Runs a job. `inlets` begins its output. The inner error says why no machine has run the job.
+    ///
+    /// # Errors
+    /// Returns an error if this machine's disk or the output cannot be written.
+    pub async fn run(
+        &self,
+        attempt: &Attempt,
+        inlets: impl Fn() -> Result<[Inlet; 2], Fail>,
+    ) -> Result<Result<Outcome, Fail>, Fail> {
+        let limit = self.plan.options.timeout.unwrap_or(Duration::MAX);
+        let timed_out = Outcome { ending: Ending::TimedOut, host: "?".to_owned() };
+        timeout(limit, self.run_steps(attempt, inlets)).await.unwrap_or(Ok(Ok(timed_out)))
+    }
+
+    async fn run_steps(
+        &self,
+        attempt: &Attempt,
+        inlets: impl Fn() -> Result<[Inlet; 2], Fail>,
+    ) -> Result<Result<Outcome, Fail>, Fail> {
+        let Plan { options, shell, places, .. } = self.plan;
+        let Some((series, service)) = self.connected.get() else {
+            unreachable!("there are no slots before")
+        };
+        let variables = attempt.variables().map(|(name, value)| format!("{name}={value}"));
+        let script = [
+            shell.path.to_string_lossy().into_owned(),
+            "-c".to_owned(),
+            shell.dialect.as_text(&attempt.script),
+        ];
+        for run in 1.. {
+            let step = SeriesStep {
+                name: essaim_jobs::bounds::cut(
+                    shown(&attempt.command),
+                    essaim_jobs::bounds::NAME_BYTES,
+                ),
+                arguments: [&variables[..], &script].concat(),
+                values: attempt.job.values.iter().map(|value| path(value)).collect(),
+                stdin: &mut Parts(&attempt.job.input, 0),
+                streams: inlets()?.map(|inlet| Box::new(inlet) as _),
+                is_live: options.grouping != Grouping::Jobs && options.results.is_none(),
+                is_alone: run > 1 || attempt.failures > 0,
+                is_impatient: places.here > 0,
+                changing: &self.groups.changing,
+            };
+            let (machine, ending, error) = match series.run(service, step).await? {
+                SeriesEnd::Unplaced(reason) => return Ok(Err(reason)),
+                SeriesEnd::Exited(machine, status, None) => {
+                    (Some(machine), Ending::Status(status), None)
+                }
+                SeriesEnd::Exited(machine, _, error) => (Some(machine), Ending::OWN_FAILURE, error),
+                SeriesEnd::Failed(_, note, _) if note.limit.is_none() && run < RUNS => continue,
+                SeriesEnd::Failed(machine, note, error) => {
+                    let ending = note.exit_status().map_or(Ending::OWN_FAILURE, |status| {
+                        Ending::Status((status as u8).max(1))
+                    });
+                    (machine, ending, Some(error))
+                }
+            };
+            if let Some(error) = error {
+                crate::terminal::print_prose(&format!(
+                    "essaim: {}",
+                    error.in_context(format!("job {}", attempt.job.number))
+                ));
+            }
+            let label = machine.unwrap_or("?".to_owned());
+            let host = label.split_once('@').map_or(&*label, |(_, name)| name).to_owned();
+            return Ok(Ok(Outcome { ending, host }));
+        }
+        unreachable!("the last run returns")
+    }
+}

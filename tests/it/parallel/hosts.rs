@@ -1,0 +1,172 @@
+//! Jobs on other machines. A script stands in for `ssh`, and each host is a folder.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use essaim_test_support::native::{fails, private, worker};
+use essaim_test_support::{Process, cannot_run, essaim, process, script, until};
+
+use super::{Desk, EVERYDAY, has_gnu_parallel};
+
+/// Runs the command of `ssh OPTIONS -- HOST COMMAND` in the host's folder. The host `bare` has no FUSE.
+const SSH: &str = r#"#!/bin/sh
+while [ "$1" != -- ]; do shift; done
+home=${0%/bin/*}/$2
+[ -d "$home" ] || { echo "ssh: connect to host $2 port 22: No route to host" >&2; exit 255; }
+cd "$home" && export HOME="$home" TMPDIR="$home" ESSAIM_SCRATCH="$home" PATH="$home/bin:/usr/bin:/bin"
+unset XDG_CONFIG_HOME XDG_DATA_HOME XDG_CACHE_HOME WHO_TOKEN
+[ "$2" != bare ] || exec unshare --mount sh -c "mount --bind /dev/null /dev/fuse; $3"
+sh -c "$3"
+"#;
+
+/// Desk with hosts. The node for its steps is killed with it.
+struct Lab(Desk);
+
+impl Lab {
+    fn new(hosts: &str) -> Option<Lab> {
+        if fs::File::options().write(true).open("/dev/fuse").is_err()
+            || fs::read_dir("/root").is_err()
+        {
+            cannot_run("as root, with /dev/fuse");
+            return None;
+        }
+        let desk = Desk::with_options(private(), "", &format!("-S {hosts}"));
+        script(desk.path("bin/ssh"), SSH);
+        for host in ["n1", "n2", "bare"] {
+            fs::create_dir_all(desk.path(host).join(".config/essaim")).unwrap();
+            desk.0.file(
+                &format!("{host}/.config/essaim/essaim.toml"),
+                "listen = '127.0.0.1:0'\n[join]\nnice = 0",
+            );
+            fs::create_dir(desk.path(host).join("bin")).unwrap();
+            symlink(essaim(), desk.path(host).join("bin/essaim")).unwrap();
+        }
+        Some(Lab(desk))
+    }
+}
+
+/// Returns the processes whose command line has all of some texts.
+fn processes(texts: &[&str]) -> Vec<u32> {
+    let has_all = |id: &u32| {
+        let words = fs::read(format!("/proc/{id}/cmdline")).unwrap_or_default();
+        texts.iter().all(|text| String::from_utf8_lossy(&words).contains(text))
+    };
+    let ids = fs::read_dir("/proc").unwrap().flatten();
+    ids.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(has_all).collect()
+}
+
+impl Drop for Lab {
+    fn drop(&mut self) {
+        for node in processes(&["--node=", self.0.path("author").to_str().unwrap()]) {
+            process::signal(node, "KILL");
+        }
+    }
+}
+
+fn compare_on(hosts: &str) {
+    let Some(Lab(desk)) = &Lab::new(hosts).filter(|_| has_gnu_parallel()) else { return };
+    desk.run("parallel true ::: 1 2 3 4").well();
+    // Without a view, essaim's remark on that is among the errors of a job.
+    for line in
+        EVERYDAY.lines().filter(|line| !hosts.contains("bare") || !line.contains("--results"))
+    {
+        let messages = desk.compare(line.as_bytes());
+        assert!(hosts.contains("bare") || !messages.contains("essaim"), "{line}: {messages}");
+    }
+}
+
+#[test]
+fn everyday_lines_do_on_hosts_what_they_do_here() {
+    compare_on("2/n1,1/n2");
+}
+
+#[test]
+fn everyday_lines_do_on_a_host_without_a_view_what_they_do_here() {
+    compare_on("2/bare");
+}
+
+#[test]
+fn everyday_lines_do_here_and_on_a_host_at_once_what_they_do_here() {
+    compare_on("1/:,2/n1");
+}
+
+#[test]
+fn jobs_that_replace_one_file_lose_nothing_and_later_ones_see_earlier_ones() {
+    let Some(Lab(desk)) = &Lab::new("n1") else { return };
+    let ran = desk
+        .run("parallel -j1 'echo $(($(cat count 2>/dev/null) + {})) >count' ::: 1 2 3; cat count");
+    assert_eq!(ran.well().stdout, b"6\n");
+    let Some(Lab(desk)) = &Lab::new("n1") else { return };
+    let ran = desk.run("parallel -j2 true ::: 1 2 3 4; parallel -j2 'echo {} >same; echo more >>same; sleep 3' ::: 1 2");
+    fails(&ran, &["same.essaim-conflict-1"]);
+    assert_eq!(fs::read_to_string(desk.path("work/same")).unwrap().lines().count(), 2);
+}
+
+#[test]
+fn a_lost_host_loses_no_job_and_ctrl_c_ends_the_jobs_of_hosts() {
+    let Some(Lab(desk)) = &Lab::new("1/n1,1/n2") else { return };
+    let mark = format!("999.{}", std::process::id());
+    let line = format!("exec parallel 'sleep {mark}; echo {{}} >>done' ::: 1 2");
+    let sleepers = || processes(&[&format!("sleep\0{mark}\0")]);
+    let mut command = Process(desk.shell(line.as_bytes(), false).spawn().unwrap());
+    until("both jobs run", || sleepers().len() == 2);
+    process::signal(command.0.id(), "INT");
+    assert_eq!(command.0.wait().unwrap().code(), Some(130));
+    until("both jobs have ended", || sleepers().is_empty());
+
+    let mut command = Process(desk.shell(line.as_bytes(), false).spawn().unwrap());
+    until("both jobs run", || sleepers().len() == 2);
+    let is_on_n1 = |id: &u32| {
+        fs::read_link(format!("/proc/{id}/cwd")).is_ok_and(|folder| folder == desk.path("n1"))
+    };
+    let first = sleepers();
+    processes(&["remote-worker"])
+        .into_iter()
+        .filter(is_on_n1)
+        .for_each(|id| _ = process::signal(id, "KILL"));
+    until("one job has ended", || first.iter().any(|id| !process::is_running(*id)));
+    until("the command has ended", || {
+        sleepers().into_iter().for_each(|id| _ = process::signal(id, "KILL"));
+        command.0.try_wait().unwrap().is_some()
+    });
+    let mut done: Vec<char> = fs::read_to_string(desk.path("work/done")).unwrap().chars().collect();
+    done.sort_unstable();
+    assert_eq!((command.0.wait().unwrap().code(), String::from_iter(done).trim()), (Some(0), "12"));
+}
+
+#[test]
+fn a_host_that_is_down_is_named_and_this_machine_does_the_work() {
+    let Some(Lab(desk)) = &Lab::new("down") else { return };
+    fails(&desk.run("parallel echo ::: 1"), &["down", "No route to host"]);
+    let Some(Lab(desk)) = &Lab::new("down,:") else { return };
+    assert_eq!(desk.run("parallel -k echo ::: 1 2").well().stdout, b"1\n2\n");
+}
+
+#[test]
+fn nonall_and_onall_run_in_the_hosts_own_shells() {
+    let Some(Lab(desk)) = &Lab::new("n2,n1") else { return };
+    assert_eq!(
+        desk.run("parallel -k --nonall --tag 'basename $PWD'").well().stdout,
+        b"n1\tn1\nn2\tn2\n"
+    );
+    let ran = desk.run("parallel -k --onall 'echo ${PWD##*/}' ::: \"a'\" '$b'");
+    assert_eq!(ran.well().stdout, b"n1 a'\nn1 $b\nn2 a'\nn2 $b\n");
+}
+
+#[test]
+fn the_private_swarm_helps_a_long_run_and_gets_no_secret() {
+    if fs::File::options().write(true).open("/dev/fuse").is_err() {
+        return cannot_run("with /dev/fuse");
+    }
+    let world = private();
+    let worker = worker(&world, &[]);
+    let global = format!("--swarm {} --peer {}", world.swarm(), worker.address);
+    let lab = Lab(Desk::with_options(world, &global, ""));
+    // The jobs on this machine go on until one has run on another.
+    let job = "if [ -z \"$MY_TOKEN\" ]; then echo $WORD >helped; else until [ -e helped ]; do sleep 0.1; done; fi #";
+    let ran = lab
+        .0
+        .run(&format!("seq $(($(nproc) + 1)) | MY_TOKEN=t WORD=bee parallel '{job}'; cat helped"))
+        .well();
+    assert_eq!((&ran.stdout[..], &*ran.stderr), (&b"bee\n"[..], ""));
+}
