@@ -19,6 +19,7 @@ pub fn inquiries() -> Vec<Vec<u8>> {
     let subject = Subject::Step(JobId([1; 32]), ChunkIndex(300));
     let questions = [
         Question::Begin,
+        Question::Run,
         Question::Look("/usr/bin/env".into()),
         Question::Look("/a/./b/../c//d".into()),
         Question::List("/".into()),
@@ -46,6 +47,7 @@ pub fn answers() -> Vec<Vec<u8>> {
         }],
         vec![Fact::Content("/work/a".into(), FILE, Content::Inline("abc".into()))],
         vec![Fact::Content("/work/a".into(), FILE, Content::Blob(BlobRef::of(b"abc")))],
+        vec![Fact::Software("/usr/bin/env".into()), Fact::Run(BlobRef::of(b"run").id)],
     ];
     let answers =
         facts.into_iter().map(|facts| Answer::Ok(Facts(facts))).chain([Err(Refusal::Changed)]);
@@ -58,6 +60,7 @@ pub fn changes() -> Vec<Vec<u8>> {
         Some(Left::File { mode: 0o600, time: Time::Ago(9) }),
         Some(Left::Folder { mode: 0o755, time: Time::Set(Moment(7)) }),
         Some(Left::Link("b".into())),
+        Some(Left::Tail { mode: 0o644 }),
     ];
     let change = |after| Change { path: "/work/a".into(), before: Some(FILE), after };
     all.map(|after| {
