@@ -155,8 +155,14 @@ impl<'a> Remote<'a> {
         }
         let Heard(node) = &mut Heard(StepNode::of(self.console, &node_options, &step)?);
         let choices = step.choices(&node.swarm())?;
-        let service = node.connect(choices.limits.memory_bytes, false).await?;
-        let _reservation = service.reserve().await;
+        let (service, _reservation) = loop {
+            let service = node.connect(choices.limits.memory_bytes, false).await?;
+            match service.reserve().await {
+                Some(reservation) => break (service, reservation),
+                // That node is leaving, and another one must start.
+                None => sleep(FIRST_COUNT).await,
+            }
+        };
         let words = [
             self.plan.shell.path.to_string_lossy().into_owned(),
             "-c".to_owned(),
