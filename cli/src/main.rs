@@ -85,7 +85,7 @@ fn command() -> ExitCode {
     essaim_node::sandbox::run_if_started_as_sandbox();
     let words: Vec<_> = std::env::args_os().collect();
     // Its jobs keep the user's limit on open files.
-    if let Some(line) = args::parallel::Line::of(&words) {
+    if let Some(line) = args::parallel_line::Line::of(&words) {
         return parallel::main(&line);
     }
     raise_file_limit();

@@ -150,7 +150,10 @@ def test_the_initializer_and_the_users_modules_run(run, tmp_path):
 
 @with_view
 def test_calls_fail_with_the_reason_if_no_machine_has_a_view(run, tmp_path):
-    write(tmp_path, {"python": f"#!/bin/sh\nexec unshare -m sh -c 'mount --bind /dev/null /dev/fuse; exec {sys.executable} $0' $1"})
+    write(
+        tmp_path,
+        {"python": f"#!/bin/sh\nexec unshare -m sh -c 'mount --bind /dev/null /dev/fuse; exec {sys.executable} $0' $1"},
+    )
     (tmp_path / "python").chmod(0o755)
     text = """
         with swarm(as_here=True) as pool:

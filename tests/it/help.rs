@@ -4,7 +4,9 @@
 //! After a text has changed, run `TRYCMD=overwrite tests/run --test it help::` and read the
 //! changes.
 
-use essaim_test_support::{World, guest, root, run};
+use std::process::Command;
+
+use essaim_test_support::{World, essaim, guest, root, run};
 use snapbox::{Assert, Data};
 
 /// Headings of the sections that many long helps share. Only the files of `jobs` contain their text.
@@ -14,7 +16,12 @@ const COMMON: [&str; 2] = ["Options for all commands:", "Network options:"];
 /// Without a terminal, the variable `COLUMNS` sets the width.
 fn help(world: &World, verb: &str, option: &str, columns: usize) -> String {
     let mut words = verb.split(' ').filter(|word| !word.is_empty()).chain([option]);
-    let mut command = world.bare(words.next().unwrap());
+    let mut command = match words.next().unwrap() {
+        // The words behind this verb are those of GNU parallel.
+        "parallel" => Command::new(essaim()),
+        first => world.bare(first),
+    };
+    command.args((verb == "parallel").then_some(verb));
     let ran = run(command.args(words).env("COLUMNS", columns.to_string()), b"").well();
     let text = String::from_utf8(ran.stdout).unwrap();
     let is_wide = |line: &&str| line.chars().count() > columns;

@@ -20,8 +20,8 @@ use crate::format::size;
 
 /// Options of `essaim run` that a step has, too, each with its help here.
 const ROWS: [(&str, &str); 13] = [
-    ("as-here", "Let the command find your files and your software, and bring its changes home"),
-    ("serve", "With --as-here, let the command read and change PATH, too (can be repeated)"),
+    ("as-here", "Give the command your files and software, and bring its changes home"),
+    ("serve", "With --as-here, let it use PATH, too (can be repeated)"),
     ("gpus", "Give the step N GPUs, or a part of one, such as 0.5"),
     ("memory", "Limit the step to SIZE of memory [default: as much as it needs]"),
     ("timeout", "Limit the step to TIME of CPU time [default: 7d; WebAssembly: 60s]"),
@@ -80,7 +80,7 @@ outputs, and 2 if the command line is wrong.";
     mut_arg("sandbox", |sandbox| sandbox.hide(true))
 )]
 pub struct Exec {
-    /// Give the command these files and folders, under the same relative paths
+    /// Give the command these files and folders, at the same relative paths
     #[arg(long = "in", value_name = "PATH", num_args = 0..)]
     pub inputs: Vec<String>,
     /// Give the command the paths that FILE lists, too, as --in does

@@ -14,6 +14,7 @@ mod job;
 mod mistakes;
 mod native;
 pub mod parallel;
+pub mod parallel_line;
 mod parsing;
 pub mod programs;
 mod run;

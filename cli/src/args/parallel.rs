@@ -1,12 +1,8 @@
 //! Place of `essaim parallel` on the command line. Its words have the grammar of GNU parallel, which clap does not read.
 
 use std::ffi::OsString;
-use std::path::Path;
 
-use clap::{Args, FromArgMatches};
-
-use super::{Global, definition};
-use crate::console::Console;
+use clap::Args;
 
 /// Help of the verb. It fits a screen of 80 columns and 24 lines.
 pub const HELP: &str = "\
@@ -29,6 +25,7 @@ Watching  --dry-run  --bar  --eta  --progress  --joblog FILE
 Failures  --halt now,fail=1  --retries N  --timeout TIME  --delay TIME
           --resume  --resume-failed
 
+Options such as --swarm stand before the verb.
 docs/parallel.md has all options, and what differs from GNU parallel.
 ";
 
@@ -39,29 +36,4 @@ pub struct Parallel {
     /// Options, command and values, as for GNU parallel; `essaim parallel --help` lists them
     #[arg(value_name = "WORDS", trailing_var_arg = true, allow_hyphen_values = true)]
     pub words: Vec<OsString>,
-}
-
-/// Command line with this verb.
-#[derive(Debug)]
-pub struct Line {
-    pub console: Console,
-    /// Options for all commands, which stand before the verb.
-    pub global: Vec<OsString>,
-    /// Words behind the verb.
-    pub words: Vec<OsString>,
-}
-
-impl Line {
-    /// Divides a command line, if it has this verb, or if the command has its name.
-    pub fn of(all: &[OsString]) -> Option<Line> {
-        let is_link = Path::new(all.first()?).file_name().is_some_and(|name| name == "parallel");
-        let at = if is_link { 0 } else { all.iter().position(|word| word == "parallel")? };
-        let mut console = Console::new(false, false, 0);
-        if at > 1 {
-            let verbs = definition::with_verbs(|verb| verb == "parallel");
-            let matches = verbs.try_get_matches_from(&all[..=at]).ok()?;
-            console = Global::from_arg_matches(&matches).ok()?.console();
-        }
-        Some(Line { console, global: all[1..at.max(1)].to_vec(), words: all[at + 1..].to_vec() })
-    }
 }

@@ -55,11 +55,13 @@ impl Plan {
             false => (Vec::new(), Box::new(std::iter::once(Ok(Vec::new()))) as Stream<_>),
         };
         let spellings = Spellings { names: names.clone(), ..options.spellings.clone() };
-        let command =
-            Template::new(&options.command, &spellings, quoting, repeats)?.as_command(!has_values);
+        let command = Template::new(&options.command, &spellings, quoting, repeats)?
+            .into_command(!has_values);
         let text = |word: &Word| match word.is_empty() {
             // Without a text of its own, a tag has all values.
-            true => Ok(Template::new(&[], &spellings, Quoting::Nothing, false)?.as_command(false)),
+            true => {
+                Ok(Template::new(&[], &spellings, Quoting::Nothing, false)?.into_command(false))
+            }
             false => {
                 Template::new(std::slice::from_ref(word), &spellings, Quoting::Nothing, repeats)
             }

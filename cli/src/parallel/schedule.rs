@@ -251,7 +251,7 @@ impl<'a> Schedule<'a> {
             console.warn(
                 &Diagnostic::new(format!("this job {what}: {}", shown(&attempt.command)), ""),
                 "job",
-            )
+            );
         };
         let status = outcome.ending.status();
         if outcome.ending == Ending::TimedOut {

@@ -74,7 +74,7 @@ impl Dialect {
             match (byte, self) {
                 (b'\'', _) => quoted.extend(b"'\"'\"'"),
                 (b'\\', Dialect::Fish) | (b'!' | b'\n', Dialect::Csh) => {
-                    quoted.extend([b'\\', byte])
+                    quoted.extend([b'\\', byte]);
                 }
                 _ => quoted.push(byte),
             }

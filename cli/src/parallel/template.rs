@@ -201,7 +201,7 @@ impl Template {
 
     /// Completes a command. If it has no placeholder, it gets the values at its end, unless jobs `have_no_values`. If its
     /// name has one, the values are code.
-    pub fn as_command(mut self, have_no_values: bool) -> Template {
+    pub fn into_command(mut self, have_no_values: bool) -> Template {
         if !self.has_placeholder() && !have_no_values {
             self.groups.extend((!self.groups.is_empty()).then(|| vec![Piece::Break]));
             self.groups.push(vec![Piece::Values(Edit::NONE)]);
@@ -300,7 +300,7 @@ impl Line {
                     }
                 }
                 Piece::Number(is_padded) => {
-                    self.add(&padded(facts.number, facts.total, *is_padded), false)
+                    self.add(&padded(facts.number, facts.total, *is_padded), false);
                 }
                 Piece::Slot(is_padded) => {
                     self.add(&padded(facts.slot as u64, facts.slots as u64, *is_padded), false);

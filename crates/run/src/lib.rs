@@ -29,6 +29,7 @@ mod input;
 mod invocation;
 mod lanes;
 mod lines;
+mod named_paths;
 mod native;
 mod options;
 mod output;

@@ -13,8 +13,8 @@ use essaim_store::{Demands, Draft};
 
 use super::cutting::Cutting;
 use super::data::Data;
-use crate::as_here::name_values;
 use crate::choices::Choices;
+use crate::named_paths::name_values;
 use essaim_base::locking::Locking;
 use essaim_view::journal::Run;
 

@@ -6,11 +6,9 @@ use std::path::{Path, PathBuf};
 
 use essaim_jobs::as_here::AsHere;
 use essaim_jobs::native::{Native, Origin, platform};
-use essaim_jobs::placeholder::replace_placeholders;
 use essaim_jobs::{BlobId, printable_line};
 use essaim_os::file::is_executable;
 use essaim_service::report::Error;
-use essaim_store::Draft;
 use essaim_view::journal::Run;
 use essaim_view::survey::Survey;
 use essaim_worker::native::in_path_of;
@@ -22,9 +20,6 @@ use crate::options::RunOptions;
 use crate::software::Software;
 
 pub use self::trace::Trace;
-
-/// Number of the words that are examined at once for paths.
-const WORDS: usize = 4_096;
 
 /// Checks that the other options of a run fit `--as-here`, and that nothing but a command line has started it.
 pub fn check(options: &RunOptions, more: &More) -> Result<(), Error> {
@@ -142,31 +137,4 @@ pub fn survey(
 /// Begins the journal of the run `id` in a home.
 pub fn begin(home: &Path, id: BlobId, survey: &Survey) -> Result<Run, Error> {
     survey.begin(home, id).map_err(|error| not_stored(home, &error))
-}
-
-/// Lets a run have the paths that the chunks of a draft name. `words` have placeholders for their `values`.
-pub fn name_values(
-    run: &mut Run,
-    draft: &mut Draft,
-    words: &[String],
-    values: u8,
-    first_chunk: u32,
-) -> std::io::Result<()> {
-    let mut named = Ok(());
-    let mut waiting = Vec::new();
-    let mut name = |waiting: &mut Vec<String>| {
-        let result = run.name(waiting.iter().map(String::as_str));
-        waiting.clear();
-        named = std::mem::replace(&mut named, Ok(())).and(result);
-    };
-    draft.for_each_inline(|chunk, input| {
-        let filled =
-            replace_placeholders(words, values, input, first_chunk + chunk).unwrap_or_default();
-        waiting.extend(filled.into_iter().filter(|word| !words.contains(word)));
-        if waiting.len() >= WORDS {
-            name(&mut waiting);
-        }
-    })?;
-    name(&mut waiting);
-    named
 }

@@ -85,6 +85,7 @@ impl Author {
             ("API_TOKEN", "secret".into()),
         ];
         let survey = Survey {
+            sends_secrets: false,
             folder: self.home.join(folder).canonicalize().unwrap(),
             variables: variables.map(|(name, value)| (name.into(), value.into())).into(),
             words: words.iter().map(|word| (*word).to_owned()).collect(),
@@ -114,7 +115,8 @@ impl Author {
 /// Asks for a file, with the attributes that a worker could have guessed.
 fn read(source: &Source, path: &Path) -> Result<String, Refusal> {
     let attributes = Attributes::of(&fs::metadata(path).unwrap()).unwrap();
-    match source.answer(&Question::Read(path.into(), attributes))?.0.into_iter().next() {
+    let is_content = |fact: &Fact| matches!(fact, Fact::Content(..));
+    match source.answer(&Question::Read(path.into(), attributes))?.0.into_iter().find(is_content) {
         Some(Fact::Content(.., Content::Inline(bytes))) => {
             Ok(String::from_utf8(bytes.into()).unwrap())
         }
