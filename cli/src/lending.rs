@@ -114,6 +114,20 @@ pub async fn send(
     }
 }
 
+/// Lets the nodes of this user leave when their running chunks are finished, or `now`.
+///
+/// # Errors
+/// Returns the errors of [`send`].
+pub async fn stop(console: Console, options: &NodeOptions, now: bool) -> Result<(), Fail> {
+    send(console, options, LendingRequest::Finish).await?;
+    for home in options.homes()?.iter().filter(|_| now) {
+        if let Some(service) = Service::connect(home).await {
+            service.hurry().await;
+        }
+    }
+    Ok(())
+}
+
 /// Formats for whom a node works, as indented lines.
 fn engagement_text(Engagement { jobs, plea }: &Engagement) -> String {
     let request = plea.iter().filter(|plea| !plea.person.is_empty()).map(join_messages::request);
@@ -179,6 +193,9 @@ fn as_text(status: &NodeStatus, lends: bool) -> String {
     }
     for job in &lending.jobs {
         text += &format!("\n  {}", job_line(job));
+    }
+    if status.leaving && lending.jobs.iter().any(|job| job.running > 0) {
+        text += "\n  it waits for these chunks; `essaim stop --now` ends them";
     }
     text
 }

@@ -161,10 +161,12 @@ impl Resident<'_> {
                 reason = &mut due => break Some(reason),
             }
         };
+        // A signal may come from a system that is shutting down, and an allocation ends in any case.
+        let is_asked = reason.is_none() && service.is_leaving();
         let because = reason.as_ref().map(|reason| format!(", as {reason}")).unwrap_or_default();
-        let message = format!(
-            "essaim: leaving{because}: running chunks are finished first, the others are handed back"
-        );
+        let fate = if is_asked { "are finished first" } else { "get 10 s to finish" };
+        let message =
+            format!("essaim: leaving{because}: running chunks {fate}, the others are handed back");
         console.report(
             message,
             "leaving",
@@ -175,9 +177,10 @@ impl Resident<'_> {
             // A program may have stopped reading.
             let _ = tokio::time::timeout(CLOSE_GRACE, runs.join_all()).await;
             visits.close().await;
+            !is_asked || service.drain().await
         };
         tokio::select! {
-            () = leaving => {}
+            is_orderly = leaving => if !is_orderly { return Ok(()) },
             () = interrupts.insisted() => return Ok(()),
             () = at(until.end) => return Ok(()),
         }

@@ -5,6 +5,8 @@
 //! makes no progress with the chunks that it holds. The detector may be wrong: a later sign of life
 //! makes a member alive again.
 //!
+//! A member whose chunks nobody copies is *awaited* before it is dead, in proportion to the work that would be lost.
+//!
 //! While the author's node hands out all work, it watches all members, and they watch only that node.
 
 use std::collections::VecDeque;
@@ -38,6 +40,11 @@ const MEMBER_GRACE: Duration = Duration::from_secs(1);
 /// Further time for which the author's node may be silent while it hands out all work. Its absence
 /// makes all members connect to one another, which a busy machine must not cause.
 const AUTHOR_GRACE: Duration = Duration::from_secs(5);
+
+/// Age of a chunk from which on its member is awaited. One that is in two of its heartbeats is older.
+const WORTH_WAITING: Duration = Duration::from_millis(1_500);
+/// Longest silence for which a member is awaited. It outlasts the restart of a router.
+const LONGEST_WAIT: Duration = Duration::from_secs(600);
 
 /// Way in which a peer is watched.
 #[derive(Clone, Copy)]
@@ -74,11 +81,19 @@ pub(crate) struct FailureDetector {
     search_at: Duration,
     /// Times at which members of the group recently died.
     deaths: VecDeque<Duration>,
+    /// Latest time at which nobody could have run the chunks of a silent member. This node's own line may have failed.
+    helpless_at: Duration,
 }
 
 impl FailureDetector {
     pub(crate) fn new(now: Duration) -> FailureDetector {
-        FailureDetector { born: now, pulse_at: now, search_at: now, deaths: VecDeque::new() }
+        FailureDetector {
+            born: now,
+            pulse_at: now,
+            search_at: now,
+            deaths: VecDeque::new(),
+            helpless_at: Duration::ZERO,
+        }
     }
 
     /// Returns the time of the failure detector's next check.
@@ -154,6 +169,48 @@ impl FailureDetector {
         ctx.peers.iter().filter(dead).map(|(node, _)| *node).collect()
     }
 
+    /// Returns those of the `overdue` peers that are not worth waiting for. This node has `threads` for their chunks.
+    ///
+    /// A peer is awaited for half as long as its oldest chunk has run, so a wrong guess never costs much more than the
+    /// right one (ski rental). The wait begins once somebody else could run the chunk: until then, it costs nothing.
+    pub(crate) fn give_up(
+        &mut self,
+        ctx: &mut Context,
+        mut overdue: Vec<NodeId>,
+        threads: u16,
+    ) -> Vec<NodeId> {
+        // Late chunks of other jobs are copied, and the first result counts.
+        if ctx.config.tuning.duplicators > 0 || overdue.is_empty() {
+            return overdue;
+        }
+        let Context { peers, decisions, now, .. } = ctx;
+        let silence = ctx.config.tuning.silence.end;
+        let runners = peers.values().filter(|peer| peer.runs_chunks());
+        let latest = runners.map(|peer| peer.liveness.heard_at()).max();
+        overdue.retain(|node| {
+            let Some(peer) = peers.get_mut(node) else { return true };
+            let heard = peer.liveness.heard_at();
+            // Only a sign of life from well after the peer's last one shows that the fault is not at this end.
+            if threads == 0
+                && !latest.is_some_and(|at| at >= heard + silence && *now < at + silence)
+            {
+                self.helpless_at = *now;
+            }
+            let began = heard.max(self.helpless_at);
+            let end = (began + peer.stake.at(began) / 2).min(heard + LONGEST_WAIT);
+            let is_awaited =
+                peer.load.running > 0 && peer.stake.at(heard) >= WORTH_WAITING && *now < end;
+            if is_awaited && peer.liveness.wait() {
+                decisions.of_peer(
+                    *node,
+                    "a member is awaited: it is silent, but its chunks have run for long",
+                );
+            }
+            !is_awaited
+        });
+        overdue
+    }
+
     /// Records that `node` is dead.
     pub(crate) fn dies(&mut self, ctx: &mut Context, node: NodeId) {
         let now = ctx.now;
@@ -226,9 +283,10 @@ impl FailureDetector {
         let open = old.held.difference(&old.done);
         let idle = open.difference(ctx.ledger.sealed()).is_empty();
         let now = ctx.now;
-        if let Some(peer) = ctx.peers.get_mut(&owner)
-            && (ran || idle)
-        {
+        let new = (ctx.config.tuning.duplicators == 0).then(|| new.clone());
+        let Some(peer) = ctx.peers.get_mut(&owner) else { return };
+        new.inspect(|new| peer.stake.follow(now, old, new));
+        if ran || idle {
             peer.liveness.expect_progress(now);
             peer.liveness.set_stalled(false);
             peer.inherited.clear();

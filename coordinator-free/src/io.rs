@@ -70,6 +70,8 @@ pub enum Input {
     },
     /// The last connection to a peer has closed, or the peer cannot be reached.
     Down(NodeId),
+    /// The process of a peer is known to have ended, and with it the chunks that it was running.
+    Ended(NodeId),
     /// The number of chunks that this node may run at once has changed.
     Threads(u16),
     /// The number of cores that helpers add to this node's threads has changed. A helper, such as a

@@ -269,6 +269,12 @@ pub enum Message {
     Heartbeat(Heartbeat),
     /// Current state of a member that talks to the author's node alone, for that node.
     Report(Signed<Record>),
+    /// Author's order to end the runs of some chunks, because another member is further on with them. Nodes of 0.1.0 and
+    /// 0.1.1 ignore it, and run on.
+    Abandon {
+        /// Chunks that the receiver is to drop, unless it has finished them.
+        chunks: ChunkSet,
+    },
 }
 
 impl Message {
@@ -297,6 +303,7 @@ impl Message {
             Message::Refused { .. } => "refused",
             Message::Heartbeat(_) => "heartbeat",
             Message::Report(_) => "report",
+            Message::Abandon { .. } => "abandon",
         }
     }
 
@@ -315,7 +322,9 @@ impl Message {
     /// seals are validated with the signature.
     pub(crate) fn chunks(&self) -> Option<&ChunkSet> {
         match self {
-            Message::Counted { chunks } | Message::Refused { chunks } => Some(chunks),
+            Message::Counted { chunks }
+            | Message::Refused { chunks }
+            | Message::Abandon { chunks } => Some(chunks),
             Message::Results(results) | Message::Deposit(results) => {
                 Some(&results.receipt.body.chunks)
             }

@@ -105,6 +105,7 @@ fn of_member(message: &mut Message) -> Lengths<'_> {
         | Message::Contacts { contacts: _ }
         | Message::Place { group: _, contacts: _ }
         | Message::Counted { chunks: _ }
+        | Message::Abandon { chunks: _ }
         | Message::Refused { chunks: _ } => Vec::new(),
     }
 }

@@ -278,6 +278,7 @@ pub fn messages() -> Vec<Message> {
         Message::Contacts { contacts: vec![contact, contact] },
         Message::Results(results(3)),
         Message::Refused { chunks: chunks() },
+        Message::Abandon { chunks: chunks() },
         Message::Heartbeat(Heartbeat {
             record: signed(&record),
             seals: vec![Signed::sign(seal, &key())],

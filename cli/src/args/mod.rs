@@ -138,10 +138,14 @@ pub enum Command {
     Resume,
     /// Stop lending this machine's cores when the running work is finished
     ///
-    /// Work that has not started yet is handed back to other machines. `essaim join` or
+    /// Running chunks take as long as they need; `essaim status` shows them. Work that has not started yet is handed back to other machines. `essaim join` or
     /// `essaim serve` then exits. Your own jobs on that node are left as after Ctrl-C.
     #[command(name = "stop", alias = "finish")]
-    Finish,
+    Finish {
+        /// End the running chunks at once, so that other machines run them again
+        #[arg(long)]
+        now: bool,
+    },
 }
 
 /// Create a folder with a small Rust program to run and extend.

@@ -217,6 +217,10 @@ impl World {
                 ..Tuning::of(self.scenario.supply)
             },
         };
+        if self.scenario.is_native {
+            config.tuning.duplicators = 0;
+            config.tuning.author_silence = Duration::from_hours(24);
+        }
         if self.scenario.supply != Supply::Table {
             config.bears = u32::MAX;
         } else if number == 0 {

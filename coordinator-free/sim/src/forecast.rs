@@ -343,6 +343,7 @@ impl Profile {
             group: Tuning::default().group,
             dispatched: Tuning::default().dispatched,
             gossipers: Vec::new(),
+            is_native: false,
             rest: Duration::ZERO,
         }
     }

@@ -188,6 +188,8 @@ pub struct Scenario {
     pub dispatched: usize,
     /// Nodes that ignore the author's heartbeats, as those of 0.1.0 and 0.1.1 do.
     pub gossipers: Vec<usize>,
+    /// True if no chunk is copied while it runs, as with a native program, and members wait long for the author.
+    pub is_native: bool,
     /// Fraction of an honest peer's runs that return a wrong output. The author's node never errs.
     pub errors: f64,
     /// True if wrong results accepted by the author are only counted; false if they end the
@@ -231,6 +233,7 @@ impl Scenario {
             group: Tuning::default().group,
             dispatched: Tuning::default().dispatched,
             gossipers: Vec::new(),
+            is_native: false,
             rest: Duration::ZERO,
         }
     }

@@ -43,7 +43,7 @@ impl Member {
             let Some(record) = self.ctx.record_of(node) else { continue };
             let seat = Seat {
                 threads: peer.load.threads,
-                is_leaving: record.leaving.is_some(),
+                is_leaving: record.leaving.is_some() || peer.liveness.is_awaited(),
                 runs: author.verification.leased_to(node).cloned().unwrap_or_default(),
                 barred: barred(node),
             };

@@ -12,6 +12,7 @@ use super::Member;
 use crate::intervals;
 use crate::load::{UNKNOWN_MICROS, rate};
 use crate::message::{Load, Message};
+use crate::peer::Peer;
 use crate::work_stealing;
 
 /// Fraction of the author's queue handed out per round, written as a divisor (2 means one half).
@@ -135,7 +136,7 @@ impl Member {
         // Members with an idle thread come first.
         waiting.sort_by_key(|(.., load)| load.running >= load.threads.into());
         for (node, ask, load) in waiting {
-            if !self.ctx.holds(&node) || load.threads == 0 {
+            if !self.ctx.peers.get(&node).is_some_and(Peer::runs_chunks) {
                 self.waiting.remove(&node);
                 continue;
             }

@@ -138,6 +138,8 @@ impl Member {
         let open = takeover::valid_leases(&self.ctx, &node, record).difference(&record.done);
         // The record may be older than the return of these chunks.
         let open = open.difference(&self.chunks.fresh(self.ctx.now));
+        let open = open.difference(self.ctx.ledger.sealed());
+        let open = open.difference(&self.end_doubles(node, &open));
         let Some(author) = &mut self.author else { return };
         let kept = author.verification.ended_leases(&node, &open);
         if !kept.is_empty() {

@@ -90,6 +90,13 @@ impl Member {
                 Ok(())
             }
             Message::Refused { chunks } => self.on_refused(from, &chunks),
+            Message::Abandon { chunks } => {
+                if from != self.ctx.config.author_node {
+                    return Err(Rejection::Unasked);
+                }
+                self.abandon(&chunks);
+                Ok(())
+            }
             Message::Heartbeat(heartbeat) => self.on_heartbeat(from, &heartbeat),
         }
     }

@@ -8,6 +8,7 @@ mod appending;
 mod assigning;
 mod balancing;
 mod chunk_map;
+mod doubles;
 mod inspect;
 mod inviting;
 mod messages;
@@ -197,6 +198,10 @@ impl Member {
                 if peer == self.ctx.config.author_node {
                     self.detector.check_soon(&self.ctx);
                 }
+            }
+            Input::Ended(peer) => {
+                self.ctx.peers.get_mut(&peer).into_iter().for_each(|peer| peer.load.running = 0);
+                self.ctx.disconnected(peer);
             }
             Input::Origin { peer, place, is_own } => {
                 self.ctx.note_origin(peer, place, is_own);

@@ -33,7 +33,8 @@ impl Member {
                 .of_peer(author, "the job is dropped: its author has been away for too long");
             return self.end(Reason::Cancelled, None);
         }
-        let dead = self.detector.find_dead(&self.ctx, self.stealing.patience(&self.ctx));
+        let overdue = self.detector.find_dead(&self.ctx, self.stealing.patience(&self.ctx));
+        let dead = self.detector.give_up(&mut self.ctx, overdue, self.chunks.threads());
         for node in &dead {
             self.dies(*node);
         }

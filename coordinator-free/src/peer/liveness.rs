@@ -18,6 +18,8 @@ pub(crate) struct Liveness {
     down: Option<Duration>,
     /// Time at which the peer was declared dead; `None` if the peer is alive.
     dead: Option<Duration>,
+    /// True if the peer would be dead, were it not for the work that it may still be doing.
+    awaited: bool,
     /// Time at which the peer was last asked for a sign of life.
     probed: Duration,
     /// True if the author has banned the peer.
@@ -36,6 +38,7 @@ impl Liveness {
             limit,
             down: None,
             dead: None,
+            awaited: false,
             probed: Duration::ZERO,
             banned: false,
             progress: now,
@@ -97,6 +100,7 @@ impl Liveness {
         self.heard = now;
         self.down = None;
         self.dead = None;
+        self.awaited = false;
     }
 
     /// True if the peer counts as alive, but has been disconnected for `patience` or silent for
@@ -113,7 +117,17 @@ impl Liveness {
         self.is_alive() && (down || (now >= self.heard + self.limit + more && !asked))
     }
 
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.awaited
+    }
+
+    /// Lets an overdue peer keep its chunks. Returns false if that is no news.
+    pub(crate) fn wait(&mut self) -> bool {
+        !std::mem::replace(&mut self.awaited, true)
+    }
+
     pub(crate) fn die(&mut self, now: Duration) {
+        self.awaited = false;
         self.dead = Some(now);
     }
 

@@ -3,6 +3,7 @@
 mod inherited;
 mod liveness;
 mod requests;
+mod stake;
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use crate::message::Load;
 use inherited::Inherited;
 use liveness::Liveness;
 use requests::Requests;
+use stake::Stake;
 
 /// Maximum average number of messages per second that a peer may send. A member that runs trivial
 /// chunks on a LAN stays far below.
@@ -25,6 +27,7 @@ pub(crate) struct Peer {
     pub(crate) liveness: Liveness,
     pub(crate) inherited: Inherited,
     pub(crate) requests: Requests,
+    pub(crate) stake: Stake,
     /// Workload last reported by the peer, and the time of that report.
     pub(crate) load: Load,
     pub(crate) load_at: Duration,
@@ -47,6 +50,7 @@ impl Peer {
             liveness: Liveness::new(now, silence),
             inherited: Inherited::default(),
             requests: Requests::default(),
+            stake: Stake::new(now),
             load: Load::default(),
             load_at: now,
             reported_at: Duration::ZERO,
@@ -66,9 +70,9 @@ impl Peer {
         self.alive() && !self.liveness.is_stalled()
     }
 
-    /// True if the peer makes progress and has threads for running chunks.
+    /// True if the peer answers, makes progress and has threads for running chunks.
     pub(crate) fn runs_chunks(&self) -> bool {
-        self.holds() && self.load.threads > 0
+        self.holds() && !self.liveness.is_awaited() && self.load.threads > 0
     }
 
     /// Records a sign of life from the peer. Chunks that were taken over because the peer seemed

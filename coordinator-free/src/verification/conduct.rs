@@ -37,6 +37,8 @@ pub(super) struct Conduct {
     pub(super) leased: ChunkSet,
     /// Time at which the member last returned a result, or received chunks while idle.
     pub(super) progress: Duration,
+    /// Time until which no copy can have caught up with the chunks that the member had when it was last given up.
+    pub(super) ahead_until: Duration,
     /// Measured running time of the member's chunks.
     pub(super) pace: Pace,
     /// Chunks leased to the member in the current period. The member's record need not show them yet.

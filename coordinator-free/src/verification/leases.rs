@@ -233,9 +233,16 @@ impl Verification {
     pub(crate) fn gone(&mut self, ctx: &mut Context, node: NodeId) -> ChunkSet {
         let Some(member) = self.members.get_mut(&node) else { return ChunkSet::new() };
         let leased = std::mem::take(&mut member.leased);
+        let done = ctx.peers.get(&node).map(|peer| peer.stake.at(peer.liveness.heard_at()));
+        member.ahead_until = ctx.now + done.unwrap_or_default();
         self.withdraw_checks(ctx, node);
         self.auditor.close(node);
         self.unanswered(&leased)
+    }
+
+    /// True if the chunks that a member had when it was given up are further than any copies of them.
+    pub(crate) fn is_ahead(&self, now: Duration, node: &NodeId) -> bool {
+        self.members.get(node).is_some_and(|member| now < member.ahead_until)
     }
 
     /// Ends the checks of a leaving member, and the leases of the chunks that it has handed back.

@@ -429,10 +429,20 @@ impl Node {
     /// Leaves all jobs, informs the peers, and stops the node. Running chunks may finish, even if
     /// they stood still.
     pub async fn shutdown(self) {
-        self.requests.send_replace(OwnerRequest::Leave);
-        let _ = self.commands.send(Command::Leave).await;
-        self.event_loop.await;
+        self.leave(false).await;
         self.net.shutdown().await;
+    }
+
+    /// Leaves all jobs, and returns when the running chunks have finished, however long they take. [`Node::shutdown`] must follow.
+    #[doc(hidden)]
+    pub async fn drain(&self) {
+        self.leave(true).await;
+    }
+
+    async fn leave(&self, is_patient: bool) {
+        self.requests.send_replace(OwnerRequest::Leave);
+        let _ = self.commands.send(Command::Leave { is_patient }).await;
+        self.event_loop.clone().await;
     }
 
     /// Sends a command to the event loop, and waits for its answer. A node that has ended gives none.
@@ -476,6 +486,13 @@ impl Node {
     pub async fn expect_loss(&self, peers: Vec<NodeId>) {
         // A node that has ended hands nothing over.
         let _ = self.commands.send(Command::Ending(peers)).await;
+    }
+
+    /// Waits no longer for the chunks of `peer`, whose process has ended.
+    #[doc(hidden)]
+    pub async fn give_up(&self, peer: NodeId) {
+        // A node that has ended waits for nothing.
+        let _ = self.commands.send(Command::Ended(peer)).await;
     }
 
     /// Names hosts that will take steps, for the messages about those.

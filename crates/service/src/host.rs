@@ -48,6 +48,8 @@ struct Held {
 enum Stage {
     Running,
     Leaving,
+    /// The owner does not want to wait for the running chunks.
+    Hurried,
     Closed,
 }
 
@@ -160,6 +162,14 @@ impl Host {
                 reply(Ok((people, node.engagement().borrow().clone())))
             }
             Call::Traffic => reply(Ok(net.counters().read())),
+            Call::Hurry => {
+                self.stage.send_if_modified(|stage| {
+                    let is_due = *stage == Stage::Leaving;
+                    *stage = if is_due { Stage::Hurried } else { *stage };
+                    is_due
+                });
+                reply(Ok(()))
+            }
             Call::Work => reply(Ok(node.work().await)),
             Call::Lenders => {
                 let lender = |Found { node, advert, rtt, is_relayed, .. }| Lender {
@@ -399,6 +409,11 @@ impl Host {
     pub async fn finishing(&self) {
         // The sender lives as long as `self`.
         let _ = self.stage.subscribe().wait_for(|stage| *stage > Stage::Running).await;
+    }
+
+    pub async fn hurried(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.stage.subscribe().wait_for(|stage| *stage == Stage::Hurried).await;
     }
 
     pub fn add_hosts(&self, hosts: Hosts) {

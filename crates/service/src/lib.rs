@@ -121,9 +121,10 @@ impl Service {
         }
         let host =
             self.host.as_ref().ok_or_else(|| Error::new("no node has started", "report it"))?;
-        let hosts = Hosts::start(host.node.net(), ssh, reporter)?;
+        let mut hosts = Hosts::start(host.node.net(), ssh, reporter)?;
         let first = hosts.first();
         let starting = hosts.starting();
+        hosts.tell_losses(host.node.clone());
         host.add_hosts(hosts);
         host.node.expect_hosts(starting).await;
         if self.cores() == 0 && !first.await {
@@ -270,6 +271,25 @@ impl Service {
         if let Some(host) = &self.host {
             host.hand_over().await;
         }
+    }
+
+    /// Lets a node in this process finish its running chunks, however long they take, while it still answers commands.
+    /// Returns false if one of those has asked it to [hurry](Service::hurry). Otherwise, [`Service::shutdown`] must follow.
+    #[doc(hidden)]
+    pub async fn drain(&self) -> bool {
+        let Some(host) = &self.host else { return true };
+        host.end_steps().await;
+        tokio::select! {
+            () = host.node.drain() => true,
+            () = host.hurried() => false,
+        }
+    }
+
+    /// Ends a node that is leaving, without waiting for its chunks. One of an earlier version ends after 10 s in any case.
+    #[doc(hidden)]
+    pub async fn hurry(&self) {
+        // The node may end before it answers.
+        let _ = self.ask::<()>(Call::Hurry).await;
     }
 
     /// Closes the control socket of a node in this process, and leaves the swarm.

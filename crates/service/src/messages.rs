@@ -108,6 +108,8 @@ pub enum Call {
     Guest(String),
     /// Request about the link for browsers, which that command answers likewise.
     Invitation(String),
+    /// Ends a node that is leaving, without waiting for its chunks.
+    Hurry,
 }
 
 /// Part of a step that is not in its [`NewJob`]. That has one chunk, with a tree, and neither arguments nor output files.

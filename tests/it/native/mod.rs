@@ -14,6 +14,7 @@ mod jobs;
 mod large;
 mod libraries;
 mod logs;
+mod long_work;
 mod losses;
 mod machines;
 mod memory;

@@ -2,5 +2,6 @@
 
 mod forecast;
 mod lines;
+mod long_work;
 mod modes;
 mod newcomers;

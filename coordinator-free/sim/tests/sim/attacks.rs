@@ -280,6 +280,7 @@ impl Attack {
             group: Tuning::default().group,
             dispatched: Tuning::default().dispatched,
             gossipers: Vec::new(),
+            is_native: false,
             rest: Duration::ZERO,
         }
     }

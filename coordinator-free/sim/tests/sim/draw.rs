@@ -72,6 +72,7 @@ pub fn draw(seed: u64, menu: &Menu) -> Scenario {
         },
         dispatched: Tuning::default().dispatched,
         gossipers: Vec::new(),
+        is_native: false,
         rest: Duration::ZERO,
     };
     scenario.faults.push((Duration::ZERO, Fault::Join(0)));

@@ -44,6 +44,8 @@ pub enum Command {
     Detach(JobId, Duration),
     /// Names peers that are about to end, and cannot take a job over.
     Ending(Vec<NodeId>),
+    /// Names a peer whose process has ended.
+    Ended(NodeId),
     /// Searches for jobs whose identifiers start with the given prefix. The channel receives all
     /// their announcements, until it is closed.
     Find(String, mpsc::Sender<VerifiedAnnouncement>),
@@ -78,7 +80,7 @@ pub enum Command {
     /// Blocks a person, or allows the person again.
     Block(AuthorId, bool, oneshot::Sender<io::Result<()>>),
     /// Leaves all jobs, and ends the event loop.
-    Leave,
+    Leave { is_patient: bool },
 }
 
 impl EventLoop {
@@ -108,6 +110,7 @@ impl EventLoop {
             Command::Detach(job, grace) => {
                 self.hand_over(job, grace).instrument(spans::job(job)).await;
             }
+            Command::Ended(peer) => self.ctx.input_all(Input::Ended(peer)),
             Command::Ending(peers) => self.ctx.peers.ending.extend(peers),
             Command::Find(prefix, reply) => {
                 self.search.want(prefix, reply);
@@ -151,8 +154,9 @@ impl EventLoop {
                 }
                 answer(reply, self.work.people.block(person, is_blocked));
             }
-            Command::Leave => {
+            Command::Leave { is_patient } => {
                 self.leaving = true;
+                self.is_patient = is_patient;
                 for job in self.ctx.jobs.ids() {
                     let is_own = self.ctx.jobs.author(&job).is_some();
                     self.ctx.input(job, if is_own { Input::Cancel } else { Input::Leave });

@@ -158,6 +158,8 @@ pub struct EventLoop {
     reports: mpsc::Receiver<Vec<PoolEvent>>,
     /// True if the node is leaving the swarm.
     leaving: bool,
+    /// True if the node leaves only when its work is done, however long that takes.
+    is_patient: bool,
 }
 
 /// Creates a timer that does not make up for missed ticks.
@@ -266,6 +268,7 @@ impl EventLoop {
             quota_owners,
             reports,
             leaving: false,
+            is_patient: false,
         };
         Ok((event_loop, port))
     }
@@ -360,6 +363,7 @@ impl EventLoop {
                 helping.visit.iter_mut().for_each(|visit| visit.is_leaving = self.leaving);
             }
             if self.leaving {
+                leave_by = leave_by.filter(|_| !(self.is_patient && self.has_work()));
                 let by = *leave_by.get_or_insert_with(|| Instant::now() + TUNING.leave_within);
                 let is_done =
                     self.ctx.jobs.is_empty() && self.visited().all(|(.., chunks)| chunks == 0);
@@ -368,6 +372,15 @@ impl EventLoop {
                 }
             }
         }
+    }
+
+    /// True if a chunk runs, or if its author may still be fetching the output of a native one.
+    fn has_work(&self) -> bool {
+        let is_busy = |state: &JobState| {
+            state.member.load().running > 0
+                || state.description.native.is_some() && state.member.is_dispatched()
+        };
+        self.ctx.jobs.states().any(is_busy) || self.visited().any(|(.., chunks)| chunks > 0)
     }
 
     /// Returns the time from one report of the status to the next, or `None` if only an event can

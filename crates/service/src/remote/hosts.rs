@@ -1,12 +1,13 @@
 //! Workers of one node on hosts: their start, their return after a loss, and the messages about them.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use essaim_base::machine::all_cpus;
 use essaim_jobs::NodeId;
 use essaim_net as net;
-use essaim_node::StartingHosts;
+use essaim_node::{Node, StartingHosts};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -108,6 +109,27 @@ impl Hosts {
             let starting = hosts.filter(|(_, state)| matches!(state, State::Starting(_)));
             starting.map(|(login, _)| login.to_string()).collect()
         })
+    }
+
+    /// Tells `node` of each worker whose login has ended. It has ended, too, so waiting for its chunks would be in vain.
+    pub(crate) fn tell_losses(&mut self, node: Node) {
+        let mut states = self.states.subscribe();
+        self.tasks.spawn(async move {
+            let mut known = HashSet::new();
+            loop {
+                let worker =
+                    |state: &State| if let State::Joined(id) = state { Some(*id) } else { None };
+                let present: HashSet<NodeId> =
+                    states.borrow_and_update().iter().filter_map(worker).collect();
+                for lost in known.difference(&present) {
+                    node.give_up(*lost).await;
+                }
+                known = present;
+                if states.changed().await.is_err() {
+                    return;
+                }
+            }
+        });
     }
 
     /// Waits until a worker has joined, and returns true, or until none can.

@@ -80,6 +80,7 @@ fn scenario(seed: u64, workers: usize, wan: bool, chunks_a_thread: u32, mean: f6
         group: Tuning::default().group,
         dispatched: Tuning::default().dispatched,
         gossipers: Vec::new(),
+        is_native: false,
         rest: Duration::ZERO,
     }
 }

@@ -111,6 +111,7 @@ pub fn run(
         group: Tuning::default().group,
         dispatched: Tuning::default().dispatched,
         gossipers: Vec::new(),
+        is_native: false,
         rest: Duration::ZERO,
     };
     let outcome =

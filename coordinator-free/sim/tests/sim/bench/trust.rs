@@ -191,6 +191,7 @@ fn scenario(seed: u64, case: &Case, (trust, copies): (Trust, u8)) -> (Scenario, 
         group: Tuning::default().group,
         dispatched: Tuning::default().dispatched,
         gossipers: Vec::new(),
+        is_native: false,
         rest: Duration::ZERO,
     };
     (scenario, ideal)

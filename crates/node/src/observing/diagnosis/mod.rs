@@ -22,6 +22,8 @@ pub use finding::{Cause, Finding};
 
 /// Maximum number of reasons reported by one diagnosis.
 pub const FINDINGS: usize = 12;
+/// Silence after which a member is alive only for the sake of its chunks.
+const AWAITED: Duration = Duration::from_secs(6);
 
 /// State of a job at one moment, used to explain why the job is not finished.
 pub struct Diagnosis<'a> {
@@ -173,8 +175,16 @@ impl Diagnosis<'_> {
         }
     }
 
-    /// Explains why a node works slowly, if other programs use its machine.
+    /// Explains why a node works slowly, if it is silent, or if other programs use its machine.
     fn slowness(&self, node: NodeId) -> Option<String> {
+        if let Some(member) =
+            self.able().find(|member| member.node == node && member.silent >= AWAITED)
+        {
+            let seconds = member.silent.as_secs();
+            return Some(format!(
+                "it has not answered for {seconds} s, and gets up to ten minutes because its work would be lost"
+            ));
+        }
         let is_slowed = self.evidence.slowed.contains(&node);
         is_slowed.then(|| StandbyNotice::slowed().text.message)
     }
@@ -224,7 +234,7 @@ impl Diagnosis<'_> {
     /// Reports members that have not finished a chunk for a long time.
     fn late(&self) -> impl Iterator<Item = Finding> {
         let late = self.able().filter(|member| {
-            self.behind(member) >= TUNING.long_chunk
+            (self.behind(member) >= TUNING.long_chunk || member.silent >= AWAITED)
                 && !self.evidence.standby.contains_key(&member.node)
         });
         late.map(|member| {
