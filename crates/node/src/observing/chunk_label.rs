@@ -85,6 +85,13 @@ impl ChunkLabels {
         self.segment.number(chunk)
     }
 
+    /// True if the job's program is a native one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_native(&self) -> bool {
+        self.segment.manifest.is_native()
+    }
+
     /// Returns the number of chunks in the job.
     #[must_use]
     pub fn chunks(&self) -> u32 {

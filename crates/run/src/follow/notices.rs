@@ -100,11 +100,19 @@ impl NoticeLog {
                     let fields = json!({ "peer": worker.to_string(), "message": message });
                     self.report_retry(error, &message, name.add_to(fields));
                 } else {
+                    let keeps = labels
+                        .as_ref()
+                        .is_some_and(|labels| labels.is_native() && labels.chunks() > 1);
+                    let keeps = if keeps {
+                        "with --cache, the finished chunks do not run again"
+                    } else {
+                        ""
+                    };
                     let (print, others) = match labels {
                         Some(labels) if labels.chunks() > 1 => (labels.hint(chunk.0), OTHERS_RUN),
                         _ => (String::new(), ""),
                     };
-                    let hint = format::hint([hint.as_str(), print.as_str(), others]);
+                    let hint = format::hint([hint.as_str(), keeps, print.as_str(), others]);
                     self.failure = Some(Error::new(message, hint));
                 }
             }
