@@ -120,8 +120,11 @@ pub async fn send(
 /// Returns the errors of [`send`].
 pub async fn stop(console: Console, options: &NodeOptions, now: bool) -> Result<(), Fail> {
     send(console, options, LendingRequest::Finish).await?;
-    for home in options.homes()?.iter().filter(|_| now) {
-        if let Some(service) = Service::connect(home).await {
+    if !now {
+        return Ok(());
+    }
+    for home in options.homes()? {
+        if let Some(service) = Service::connect(&home).await {
             service.hurry().await;
         }
     }

@@ -23,6 +23,8 @@ use crate::interrupts::Interrupts;
 const LOG_BYTES: u64 = 1 << 20;
 /// Pause between a crash of the node and its next start.
 const PAUSE: Duration = Duration::from_secs(5);
+/// Time in which the node must end after a signal.
+const FINISH: Duration = Duration::from_secs(15);
 
 /// Installed service, as its file describes it in JSON.
 #[derive(Debug, Deserialize, Serialize)]
@@ -80,7 +82,8 @@ pub async fn run(file: &Path) -> Result<(), Fail> {
 /// killed instead.
 async fn finish(home: &Path, node: impl Future) -> Result<(), Fail> {
     if let Ok(Some(_)) = control::lending(home, LendingRequest::Finish).await {
-        node.await;
+        // The system may be shutting down, so long chunks are not waited for.
+        let _ = tokio::time::timeout(FINISH, node).await;
     }
     Ok(())
 }
