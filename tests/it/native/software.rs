@@ -122,6 +122,7 @@ fn nothing_is_sent_with_no_software_and_wrong_names_are_refused() {
     assert!(ran.stdout == b"a" && !ran.stderr.contains("\"software\""), "{ran:?}");
     assert!(ran.event("other-command")["hint"].to_string().contains("--with cat"));
     fails(&job(&["sh", "--", "-c", "x=greet; $x"]), &["--with COMMAND"]);
+    fails(&job(&["--with", "ls", "ls", "--", "plugin"]), &["--in", "plugins and data that --with"]);
     fails(&job(&["--with", "no-such", "true"]), &["no such folder or command", "hint"]);
     fails(&job(&["--with", "/usr", "true"]), &["too much", "--with COMMAND"]);
     let ran = run(world.author("run").args(["--with", "cat", "primes", "0..9"]), b"");

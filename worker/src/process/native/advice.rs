@@ -39,6 +39,9 @@ pub(super) fn of_failure(stderr: &str, job: &ProgramSpec, host: &Place) -> Optio
         let is_forbidden =
             has("operation not permitted") || !support.has_deputy && has("cross-device link");
         let unknown = "if its machine lacks a command, send yours with --with COMMAND, or add --as-here";
+        if has("no such file") && has_lone_command {
+            return Some(format!("{missing}, and the plugins and data that --with does not send"));
+        }
         let hint = has("no such file").then_some(missing);
         let hint = hint.or((has("command not found") || has(": not found")).then_some(unknown));
         let hint =
