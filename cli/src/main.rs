@@ -215,7 +215,7 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
         Command::Status => lending::send(console, options, LendingRequest::Status).await,
         Command::Pause => lending::send(console, options, LendingRequest::Pause).await,
         Command::Resume => lending::send(console, options, LendingRequest::Resume).await,
-        Command::Finish { now } => lending::stop(console, options, now).await,
+        Command::Finish(finish) => lending::stop(console, options, finish.now).await,
     }
 }
 

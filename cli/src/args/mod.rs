@@ -136,16 +136,20 @@ pub enum Command {
     /// Lend this machine's cores again after `essaim pause`
     #[command(alias = "unpause")]
     Resume,
-    /// Stop lending this machine's cores when the running work is finished
-    ///
-    /// Running chunks take as long as they need; `essaim status` shows them. Work that has not started yet is handed back to other machines. `essaim join` or
-    /// `essaim serve` then exits. Your own jobs on that node are left as after Ctrl-C.
     #[command(name = "stop", alias = "finish")]
-    Finish {
-        /// End the running chunks at once, so that other machines run them again
-        #[arg(long)]
-        now: bool,
-    },
+    Finish(Finish),
+}
+
+/// Stop lending this machine's cores when the running work is finished
+///
+/// Running chunks take as long as they need; `essaim status` shows them. Work that has not started
+/// yet is handed back to other machines. `essaim join` or `essaim serve` then exits. Your own jobs on
+/// that node are left as after Ctrl-C.
+#[derive(Debug, Args)]
+pub struct Finish {
+    /// End the running chunks at once, so that other machines run them again
+    #[arg(long)]
+    pub now: bool,
 }
 
 /// Create a folder with a small Rust program to run and extend.

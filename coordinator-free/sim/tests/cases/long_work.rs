@@ -64,7 +64,6 @@ fn chunks_of_six_hours_outlast_drop_outs_of_five_minutes() {
         let runs = outcome.diary.runs.iter();
         let ran: Duration = runs.map(|run| run.ended - run.began).sum();
         let twice = ran.as_secs_f64() / (7 * 6 * HOUR) as f64 - 1.0;
-        println!("{seed}: {:.2} % of the work is done twice", 100.0 * twice);
         assert!(twice < 0.02, "{seed}: {twice} {:?}", outcome.diary.runs);
     }
 }
