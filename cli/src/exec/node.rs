@@ -94,16 +94,22 @@ impl<'a> StepNode<'a> {
         );
         let began = Instant::now();
         let mut pause = MIN_POLL;
+        // Home that a node for steps with other options is leaving.
+        let mut vacated = None;
         loop {
             for home in self.options.homes()? {
                 let Some(service) = Service::connect(&home).await else { continue };
-                let is_for_steps =
-                    service.about().network.iter().flatten().any(|word| *word == self.label);
-                if is_for_steps
+                let label =
+                    service.about().network.iter().flatten().find(|word| word.starts_with(LABEL));
+                if label == Some(&self.label)
                     || self.hosts.is_empty()
                         && wanted.fits(service.about(), self.machine, memory_bytes)
                 {
                     return Ok(service.with_cores(self.machine.cpus));
+                } else if label.is_some() && self.options.home.is_some() && service.give_way().await
+                {
+                    // A home that the user has named has room for one node.
+                    vacated = Some(home);
                 }
             }
             if self.started.as_mut().is_some_and(|(node, _)| !matches!(node.try_wait(), Ok(None)))
@@ -114,7 +120,9 @@ impl<'a> StepNode<'a> {
                     "no node for the step has started",
                     format!("its messages are in {}", self.path("log")?.display()),
                 ));
-            } else if self.started.is_none() {
+            } else if self.started.is_none()
+                && vacated.iter().all(|home| Home::check_free(home).is_ok())
+            {
                 self.start()?;
             }
             sleep(pause).await;

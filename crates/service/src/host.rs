@@ -162,6 +162,7 @@ impl Host {
                 reply(Ok((people, node.engagement().borrow().clone())))
             }
             Call::Traffic => reply(Ok(net.counters().read())),
+            Call::GiveWay => reply(Ok(self.finish_unless_reserved())),
             Call::Hurry => {
                 self.stage.send_if_modified(|stage| {
                     let is_due = *stage == Stage::Leaving;
@@ -404,6 +405,10 @@ impl Host {
         if !self.is_leaving() {
             self.stage.send_replace(Stage::Leaving);
         }
+    }
+
+    pub fn finish_unless_reserved(&self) -> bool {
+        self.reservations.try_write().map(|_unreserved| self.finish()).is_ok()
     }
 
     pub async fn finishing(&self) {

@@ -336,10 +336,13 @@ impl Service {
     /// Calls [`Service::finish`] and returns true, unless a client prepares a step or waits for one.
     #[doc(hidden)]
     pub fn finish_unless_reserved(&self) -> bool {
-        let Some(host) = &self.host else { return false };
-        let Ok(_unreserved) = host.reservations.try_write() else { return false };
-        host.finish();
-        true
+        self.host.as_ref().is_some_and(|host| host.finish_unless_reserved())
+    }
+
+    /// Does the same to the node of another process.
+    #[doc(hidden)]
+    pub async fn give_way(&self) -> bool {
+        self.ask(Call::GiveWay).await.unwrap_or(false)
     }
 
     /// Gives a step to the node of another process. Returns `None` if that takes no steps any more.

@@ -110,6 +110,8 @@ pub enum Call {
     Invitation(String),
     /// Ends a node that is leaving, without waiting for its chunks.
     Hurry,
+    /// Lets a node leave unless it is reserved. The reply is true if it does.
+    GiveWay,
 }
 
 /// Part of a step that is not in its [`NewJob`]. That has one chunk, with a tree, and neither arguments nor output files.
