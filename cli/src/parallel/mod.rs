@@ -34,7 +34,7 @@ use std::sync::{Arc, Mutex};
 
 use essaim_base::saved::text::read_short;
 use essaim_jobs::Diagnostic;
-use essaim_os::file::bytes_of_name;
+use essaim_os::file::{IS_LIKE_WORKERS, bytes_of_name};
 use essaim_run::ErrorKind;
 use tokio::sync::mpsc;
 
@@ -134,7 +134,7 @@ fn run(Line { console, global, words }: &Line) -> Result<u8, Fail> {
         let version = concat!("essaim ", env!("CARGO_PKG_VERSION"), "\n");
         return stdio::print(if options.shows_help { HELP } else { version }.as_bytes())
             .map(|()| 0);
-    } else if cfg!(windows) {
+    } else if !IS_LIKE_WORKERS {
         return Err(Fail::new(
             "essaim parallel needs a shell of Unix",
             "use it in WSL, or use `essaim run`",

@@ -36,7 +36,8 @@ pub mod file {
         successor, symlink, sync, sync_open, touched, try_lock, try_lock_shared, unlock,
     };
     pub use crate::system::names::{
-        bytes_of_name, name_of_bytes, quoted, refusal, wildcard_matches, with_slashes,
+        IS_LIKE_WORKERS, bytes_of_name, name_of_bytes, quoted, refusal, wildcard_matches,
+        with_slashes,
     };
     pub use crate::system::private::open_shared;
 

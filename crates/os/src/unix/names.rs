@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
+/// True if paths and shells are those of Unix, as on the machines that run native programs.
+pub const IS_LIKE_WORKERS: bool = true;
 /// True if two names that differ only in letter case usually lead to the same file.
 pub const IGNORES_CASE: bool = cfg!(not(linux));
 

@@ -7,6 +7,8 @@ use std::os::windows::ffi::OsStringExt;
 
 use glob::MatchOptions;
 
+/// True if paths and shells are those of Unix, as on the machines that run native programs.
+pub const IS_LIKE_WORKERS: bool = false;
 /// True if two names that differ only in letter case usually lead to the same file.
 pub const IGNORES_CASE: bool = true;
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use essaim_jobs::as_here::AsHere;
 use essaim_jobs::native::{Native, Origin, platform};
 use essaim_jobs::{BlobId, printable_line};
-use essaim_os::file::is_executable;
+use essaim_os::file::{IS_LIKE_WORKERS, is_executable};
 use essaim_service::report::Error;
 use essaim_view::journal::Run;
 use essaim_view::survey::Survey;
@@ -32,7 +32,7 @@ pub fn check(options: &RunOptions, more: &More) -> Result<(), Error> {
         ("only the command can give chunks the files of this machine", "leave out as-here")
     } else if !options.is_native {
         ("only native programs have --as-here", "name the files of WebAssembly with --in")
-    } else if cfg!(windows) {
+    } else if !IS_LIKE_WORKERS {
         (
             "no other machine can have the paths of Windows",
             "leave out --as-here, and name the files with --in",
