@@ -227,8 +227,8 @@ impl Failures {
             let is_sure = is_decided && failure.reports.iter().all(|(_, note)| recurs(note));
             let patience = match is_sure {
                 _ if ctx.config.is_placed() && !self.expects_member => Duration::ZERO,
-                true => SURE,
-                false => ctx.config.tuning.lone_failure,
+                true if !self.expects_member => SURE,
+                _ => ctx.config.tuning.lone_failure,
             };
             if failure.alone.is_some_and(|since| ctx.now >= since + patience) {
                 hopeless.push(chunk);
