@@ -47,7 +47,7 @@ impl Suspensions {
 
     /// Waits for ever.
     pub async fn next(&mut self) {
-        std::future::pending().await
+        std::future::pending().await;
     }
 
     /// Does nothing.
