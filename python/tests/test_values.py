@@ -283,7 +283,7 @@ def test_a_step_with_a_retry_waits_for_a_peer_that_is_joining(key, start, tmp_pa
         worker = start(essaim._connection.command(), *words, "--allow-write", runs.name, "--scratch", scratch)
         joined = json.loads(worker.stderr.readline())
         # The peer needs some seconds for the interpreter.
-        options = {"peers": joined["addresses"][:1], "node_options": ["--no-mdns", "--upload", "10MiB"]}
+        options = {"peers": joined["addresses"][:1], "node_options": ["--no-mdns", "--upload", "25MiB"]}
         with Swarm(key, python="native", cpus=1, allow_write=[runs.name], **options) as swarm:
             until(swarm.peers)
             assert swarm.options(retries=1, timeout=3).submit(note_machine, runs.name, bytes(MIB)).exception()

@@ -45,10 +45,17 @@ impl OpenJob {
         seating: &Seating,
     ) -> bool {
         let is_new = ctx.node.now() < self.opened + ANSWERED;
+        // A member that is ready withdraws its notice before it reports its threads.
+        let members = state.member.view().members;
+        let is_member =
+            |peer: &NodeId| members.iter().any(|member| member.node == *peer && member.alive);
         let is_joining = |peer: &NodeId| {
             let notice = state.author.as_ref().and_then(|author| author.evidence.notice_of(peer));
             !seating.seats.contains_key(peer)
-                && notice.map_or(is_new, |notice| notice.cause == Cause::Preparing)
+                && match notice.map(|notice| notice.cause) {
+                    None => is_new || is_member(peer),
+                    Some(cause) => matches!(cause, Cause::Preparing | Cause::Slowed),
+                }
         };
         ctx.peers.connected().iter().any(is_joining)
     }
