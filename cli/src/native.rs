@@ -102,16 +102,15 @@ pub fn report_consent(console: Console, node: &Node) {
     console.report(message, "native", fields);
     if gpus.is_some() {
         let ids: Vec<_> = host.gpus().iter().map(|gpu| gpu.id.clone()).collect();
-        let hint = if ids.is_empty() {
-            "\n  hint: check them with `nvidia-smi` or `rocm-smi`"
-        } else {
-            ""
-        };
-        console.report(
-            format!("essaim: offers {}{hint}", count(ids.len() as u64, "GPU")),
-            "gpus",
-            json!({ "gpus": ids }),
-        );
+        let obstacles = host.gpu_obstacles();
+        let mut message = format!("essaim: offers {}", count(ids.len() as u64, "GPU"));
+        for Diagnostic { message: reason, hint } in obstacles {
+            message += &format!("\n  {reason}\n  hint: {}", hint.replace(" there", " here"));
+        }
+        if ids.is_empty() && obstacles.is_empty() {
+            message += "\n  hint: check them with `nvidia-smi` or `rocm-smi`";
+        }
+        console.report(message, "gpus", json!({ "gpus": ids, "obstacles": obstacles }));
     }
     if *is_unconfined {
         return;

@@ -321,11 +321,56 @@ def test_a_map_with_large_arguments_outlives_its_process(key, script):
     assert is_same
 
 
+def mock_gpus(root, count):
+    """Creates the files of NVIDIA's driver for the devices `GPU-0` and so on."""
+    for number in range(count):
+        about = f"GPU UUID: GPU-{number}\nDevice Minor: {number}"
+        write(root, {f"proc/driver/nvidia/gpus/{number}/information": about})
+    for name in [*range(count), "ctl", "-uvm"]:
+        write(root, {f"dev/nvidia{name}": ""})
+        (root / f"dev/nvidia{name}").chmod(0o666)
+
+
+@linux
+@pytest.mark.parametrize("options", [{"cpus": 1}, {"cpus": 0, "ssh": ["1/n1"]}], ids=["own", "ssh"])
+def test_a_swarm_offers_its_own_gpus_and_those_of_its_hosts(options, tmp_path, monkeypatch):
+    mock_gpus(tmp_path, 1)
+    write(tmp_path, {"ssh": '#!/bin/sh\nwhile [ "$1" != -- ]; do shift; done\nexec sh -c "$3"\n'})
+    (tmp_path / "ssh").chmod(0o755)
+    folders = [str(tmp_path), os.path.dirname(essaim._connection.command()), os.environ["PATH"]]
+    monkeypatch.setenv("PATH", os.pathsep.join(folders))
+    monkeypatch.setenv("ESSAIM_MOCK_DEVICES", str(tmp_path))
+    with Swarm(python="native", **options) as swarm:
+        assert swarm.options(gpus=1).submit(os.getenv, "CUDA_VISIBLE_DEVICES").result(timeout=120) == "GPU-0"
+
+
+@linux
+def test_a_warm_interpreter_keeps_no_gpu_that_another_call_gets(tmp_path, monkeypatch):
+    mock_gpus(tmp_path, 2)
+    monkeypatch.setenv("ESSAIM_MOCK_DEVICES", str(tmp_path))
+
+    def occupy(folder):
+        """Locks the GPUs of the call until its interpreter ends, as their memory stays in use."""
+        import fcntl
+
+        held = vars(sys).setdefault("held_gpus", {})
+        for name in os.environ["CUDA_VISIBLE_DEVICES"].split(","):
+            if name not in held:
+                held[name] = os.open(f"{folder}/{name}", os.O_RDONLY | os.O_CREAT, 0o666)
+                fcntl.flock(held[name], fcntl.LOCK_EX | fcntl.LOCK_NB)
+        time.sleep(0.5)
+        return len(held)
+
+    with tempfile.TemporaryDirectory() as folder, Swarm(python="native", cpus=2, allow_write=[folder]) as swarm:
+        os.chmod(folder, 0o777)
+        for _ in range(2):
+            assert list(swarm.map(occupy, [folder] * 6, gpus=1, chunksize=1)) == [1] * 6
+            assert swarm.options(gpus=2).submit(occupy, folder).result() == 2
+
+
 @linux
 def test_calls_get_the_gpus_of_a_worker(key, start, tmp_path):
-    for number in range(2):
-        about = f"GPU UUID: GPU-{number}\nDevice Minor: {number}"
-        write(tmp_path, {f"proc/driver/nvidia/gpus/{number}/information": about, f"dev/nvidia{number}": ""})
+    mock_gpus(tmp_path, 2)
     words = f"join --native --gpus --json --cpus 2 --nice 0 --on-battery --swarm {key} --home {tmp_path}/home".split()
     worker = start(essaim._connection.command(), *words, env=os.environ | {"ESSAIM_MOCK_DEVICES": str(tmp_path)})
 

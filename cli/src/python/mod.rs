@@ -22,6 +22,7 @@ use essaim_run::{Given, Held, JobSpec, Jobs, Lane, Settings};
 use essaim_service::control::Connection;
 use essaim_service::report::Reporter;
 use essaim_service::{Continuing, Opened, Service, StepOrder};
+use essaim_worker::native::Gpu;
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 use tokio::task::block_in_place;
@@ -50,10 +51,13 @@ pub use self::install::install;
 /// # Errors
 /// Returns an error if the node cannot start, or if standard input contains no valid request.
 pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Result<(), Fail> {
-    let options = &options.with_native(serve.machine.native.given());
     let client = Client::new(stdio::stdout().map_err(stdio::unwritten)?);
     let machine = serve.machine.resolved(console);
     let hosts = serve.machine.ssh.hosts()?;
+    // Any call may ask for a GPU. If there is none, a running node without --gpus serves as well.
+    let may_have_gpus = !hosts.is_empty() || machine.cpus > 0 && Gpu::is_any_installed();
+    let rights = &serve.machine.native;
+    let options = &options.with_native(rights.native.then(|| rights.terms_for(may_have_gpus)));
     let settings = settings(&options.swarm_with(&hosts))?;
     let listener = Listener::bind_if_wanted(&serve.http).await?;
     let is_alone = options.native.is_some() && hosts.is_empty() && !options.swarm.is_private();

@@ -128,6 +128,12 @@ pub fn reaped_cpu() -> Duration {
 /// Does nothing.
 pub fn share_new_files() {}
 
+/// Returns false: there are no programs that could use a device.
+#[doc(hidden)]
+pub fn can_use_device(_: &Path) -> bool {
+    false
+}
+
 /// Does nothing.
 pub fn hand_over(_: &Path) -> io::Result<()> {
     Ok(())

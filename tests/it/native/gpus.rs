@@ -1,11 +1,12 @@
-//! Tests of GPUs and slots. The devices are plain files.
+//! Tests of GPUs and slots. The devices are plain files, and the commands of the driver are scripts.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 
-use essaim_test_support::{Worker, World, cannot_run, run, spawn, submitted, until};
+use essaim_test_support::{Ran, Worker, World, cannot_run, run, spawn, submitted, until, wait_for};
 
 use super::machines::on_each_machine;
 use super::{author, fails, logged, open_folder, private, sh, text, with_script};
@@ -27,10 +28,59 @@ fn mock(world: &World, name: &str, gpus: usize) -> PathBuf {
         );
         fs::write(folder.join("information"), about).unwrap();
     }
-    for file in (0..gpus).map(|gpu| format!("nvidia{gpu}")).chain(["nvidiactl".into()]) {
+    let shared = ["nvidiactl", "nvidia-uvm"].map(String::from);
+    for file in (0..gpus).map(|gpu| format!("nvidia{gpu}")).chain(shared) {
         add_device(&devices.join(file));
     }
     root
+}
+
+/// Creates the files of the kernel for a card of Intel, and for two of AMD: `GPU-c129` and `GPU-c130`.
+fn mock_amd(world: &World) -> PathBuf {
+    let devices = open_folder(world, "amd/dev/dri");
+    let root = world.dir.path().join("amd");
+    for (number, vendor) in [(128, "0x8086"), (129, "0x1002"), (130, "0x1002")] {
+        let folder = format!("sys/class/drm/renderD{number}/device");
+        put(&root, &format!("{folder}/vendor"), &format!("{vendor}\n"));
+        put(&root, &format!("{folder}/unique_id"), &format!("c{number}\n"));
+        add_device(&devices.join(format!("renderD{number}")));
+    }
+    add_device(&root.join("dev/kfd"));
+    root
+}
+
+fn put(root: &Path, path: &str, text: &str) {
+    let path = root.join(path);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(path, text).unwrap();
+}
+
+/// Adds a command of the driver, which runs in the folder `root`.
+fn add_command(root: &Path, name: &str, script: &str) {
+    let path = format!("usr/bin/{name}");
+    put(root, &path, &format!("#!/bin/sh\ncd {}\n{script}\n", root.display()));
+    fs::set_permissions(root.join(path), fs::Permissions::from_mode(0o755)).unwrap();
+}
+
+/// Adds an `nvidia-smi` that prints the tables in the files `uuids`, `memory` and `programs`.
+fn add_smi(root: &Path) {
+    let script = "case $1 in *,uuid) cat uuids;; *,memory.total) cat memory;; *,process_name) cat programs;; esac";
+    add_command(root, "nvidia-smi", script);
+}
+
+/// Runs a job on this machine, whose chunk prints its GPU. The GPUs of NVIDIA are limited to the `visible` ones.
+fn given_gpu(world: &World, root: &Path, visible: Option<&str>) -> Ran {
+    let mut command = author(world, &[]);
+    command.env(MOCK, root).envs(visible.map(|visible| ("CUDA_VISIBLE_DEVICES", visible)));
+    let script = "echo $CUDA_VISIBLE_DEVICES$ROCR_VISIBLE_DEVICES";
+    run(with_script(command.args(["--gpus", "1"]), script, &["a"]), b"")
+}
+
+/// Returns a swarm in which a job fails at once if this machine cannot run it.
+fn alone(name: &str) -> World {
+    let world = World::new(name);
+    fs::set_permissions(world.dir.path(), fs::Permissions::from_mode(0o1777)).unwrap();
+    world
 }
 
 fn add_device(path: &Path) {
@@ -67,23 +117,193 @@ fn a_chunk_opens_only_its_own_gpus_and_can_start_cuda() {
 #[test]
 fn a_chunk_opens_only_its_own_gpu_of_amd() {
     let world = private();
-    let devices = open_folder(&world, "amd/dev/dri");
-    let root = world.dir.path().join("amd");
-    // The first card is one of Intel.
-    for (number, vendor) in [(128, "0x8086"), (129, "0x1002"), (130, "0x1002")] {
-        let folder = root.join(format!("sys/class/drm/renderD{number}/device"));
-        fs::create_dir_all(&folder).unwrap();
-        fs::write(folder.join("vendor"), format!("{vendor}\n")).unwrap();
-        fs::write(folder.join("unique_id"), format!("c{number}\n")).unwrap();
-        add_device(&devices.join(format!("renderD{number}")));
-    }
-    add_device(&root.join("dev/kfd"));
+    let root = mock_amd(&world);
     let script = "cd $1/dev; echo $ROCR_VISIBLE_DEVICES $(for it in dri/renderD128 dri/renderD129 dri/renderD130 kfd; do
         (: <>$it) 2>/dev/null && echo $it; done)";
     let mut command = author(&world, &[]);
     command.env(MOCK, &root).args(["--gpus", "1"]);
     let printed = text(run(with_script(&mut command, script, &[root.to_str().unwrap()]), b""));
     assert_eq!(printed, "GPU-c129 dri/renderD129 kfd\n");
+}
+
+#[test]
+fn other_cards_answer_with_the_error_that_rocm_accepts() {
+    on_each_machine(|machine| {
+        let root = mock_amd(&machine.world);
+        let script = "for it in 129 130; do (: <>$1/dev/dri/renderD$it) 2>&1 | sed 's/.*: //'; echo $it; done";
+        let mut command = machine.command("run", &["--gpus", "1"]);
+        command.env(MOCK, &root).env_remove("ESSAIM_SCRATCH");
+        let ran = run(with_script(&mut command, script, &[root.to_str().unwrap()]), b"");
+        assert_eq!(text(ran), "129\nOperation not permitted\n130\n");
+    });
+}
+
+#[test]
+fn the_chunks_of_root_get_the_group_of_their_gpu() {
+    if fs::metadata("/proc/self").unwrap().uid() != 0 {
+        return cannot_run("as root");
+    }
+    let world = alone("gpu-group");
+    let root = mock_amd(&world);
+    let job = |group: u32| {
+        for device in ["dev/dri/renderD129", "dev/dri/renderD130", "dev/kfd"] {
+            chown(root.join(device), None, Some(group)).unwrap();
+            fs::set_permissions(root.join(device), fs::Permissions::from_mode(0o660)).unwrap();
+        }
+        let script = ": <>$1/dev/dri/renderD129 <>$1/dev/kfd; id -u";
+        let mut command = author(&world, &[]);
+        command.env(MOCK, &root).args(["--gpus", "1"]);
+        run(with_script(&mut command, script, &[root.to_str().unwrap()]), b"")
+    };
+    assert_eq!(text(job(993)), "65534\n");
+    fails(&job(0), &["it offers 0: chunks may not open", "renderD129", "`render`"]);
+}
+
+#[test]
+fn the_processes_of_nccl_pass_files_to_each_other_and_reach_no_other_socket() {
+    if !Path::new("/usr/bin/python3").exists() {
+        return cannot_run("with python3");
+    }
+    let probe = "import array, os, socket, sys
+def new(): return socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+name = b'\\0tmp/nccl-socket-0-1'.ljust(108, b'\\0')
+receiver = new(); receiver.bind(name); receiver.settimeout(60)
+if os.fork() == 0:
+    pipe, end = os.pipe(); os.write(end, b'memory')
+    files = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array('i', [pipe]))]
+    new().sendmsg([b'he', b'ad'], files, 0, name); os._exit(0)
+data, files, *_ = socket.recv_fds(receiver, 9, 1)
+print(data.decode(), os.read(files[0], 9).decode())
+left, right = socket.socketpair(); left.sendmsg([b'stream']); print(right.recv(9).decode())
+other = sys.argv[1]
+for send in [lambda: new().sendmsg([b'x'], [], 0, other), lambda: new().sendto(b'x', other), lambda: new().connect(other)]:
+    try: send(); print('sent')
+    except OSError: print('refused')";
+    on_each_machine(|machine| {
+        let root = mock(&machine.world, "a", 1);
+        let folder = open_folder(&machine.world, "shared");
+        let path = folder.join("socket");
+        let other = UnixDatagram::bind(&path).unwrap();
+        other.set_nonblocking(true).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o777)).unwrap();
+        let job = |gpus: &str| {
+            let mut command =
+                machine.command("run", &["--gpus", gpus, "--env", &format!("PROBE={probe}")]);
+            command.env(MOCK, &root).env_remove("ESSAIM_SCRATCH").arg("--allow-write").arg(&folder);
+            let script = "/usr/bin/python3 -c \"$PROBE\" $1 2>&1; true";
+            text(run(with_script(&mut command, script, &[path.to_str().unwrap()]), b""))
+        };
+        assert_eq!(job("1"), "head memory\nstream\nrefused\nrefused\nrefused\n");
+        assert!(job("0").ends_with("Operation not permitted\n"));
+        assert!(other.recv(&mut [0]).is_err());
+    });
+}
+
+#[test]
+fn a_chunk_gets_no_gpu_that_another_program_uses() {
+    let world = private();
+    let root = mock(&world, "a", 3);
+    add_smi(&root);
+    // The first GPU computes, the second has the memory of another container, and the third shows a desktop.
+    let memory = "00000000:00:00.0, 300, 24000\n00000000:01:00.0, 9000, 24000\n00000000:02:00.0, 900, 24000\n";
+    put(&root, "memory", memory);
+    let programs =
+        "00000000:00:00.0, python\n00000000:02:00.0, /usr/libexec/gnome-remote-desktop-daemon\n";
+    put(&root, "programs", programs);
+    assert_eq!(text(given_gpu(&world, &root, None)), "GPU-a2\n");
+
+    let root = mock_amd(&world);
+    put(&root, "sys/class/kfd/kfd/topology/nodes/1/properties", "drm_render_minor 129\n");
+    put(&root, "sys/class/kfd/kfd/topology/nodes/1/gpu_id", "4711\n");
+    put(&root, "sys/class/kfd/kfd/proc/77/vram_4711", "1048576\n");
+    put(&root, "sys/class/drm/renderD130/device/mem_info_vram_used", "500000000\n");
+    assert_eq!(text(given_gpu(&world, &root, None)), "GPU-c130\n");
+}
+
+#[test]
+fn a_chunk_waits_until_another_program_has_left_the_gpu_and_its_author_is_told() {
+    let world = private();
+    let folder = open_folder(&world, "shared");
+    let root = mock(&world, "a", 1);
+    add_smi(&root);
+    put(&root, "programs", "00000000:00:00.0, /home/bob/train\n");
+    let mut join = world.alone("join");
+    join.args(["--native", "--gpus", "--allow-write"]).arg(&folder).env(MOCK, &root);
+    let peer = Worker::start(join);
+    let mut command = author(&world, &[&peer]);
+    command.args(["--gpus", "1"]);
+    let script = "echo $CUDA_VISIBLE_DEVICES >>$1/log";
+    let (mut job, _events) = spawn(with_script(&mut command, script, &[folder.to_str().unwrap()]));
+    until("the wait is explained", || {
+        let said = run(&mut world.author("explain"), b"").stdout;
+        String::from_utf8_lossy(&said).contains("waiting for GPUs")
+    });
+    assert!(logged(&folder).is_empty());
+    put(&root, "programs", "");
+    assert!(job.wait().unwrap().success());
+    assert_eq!(logged(&folder), ["GPU-a0"]);
+}
+
+/// Starts two workers with one GPU each. Another program uses that of the first; the second has `GPU-b0`.
+fn busy_and_free(world: &World) -> [Worker; 2] {
+    [("a", "00000000:00:00.0, train\n"), ("b", "")].map(|(name, programs)| {
+        let root = mock(world, name, 1);
+        add_smi(&root);
+        put(&root, "programs", programs);
+        let mut join = world.alone("join");
+        join.args(["--native", "--gpus"]).env(MOCK, &root);
+        Worker::start(join)
+    })
+}
+
+#[test]
+fn chunks_go_to_the_machine_whose_gpu_is_free() {
+    let world = private();
+    let [busy, free] = busy_and_free(&world);
+    let mut command = author(&world, &[&busy, &free]);
+    let script = "sleep 1; echo $CUDA_VISIBLE_DEVICES";
+    let ran = run(with_script(command.args(["--gpus", "1"]), script, &["a", "b", "c", "d"]), b"");
+    assert_eq!(text(ran), "GPU-b0\n".repeat(4));
+}
+
+#[test]
+fn a_driver_that_was_never_used_is_prepared() {
+    let world = alone("new-driver");
+    let root = mock(&world, "a", 2);
+    let about = |gpu: u8| format!("proc/driver/nvidia/gpus/0000:0{gpu}:00.0/information");
+    put(&root, &about(0), "GPU UUID: \t GPU-????????-????\nDevice Minor: \t 1\n");
+    put(&root, &about(1), "Device Minor: \t 0\n");
+    put(&root, "uuids", "00000000:00:00.0, GPU-first\n00000000:01:00.0, GPU-second\n");
+    add_smi(&root);
+    fs::remove_file(root.join("dev/nvidia-uvm")).unwrap();
+    fails(&given_gpu(&world, &root, None), &["nvidia-uvm is missing", "nvidia-modprobe -u -c0"]);
+    add_command(
+        &root,
+        "nvidia-modprobe",
+        "[ \"$*\" = '-u -c0' ] && cp -p dev/nvidiactl dev/nvidia-uvm",
+    );
+    assert_eq!(text(given_gpu(&world, &root, None)), "GPU-first\n");
+    assert_eq!(text(given_gpu(&world, &root, Some("GPU-sec"))), "GPU-second\n");
+}
+
+#[test]
+fn a_machine_that_offers_no_gpu_says_why() {
+    let world = alone("no-offer");
+    let root = mock(&world, "a", 2);
+    let job = |visible| given_gpu(&world, &root, Some(visible));
+    fails(&job("GPU-a"), &["`GPU-a` in CUDA_VISIBLE_DEVICES", "it has GPU-a0, GPU-a1"]);
+    fails(&job("MIG-1234"), &["it offers 0: MIG-1234 uses MIG", "-mig 0"]);
+    put(&root, "proc/driver/nvidia/capabilities/gpu1/mig/gi0/access", "");
+    fails(&job("0"), &["it offers 0: GPU-a0 uses MIG"]);
+
+    let world = private();
+    let wsl = open_folder(&world, "wsl");
+    put(&wsl, "dev/dxg", "");
+    let mut join = world.alone("join");
+    join.args(["--native", "--gpus", "--json", "--cpus", "1"]).env(MOCK, wsl);
+    let (_worker, events) = spawn(&mut join);
+    let offer = wait_for(&events, "gpus").to_string();
+    assert!(offer.contains("WSL2") && offer.contains("--allow-write /dev/dxg"), "{offer}");
 }
 
 #[test]

@@ -7,7 +7,10 @@
 mod compiling;
 mod cores;
 mod devices;
+mod eviction;
+mod headroom;
 mod memory;
+mod owner;
 mod shortage;
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -18,6 +21,7 @@ use std::time::{Duration, Instant};
 use compiling::Compiling;
 use essaim_jobs::Role;
 use essaim_wasi::{Author, Chunk, Input, ProgramSpec};
+use eviction::{Eviction, Logged};
 
 use super::compile::Cancel;
 use super::handle::Handle;
@@ -28,6 +32,8 @@ use crate::error::Failure;
 use crate::message::ProgramId;
 
 pub(super) use cores::Core;
+pub(super) use devices::{GpuState, KeptGpus};
+pub(super) use headroom::is_memory_short;
 
 /// CPU time that an author may use while another one finds no memory or no process for any chunk.
 /// After that, a running chunk is given back to the queue if it has run for as long itself, and
@@ -68,8 +74,8 @@ pub(super) struct Queue {
     pub(super) memory_bytes: u64,
     /// Memory that the latest chunks of a job have needed, in bytes, if that is more than at first.
     pub(super) learned: HashMap<u64, u64>,
-    /// Number of the GPUs for native chunks.
-    pub(super) gpus: usize,
+    /// State of each GPU for native chunks.
+    pub(super) gpus: Vec<GpuState>,
     pub(super) waiting: usize,
     pub(super) workers: Vec<WorkerState>,
     pub(super) quit: bool,
@@ -157,8 +163,12 @@ pub(super) struct WorkerState {
     pub(super) killed: Option<(u64, Failure)>,
     /// Time at which the sandbox process got its latest chunks.
     pub(super) since: Option<Instant>,
-    /// True if the sandbox process was killed to make room for another chunk.
-    pub(super) evicted: bool,
+    /// Reason why the sandbox process was killed, if that was to make room for another chunk.
+    pub(super) evicted: Option<Eviction>,
+    /// End of the running chunk's log. `None` if the chunk has none yet.
+    pub(super) logged: Option<Logged>,
+    /// GPUs that the program of the sandbox process has until the process ends.
+    pub(super) kept: Option<KeptGpus>,
     /// Ticket numbers of chunks whose output is no longer needed.
     pub(super) abandoned: HashSet<u64>,
     /// Ticket numbers of unstarted chunks that the sandbox process was asked to return. Another
@@ -171,7 +181,7 @@ pub(super) enum Next {
     /// Runs a batch of chunks in the sandbox process.
     Run(Batch),
     /// Ends the sandbox process, because its program was forgotten, or the job whose data files it
-    /// has.
+    /// has, or because another chunk needs its GPUs.
     End,
     /// Ends the thread that manages a sandbox process, because all sandbox processes are shut down.
     Go,
@@ -249,7 +259,8 @@ impl WorkerState {
     pub(super) fn attach(&mut self, child: Handle) {
         self.started = None;
         self.killed = None;
-        self.evicted = false;
+        self.evicted = None;
+        self.logged = None;
         self.child = Some(child);
         if !self.may_run() {
             self.set_core(self.core);
@@ -375,7 +386,8 @@ impl Queue {
     /// waited for its turn; then the one that has waited longest.
     ///
     /// A claimed core disregards other authors, and their memory, too: their chunks may stay
-    /// suspended for as long as the owner wants.
+    /// suspended for as long as the owner wants. On a lent core, the chunks of this node's user
+    /// disregard the memory of suspended ones ([`owner`]).
     pub(super) fn choose(
         &self,
         worker: usize,
@@ -389,22 +401,22 @@ impl Queue {
             .iter()
             .enumerate()
             .filter(|(other, state)| *other != worker && core.serves(state.author()))
-            .map(|(_, other)| other.taken());
-        let open = self.ready.open(others, self.workers[worker].taken(), now, self.has_turn());
+            .map(|(_, other)| other);
+        let open = self.fitting(others, self.workers[worker].taken(), now);
         let has_gpus = |lane: &&Lane<Service, Item>| {
-            lane.front().is_none_or(|item| self.free_gpus(item).is_some())
+            lane.front().is_none_or(|item| self.free_gpus(worker, item, now).is_some())
         };
         let open: Vec<_> =
             open.filter(|lane| self.has_cores_for(worker, lane)).filter(has_gpus).collect();
         let authors = || {
-            let suspended = self.suspended().map(|(_, author)| author);
+            let suspended = self.resumable(worker).map(|(_, author)| author);
             let all = open.iter().map(|lane| lane.kind.author).chain(suspended);
             all.filter(|author| core.serves(Some(*author)))
         };
         let own = current.map(|current| current.author);
         let own = own.filter(|own| authors().any(|author| author == *own));
         let author = self.turn(worker, own, authors())?;
-        if let Some((other, _)) = self.suspended().find(|(_, of)| *of == author) {
+        if let Some((other, _)) = self.resumable(worker).find(|(_, of)| *of == author) {
             return Some(Work::Resume(other));
         }
         let lanes = || open.iter().filter(|lane| lane.kind.author == author);
@@ -419,9 +431,31 @@ impl Queue {
         Some(Work::Start(lane.kind, lane.bytes))
     }
 
+    /// Returns the lanes whose first chunk fits into memory beside the chunks of the processes
+    /// `others`. It runs after a chunk with `taken` bytes. Other authors leave the memory for which
+    /// this node's user waits.
+    fn fitting<'a>(
+        &'a self,
+        others: impl Iterator<Item = &'a WorkerState> + Clone,
+        taken: u64,
+        now: Instant,
+    ) -> impl Iterator<Item = &'a Lane<Service, Item>> {
+        let is_own = |lane: &&Lane<Service, Item>| lane.kind.author == Author::Own;
+        let awake = others.clone().filter(|other| other.is_own() || other.may_run());
+        let own = self.ready.open(awake.map(WorkerState::taken), taken, now, self.has_turn());
+        let all = others.map(WorkerState::taken).chain([self.wanted_by_owner()]);
+        let guests = self.ready.open(all, taken, now, self.has_turn());
+        own.filter(is_own).chain(guests.filter(move |lane| !is_own(lane)))
+    }
+
+    /// Returns the [suspended](Queue::suspended) processes that may continue on the core of another.
+    fn resumable(&self, worker: usize) -> impl Iterator<Item = (usize, Author)> {
+        self.suspended().filter(move |(other, _)| !self.must_wait(*other, worker))
+    }
+
     /// Returns the numbers of the processes that were suspended in the middle of a chunk, each with
     /// its author.
-    fn suspended(&self) -> impl Iterator<Item = (usize, Author)> {
+    pub(super) fn suspended(&self) -> impl Iterator<Item = (usize, Author)> {
         let suspended = self.workers.iter().enumerate().filter(|(_, worker)| !worker.may_run());
         suspended.filter_map(|(number, worker)| Some((number, worker.author()?)))
     }
@@ -468,11 +502,15 @@ impl Queue {
             return false;
         }
         let idle = self.workers.iter().position(WorkerState::is_spare);
+        if let Some(idle) = idle.filter(|_| self.crowds_owner(worker)) {
+            self.pass_core(worker, idle);
+            return true;
+        }
         // The suspended process keeps its memory.
-        let taken = self.workers.iter().map(WorkerState::taken);
-        let waiting = self.ready.open(taken, 0, now, self.has_turn()).map(|lane| lane.kind.author);
-        let starts = waiting.filter_map(|author| Some((idle?, author)));
-        let work: Vec<(usize, Author)> = self.suspended().chain(starts).collect();
+        let waiting = self.fitting(self.workers.iter(), 0, now);
+        let waiting = waiting.filter(|lane| lane.front().is_none_or(|item| !self.lacks_gpus(item)));
+        let starts = waiting.filter_map(|lane| Some((idle?, lane.kind.author)));
+        let work: Vec<(usize, Author)> = self.resumable(worker).chain(starts).collect();
         let author = self.turn(worker, Some(own), work.iter().map(|(_, author)| *author));
         let next = work.into_iter().find(|(_, of)| *of != own && Some(*of) == author);
         match next {
@@ -485,7 +523,7 @@ impl Queue {
     /// Ends a sandbox process if its author leaves no memory or no process for another author, who
     /// has waited for long. The chunk is given back to the queue, and its work is lost. Each time,
     /// it may run twice as long as before, so that it ends at last. This node's user does not wait
-    /// for that.
+    /// for that, but only ever lacks a process.
     fn evict(&mut self, worker: usize, ran: Duration, now: Instant) {
         let state = &self.workers[worker];
         let evictions = state.window.iter().map(|item| item.evictions).max().unwrap_or_default();
@@ -494,22 +532,24 @@ impl Queue {
             let is_own = lane.kind.author == Author::Own;
             (is_own || may_end && lane.is_overdue(now)) && self.is_in_the_way(worker, lane)
         });
-        let state = &mut self.workers[worker];
         if is_due {
-            state.evicted = true;
-            state.child.iter_mut().for_each(Handle::kill);
+            self.workers[worker].evict(Eviction::Turn);
         }
     }
 
     /// True if a sandbox process must end before a chunk of `lane` can start. Processes end only
-    /// for an author who has none and is far behind, or for this node's user. Those with the most
-    /// memory end first.
+    /// for an author who has none and is far behind, or if this node's user finds no process. Those
+    /// with the most memory end first.
     fn is_in_the_way(&self, worker: usize, lane: &Lane<Service, Item>) -> bool {
         let author = lane.kind.author;
+        let state = &self.workers[worker];
+        let has_process = self.workers.iter().any(WorkerState::is_spare);
+        if author == Author::Own {
+            return !has_process && !state.is_own() && self.wanted_by_owner() > 0;
+        }
         let has_none = self.workers.iter().all(|other| other.author() != Some(author));
         let may_end = |other: &WorkerState| match other.author() {
             None | Some(Author::Own) => false,
-            Some(_) if author == Author::Own => true,
             Some(of) => {
                 has_none && self.served(worker, author) + SHUT_OUT <= self.served(worker, of)
             }
@@ -520,8 +560,6 @@ impl Queue {
             let taken = self.workers.iter().filter(stay).map(WorkerState::taken);
             taken.fold(lane.bytes, u64::saturating_add) <= self.ready.total()
         };
-        let state = &self.workers[worker];
-        let has_process = self.workers.iter().any(WorkerState::is_spare);
         let larger = state.taken().saturating_add(1);
         may_end(state) && fits_without(0) && !(has_process && fits_without(larger))
     }
@@ -541,8 +579,7 @@ impl Queue {
         let share = (self.ready.count(service) as u64).div_ceil(2 * self.cores().max(1) as u64);
         let mut first = self.ready.pop(service, memory, now)?;
         if first.spec.native.is_some() {
-            (first.chunk.share.slot, first.chunk.share.gpus) =
-                (self.free_slot(), self.free_gpus(&first).unwrap_or_default());
+            self.equip(worker, &mut first, now);
         }
         let most = BATCH_MICROS.checked_div(micros).unwrap_or(1).clamp(1, BATCH_CHUNKS);
         // A process receives the next chunk before it has finished a short one.

@@ -19,6 +19,8 @@ use crate::pool::QUEUED;
 
 /// Interval between checks if a program may be compiled that has to wait for other authors.
 const COMPILE_AGAIN: Duration = Duration::from_secs(1);
+/// Interval between questions to the driver of the GPUs while a chunk waits for one.
+const SURVEY_AGAIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Shared {
     pub(super) config: ProcessConfig,
@@ -131,6 +133,32 @@ impl Shared {
         self.report(lost.map(|item| failed(item.chunk.ticket, Failure::NotLoaded)).collect());
     }
 
+    /// Asks the driver which GPUs other programs use whenever chunks wait for one, until the supervisor is dropped.
+    pub(super) fn survey_gpus(&self) {
+        let Some(host) = &self.config.native else { return };
+        let mut due = Instant::now();
+        let mut queue = self.queue();
+        while !queue.quit {
+            let now = Instant::now();
+            if !queue.wants_gpus() {
+                queue = self.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            } else if now < due && !queue.has_unknown_gpu(now) {
+                let waited = self.changed.wait_timeout(queue, due - now);
+                queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+            } else {
+                if queue.begin_survey() {
+                    drop(queue);
+                    let are_busy = host.busy_gpus();
+                    queue = self.queue();
+                    queue.end_survey(&are_busy, Instant::now());
+                }
+                due = Instant::now() + SURVEY_AGAIN;
+                // A process without a core may keep a GPU that is needed.
+                self.wake_all();
+            }
+        }
+    }
+
     /// Compiles the waiting programs until the supervisor is dropped.
     pub(super) fn compile_all(&self) {
         let mut queue = self.queue();
@@ -236,7 +264,7 @@ impl Shared {
         micros: u64,
     ) -> Next {
         let mut queue = self.queue();
-        if !queue.ready.is_empty() {
+        if !queue.ready.is_empty() || queue.suspended().next().is_some() {
             // Chunks that did not fit beside this worker's chunk may fit now beside those of
             // others.
             self.changed.notify_all();
@@ -256,6 +284,9 @@ impl Shared {
             let has_core = queue.workers[worker].core.is_some();
             if had_core && !has_core {
                 self.cores.notify_all();
+            }
+            if queue.must_release_gpus(worker) {
+                return Next::End;
             }
             if data_job.is_some_and(|job| !queue.jobs.contains_key(&job)) {
                 ends_at.get_or_insert_with(|| Instant::now() + self.config.linger);
@@ -282,6 +313,10 @@ impl Shared {
         micros: u64,
     ) -> Option<Batch> {
         let mut queue = self.queue();
+        // A chunk that gets other GPUs needs a new process.
+        if queue.workers[worker].kept.is_some() {
+            return None;
+        }
         let now = Instant::now();
         match queue.choose(worker, Some(current), since, now)? {
             Work::Start(service, bytes) if service == current && !queue.quit => {

@@ -12,7 +12,7 @@ use essaim_wasi::{Input, ProgramSpec};
 use super::cache::{Cache, is_compiled};
 use super::compile::Cancel;
 use super::handle::Handle;
-use super::queue::{Core, Loading, Queue, Uncompiled};
+use super::queue::{Core, GpuState, Loading, Queue, Uncompiled};
 use super::shared::Shared;
 use super::{ProcessConfig, worker};
 use crate::admission::Lanes;
@@ -46,10 +46,11 @@ impl Processes {
         let cache = Cache::open(&config.cache, config.cache_bytes).map_err(|e| {
             EngineError::Cache { message: bounded(format!("{}: {e}", config.cache.display())) }
         })?;
+        let gpus = config.native.as_ref().map_or(0, |host| host.gpus().len());
         let queue = Queue {
             ready: Lanes::new(config.total_bytes),
             memory_bytes: config.memory_bytes,
-            gpus: config.native.as_ref().map_or(0, |host| host.gpus().len()),
+            gpus: vec![GpuState::default(); gpus],
             lent: config.cpus,
             ..Queue::default()
         };
@@ -72,6 +73,11 @@ impl Processes {
             let shared = Arc::clone(shared);
             let thread = thread::Builder::new().name(format!("essaim-compile-{number}"));
             thread.spawn(move || shared.compile_all()).map_err(refused)?;
+        }
+        if gpus > 0 {
+            let shared = Arc::clone(shared);
+            let thread = thread::Builder::new().name("essaim-gpus".to_owned());
+            thread.spawn(move || shared.survey_gpus()).map_err(refused)?;
         }
         Ok(processes)
     }

@@ -16,7 +16,9 @@ use super::frame::{self, Reader};
 use super::handle::Handle;
 use super::native::growth::Environment;
 use super::native::runner;
-use super::queue::{Batch, Core, Item, Next, Queue, SHORT_MICROS, SPARE, WorkerState};
+use super::queue::{
+    Batch, Core, Item, KeptGpus, Next, Queue, SHORT_MICROS, SPARE, WorkerState, is_memory_short,
+};
 use super::shared::{Shared, failed, stopped};
 use super::shares::TURN;
 use crate::error::{Failure, bounded};
@@ -34,6 +36,8 @@ const STUCK: Duration = Duration::from_secs(60);
 /// of zero for none.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// Interval between two checks of the machine's memory while more is booked than the node lends.
+const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum CPU time that is charged to an author at once.
 const CHARGED: Duration = Duration::from_millis(10);
 /// Pause after a failed attempt to start a sandbox process.
@@ -81,7 +85,9 @@ fn serve(shared: &Arc<Shared>, worker: usize) {
             }
             Next::Go => break,
         };
-        if !process.as_mut().is_some_and(|process| process.adapt_to(&batch)) {
+        let kept = KeptGpus::after(&batch);
+        let has_other_gpus = shared.queue().workers[worker].kept != kept;
+        if has_other_gpus || !process.as_mut().is_some_and(|process| process.adapt_to(&batch)) {
             end_process(shared, worker, process.as_ref());
             process = None;
             match start(shared, worker, &batch) {
@@ -96,6 +102,7 @@ fn serve(shared: &Arc<Shared>, worker: usize) {
                 }
             }
         }
+        shared.queue().workers[worker].kept = kept;
         if let Some(running) = &mut process
             && let Err(error) = begin_batch(shared, worker, running, batch)
                 .and_then(|()| receive(shared, worker, running))
@@ -226,6 +233,7 @@ fn handle_reports(
     charge(&mut queue, worker, process, cpu);
     let state = &mut queue.workers[worker];
     for report in reports {
+        state.note_log(&report);
         sort(state, process, report, &mut sorted)?;
     }
     let left = state.window.len() as u64;
@@ -282,6 +290,15 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
     let cpu = process.clock.read();
     let mut queue = shared.queue();
     charge(&mut queue, worker, process, cpu);
+    if queue.is_at_risk(worker) {
+        // The process is suspended, so no other limit applies.
+        process.used.at = Instant::now();
+        drop(queue);
+        if is_memory_short() {
+            shared.queue().relieve(worker);
+        }
+        return MEMORY_POLL_INTERVAL;
+    }
     let state = &mut queue.workers[worker];
     let Some(first) = state.window.front().map(|item| item.chunk.ticket) else {
         return MAX_POLL_INTERVAL;
@@ -302,7 +319,7 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
         }
         if !stuck {
             // The chunks behind this one were returned meanwhile.
-            if ran >= TURN / 2 {
+            if ran >= TURN / 2 || queue.crowds_owner(worker) {
                 preempt(shared, &mut queue, worker, ran);
             }
             return (limit - ran).min(MAX_POLL_INTERVAL);
@@ -324,7 +341,8 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
 fn preempt(shared: &Arc<Shared>, queue: &mut Queue, worker: usize, ran: Duration) {
     let has_spare = queue.workers.iter().any(WorkerState::is_spare);
     let own = queue.workers[worker].author();
-    let has_rival = queue.ready.iter().any(|lane| Some(lane.kind.author) != own);
+    let has_rival =
+        queue.crowds_owner(worker) || queue.ready.iter().any(|lane| Some(lane.kind.author) != own);
     if has_rival
         && !has_spare
         && queue.workers.len() < 2 * shared.config.cpus.max(queue.claimed) + SPARE
@@ -345,14 +363,16 @@ fn settle_dead(shared: &Shared, worker: usize, process: &Process, error: &io::Er
     let mut queue = shared.queue();
     let quit = queue.quit;
     let state = &mut queue.workers[worker];
+    let notice = state.eviction_notice();
     let (mut window, abandoned) = state.clear();
     let killed = state.killed.take();
     let started = state.started.take();
-    let evicted = std::mem::take(&mut state.evicted);
+    let evicted = state.evicted.take().is_some();
     if quit {
         return;
     }
-    let mut told = stopped(&abandoned);
+    let mut told = Vec::from_iter(notice);
+    told.extend(stopped(&abandoned));
     let mut is_over = |ticket: u64, window: &mut Vec<Item>, failure: Failure| {
         if let Some(at) = window.iter().position(|item| item.chunk.ticket == ticket) {
             window.remove(at);
@@ -411,7 +431,11 @@ fn end_process(shared: &Shared, worker: usize, process: Option<&Process>) -> Opt
         shared.queue().charge_chunk(worker, process.service.author, rest);
     }
     let child = shared.queue().workers[worker].child.take();
-    child.and_then(Handle::end)
+    let status = child.and_then(Handle::end);
+    if shared.queue().workers[worker].kept.take().is_some() {
+        shared.changed.notify_all();
+    }
+    status
 }
 
 /// Describes in words how a sandbox process ended.

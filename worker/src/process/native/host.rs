@@ -16,7 +16,7 @@ use essaim_wasi::{Author, Input, ProgramSpec};
 use serde::{Deserialize, Serialize};
 
 use super::common::{Common, CommonCopy, has_common_data};
-use super::gpus::{self, Gpu};
+use super::gpus::{self, Gpu, Offer};
 use super::layers;
 use super::software::{self, with_interpreter};
 use crate::error::{ProgramError, bounded};
@@ -212,13 +212,16 @@ pub struct Host {
     pub terms: Terms,
     /// State of the machine, or the reason why it runs no native programs.
     state: Result<Place, Diagnostic>,
+    /// Reasons why the machine does not offer more GPUs.
+    gpu_obstacles: Vec<Diagnostic>,
 }
 
 impl Host {
     /// Checks that this machine can confine native programs, and creates their folder. Blocks.
     #[must_use]
     pub fn new(terms: Terms, launch: &Launch) -> Host {
-        let state = || {
+        let mut gpu_obstacles = Vec::new();
+        let mut state = || {
             let protection = find_support(launch).map_err(|reason| {
                 let hint = "docs/sandbox.md lists what native programs need";
                 Diagnostic::new(format!("it cannot confine native programs: {reason}"), hint)
@@ -261,7 +264,9 @@ impl Host {
             let support = if allowance.is_unconfined { Support::NONE } else { full_support };
             let disk_bytes = terms.disk_bytes;
             let kept = terms.kept.clone();
-            let gpus = allowance.gpus.as_deref().map(gpus::find).unwrap_or_default();
+            let offer = allowance.gpus.as_deref().map(|chosen| gpus::find(chosen, support));
+            let Offer { gpus, obstacles } = offer.unwrap_or_default();
+            gpu_obstacles = obstacles;
             Ok(Place {
                 scratch,
                 allowance,
@@ -276,7 +281,7 @@ impl Host {
                 full_support,
             })
         };
-        Host { state: state(), terms }
+        Host { state: state(), terms, gpu_obstacles }
     }
 
     /// Returns the protection against native programs, or the reason why none run here.
@@ -294,6 +299,18 @@ impl Host {
     #[must_use]
     pub fn gpus(&self) -> &[Gpu] {
         self.state.as_ref().map_or(&[], |place| &place.gpus)
+    }
+
+    /// Returns the reasons why chunks cannot get further GPUs of this machine.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn gpu_obstacles(&self) -> &[Diagnostic] {
+        &self.gpu_obstacles
+    }
+
+    /// Asks the driver, and returns true for each of the [GPUs](Host::gpus) that a program is using. Blocks.
+    pub(crate) fn busy_gpus(&self) -> Vec<bool> {
+        gpus::are_busy(self.gpus())
     }
 
     /// True if a layer is unpacked, so that nothing needs its parts. Blocks briefly, and longer if it `is_checked`.
@@ -387,6 +404,9 @@ impl Host {
         } else if usize::from(gpus.div_ceil(WHOLE_GPU)) > place.gpus.len() {
             let wanted = f64::from(gpus) / f64::from(WHOLE_GPU);
             message = format!("the job has --gpus {wanted}, and it offers {}", place.gpus.len());
+            if let Some(Diagnostic { message: reason, hint }) = self.gpu_obstacles.first() {
+                return Some(Diagnostic::new(format!("{message}: {reason}"), hint));
+            }
             hint = match self.terms.allowance.gpus {
                 Some(_) => "check its GPUs with `nvidia-smi` or `rocm-smi`".to_owned(),
                 None => "if it has GPUs, run `essaim join --native --gpus` there".to_owned(),

@@ -45,17 +45,21 @@ impl Queue {
     }
 
     /// Gives the lent and the claimed cores to sandbox processes, and suspends all other processes.
-    /// Those with chunks have precedence, first those of this node's user. Returns the number of
-    /// cores that have found no process.
+    /// Those with chunks have precedence, first those of this node's user, unless they are suspended
+    /// for the user's memory. Returns the number of cores that have found no process.
     pub(in crate::process) fn assign_cores(&mut self) -> usize {
         let claimed = self.claimed.saturating_sub(self.lent);
         let mut free = [(Core::Claimed, claimed), (Core::Lent, self.lent)];
-        let mut order: Vec<&mut WorkerState> = self.workers.iter_mut().collect();
-        order.sort_by_key(|worker| {
-            (worker.author() != Some(Author::Own), worker.window.is_empty(), worker.core.is_none())
+        let waits =
+            |worker: usize| !self.workers[worker].may_run() && self.must_wait(worker, worker);
+        let waiting: Vec<bool> = (0..self.workers.len()).map(waits).collect();
+        let mut order: Vec<(&mut WorkerState, bool)> =
+            self.workers.iter_mut().zip(waiting).collect();
+        order.sort_by_key(|(worker, waits)| {
+            (!worker.is_own(), *waits, worker.window.is_empty(), worker.core.is_none())
         });
         let mut changes = Vec::new();
-        for worker in order {
+        for (worker, _) in order {
             let suits = |core: Core| worker.window.is_empty() || core.serves(worker.author());
             let found = free.iter_mut().find(|(core, left)| *left > 0 && suits(*core));
             let core = found.map(|(core, left)| {

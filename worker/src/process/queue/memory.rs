@@ -1,7 +1,7 @@
 //! Memory that finds its size. A chunk of a job without a limit of its user begins with a guess, and asks for more
 //! while it runs. If the machine has too little beside the other chunks, the youngest one runs again later.
 
-use super::{Handle, Item, Queue, WorkerState};
+use super::{Eviction, Item, Queue, WorkerState};
 
 impl Queue {
     /// Returns the memory that is to be booked for a chunk, in bytes.
@@ -25,25 +25,22 @@ impl Queue {
         };
         let state = &mut self.workers[worker];
         state.bytes = state.bytes.max(needed.min(bytes));
-        let core = state.core;
         let author = state.author();
-        let counts = |other: &WorkerState| {
-            !other.evicted && core.is_none_or(|core| core.serves(other.author()))
-        };
+        // Where this node's user and other authors do not fit together, the others are suspended.
+        let is_own = state.is_own();
+        let counts = |other: &WorkerState| other.evicted.is_none() && other.is_own() == is_own;
         let may_end = |other: &&mut WorkerState| {
             let can_grow =
                 other.window.front().is_some_and(|item| item.spec.first_memory.is_some());
             can_grow && counts(other) && other.child.is_some() && other.author() == author
         };
-        while self.workers.iter().filter(|state| counts(state)).map(WorkerState::taken).sum::<u64>()
-            > self.ready.total()
+        while self.booked_by(counts) > self.ready.total()
             && let Some(youngest) =
                 self.workers.iter_mut().filter(may_end).max_by_key(|other| other.since)
         {
-            youngest.evicted = true;
             // A chunk that is still growing would soon meet the same fate.
             youngest.window.iter_mut().for_each(|item| item.needed = item.needed.saturating_mul(2));
-            youngest.child.iter_mut().for_each(Handle::kill);
+            youngest.evict(Eviction::Growth);
         }
         self.set_learned(job, needed.min(bytes).max(self.learned.get(&job).copied().unwrap_or(0)));
     }

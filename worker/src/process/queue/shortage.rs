@@ -9,7 +9,7 @@ use crate::message::Shortage;
 const NOTABLE: Duration = Duration::from_secs(2);
 
 impl Queue {
-    /// Returns the resource for which all chunks of a job have been waiting, if other jobs have it.
+    /// Returns the resource for which all chunks of a job have been waiting, if other jobs or programs have it.
     /// An author's jobs with the same program count as one, because a run can have several.
     pub(in crate::process) fn shortage(&self, job: u64, now: Instant) -> Option<Shortage> {
         let (program, spec) = self.jobs.get(&job)?;
@@ -22,10 +22,10 @@ impl Queue {
         {
             return None;
         }
-        let mut fitting = self.ready.open(busy().map(WorkerState::taken), 0, now, self.has_turn());
+        let mut fitting = self.fitting(busy(), 0, now);
         if !fitting.any(|lane| lane.kind == service) {
             Some(Shortage::Memory(lane.bytes))
-        } else if self.free_gpus(lane.front()?).is_none() {
+        } else if self.lacks_gpus(lane.front()?) {
             Some(Shortage::Gpus)
         } else {
             busy().any(WorkerState::may_run).then_some(Shortage::Cores)

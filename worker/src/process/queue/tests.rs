@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
+use essaim_jobs::logs::{Piece, Pieces, STDERR};
 use essaim_jobs::{AuthorId, Limits};
 
 use super::*;
+use crate::message::Report;
 use crate::process::compile::Terms;
 
 /// Step of the made-up clock.
@@ -214,7 +216,7 @@ impl Machine {
         } else if chunk.ran >= TURN / 2 {
             self.queue.preempt(worker, chunk.ran, now);
         }
-        if std::mem::take(&mut self.queue.workers[worker].evicted) {
+        if self.queue.workers[worker].evicted.take().is_some() {
             self.chunks[ticket].ran = Duration::ZERO;
             let (mut window, _) = self.queue.workers[worker].clear();
             window.iter_mut().for_each(|item| item.evictions += 1);
@@ -382,6 +384,131 @@ fn chunks_of_this_nodes_user_run_first_and_without_a_pause() {
     machine.run(Duration::from_secs(5));
     let used = machine.used[&author(1)];
     assert!(used > Duration::from_secs(9), "the other author got {used:?}");
+}
+
+#[test]
+fn a_job_of_this_nodes_user_suspends_chunks_that_have_booked_all_memory() {
+    for (cores, chunks, own_bytes) in [(1, 1, 1), (2, 1, 1), (2, 2, MEMORY), (4, 4, MEMORY / 2)] {
+        let mut machine = Machine::new(cores);
+        machine.submit(author(1), chunks, ENDLESS, MEMORY / chunks as u64);
+        machine.run(Duration::from_secs(100));
+        let own = machine.submit(Author::Own, 1, Duration::from_secs(5), own_bytes);
+        machine.run(Duration::from_secs(2));
+        // The node repeats its assignment of the cores at any time.
+        machine.set_cores(cores, 0);
+        assert_eq!(machine.running().0, 1, "{cores} cores");
+        assert!(machine.queue.booked_by(WorkerState::may_run) <= MEMORY, "{cores} cores");
+        machine.run(Duration::from_secs(5));
+        assert!(machine.chunks[own].ended.is_some(), "{cores} cores");
+        assert_eq!(machine.running(), (0, chunks));
+        let is_whole = |chunk: &Submitted| chunk.ran > Duration::from_secs(99);
+        assert!(machine.chunks[..chunks].iter().all(is_whole), "a chunk has started again");
+    }
+}
+
+#[test]
+fn a_chunk_that_fits_beside_the_users_goes_on() {
+    let mut machine = Machine::new(2);
+    machine.submit(author(1), 1, ENDLESS, MEMORY / 2);
+    machine.run(Duration::from_secs(5));
+    machine.submit(Author::Own, 1, ENDLESS, MEMORY / 2);
+    machine.run(Duration::from_secs(5));
+    assert_eq!(machine.running(), (1, 1));
+}
+
+#[test]
+fn a_machine_without_memory_ends_the_largest_suspended_chunk_and_says_why() {
+    let mut machine = Machine::new(2);
+    machine.submit(author(1), 1, ENDLESS, 30);
+    let large = machine.submit(author(2), 1, ENDLESS, 70);
+    machine.run(Duration::from_secs(5));
+    let relieve = |queue: &mut Queue| {
+        (0..queue.workers.len()).for_each(|worker| queue.relieve(worker));
+        queue.workers.iter().filter_map(WorkerState::eviction_notice).collect::<Vec<_>>()
+    };
+    assert_eq!(relieve(&mut machine.queue), [], "the user has no job");
+    machine.submit(Author::Own, 1, ENDLESS, MEMORY);
+    machine.run(Duration::from_secs(5));
+    assert_eq!(machine.running(), (1, 0));
+    let printed = Piece { stream: STDERR, at: 10, bytes: "50 %".into() };
+    let log = Report::Log { ticket: large as u64, pieces: Pieces(vec![printed]), is_first: false };
+    machine.queue.workers.iter_mut().for_each(|worker| worker.note_log(&log));
+    let notices = relieve(&mut machine.queue);
+    let [Report::Log { ticket, pieces, is_first: false }] = &notices[..] else {
+        panic!("{notices:?}");
+    };
+    assert_eq!((*ticket, pieces.0[0].at), (large as u64, 14));
+    let text = String::from_utf8_lossy(&pieces.0[0].bytes);
+    assert!(text.starts_with("\nessaim: ") && text.contains("ran out of memory"), "{text}");
+}
+
+#[test]
+fn memory_is_short_if_the_machine_or_a_control_group_has_little_left() {
+    let is_short = |available_mib: u64, files: &[(&str, &str)]| {
+        let root = tempfile::tempdir().unwrap();
+        let memory =
+            format!("MemTotal: {} kB\nMemAvailable: {} kB\n", 8 << 20, available_mib << 10);
+        for (path, text) in [("proc/meminfo", memory.as_str())].iter().chain(files) {
+            let path = root.path().join(path);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
+        headroom::is_short_below(root.path())
+    };
+    assert!(is_short(500, &[]) && !is_short(1_000, &[]));
+    let group = |limit| {
+        [
+            ("proc/self/cgroup", "0::/job/step\n"),
+            ("sys/fs/cgroup/job/memory.max", limit),
+            ("sys/fs/cgroup/job/memory.stat", "anon 950\nfile 50\n"),
+        ]
+    };
+    assert!(is_short(4_000, &group("1000\n")));
+    assert!(!is_short(4_000, &group("2000\n")) && !is_short(4_000, &group("max\n")));
+}
+
+/// Returns a chunk that needs a whole GPU.
+fn gpu_chunk() -> Item {
+    let mut spec = ProgramSpec { author: Author::Own, ..ProgramSpec::default() };
+    spec.extras.gpus = essaim_jobs::extras::WHOLE_GPU;
+    let chunk = Chunk::new(0, 0, String::new());
+    let spec = Arc::new(spec);
+    Item { job: 0, spec, role: Role::Map, chunk, alone: false, evictions: 0, needed: 0 }
+}
+
+#[test]
+fn a_gpu_is_given_only_after_a_fresh_answer_of_the_driver() {
+    let Machine { mut queue, start, .. } = Machine::new(2);
+    queue.gpus = vec![GpuState::default(); 2];
+    let mut item = gpu_chunk();
+    assert!(queue.free_gpus(0, &item, start).is_none() && !queue.lacks_gpus(&item));
+    assert!(queue.begin_survey());
+    queue.end_survey(&[true, false], start);
+    assert_eq!(queue.free_gpus(0, &item, start + ENDLESS), None);
+    // The driver sees the chunk that starts during the next question.
+    assert!(queue.begin_survey());
+    queue.equip(0, &mut item, start);
+    assert_eq!(item.chunk.share.gpus, [1]);
+    queue.workers[0].window.push_back(item);
+    queue.end_survey(&[true, true], start);
+    assert!(queue.lacks_gpus(&gpu_chunk()));
+    queue.workers[0].window.clear();
+    assert_eq!(queue.free_gpus(1, &gpu_chunk(), start), Some(vec![1]));
+}
+
+#[test]
+fn a_gpu_that_an_idle_interpreter_keeps_goes_to_no_other_process() {
+    let Machine { mut queue, start, .. } = Machine::new(2);
+    queue.gpus = vec![GpuState::default(); 2];
+    queue.end_survey(&[false, false], start);
+    queue.workers[0].kept = Some(KeptGpus { indices: vec![1], part: 100 });
+    queue.push(program(), [gpu_chunk()]);
+    let free = |queue: &Queue, worker| queue.free_gpus(worker, &gpu_chunk(), start);
+    assert_eq!([free(&queue, 0), free(&queue, 1)], [Some(vec![1]), Some(vec![0])]);
+    assert!(!queue.must_release_gpus(0));
+    queue.end_survey(&[true, false], start);
+    assert_eq!([free(&queue, 0), free(&queue, 1)], [Some(vec![1]), None]);
+    assert!(queue.must_release_gpus(0) && !queue.must_release_gpus(1));
 }
 
 #[test]

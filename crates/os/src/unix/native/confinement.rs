@@ -16,8 +16,10 @@ use landlock::{
 use rustix::process::{self as system, DumpableBehavior, Resource, Signal};
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
 
-use super::super::confine::{NEWEST_LANDLOCK, give_up_root, limit, replacement_of_root};
+use super::super::confine::{NEWEST_LANDLOCK, limit, replacement_of_root};
+use super::deputy::cards::Granted;
 use super::deputy::{Deputy, lookups};
+use super::devices::give_up_root_with;
 use super::landlock_calls::restrict;
 use super::view::{self, DEVICES};
 use super::{Running, filter, keeper, namespaces, path_of, refusals, root};
@@ -29,6 +31,7 @@ use crate::confine::is_root;
 pub struct Confined {
     /// Rights of programs, and Landlock's rules for them and for all devices.
     landlock: Option<(Rights, OwnedFd)>,
+    granted: Granted,
 }
 
 impl Confined {
@@ -82,6 +85,7 @@ impl Confined {
         name: &str,
         devices: &[PathBuf],
     ) -> io::Result<Running> {
+        self.granted.set(devices);
         let narrower = match &self.landlock {
             Some((rights, _)) if !devices.is_empty() => Some(rights.with(devices)),
             _ => None,
@@ -137,12 +141,14 @@ fn confine(
             .try_for_each(|path| chown(path, Some(user.as_raw()), Some(group.as_raw())))?;
     }
     let (rights, mounted) = isolate()?;
+    let granted = Granted::default();
     let guards = |rights: Rights| {
-        let deputy = support.has_deputy.then(|| rights.deputy(rules, mounted)).transpose()?;
+        let deputy = support.has_deputy.then(|| rights.deputy(rules, mounted, granted.clone()));
+        let deputy = deputy.transpose()?;
         Ok::<_, Box<dyn Error>>((rights.with(&rules.devices)?, deputy, rights))
     };
     let guards = rules.is_confined.then(|| guards(rights)).transpose()?;
-    give_up_root();
+    give_up_root_with(if rules.has_gpu { &rules.devices } else { &[] });
     if is_root() {
         return Err("it stays root".into());
     }
@@ -151,7 +157,9 @@ fn confine(
     // A change of the user cancels the signal at the parent's death.
     system::set_parent_process_death_signal(Some(Signal::KILL))?;
     system::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
-    let Some((landlock, deputy, rights)) = guards else { return Ok(Confined { landlock: None }) };
+    let Some((landlock, deputy, rights)) = guards else {
+        return Ok(Confined { landlock: None, granted });
+    };
     rustix::thread::set_no_new_privs(true)?;
     let owns_files = !support.has_namespaces && other.is_none();
     let started =
@@ -163,7 +171,7 @@ fn confine(
         let observer = rules.lookups.clone().map(lookups::start).transpose()?;
         deputy.send((filter::listen(calls)?, observer))?;
     }
-    Ok(Confined { landlock: Some((rights, landlock)) })
+    Ok(Confined { landlock: Some((rights, landlock)), granted })
 }
 
 /// Rights to files in the form that Landlock needs.
@@ -224,7 +232,12 @@ impl Rights {
     }
 
     /// Returns the facts for a deputy. `mounted` are the further paths of the folder for temporary files.
-    fn deputy(&self, rules: &Rules, mounted: Vec<PathBuf>) -> Result<Deputy, Box<dyn Error>> {
+    fn deputy(
+        &self,
+        rules: &Rules,
+        mounted: Vec<PathBuf>,
+        granted: Granted,
+    ) -> Result<Deputy, Box<dyn Error>> {
         let sockets = Ruleset::default().handle_access(AccessFs::MakeSock)?.create()?;
         let folders = self.own.iter().chain(&self.allowed).filter(|path| path.is_dir());
         let sockets = sockets.add_rules(path_beneath_rules(folders, AccessFs::MakeSock))?;
@@ -236,13 +249,13 @@ impl Rights {
         let own = self.own.iter().cloned().chain(mounted).collect();
         let allowed = self.allowed.clone();
         let moves = self.version == ABI::V1;
-        let names_threads = rules.has_gpu;
         Ok(Deputy {
             own,
             allowed,
             memory,
             moves,
-            names_threads,
+            has_gpu: rules.has_gpu,
+            granted,
             observes: rules.lookups.is_some(),
             notes_appends: rules.notes_appends,
             sockets,

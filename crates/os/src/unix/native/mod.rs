@@ -2,6 +2,7 @@
 
 mod confinement;
 mod deputy;
+mod devices;
 mod files;
 mod filter;
 mod fuse;
@@ -17,6 +18,7 @@ mod view;
 pub use confinement::Confined;
 pub use deputy::appends::appended_files;
 pub use deputy::signals::has_lost_lookup;
+pub use devices::can_use_device;
 pub use files::{
     create_file, create_folder, hand_over, is_private, list_unnoticed, open_scratch, path_of,
     remove_all, scratch_path, send_file, set_umask, share_new_files, socket_pair, stamp,

@@ -61,11 +61,13 @@ pub(super) fn refuse(
         |kind| SeccompRule::new(vec![is(0, Eq, libc::AF_UNIX)?, is(1, MaskedEq(0xf), kind)?]);
     let kind = |kind| when(1, MaskedEq(0xf), kind);
     let new_user = MaskedEq(libc::CLONE_NEWUSER as u64);
+    let mut sockets = vec![SeccompRule::new(others)?, local(libc::SOCK_RAW)?];
+    // For a program with a GPU, the deputy makes one that cannot send.
+    if !(rules.has_gpu && has_deputy) {
+        sockets.push(local(libc::SOCK_DGRAM)?);
+    }
     let mut refused = BTreeMap::from([
-        (
-            libc::SYS_socket,
-            vec![SeccompRule::new(others)?, local(libc::SOCK_DGRAM)?, local(libc::SOCK_RAW)?],
-        ),
+        (libc::SYS_socket, sockets),
         (libc::SYS_socketpair, vec![kind(libc::SOCK_DGRAM)?, kind(libc::SOCK_RAW)?]),
         (libc::SYS_clone, vec![when(0, new_user, libc::CLONE_NEWUSER)?]),
     ]);

@@ -98,18 +98,24 @@ impl Call {
         request(&self.listener, libc::SECCOMP_IOCTL_NOTIF_ADDFD, &mut gift)
     }
 
-    /// Copies `len` bytes to which the argument with the index `at` points, or fewer if the memory ends.
-    fn read(&self, at: usize, len: usize) -> io::Result<Vec<u8>> {
+    /// Copies `len` bytes at an address of the program, or fewer if the memory ends.
+    fn read(&self, address: u64, len: usize) -> io::Result<Vec<u8>> {
         let memory = File::open(format!("/proc/{}/mem", self.thread))?;
         let mut bytes = vec![0; len];
-        let read = memory.read_at(&mut bytes, self.args[at]).map_err(|_| Errno::FAULT)?;
+        let read = memory.read_at(&mut bytes, address).map_err(|_| Errno::FAULT)?;
         bytes.truncate(read);
         self.still(bytes)
     }
 
     /// Copies the `len` bytes to which the argument with the index `at` points.
     pub(super) fn bytes(&self, at: usize, len: usize) -> io::Result<Vec<u8>> {
-        Some(self.read(at, len)?).filter(|bytes| bytes.len() == len).ok_or(Errno::FAULT.into())
+        self.bytes_at(self.args[at], len)
+    }
+
+    /// Copies the `len` bytes at an address of the program.
+    pub(super) fn bytes_at(&self, address: u64, len: usize) -> io::Result<Vec<u8>> {
+        let bytes = self.read(address, len)?;
+        if bytes.len() == len { Ok(bytes) } else { Err(Errno::FAULT.into()) }
     }
 
     /// Writes bytes to the place to which the argument with the index `at` points.
@@ -138,7 +144,7 @@ impl Call {
 
     /// Copies the text to which the argument with the index `at` points.
     pub(super) fn text(&self, at: usize) -> io::Result<CString> {
-        let bytes = self.read(at, libc::PATH_MAX as usize)?;
+        let bytes = self.read(self.args[at], libc::PATH_MAX as usize)?;
         Ok(std::ffi::CStr::from_bytes_until_nul(&bytes).map_err(|_| Errno::NAMETOOLONG)?.to_owned())
     }
 
@@ -175,8 +181,13 @@ impl Call {
 
     /// Returns the open file that the first argument names, such as a socket.
     pub(super) fn file(&self) -> io::Result<OwnedFd> {
+        self.numbered_file(self.args[0] as i32)
+    }
+
+    /// Returns the program's open file with this number.
+    pub(super) fn numbered_file(&self, number: i32) -> io::Result<OwnedFd> {
         let process = Pid::from_raw(self.status("Tgid:", 10)?.cast_signed()).ok_or(Errno::SRCH)?;
         let process = pidfd_open(process, PidfdFlags::empty())?;
-        self.still(pidfd_getfd(process, self.args[0] as i32, PidfdGetfdFlags::empty())?)
+        self.still(pidfd_getfd(process, number, PidfdGetfdFlags::empty())?)
     }
 }

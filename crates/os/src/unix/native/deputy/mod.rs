@@ -3,11 +3,13 @@
 //!
 //! The deputy works with copies of the arguments, and with files that it has opened itself. So a
 //! program gains nothing by changing them meanwhile. It passes a call back to the kernel only if
-//! Landlock guards this call anyway.
+//! Landlock guards this call anyway, or if the call can do no harm.
 
 pub(super) mod appends;
 mod attributes;
 mod call;
+pub(super) mod cards;
+mod datagrams;
 pub(super) mod lookups;
 mod names;
 pub(super) mod signals;
@@ -40,8 +42,10 @@ pub(super) struct Deputy {
     pub(super) memory: Option<OwnedFd>,
     /// True if Landlock lets no file move between folders, as in its first version.
     pub(super) moves: bool,
-    /// True if programs may pretend to name their threads in `/proc`, without which CUDA does not start.
-    pub(super) names_threads: bool,
+    /// True if programs get what the libraries for GPUs need: [datagrams], the right error for other [cards], and
+    /// seeming success in naming their threads in `/proc`, without which CUDA does not start.
+    pub(super) has_gpu: bool,
+    pub(super) granted: cards::Granted,
     /// True if each call with a path waits for an observer of [lookups].
     pub(super) observes: bool,
     /// True if the deputy notes [appends].
@@ -80,6 +84,7 @@ impl Deputy {
     pub(super) fn calls(&self, owns_files: bool) -> Result<Calls, seccompiler::Error> {
         let mut calls = names::calls(self)?;
         calls.extend(filter::always(sockets::CALLS));
+        calls.extend(if self.has_gpu { datagrams::calls()? } else { Calls::new() });
         calls.extend(if owns_files { attribute_calls()? } else { Calls::new() });
         calls.extend(if self.observes { lookups::calls() } else { Calls::new() });
         if self.notes_appends {
@@ -123,19 +128,27 @@ impl Deputy {
 
     fn serve(self: &Arc<Deputy>, call: Call) {
         if sockets::CALLS.contains(&call.number) {
-            // A connection can take minutes.
-            let deputy = Arc::clone(self);
-            let copy = call.clone();
-            let serve = move || copy.answer(Answer::Done(sockets::make(&deputy, &copy)));
-            return thread::Builder::new()
-                .spawn(serve)
-                .map_or_else(|error| call.answer(Answer::Done(Err(error))), drop);
+            return self.serve_apart(&call, sockets::make);
+        } else if call.number == libc::SYS_sendmsg && datagrams::is_concerned(&call) {
+            return self.serve_apart(&call, datagrams::send);
+        } else if call.number == libc::SYS_socket {
+            return call.answer(Answer::Done(datagrams::create(&call)));
         }
         if self.notes_appends {
             appends::note(&call);
         }
         let made = attributes::make(self, &call).or_else(|| names::make(self, &call));
         call.answer(made.map_or(Answer::Pass, Answer::Done));
+    }
+
+    /// Makes a call on a thread of its own, because it can take minutes.
+    fn serve_apart(self: &Arc<Deputy>, call: &Call, make: fn(&Deputy, &Call) -> io::Result<i64>) {
+        let deputy = Arc::clone(self);
+        let copy = call.clone();
+        let serve = move || copy.answer(Answer::Done(make(&deputy, &copy)));
+        if let Err(error) = thread::Builder::new().spawn(serve) {
+            call.answer(Answer::Done(Err(error)));
+        }
     }
 
     /// Returns the kind of the place of an open file or folder, if programs may change it.

@@ -6,12 +6,13 @@ use std::io;
 use std::os::fd::OwnedFd;
 
 use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, linkat, openat, renameat_with, unlinkat};
+use rustix::io::Errno;
 use seccompiler::SeccompCmpOp::{Eq, MaskedEq};
 use seccompiler::SeccompRule;
 
 use super::super::filter::{Calls, is};
-use super::Deputy;
 use super::call::Call;
+use super::{Deputy, cards};
 
 const MEMORY: &[u8] = b"/dev/shm/";
 
@@ -49,10 +50,10 @@ pub(super) fn calls(deputy: &Deputy) -> Result<Calls, seccompiler::Error> {
         let flag = |flag: i32| rule(is(1 + u8::from(has_folders), MaskedEq(flag as u64), flag)?);
         let rules = match action {
             // The C library opens its files there with one of these flags, and most other files with neither.
-            Action::Open if has_memory || deputy.names_threads => {
+            Action::Open if has_memory || deputy.has_gpu => {
                 let flags = [libc::O_RDWR, libc::O_NOFOLLOW]
                     .into_iter()
-                    .chain(deputy.names_threads.then_some(libc::O_WRONLY));
+                    .chain(deputy.has_gpu.then_some(libc::O_WRONLY));
                 flags.map(flag).collect::<Result<_, _>>()?
             }
             Action::Unlink if has_memory && has_folders => vec![rule(is(0, Eq, libc::AT_FDCWD)?)?],
@@ -70,15 +71,16 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> Option<io::Result<i64>> {
     let &(_, action, has_folders) = FORMS.iter().find(|(number, ..)| *number == call.number)?;
     let is_move = matches!(action, Action::Link | Action::Rename);
     let stride = 1 + usize::from(has_folders);
-    let place = |nth: usize| {
-        let folder = if has_folders { call.args[nth * stride] as i32 } else { libc::AT_FDCWD };
-        place(deputy, call, folder, nth * stride + stride - 1, is_move)
-    };
-    if action == Action::Open
-        && deputy.names_threads
-        && is_thread_name(call.text(stride - 1).ok()?.as_bytes())
-    {
-        return open(call, File::open("/dev").ok()?.into(), b"null".to_vec(), stride);
+    let start =
+        |nth: usize| if has_folders { call.args[nth * stride] as i32 } else { libc::AT_FDCWD };
+    let place = |nth: usize| place(deputy, call, start(nth), nth * stride + stride - 1, is_move);
+    if action == Action::Open && deputy.has_gpu {
+        let path = call.text(stride - 1).ok()?;
+        if is_thread_name(path.as_bytes()) {
+            return open(call, File::open("/dev").ok()?.into(), b"null".to_vec(), stride);
+        } else if cards::is_withheld(deputy, call, start(0), path.as_bytes()) {
+            return Some(Err(Errno::PERM.into()));
+        }
     }
     let (folder, name) = place(0)?;
     let done = match action {

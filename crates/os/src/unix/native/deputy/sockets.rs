@@ -18,6 +18,9 @@ use super::{Deputy, Place, path_of};
 
 pub(super) const CALLS: [i64; 2] = [libc::SYS_bind, libc::SYS_connect];
 
+/// Beginning of the address of a local socket.
+const LOCAL: [u8; 2] = (libc::AF_UNIX as libc::sa_family_t).to_ne_bytes();
+
 /// Maximum number of the sockets in allowed folders to which programs can connect. The latest ones count.
 const MADE: usize = 128;
 
@@ -70,6 +73,35 @@ fn up_to_zero(path: &[u8]) -> &[u8] {
     path.split(|byte| *byte == 0).next().unwrap_or_default()
 }
 
+/// Returns the real address for one that a program has named, and the file that must stay open while it is used. Fails
+/// if the socket there is another program's.
+pub(super) fn destination(
+    deputy: &Deputy,
+    call: &Call,
+    address: Vec<u8>,
+) -> io::Result<(Vec<u8>, Option<OwnedFd>)> {
+    match address.strip_prefix(&LOCAL) {
+        None | Some([]) => Ok((address, None)),
+        Some(name @ [0, ..]) => {
+            let own = format!("\0essaim-{:x}-", deputy.secret.hash_one(0));
+            // A program can ask a socket for its real name.
+            if name.starts_with(own.as_bytes()) {
+                return Ok((address, None));
+            }
+            let name = format!("{own}{:x}", deputy.secret.hash_one(name));
+            Ok(([&LOCAL, name.as_bytes()].concat(), None))
+        }
+        Some(path) => {
+            let file = call.find(libc::AT_FDCWD, up_to_zero(path), true)?;
+            // Landlock lets programs put no socket into their own folders, so the deputy has made it.
+            if deputy.place_of(&file) != Some(Place::Own) && !deputy.made_sockets.contains(&file) {
+                return Err(Errno::PERM.into());
+            }
+            Ok(([&LOCAL, path_of(&file).as_bytes()].concat(), Some(file)))
+        }
+    }
+}
+
 /// Makes a call, or refuses it. It needs a thread of its own, which it confines.
 #[allow(unsafe_code, reason = "the address is of any family")]
 pub(super) fn make(deputy: &Deputy, call: &Call) -> io::Result<i64> {
@@ -78,21 +110,10 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> io::Result<i64> {
         return Err(Errno::INVAL.into());
     }
     let socket = call.file()?;
-    let mut address = call.bytes(1, len)?;
-    let local = (libc::AF_UNIX as libc::sa_family_t).to_ne_bytes();
-    let mut _target = None;
+    let address = call.bytes(1, len)?;
     let mut new_name = None;
-    match address.strip_prefix(&local) {
-        None | Some([]) => {}
-        Some(name @ [0, ..]) => {
-            let own = format!("\0essaim-{:x}-", deputy.secret.hash_one(0));
-            // A program can ask a socket for its real name.
-            if !name.starts_with(own.as_bytes()) {
-                let name = format!("{own}{:x}", deputy.secret.hash_one(name));
-                address = [&local, name.as_bytes()].concat();
-            }
-        }
-        Some(path) if call.number == libc::SYS_bind => {
+    let (address, _target) = match address.strip_prefix(&LOCAL) {
+        Some(path @ [1..=u8::MAX, ..]) if call.number == libc::SYS_bind => {
             new_name = Some(NewName::at(call, up_to_zero(path))?);
             // The socket keeps the path as its name, so this thread uses the path itself.
             let folder = call.find(libc::AT_FDCWD, b"", true)?;
@@ -100,16 +121,10 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> io::Result<i64> {
             rustix::process::fchdir(folder)?;
             rustix::process::umask(call.umask()?);
             restrict(deputy.sockets.as_raw_fd())?;
+            (address, None)
         }
-        Some(path) => {
-            let file = call.find(libc::AT_FDCWD, up_to_zero(path), true)?;
-            // Landlock lets programs put no socket into their own folders, so the deputy has made it.
-            if deputy.place_of(&file) != Some(Place::Own) && !deputy.made_sockets.contains(&file) {
-                return Err(Errno::PERM.into());
-            }
-            address = [&local, path_of(_target.insert(file)).as_bytes()].concat();
-        }
-    }
+        _ => destination(deputy, call, address)?,
+    };
     // SAFETY: the call only reads the address.
     let result = checked(unsafe {
         libc::syscall(call.number, socket.as_raw_fd(), address.as_ptr(), address.len())
