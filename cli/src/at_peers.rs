@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use essaim_base::machine::loopback_place;
 use essaim_jobs::{Diagnostic, JobId, NodeId};
-use essaim_net::{Config, Verdict};
-use essaim_node::{SurveyPurpose, SurveyedJob, survey};
+use essaim_net::{Config, Handle, Verdict};
+use essaim_node::{SurveyPurpose, SurveyedJob, survey_after};
 use essaim_store::{Home, SavedJob};
 use serde_json::{Value, json};
 
 use crate::console::Console;
+use crate::detached::JobHosts;
 use crate::format::count;
 use crate::node::NodeOptions;
 
@@ -33,9 +34,18 @@ pub fn network(options: &NodeOptions) -> Config {
     }
 }
 
-/// Asks the peers how far `jobs` are. Without a network, no peer answers.
-pub async fn ask(options: &NodeOptions, purpose: SurveyPurpose, jobs: &mut [SurveyedJob]) {
-    if let Err(error) = survey(network(options), purpose, jobs).await {
+/// Asks the peers how far `jobs` are, and the `hosts` to which they were left. Without a network, no peer answers.
+pub async fn ask(
+    console: Console,
+    options: &NodeOptions,
+    hosts: Option<&JobHosts>,
+    purpose: SurveyPurpose,
+    jobs: &mut [SurveyedJob],
+) {
+    let of_hosts = hosts.and_then(|hosts| hosts.node_options(options).ok());
+    let log_in = async |net: &Handle| hosts?.visit(console, net).await.ok();
+    let network = network(of_hosts.as_ref().unwrap_or(options));
+    if let Err(error) = survey_after(network, purpose, jobs, log_in).await {
         tracing::warn!(%error, "the peers cannot be asked about jobs");
     }
 }
@@ -60,6 +70,7 @@ impl KeptResults {
 /// Asks the peers which results of a stored job they have kept. To be called before the job's node
 /// starts. Returns `None` if no peer has worked on the job.
 pub async fn kept_results(
+    console: Console,
     options: &NodeOptions,
     home: &Home,
     saved: &SavedJob,
@@ -75,7 +86,9 @@ pub async fn kept_results(
     if missing == 0 {
         return None;
     }
-    ask(options, SurveyPurpose::Return, std::slice::from_mut(&mut job)).await;
+    let hosts = JobHosts::of(home.dir(), saved.id());
+    ask(console, options, hosts.as_ref(), SurveyPurpose::Return, std::slice::from_mut(&mut job))
+        .await;
     let kept = job.run().difference(&here).len();
     let left = missing.saturating_sub(kept);
     let id = saved.id();

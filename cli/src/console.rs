@@ -103,7 +103,7 @@ impl Console {
         } else {
             print_prose(&format!("essaim: {error}"));
         }
-        ExitCode::from(fail::status(error.kind()))
+        ExitCode::from(error.status().unwrap_or(fail::status(error.kind())))
     }
 
     /// True if messages are printed as JSON.

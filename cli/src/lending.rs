@@ -242,3 +242,24 @@ fn job_line(job: &JobLending) -> String {
     }
     line
 }
+
+/// Stops the work on one job of another person. The job goes on elsewhere.
+///
+/// # Errors
+/// Returns an error unless a node of this user works on exactly one such job.
+pub async fn stop_job(console: Console, options: &NodeOptions, job: &str) -> Result<(), Fail> {
+    for home in options.homes()? {
+        if let Some(service) = Service::connect(&home).await
+            && let Some(stopped) = service.stop_job(job).await?
+        {
+            let message = format!("essaim: this machine works on job {stopped} no longer");
+            console.report(message, "job-stopped", serde_json::json!({ "job": stopped }));
+            return Ok(());
+        }
+    }
+    let message = format!(
+        "this machine works on no job `{}` of another person",
+        essaim_jobs::printable_line(job)
+    );
+    Err(Fail::new(message, "`essaim status` lists them; `essaim cancel JOB` ends one of your own"))
+}

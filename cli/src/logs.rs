@@ -1,16 +1,20 @@
 //! `essaim logs`: prints what the running and the failed chunks of a job have written.
 
+use std::collections::HashMap;
+use std::path::Path;
 use std::time::Duration;
 
 use essaim_jobs::NodeId;
-use essaim_node::{ChunkRun, Excerpt, LogReader, RunState};
+use essaim_node::{ChunkRun, Excerpt, LogReader, RunState, logs_at, onlooker};
 use essaim_run::{Lines, stream_name};
 use essaim_service::control;
 use serde_json::json;
 use tokio::time::sleep;
 
 use crate::args::Logs;
+use crate::at_peers;
 use crate::console::{Console, print};
+use crate::detached::JobHosts;
 use crate::explain::{check_chunk, nothing_known};
 use crate::fail::Fail;
 use crate::jobs::catalog::{Catalog, JobRecord};
@@ -64,6 +68,38 @@ impl Printer {
     }
 }
 
+/// Prints the logs that the hosts of a detached job have. If it `follows` them, goes on until all chunks have run.
+async fn print_at_hosts(
+    options: &NodeOptions,
+    home: &Path,
+    hosts: &JobHosts,
+    reader: &LogReader,
+    follows: bool,
+    printer: &mut Printer,
+) -> Result<(), Fail> {
+    let network = at_peers::network(&hosts.node_options(options)?);
+    let net =
+        onlooker(network, home).await.map_err(|error| Fail::of(&error, "see `essaim doctor`"))?;
+    let hosts = hosts.visit(printer.console, &net).await?;
+    let mut readers = HashMap::new();
+    let mut goes_on = true;
+    while goes_on {
+        goes_on = false;
+        for (worker, _) in hosts.workers() {
+            let seen: &mut LogReader = readers.entry(worker).or_insert_with(|| reader.clone());
+            let Some(logs) = logs_at(&net, worker, seen.clone()).await else {
+                goes_on |= follows;
+                continue;
+            };
+            *seen = logs.reader;
+            goes_on |= follows && logs.goes_on;
+            logs.excerpts.iter().try_for_each(|excerpt| printer.print(excerpt, !follows))?;
+        }
+        sleep(5 * LOOK * u32::from(goes_on)).await;
+    }
+    Ok(())
+}
+
 /// Prints the logs of a job, or of the latest one.
 ///
 /// # Errors
@@ -79,6 +115,11 @@ pub async fn logs(console: Console, options: &NodeOptions, wanted: &Logs) -> Res
     let mut reader = LogReader::new(job.job, wanted.chunk.map(|chunk| chunk - job.first_chunk));
     let mut printer =
         Printer { console, first: job.first_chunk, lines: Lines::default(), latest: None };
+    if !job.followed
+        && let Some(hosts) = JobHosts::of(home, job.job)
+    {
+        print_at_hosts(options, home, &hosts, &reader, wanted.follow, &mut printer).await?;
+    }
     let mut goes_on = job.followed;
     let mut passing = reader.clone();
     while goes_on {

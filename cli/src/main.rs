@@ -9,6 +9,7 @@ mod clean;
 mod command_line;
 mod config;
 mod console;
+mod detached;
 mod doctor;
 mod examples;
 mod exec;
@@ -119,6 +120,7 @@ fn command() -> ExitCode {
     }
     if let Command::Exec(step) = &command
         && step.node.is_none()
+        && !step.detach
     {
         return exec::step(console, &options, step, command.check_paths());
     }
@@ -184,6 +186,7 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
         Command::Join(join) => join::join(console, options, &join).await,
         Command::Service(args) => service::manage(console, options, &args).await,
         Command::Run(run) => run_job(console, options, *run).await,
+        Command::Exec(step) if step.detach => exec::detach(console, options, &step).await,
         Command::Exec(step) => exec::serve(console, options, &step).await,
         Command::Parallel(_) => unreachable!("the verb is found before clap parses the line"),
         Command::Serve(serve) if serve.stdio => python::serve(console, options, &serve).await,
@@ -215,6 +218,9 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
         Command::Status => lending::send(console, options, LendingRequest::Status).await,
         Command::Pause => lending::send(console, options, LendingRequest::Pause).await,
         Command::Resume => lending::send(console, options, LendingRequest::Resume).await,
+        Command::Finish(args::Finish { job: Some(job), .. }) => {
+            lending::stop_job(console, options, &job).await
+        }
         Command::Finish(finish) => lending::stop(console, options, finish.now).await,
     }
 }

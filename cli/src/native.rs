@@ -198,3 +198,8 @@ pub fn kept_folder(console: Console, scratch: Option<&Path>, chunk: u32) -> Resu
     );
     Ok(folder)
 }
+
+/// Returns the options of `essaim join` for the hosts of a command. The user's own jobs run there at the usual priority.
+pub fn words_for_hosts(allowance: Option<&Allowance>) -> Vec<String> {
+    words(allowance).into_iter().chain(["--nice=0".to_owned()]).collect()
+}

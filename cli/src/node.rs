@@ -412,7 +412,7 @@ pub async fn add_hosts(
     let mut ssh = Ssh::default();
     let host = service.node().and_then(Node::native);
     let options = if options.is_empty() {
-        native::words(host.map(|host| &host.terms.allowance))
+        native::words_for_hosts(host.map(|host| &host.terms.allowance))
     } else {
         options
     };
@@ -422,9 +422,9 @@ pub async fn add_hosts(
     service.add_hosts(ssh, console.reporter()).await
 }
 
-/// True if a step has started the node.
-pub fn has_label(about: &About) -> bool {
-    about.network.iter().flatten().any(|word| word.starts_with(LABEL))
+/// Returns the label of a node, if a step has started it.
+pub fn label_of(about: &About) -> Option<&String> {
+    about.network.iter().flatten().find(|word| word.starts_with(LABEL))
 }
 
 /// Returns the error for a file or folder in the home that cannot be written.

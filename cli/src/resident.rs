@@ -164,7 +164,10 @@ impl Resident<'_> {
         // A signal may come from a system that is shutting down, and an allocation ends in any case.
         let is_asked = reason.is_none() && service.is_leaving();
         let because = reason.as_ref().map(|reason| format!(", as {reason}")).unwrap_or_default();
-        let fate = if is_asked { "are finished first" } else { "get 10 s to finish" };
+        let fate = match is_asked {
+            true => "are finished first".to_owned(),
+            false => format!("get {} to finish", exact_duration(essaim_node::leave_within())),
+        };
         let message =
             format!("essaim: leaving{because}: running chunks {fate}, the others are handed back");
         console.report(

@@ -83,6 +83,8 @@ pub(crate) struct FailureDetector {
     deaths: VecDeque<Duration>,
     /// Latest time at which nobody could have run the chunks of a silent member. This node's own line may have failed.
     helpless_at: Duration,
+    /// Longest time for which a member is awaited.
+    pub(crate) longest_wait: Duration,
 }
 
 impl FailureDetector {
@@ -93,6 +95,7 @@ impl FailureDetector {
             search_at: now,
             deaths: VecDeque::new(),
             helpless_at: Duration::ZERO,
+            longest_wait: LONGEST_WAIT,
         }
     }
 
@@ -197,7 +200,7 @@ impl FailureDetector {
                 self.helpless_at = *now;
             }
             let began = heard.max(self.helpless_at);
-            let end = (began + peer.stake.at(began) / 2).min(heard + LONGEST_WAIT);
+            let end = (began + peer.stake.at(began) / 2).min(heard + self.longest_wait);
             let is_awaited =
                 peer.load.running > 0 && peer.stake.at(heard) >= WORTH_WAITING && *now < end;
             if is_awaited && peer.liveness.wait() {
@@ -338,7 +341,14 @@ impl FailureDetector {
             let record = ledger.record(node).or_else(|| Some(&directory.records().get(node)?.body));
             // The time limit of a chunk ends its run in any case.
             let is_running = peer.load.threads > 0 && peer.load.running > 0;
-            if record.is_some_and(open) && !(is_running && config.tuning.duplicators == 0) {
+            // The chunks of a paused member are awaited as those of a silent one are.
+            let paused_at = liveness.progress_at();
+            let is_awaited = peer.load.threads == 0
+                && peer.load.running > 0
+                && now < paused_at + (peer.stake.at(paused_at) / 2).min(self.longest_wait);
+            if is_awaited && config.tuning.duplicators == 0 {
+                continue;
+            } else if record.is_some_and(open) && !(is_running && config.tuning.duplicators == 0) {
                 liveness.set_stalled(true);
                 found = true;
                 decisions.of_peer(

@@ -72,6 +72,8 @@ pub enum Input {
     Down(NodeId),
     /// The process of a peer is known to have ended, and with it the chunks that it was running.
     Ended(NodeId),
+    /// The run of a chunk has ended without a result, because this member is leaving. It hands the chunk back.
+    Interrupted(ChunkIndex),
     /// The number of chunks that this node may run at once has changed.
     Threads(u16),
     /// The number of cores that helpers add to this node's threads has changed. A helper, such as a

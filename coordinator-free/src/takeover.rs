@@ -202,6 +202,10 @@ pub(crate) fn conflicts_lost(ctx: &Context, chunks: &Chunks, other: NodeId) -> C
         ignored.union(excluded);
     }
     let both = theirs.held.difference(&ignored).intersection(&chunks.unstarted());
+    // A member without waiting chunks has begun all that it holds. A second run could not be ended.
+    if ctx.config.tuning.duplicators == 0 && theirs.load.queued == 0 && theirs.load.running > 0 {
+        return both;
+    }
     let mut lost = both.intersection(&theirs.done);
     for span in both.difference(&theirs.done).spans() {
         let mut start = span.start;

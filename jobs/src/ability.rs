@@ -7,6 +7,9 @@ pub const ENV: &str = "env";
 pub const EXTRAS: &str = "extras";
 /// Ability to work with blobs of more than [`crate::bounds::BLOB_BYTES`], and to read a piece in one frame.
 pub const LARGE: &str = "large";
+/// Ability to understand the [needs of long work](crate::lasting).
+#[doc(hidden)]
+pub const LASTING: &str = "lasting";
 /// Ability to run programs that make symbolic or hard links.
 pub const LINKS: &str = "links";
 /// Ability to fill placeholders with values that are too long for the chunk table.
@@ -32,4 +35,4 @@ pub const ALL: [&str; 5] = [NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD];
 /// Abilities of this version of essaim. A new one comes last: nodes of 069a2dda read only the first
 /// 96 characters of the version text.
 pub const KNOWN: &[&str] =
-    &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES, EXTRAS, ENV, OPEN, VIEW];
+    &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES, EXTRAS, ENV, OPEN, VIEW, LASTING];

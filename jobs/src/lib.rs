@@ -24,6 +24,8 @@ pub mod failure;
 pub mod halt;
 pub mod id;
 pub mod interval;
+#[doc(hidden)]
+pub mod lasting;
 pub mod legacy;
 pub mod logs;
 pub mod manifest;

@@ -251,6 +251,7 @@ impl Manifest {
         let fits = [
             ("native program", !is_native || self.native().is_some()),
             ("extras", Extras::of(self).is_some()),
+            ("needs of long work", crate::lasting::Lasting::of(self).is_some()),
             ("number of chunks", self.chunks > 0 && pages <= bounds::PAGES),
             ("first chunk's number", self.first_chunk.checked_add(self.chunks).is_some()),
             ("number of pages", self.pages.len() == pages),

@@ -296,7 +296,7 @@ pub fn step() -> step::Entry {
     step::Entry { step, input: input.clone(), tree: TreeRef { tree: input, blobs: 1, bytes: 9 } }
 }
 
-fn added() -> [Added; 4] {
+fn added() -> [Added; 5] {
     let end = Bytes::from_static(b"end");
     let preview = step::Preview { output: BlobRef::of(b"one"), head: end.clone(), tail: end };
     let pieces = Pieces(vec![Piece { stream: 1, at: 7, bytes: Bytes::from_static(b"line") }]);
@@ -305,6 +305,7 @@ fn added() -> [Added; 4] {
         Added::Step { job: JOB, chunk: ChunkIndex(1), entry: Box::new(step()) },
         Added::Stepping { job: JOB, chunk: ChunkIndex(1), pieces },
         Added::Made { job: JOB, chunk: ChunkIndex(1), preview },
+        Added::Endless { job: JOB },
     ]
 }
 

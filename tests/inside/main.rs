@@ -10,10 +10,14 @@ mod claims;
 #[cfg(linux)]
 mod cluster;
 mod collusion;
+#[cfg(target_os = "linux")]
+mod detached;
 mod doors;
 mod engines;
 mod explain;
 mod host;
+#[cfg(unix)]
+mod hosts;
 mod many_jobs;
 mod mixed;
 mod names;

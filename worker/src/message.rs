@@ -169,6 +169,25 @@ pub enum Report {
         #[serde(skip)]
         file: Handle,
     },
+    /// A native chunk has saved its progress.
+    #[doc(hidden)]
+    Checkpoint {
+        /// Ticket number that identifies the chunk.
+        ticket: u64,
+        /// Length of the file, in bytes.
+        len: u64,
+        /// Open file with the packed checkpoint, which crosses to another process separately.
+        #[serde(skip)]
+        file: Handle,
+    },
+    /// All processes of a native chunk have slept for long, or one of them has woken up since.
+    #[doc(hidden)]
+    Asleep {
+        /// Ticket number that identifies the chunk.
+        ticket: u64,
+        /// False if a process has woken up.
+        is_asleep: bool,
+    },
     /// A chunk has finished successfully.
     Finished {
         /// Ticket number that identifies the chunk.

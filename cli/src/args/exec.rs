@@ -19,12 +19,17 @@ use crate::fail::{Fail, cannot};
 use crate::format::size;
 
 /// Options of `essaim run` that a step has, too, each with its help here.
-const ROWS: [(&str, &str); 13] = [
+const ROWS: [(&str, &str); 15] = [
     ("as-here", "Give the command your files and software, and bring its changes home"),
     ("serve", "With --as-here, let it use PATH, too (can be repeated)"),
+    (
+        "checkpoint",
+        "Keep copies of PATH, in which the command saves its progress (can be repeated)",
+    ),
+    ("keep", "Delete a detached step on its machines if you stay away for TIME [default: 7d]"),
     ("gpus", "Give the step N GPUs, or a part of one, such as 0.5"),
     ("memory", "Limit the step to SIZE of memory [default: as much as it needs]"),
-    ("timeout", "Limit the step to TIME of CPU time [default: 7d; WebAssembly: 60s]"),
+    ("timeout", "Limit the step to TIME of CPU time [default: none; WebAssembly: 60s]"),
     (
         "max-output",
         "Limit what the step prints and returns to SIZE [default: none; checked results: 64MiB]",
@@ -98,6 +103,12 @@ pub struct Exec {
     /// Save these files with any exit status, if the command has written them
     #[arg(long = "log", value_name = "PATH", num_args = 0..)]
     pub logs: Vec<String>,
+    /// Leave the command to other machines, and print its name for `essaim attach`
+    ///
+    /// It waits there for a free core, and needs this machine no longer. With --as-here, your project and your
+    /// environment are sent first. `essaim attach` prints its streams, brings its files, and ends with its status.
+    #[arg(long, conflicts_with = "node")]
+    pub detach: bool,
     /// Leave standard input unread, as `ssh -n` does
     ///
     /// Otherwise a file or a pipe is read to its end before the command starts.
@@ -181,9 +192,6 @@ impl Exec {
         let program = PathBuf::from(program);
         if self.is_native() {
             given.parse("native", &"true".into())?;
-            if !given.0.contains_key("timeout") {
-                given.parse("timeout", &"7d".into())?;
-            }
         }
         self.cores.iter().try_for_each(|cores| given.parse("cores", &cores.to_string().into()))?;
         let mut settings = Settings::read()?;
@@ -192,6 +200,7 @@ impl Exec {
         let spec = JobSpec::new(program.clone()).args(args.to_vec());
         let mut choices = settings.choose_for(InputOptions::default(), spec, given, swarm)?;
         choices.more.is_of_command = true;
+        choices.detach = self.detach;
         choices.more.installed.extend(self.machine.native.allow_read.iter().cloned());
         // A compiler that is sent alone would miss its parts.
         if let Some(name) = program.file_name().and_then(|name| name.to_str())

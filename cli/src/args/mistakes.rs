@@ -181,11 +181,6 @@ fn unknown_option(
 /// Returns a message if two options contradict one another because of their values.
 pub fn contradiction(command: &Command) -> Option<Diagnostic> {
     let ThisMachine { cpus, lend, .. } = match command {
-        Command::Run(run) if run.job.detach && !run.machine.ssh.is_empty() => {
-            let message = "the workers of -S end with the command, so they cannot take a job over";
-            let hint = "leave out --detach, or keep the workers with `essaim join --ssh HOSTS`";
-            return Some(Diagnostic::new(message, hint));
-        }
         Command::Run(run) if run.cores.is_some() && !run.machine.native.native => {
             let message = "without --native, --cores is another name for --cpus";
             return Some(Diagnostic::new(message, "give only one of them, or add --native"));

@@ -147,6 +147,8 @@ pub enum Command {
 /// that node are left as after Ctrl-C.
 #[derive(Debug, Args)]
 pub struct Finish {
+    /// Stop only this job of another person, at once; its name is in `essaim status`
+    pub job: Option<String>,
     /// End the running chunks at once, so that other machines run them again
     #[arg(long)]
     pub now: bool,

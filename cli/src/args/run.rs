@@ -285,7 +285,8 @@ pub struct JobArgs {
     /// Let other machines run the job in the background; print its identifier
     ///
     /// `essaim attach` gets the output later, and writes it as -o, --results, --joblog and --tag
-    /// say here. The command exits as soon as another machine has taken over the job.
+    /// say here. The command exits as soon as another machine has taken over the job. The hosts of -S
+    /// keep it until then, and `essaim jobs`, `logs`, `attach` and `cancel` log in there again.
     #[arg(long)]
     pub detach: bool,
     /// Show how the input would be split, without running the job

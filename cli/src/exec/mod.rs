@@ -13,6 +13,7 @@ use essaim_run::{ErrorKind, Exec};
 
 use crate::args;
 use crate::console::Console;
+use crate::detached::Leaver;
 use crate::fail::Fail;
 use crate::interrupts::Interrupts;
 use crate::node::NodeOptions;
@@ -54,10 +55,7 @@ async fn run(console: Console, options: &NodeOptions, args: &args::Exec) -> Resu
     let memory_bytes = choices.limits.memory_bytes;
     let has_gpus = choices.more.gpus > 0;
     let step = Exec::new(choices, &args.files()?, args.step.clone(), console.reporter())?;
-    let mut stdin: Box<dyn Read> = match args.no_stdin || io::stdin().is_terminal() {
-        true => Box::new(io::empty()),
-        false => Box::new(Watched(Some(console))),
-    };
+    let mut stdin = stdin_of(console, args);
     loop {
         let service = node.connect(memory_bytes, has_gpus).await?;
         let ended = tokio::select! {
@@ -70,6 +68,31 @@ async fn run(console: Console, options: &NodeOptions, args: &args::Exec) -> Resu
             let _deferred = Interrupts::listen();
             return output.save();
         }
+    }
+}
+
+/// Leaves a step to other machines, and prints the identifier of its job.
+///
+/// # Errors
+/// Returns an error if the step is wrong, or if no machine takes it.
+pub async fn detach(
+    console: Console,
+    options: &NodeOptions,
+    args: &args::Exec,
+) -> Result<(), Fail> {
+    let hosts = args.machine.ssh.hosts()?;
+    let choices = args.choices(&options.swarm_with(&hosts))?;
+    let options = options.with_native(Some(args.machine.native.terms_for(choices.more.gpus > 0)));
+    let step = Exec::new(choices, &args.files()?, args.step.clone(), console.reporter())?;
+    let leaver = Leaver::start(console, &options, args.machine.resolved(console), &hosts).await?;
+    let run = step.detach(&leaver.service, &mut stdin_of(console, args)).await?;
+    leaver.leave(console, run, Interrupts::listen()).await
+}
+
+fn stdin_of(console: Console, args: &args::Exec) -> Box<dyn Read> {
+    match args.no_stdin || io::stdin().is_terminal() {
+        true => Box::new(io::empty()),
+        false => Box::new(Watched(Some(console))),
     }
 }
 

@@ -99,8 +99,7 @@ impl<'a> StepNode<'a> {
         loop {
             for home in self.options.homes()? {
                 let Some(service) = Service::connect(&home).await else { continue };
-                let label =
-                    service.about().network.iter().flatten().find(|word| word.starts_with(LABEL));
+                let label = node::label_of(service.about());
                 if label == Some(&self.label)
                     || self.hosts.is_empty()
                         && wanted.fits(service.about(), self.machine, memory_bytes)

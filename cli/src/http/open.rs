@@ -8,7 +8,7 @@ use tokio::io::AsyncReadExt;
 use crate::args::http::{HttpArgs, Open};
 use crate::console::Console;
 use crate::fail::Fail;
-use crate::node::{NodeOptions, has_label};
+use crate::node::{NodeOptions, label_of};
 
 /// Returns the address of the page of the server at `url`. Browsers do not send the part behind
 /// `#`.
@@ -47,7 +47,7 @@ pub async fn open(console: Console, options: &NodeOptions, open: &Open) -> Resul
     if found.is_empty() {
         for home in options.homes()? {
             if let Some(service) =
-                Service::connect(&home).await.filter(|service| has_label(service.about()))
+                Service::connect(&home).await.filter(|service| label_of(service.about()).is_some())
             {
                 visit = Some((super::visit(&service, &HttpArgs::default()).await?.1, home));
                 break;

@@ -13,9 +13,10 @@ use super::results::print_ended;
 use crate::args::Attach;
 use crate::at_peers::kept_results;
 use crate::console::Console;
+use crate::detached::JobHosts;
 use crate::fail::Fail;
 use crate::interrupts::Interrupts;
-use crate::node::{self, NodeOptions};
+use crate::node::{self, Machine, NodeOptions};
 use crate::run::{Shown, watch};
 
 /// Resumes a stored job, waits until it ends, and prints its complete output. The output of an
@@ -48,16 +49,30 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
                 Access::Node(service) => service.with_cores(machine.cpus),
                 Access::Free(home) => {
                     let manifest = &job.row().manifest.body;
-                    let options = options.of_job(&home, manifest.swarm);
+                    let left_to = JobHosts::of(home.dir(), job.id());
+                    let options = match &left_to {
+                        Some(left_to) => left_to.node_options(options)?,
+                        None => options.of_job(&home, manifest.swarm),
+                    };
                     let is_native = manifest.is_native() && options.swarm.is_private();
                     let terms = native.terms_for(Description::of(manifest).extras.gpus > 0);
                     let options = &options.with_native(is_native.then_some(terms));
                     if let Ok(Some(saved)) = SavedJob::find(&home, job.id())
-                        && let Some(kept) = kept_results(options, &home, &saved).await
+                        && let Some(kept) = kept_results(console, options, &home, &saved).await
                     {
                         at_peers = kept.report(console);
                     }
-                    options.embed(console, home, machine).await?
+                    match left_to {
+                        // The user has left the job to the hosts, and not to this machine.
+                        Some(left_to) if hosts.is_empty() => {
+                            let service = options
+                                .embed(console, home, Machine { cpus: 0, ..machine })
+                                .await?;
+                            left_to.add_to(console, &service).await?;
+                            service
+                        }
+                        _ => options.embed(console, home, machine).await?,
+                    }
                 }
             };
             (service, job, to)
@@ -78,8 +93,10 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
     node::add_hosts(console, &service, hosts, Vec::new()).await?;
     let copies = job.row().manifest.body.options.copies;
     let interrupts = Interrupts::listen();
+    let failure = to.failure();
     let run = to.start(&service, job, began).await?;
-    watch(console, service, run, interrupts, Some(Shown { copies, kept: at_peers })).await
+    watch(console, service, run, interrupts, Some(Shown { copies, kept: at_peers })).await?;
+    failure.get().cloned().map_or(Ok(()), Err)
 }
 
 /// Fetches a job that is stored on peers, but not on this machine.

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::find::{self, Access, Unavailable, author_key, finished, report_asking};
 use crate::args::Cancel;
 use crate::console::Console;
+use crate::detached::JobHosts;
 use crate::fail::{Fail, with_hint};
 use crate::format::count;
 use crate::homes::no_answer;
@@ -60,6 +61,13 @@ async fn cancel_stored(
             if cancel_followed(console, service.home().dir(), id).await?.is_some() {
                 return Ok(());
             }
+            service
+        }
+        Access::Free(home) if let Some(hosts) = JobHosts::of(home.dir(), id) => {
+            let options = hosts.node_options(options)?;
+            let service = Service::start(options.start_idle(home).await?, &options.swarm, None)?;
+            // The hosts have been reported. Those that are off delete the job when its time is over.
+            let _ = hosts.add_to(console, &service).await;
             service
         }
         Access::Free(home) => {

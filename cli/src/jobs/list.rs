@@ -9,6 +9,7 @@ use super::catalog::{Catalog, JobRecord, State};
 use super::ended::{ending, result};
 use crate::at_peers::ask;
 use crate::console::{Console, print, print_text};
+use crate::detached::JobHosts;
 use crate::fail::Fail;
 use crate::format::{age, count, counts};
 use crate::node::NodeOptions;
@@ -26,18 +27,22 @@ struct Listed {
 }
 
 /// Asks the peers how far the jobs are that no command follows.
-async fn add_progress(options: &NodeOptions, jobs: &mut [Listed]) {
+async fn add_progress(console: Console, options: &NodeOptions, jobs: &mut [Listed]) {
     let may_be_there =
         |listed: &&mut Listed| matches!(listed.job.state(), State::Detached | State::Interrupted);
-    let asked: Vec<&mut Listed> = jobs.iter_mut().filter(may_be_there).collect();
+    let mut left: Vec<&mut Listed> = jobs.iter_mut().filter(may_be_there).collect();
+    let hosts_of = |listed: &Listed| JobHosts::of(&listed.job.home, listed.job.summary.job);
     let prepare = |record: &JobRecord| {
         SurveyedJob::new(record.home.clone(), record.summary.job, record.summary.chunks)
     };
-    let mut surveyed: Vec<_> = asked.iter().map(|listed| prepare(&listed.job)).collect();
-    ask(options, SurveyPurpose::Listing, &mut surveyed).await;
-    for (listed, found) in asked.into_iter().zip(surveyed) {
-        listed.peers = Some(found.members().count() as u64);
-        listed.at_peers = found.run().difference(&listed.job.here).len();
+    while let Some(hosts) = left.first().map(|first| hosts_of(first)) {
+        let asked: Vec<_> = left.extract_if(.., |listed| hosts_of(listed) == hosts).collect();
+        let mut surveyed: Vec<_> = asked.iter().map(|listed| prepare(&listed.job)).collect();
+        ask(console, options, hosts.as_ref(), SurveyPurpose::Listing, &mut surveyed).await;
+        for (listed, found) in asked.into_iter().zip(surveyed) {
+            listed.peers = Some(found.members().count() as u64);
+            listed.at_peers = found.run().difference(&listed.job.here).len();
+        }
     }
 }
 
@@ -51,7 +56,7 @@ pub async fn list(console: Console, options: &NodeOptions) -> Result<(), Fail> {
     silences.iter().for_each(|silence| console.warn(silence, "no-answer"));
     let mut jobs: Vec<_> =
         jobs.into_iter().map(|job| Listed { job, peers: None, at_peers: 0 }).collect();
-    add_progress(options, &mut jobs).await;
+    add_progress(console, options, &mut jobs).await;
     if console.is_json() {
         return jobs.iter().try_for_each(|listed| print(listed.as_json()));
     } else if jobs.is_empty() && silences.is_empty() {

@@ -6,6 +6,7 @@
 mod amounts;
 mod attempt;
 mod blocks;
+mod detached;
 mod edits;
 mod groups;
 mod halt;
@@ -152,6 +153,16 @@ fn run(Line { console, global, words }: &Line) -> Result<u8, Fail> {
     }
     let (plan, jobs) = Plan::new(options, Shell::of_user()?, &hosts, places)?;
     let Plan { options, shell, results, .. } = &plan;
+    if options.detaches && !options.is_dry_run {
+        let groups = Groups::guarded().map_err(Fail::no_thread)?;
+        let remote = Remote::new(console, &plan, &groups, global);
+        let runtime = tokio::runtime::Runtime::new().map_err(Fail::no_thread)?;
+        essaim_os::process::raise_file_limit();
+        let left = runtime.block_on(detached::leave(console, &plan, &remote, jobs));
+        runtime.shutdown_background();
+        groups.end_all();
+        return left.map(|()| 0);
+    }
     let earlier = job_log::earlier(options)?;
     let is_done = |job: &Job| match results {
         Some(results) if options.job_log.is_none() => {

@@ -126,6 +126,8 @@ pub struct Options {
     pub login_files: Vec<PathBuf>,
     pub is_on_all: bool,
     pub has_no_values: bool,
+    /// True if all jobs are left to other machines.
+    pub detaches: bool,
     /// Options for the steps on other machines, as words of `essaim exec`.
     pub of_steps: Vec<Word>,
 }
@@ -254,6 +256,7 @@ const ROWS: &[(&str, Effect)] = &[
     ("slf sshloginfile", Value(TEXT, |all, word| filled(word).map(|name| all.login_files.push(path(&name))))),
     ("onall", Switch(|all| all.is_on_all = true)),
     ("nonall", Switch(|all| [all.is_on_all, all.has_no_values] = [true; 2])),
+    ("detach", Switch(|all| all.detaches = true)),
     ("serve", Value(TEXT, |all, word| filled(word).map(|name| all.of_steps.push([b"--serve=", &name[..]].concat())))),
     ("with", Value(TEXT, |all, word| filled(word).map(|name| all.of_steps.push([b"--with=", &name[..]].concat())))),
 

@@ -112,7 +112,7 @@ impl<'a> Remote<'a> {
     }
 
     /// Returns the line of `essaim exec` with the options of all steps.
-    fn command_line(&self) -> Result<Cli, Fail> {
+    pub fn command_line(&self) -> Result<Cli, Fail> {
         let mut words: Vec<OsString> = [&["essaim".into()], self.global].concat();
         words.extend(["exec", "--as-here", "--cpus=0"].map(Into::into));
         if self.is_named() {
@@ -130,6 +130,16 @@ impl<'a> Remote<'a> {
         args::parse(words).map_err(|error| {
             Fail::new(error.to_string().trim_start_matches("error: ").trim_end(), "")
         })
+    }
+
+    /// Returns the words of the command, with its placeholders.
+    pub fn typical_words(&self) -> Vec<String> {
+        let Plan { options, shell, .. } = self.plan;
+        vec![
+            shell.path.to_string_lossy().into_owned(),
+            "-c".to_owned(),
+            shown(&options.command.join(&b' ')),
+        ]
     }
 
     /// Connects to the node, and then keeps counting the slots. Never returns if the run is to use no other machine.
@@ -163,14 +173,9 @@ impl<'a> Remote<'a> {
                 None => sleep(FIRST_COUNT).await,
             }
         };
-        let words = [
-            self.plan.shell.path.to_string_lossy().into_owned(),
-            "-c".to_owned(),
-            shown(&options.command.join(&b' ')),
-        ];
         let reporter = Reporter(Arc::new(Firsts(self.console.reporter(), Mutex::default())));
         let series =
-            Series::new(choices, words.into(), !node_options.swarm.is_private(), reporter)?;
+            Series::new(choices, self.typical_words(), !node_options.swarm.is_private(), reporter)?;
         let (_, service) = self.connected.get_or_init(|| (series, service));
         // A first job learns why no host works.
         let least = usize::from(places.here == 0);

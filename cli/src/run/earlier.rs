@@ -22,6 +22,7 @@ pub fn home(options: &NodeOptions, command: &str) -> Option<Home> {
 
 /// Asks the peers what they have kept of the latest unfinished job of a command in `home`.
 pub async fn kept_results(
+    console: Console,
     options: &NodeOptions,
     home: &Home,
     command: &str,
@@ -29,7 +30,7 @@ pub async fn kept_results(
     let ids = SavedJob::submitted_by(home.dir(), command).into_iter();
     let saved = ids.filter_map(|id| SavedJob::find(home, id).ok()?);
     let latest = saved.max_by_key(|saved| saved.row().manifest.body.created_ms)?;
-    at_peers::kept_results(options, home, &latest).await
+    at_peers::kept_results(console, options, home, &latest).await
 }
 
 /// Returns the unfinished jobs of a command line, each with its home.

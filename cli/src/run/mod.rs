@@ -17,6 +17,7 @@ use serde_json::json;
 use self::progress::ProgressView;
 use crate::args::correction::{self, Words};
 use crate::console::{Console, print};
+use crate::detached::Leaver;
 use crate::fail::Fail;
 use crate::interrupts::{Interrupt, Interrupts, while_building};
 use crate::invite::{self, Terms};
@@ -61,6 +62,13 @@ pub async fn run(
     let built = while_building(&invocation.program.clone(), invocation.build()).await;
     let invocation = built.map_err(corrected)?;
     let RunOptions { command, dry_run, detach, copies, limits, .. } = invocation.options.clone();
+    if detach && !hosts.is_empty() && !dry_run {
+        let leaver = Leaver::start(console, options, machine, &hosts).await?;
+        let plan = Plan::on(&leaver.service, invocation).await?;
+        let interrupts = Interrupts::listen();
+        let run = plan.submit(&leaver.service, None).await?;
+        return leaver.leave(console, run, interrupts).await;
+    }
     let earlier = earlier::home(options, &command);
     // A detached job must survive this machine, and the copies of a chunk need several nodes.
     let may_share = earlier.is_none()
@@ -87,7 +95,7 @@ pub async fn run(
             }
             let options = options.for_jobs(&home, &hosts)?;
             let kept = match hosts.is_empty() {
-                true => earlier::kept_results(&options, &home, &command).await,
+                true => earlier::kept_results(console, &options, &home, &command).await,
                 false => None,
             };
             let service = options.embed(console, home, machine).await?;

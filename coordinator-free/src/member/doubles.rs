@@ -11,10 +11,10 @@ impl Member {
     /// chunks that `node` is to drop.
     pub(super) fn end_doubles(&mut self, node: NodeId, open: &ChunkSet) -> ChunkSet {
         let mut behind = ChunkSet::new();
-        let Some(author) = self.author.as_mut().filter(|_| self.ctx.config.tuning.duplicators == 0)
-        else {
+        if self.ctx.config.tuning.duplicators > 0 {
             return behind;
-        };
+        }
+        let Some(author) = &mut self.author else { return behind };
         let verification = &mut author.verification;
         let unleased = open.difference(verification.leased_to(&node).unwrap_or(&ChunkSet::new()));
         let is_ahead = verification.is_ahead(self.ctx.now, &node);

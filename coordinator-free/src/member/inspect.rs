@@ -230,4 +230,12 @@ impl Member {
     pub fn held(&self) -> &ChunkSet {
         self.chunks.held()
     }
+
+    /// True if `node` is a member that is thought to be alive.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_alive(&self, node: &NodeId) -> bool {
+        self.ctx.record_of(node).is_some()
+            && self.ctx.peers.get(node).is_some_and(|peer| peer.alive())
+    }
 }

@@ -203,6 +203,17 @@ impl Member {
                 self.ctx.peers.get_mut(&peer).into_iter().for_each(|peer| peer.load.running = 0);
                 self.ctx.disconnected(peer);
             }
+            Input::Interrupted(chunk) => {
+                if self.chunks.is_leaving() && self.chunks.running().any(|other| other == chunk) {
+                    let is_held = self.chunks.held().contains(chunk);
+                    self.chunks.drop_flight(chunk);
+                    self.ctx.stop(vec![chunk]);
+                    if is_held {
+                        self.chunks.take_back(&ChunkSet::of(chunk));
+                    }
+                    self.leave();
+                }
+            }
             Input::Origin { peer, place, is_own } => {
                 self.ctx.note_origin(peer, place, is_own);
                 if is_own && let Some(author) = &mut self.author {
@@ -486,6 +497,12 @@ impl Member {
             author.verification.set_threads(&mut self.ctx, threads);
             self.follow_votes();
         }
+    }
+
+    /// Awaits a silent or paused member for at most `time`, because a chunk that runs again loses little of its work.
+    #[doc(hidden)]
+    pub fn limit_patience(&mut self, time: Duration) {
+        self.detector.longest_wait = time;
     }
 
     /// Leaves the job, and hands back all unstarted chunks. The author stays, and only lends no

@@ -7,6 +7,7 @@
 use essaim_jobs::as_here::{self, AsHere};
 use essaim_jobs::bounds::{Text, TooLong};
 use essaim_jobs::extras::{self, Extras};
+use essaim_jobs::lasting::{self, Lasting};
 use essaim_jobs::manifest::{FIRST_PART, VERSION};
 use essaim_jobs::native::{self, Native, Origin};
 use essaim_jobs::{AuthorId, BlobId, BlobRef, JobOptions, Manifest, Mount, OutFile, Role, ability};
@@ -64,6 +65,7 @@ pub struct Description {
     /// True if chunks may find trees of files, and leave their output files as one ([`essaim_jobs::tree`]).
     pub has_trees: bool,
     pub extras: Extras,
+    pub lasting: Lasting,
     pub options: JobOptions,
 }
 
@@ -76,10 +78,12 @@ impl Description {
         let variables = variables.map(|(name, value)| (name.as_str(), value.as_str()));
         let extras = Extras::of(manifest).unwrap_or_default();
         let as_here = AsHere::of(manifest);
+        let lasting = Lasting::of(manifest).unwrap_or_default();
         let hidden = [
             as_here.as_ref().map(|_| as_here::VARIABLE),
             native.as_ref().map(|_| native::VARIABLE),
             extras.variable().map(|_| extras::VARIABLE),
+            lasting.variable().map(|_| lasting::VARIABLE),
         ];
         let is_seen = |(name, _): &(&str, &str)| !hidden.contains(&Some(name));
         let has_chunk_env = manifest.needs().contains(&ability::ENV);
@@ -110,6 +114,7 @@ impl Description {
             has_trees: manifest.needs().contains(&ability::TREES),
             options: manifest.options,
             extras,
+            lasting,
             native,
             as_here,
         }
@@ -123,6 +128,7 @@ impl Description {
     pub fn manifest(self, program: BlobRef, needs: &[&str]) -> Result<Manifest, TooLong> {
         let variable = |(name, value)| Ok((Text::try_from(name)?, Text::try_from(value)?));
         let extras = self.extras.variable();
+        let lasting = self.lasting.variable();
         let searches_path =
             self.native.as_ref().is_some_and(|native| native.origin == Origin::Worker)
                 && self.env.iter().any(|(name, _)| name == "PATH");
@@ -132,6 +138,7 @@ impl Description {
             (self.purpose == Purpose::Steps).then_some(ability::OPEN),
             (searches_path || !self.chunk_env.is_empty()).then_some(ability::ENV),
             self.as_here.as_ref().map(|_| ability::VIEW),
+            lasting.as_ref().map(|_| ability::LASTING),
         ];
         let chunk_env =
             self.chunk_env.into_iter().map(|(name, value)| (format!("{OF_CHUNK}{name}"), value));
@@ -141,6 +148,7 @@ impl Description {
             .chain(chunk_env)
             .chain(self.native.as_ref().map(Native::variable))
             .chain(extras)
+            .chain(lasting)
             .chain(self.as_here.as_ref().map(AsHere::variable));
         let keep_seconds =
             if self.purpose == Purpose::User { self.options.keep_seconds } else { 0 };
@@ -221,6 +229,11 @@ mod tests {
             Description {
                 native: Some(Native::new(Origin::Worker, "xz".into())),
                 as_here: Some(AsHere { program: "./xz".into(), ..AsHere::default() }),
+                ..plain()
+            },
+            Description {
+                native: Some(Native::new(Origin::Worker, "xz".into())),
+                lasting: Lasting { checkpoint: vec!["{}.ckpt".into()], ..Lasting::default() },
                 ..plain()
             },
             Description { purpose: Purpose::Part, first_chunk: first_part(7), options, ..plain() },

@@ -29,6 +29,8 @@ use super::observing::diagnosis::Evidence;
 use super::observing::diagnosis::standby::StandbyNotice;
 use super::observing::snapshot::Traffic;
 use super::observing::work_done::WorkDone;
+use super::running::checkpoints::Checkpoints;
+use super::running::long_runs::LongRuns;
 use super::running::postponed::Postponed;
 use super::running::prefetch::Prefetch;
 use super::running::source::{Holders, LARGE_BYTES};
@@ -61,6 +63,12 @@ pub struct JobState {
     pub prefetch: Prefetch,
     /// Chunks that run again once this node has disk space for their outputs.
     pub postponed: Postponed,
+    /// Checkpoints of the job's chunks, if they have any.
+    pub checkpoints: Option<Arc<Checkpoints>>,
+    /// Age and sleep of the native chunks that run here.
+    pub long_runs: LongRuns,
+    /// True if the author has ever handed the job over to its peers.
+    pub was_left: bool,
     /// Latest known location of the job's author: a node and its network addresses.
     pub location: AuthorLocation,
     /// Node most recently used by the job's author. `None` if the author used this node last and
@@ -195,6 +203,8 @@ pub struct DefaultLimits {
     pub is_unbounded: bool,
     /// True if the limit on the job's memory is only a default.
     pub grows: bool,
+    /// True if the limit on the time of the job's native chunks is only the highest that a manifest can have.
+    pub is_endless: bool,
 }
 
 /// Part of a job's state that exists only on the author's node.

@@ -27,6 +27,7 @@ mod job;
 mod lending;
 mod log_book;
 mod observing;
+mod questions;
 mod released;
 mod running;
 pub mod sandbox;
@@ -66,6 +67,8 @@ pub use authoring::job_handle::{End, Job, OpenJob, Progress};
 pub use authoring::own_nodes::{StartedNode, runs_here, started_here};
 pub use authoring::reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
 pub use authoring::step::{NewStep, OutputFile, StartingHosts, StepEnd, StepNews, save_output};
+#[doc(hidden)]
+pub use authoring::survey::survey_after;
 pub use authoring::survey::{SurveyPurpose, SurveyedJob, onlooker, survey};
 pub use config::{Config, StartError, Volunteering};
 pub use coordinator_free::message::Reason;
@@ -92,6 +95,8 @@ pub use observing::status::{
 pub use observing::text_position::TextPosition;
 pub use observing::timeline::{StepRun, Timeline};
 pub use observing::work_report::{WorkReport, WorkShare, WorkerUse, past_work};
+#[doc(hidden)]
+pub use questions::{HostLogs, logs_at};
 pub use released::Submission;
 pub use running::assets::spec;
 pub use segment::Segment;
@@ -230,6 +235,7 @@ impl Node {
             status,
             engagement: engaged,
             volunteering,
+            commands: commands.downgrade(),
         })?;
         let event_loop = tokio::spawn(event_loop.run(events, incoming));
         let event_loop = event_loop.map(|ended| ended.is_ok()).boxed().shared();
@@ -495,6 +501,31 @@ impl Node {
         let _ = self.commands.send(Command::Ended(peer)).await;
     }
 
+    /// Makes this node the worker on a host. Returns true if it has work that is worth more than its login.
+    #[doc(hidden)]
+    pub async fn has_lasting_work(&self) -> bool {
+        self.ask(Command::Hosted).await.unwrap_or(false)
+    }
+
+    /// Tells the workers on some hosts that their logins end on purpose. They drop this node's jobs, except those left to them.
+    #[doc(hidden)]
+    pub async fn dismiss(&self, workers: Vec<NodeId>) {
+        self.ask(|done| Command::Dismiss(workers, done)).await;
+    }
+
+    /// Returns two of the workers on some hosts that cannot reach each other.
+    #[doc(hidden)]
+    pub async fn find_apart(&self, workers: Vec<NodeId>) -> Option<[NodeId; 2]> {
+        self.ask(|reply| Command::FindApart(workers, reply)).await?
+    }
+
+    /// Leaves one job of another person for good. `job` is its name, or the beginning of its identifier. Describes the job,
+    /// unless there is none.
+    #[doc(hidden)]
+    pub async fn stop_job(&self, job: String) -> Result<Option<String>, essaim_jobs::Diagnostic> {
+        self.ask(|reply| Command::StopJob(job, reply)).await.unwrap_or(Ok(None))
+    }
+
     /// Names hosts that will take steps, for the messages about those.
     #[doc(hidden)]
     pub async fn expect_hosts(&self, hosts: StartingHosts) {
@@ -535,6 +566,13 @@ async fn write_to_disk<E: Display + Send + 'static>(
     if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
         tracing::warn!(%error, "{failure}");
     }
+}
+
+/// Returns the time that the running chunks of a node get when it is shut down.
+#[doc(hidden)]
+#[must_use]
+pub fn leave_within() -> Duration {
+    tuning::TUNING.leave_within
 }
 
 #[cfg(test)]

@@ -69,6 +69,7 @@ impl TryFrom<Submission> for NewJob {
             as_here: None,
             has_trees: false,
             extras: essaim_jobs::extras::Extras::default(),
+            lasting: Default::default(),
             argv,
             values,
             invoke,

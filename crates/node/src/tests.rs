@@ -104,6 +104,8 @@ async fn the_inputs_of_dropped_chunks_are_not_fetched_any_further() {
     let engine = Engine::new(EngineConfig { threads: 1, ..EngineConfig::default() }).unwrap();
     let (lost, mut reports) = tokio::sync::mpsc::channel(1);
     let config = PrefetchConfig {
+        checkpoints: None,
+        pack: None,
         number: 1,
         description: Description::default(),
         manifest: Arc::new(essaim_jobs::Manifest {

@@ -347,6 +347,12 @@ pub enum Added {
         /// Name and ends of the output.
         preview: Preview,
     },
+    /// News that the native chunks of a job have no time limit, from the author's node.
+    #[doc(hidden)]
+    Endless {
+        /// Identifier of the job.
+        job: JobId,
+    },
 }
 
 /// Member of a job, with its network addresses.
@@ -370,6 +376,7 @@ impl Added {
             Added::Step { .. } => "step",
             Added::Stepping { .. } => "stepping",
             Added::Made { .. } => "made",
+            Added::Endless { .. } => "endless",
         }
     }
 

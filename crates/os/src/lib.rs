@@ -192,8 +192,9 @@ pub mod native {
         suspend_descendants, usage, was_terminated, why_no_landlock,
     };
     pub use system::{
-        Mount, account_number, appended_files, can_use_device, has_lost_lookup, in_copy, is_opaque,
-        is_removal, own_mounts, serve_view, set_umask, socket_pair,
+        Mount, account_number, announce_leaving, appended_files, can_use_device, expect_leaving,
+        has_lost_lookup, in_copy, is_leaving, is_opaque, is_removal, own_mounts, serve_view,
+        set_umask, socket_pair, terminate_descendants,
     };
 }
 

@@ -145,6 +145,20 @@ pub fn suspend_descendants(_: u32, _: bool) {}
 /// Does nothing.
 pub fn end_descendants() {}
 
+/// Does nothing.
+pub fn terminate_descendants() {}
+
+/// Does nothing.
+pub fn announce_leaving(_: u32) {}
+
+/// Does nothing.
+pub fn expect_leaving() {}
+
+/// Returns false.
+pub fn is_leaving() -> bool {
+    false
+}
+
 /// Returns no files.
 pub fn files_being_written() -> Vec<PathBuf> {
     Vec::new()

@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use essaim_base::description::{Description, is_command_line};
-use essaim_jobs::Limits;
 use essaim_jobs::extras::Extras;
+use essaim_jobs::lasting::Lasting;
 use essaim_jobs::native::Native;
+use essaim_jobs::{Limits, bounds};
 use essaim_node::NewJob;
 use essaim_service::report::Error;
 use essaim_store::{Code, Demands, Draft};
@@ -38,7 +39,11 @@ pub struct More {
     pub limits_output: bool,
     /// True if the user has set the limit on a chunk's memory.
     pub limits_memory: bool,
-    /// Text with placeholders for that limit.
+    /// True if the user has set the limit on a chunk's time.
+    pub limits_time: bool,
+    /// Paths of the files and folders in which the program saves its progress, with placeholders.
+    pub checkpoint: Vec<String>,
+    /// Text with placeholders for the limit on memory.
     pub memory: Option<String>,
     /// Names of the variables of the user's shell that the program gets.
     pub passed: Vec<String>,
@@ -104,6 +109,7 @@ impl Choices {
             out_files: self.out_files.clone(),
             has_trees: self.more.has_trees,
             extras: Extras { gpus: self.more.gpus, ..Extras::default() },
+            lasting: Lasting { checkpoint: self.more.checkpoint.clone(), ..Lasting::default() },
             options: self.of_job(),
             ..Description::default()
         }
@@ -126,6 +132,9 @@ impl Choices {
             serves: None,
             is_unbounded: !is_bounded,
             grows: self.memory_grows(),
+            is_endless: description.native.is_some()
+                && !self.more.limits_time
+                && options.limits.millis == bounds::CHUNK_MILLIS,
         });
         NewJob { description, program, draft, reuse: self.cache }
     }

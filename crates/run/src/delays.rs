@@ -43,6 +43,11 @@ impl Delays {
         self.peers.values().filter(|notice| notice.cause == Cause::Preparing).count()
     }
 
+    /// True if a peer has said that it does not work on the job, and is not about to.
+    pub(crate) fn refuses(&self, peer: &NodeId) -> bool {
+        self.peers.get(peer).is_some_and(|notice| notice.cause != Cause::Preparing)
+    }
+
     /// Returns the reason why invited browsers do not work on the job.
     pub fn of_browsers(&self) -> Option<&StandbyNotice> {
         self.peers

@@ -275,7 +275,15 @@ impl Division<'_> {
         let serves = Some(manifest.id());
         let is_unbounded = outputs.runs().is_unbounded();
         let grows = outputs.runs().grows();
-        draft.set_demands(Demands { wrong_below, serves, is_fresh: false, is_unbounded, grows });
+        let is_endless = outputs.runs().is_endless();
+        draft.set_demands(Demands {
+            wrong_below,
+            serves,
+            is_fresh: false,
+            is_unbounded,
+            grows,
+            is_endless,
+        });
         if let Some(cutting) = inputs.cutting()
             && !is_retried
         {

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use essaim_jobs::extras::{Extras, SLOT};
+use essaim_jobs::lasting::CHECKPOINT_PATHS;
 use essaim_jobs::logs::LOG_FILES;
 use essaim_jobs::printable_line;
 use essaim_service::report::Error;
@@ -60,6 +61,7 @@ pub fn of(
             "save the others with --return",
         );
     }
+    check_checkpoint(options, more)?;
     if let Some(template) = &more.memory {
         let sizes = InPaths::of(std::slice::from_ref(template), method, files)?.own;
         let parse = |(chunk, size): (usize, &Vec<String>)| {
@@ -96,4 +98,32 @@ pub fn of(
         logs: logs.collect(),
         ..Extras::default()
     })
+}
+
+/// Checks the paths of `--checkpoint`.
+pub fn check_checkpoint(options: &RunOptions, more: &More) -> Result<(), Error> {
+    let is_outside = |path: &&String| {
+        let mut parts = path.split('/');
+        path.starts_with('/')
+            || parts.clone().any(|part| part == "..")
+            || parts.all(|part| ["", "."].contains(&part))
+    };
+    let (message, hint) = if more.checkpoint.is_empty() {
+        return Ok(());
+    } else if !options.is_native {
+        ("only native programs have --checkpoint".to_owned(), "add --native")
+    } else if more.checkpoint.len() > CHECKPOINT_PATHS {
+        (
+            format!("a job can have at most {CHECKPOINT_PATHS} paths for its checkpoint"),
+            "name their folder instead",
+        )
+    } else if let Some(path) = more.checkpoint.iter().find(is_outside) {
+        (
+            format!("`{}` cannot be a checkpoint", printable_line(path)),
+            "name a file or a folder below the working folder, such as state.ckpt",
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Error::new(message, hint).wrong_use())
 }

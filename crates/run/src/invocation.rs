@@ -296,7 +296,8 @@ fn check_words(options: &RunOptions) -> Result<(), Error> {
         return wrong(message, "put it into a file, and name the file with --data");
     }
     if let Some((name, _)) = env.iter().find(|(name, _)| {
-        [VARIABLE, of_job::VARIABLE, essaim_jobs::as_here::VARIABLE].contains(&name.as_str())
+        [VARIABLE, of_job::VARIABLE, essaim_jobs::as_here::VARIABLE, essaim_jobs::lasting::VARIABLE]
+            .contains(&name.as_str())
     }) {
         return wrong(
             format!("the environment variable {name} is essaim's own"),

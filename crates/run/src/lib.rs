@@ -61,7 +61,7 @@ pub use essaim_view::survey::Survey;
 pub use self::as_here::Trace;
 pub use self::choices::{Change, Choices, Given, OptionKind, Row};
 pub use self::delays::{Delays, preparation, summary};
-pub use self::exec::{Exec, ExecFiles, Series, SeriesEnd, SeriesStep, StepOutput};
+pub use self::exec::{Exec, ExecFiles, Series, SeriesCommand, SeriesEnd, SeriesStep, StepOutput};
 pub use self::finished::Finished;
 pub use self::follow::{Ended, Orders, Reader};
 pub use self::handle::{News, Run};

@@ -12,8 +12,6 @@ use essaim_worker::native::is_executable;
 
 use super::options::{NativeOptions, RunOptions};
 
-/// Default time limit of a chunk, in milliseconds. A whole video may be one chunk.
-const MILLIS: u64 = 3_600_000;
 /// Maximum length of the first line of a script, in bytes, as in Linux.
 const FIRST_LINE: u64 = 256;
 
@@ -21,7 +19,8 @@ const FIRST_LINE: u64 = 256;
 pub(super) fn set_defaults(run: &mut RunOptions) {
     run.is_native = true;
     run.trust = Trust::Own;
-    run.limits.millis = MILLIS;
+    // Workers are told that this is no limit, unless the user has set it.
+    run.limits.millis = bounds::CHUNK_MILLIS;
 }
 
 /// Checks that the options of a run fit the kind of its program.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use std::time::Instant;
 
 use essaim_base::description::Description;
+use essaim_jobs::lasting::Lasting;
 use essaim_jobs::native::Native;
 use essaim_jobs::{BlobId, Halt, JobOptions, Limits, Trust, bounds, encode};
 use essaim_os::file::is_executable;
@@ -32,6 +33,7 @@ use super::template::JobTemplate;
 use super::trees::Listing;
 use super::trial::{Threads, Trial};
 use super::{as_here, writes};
+use crate::named_paths::name_values;
 use crate::options::{OutputOptions, ReducePlace, RunOptions, is_dash};
 use crate::used_files::{Purpose, UsedFiles};
 
@@ -102,7 +104,13 @@ impl Plan {
         let seed = BlobId::of(&program.bytes).0;
         let variables = invocation.chunk_env.iter().map(|(_, value)| value);
         let values = method.values_for(
-            &Vec::from_iter(args.iter().chain(&invocation.extras.memory).chain(variables).cloned()),
+            &Vec::from_iter(
+                args.iter()
+                    .chain(&invocation.extras.memory)
+                    .chain(&options.more.checkpoint)
+                    .chain(variables)
+                    .cloned(),
+            ),
             &options.out_files,
         );
         // Only a tree carries the executable bit of a file, and its age among others.
@@ -188,22 +196,36 @@ impl Plan {
         let notes = notes(&sources, &draft, &cut, &options.output);
         let mut as_here = invocation.as_here;
         let mut view = None;
+        let mut mounts = data.mounts.clone();
         if let Some(as_here) = &mut as_here {
             let words = [&[as_here.program.clone()][..], &args, &options.more.named].concat();
             let id = *as_here.run.insert(as_here::new_id());
             let survey = as_here::survey(words, &options.env, &options.more)?;
-            view = Some(Mutex::new(as_here::begin(home.dir(), id, &survey)?));
+            let mut run = as_here::begin(home.dir(), id, &survey)?;
+            if options.detach && !options.dry_run {
+                let words = [&args[..], &options.more.named].concat();
+                if values > 0 {
+                    name_values(&mut run, &mut draft, &words, values, 0)
+                        .map_err(|error| not_stored(home.dir(), &error))?;
+                }
+                mounts.extend(as_here::pack(&run, &invocation.software, &mut draft, reporter)?);
+            }
+            view = Some(Mutex::new(run));
         }
+        let described = options.describe(program.name.clone(), invocation.native);
+        let lasting =
+            Lasting { has_pack: as_here.is_some() && options.detach, ..described.lasting.clone() };
         let description = Description {
             as_here,
             argv: args,
             values,
             chunk_env: invocation.chunk_env,
-            data: data.mounts.clone(),
+            data: mounts,
+            lasting,
             has_trees,
             extras: invocation.extras,
             options: JobOptions { reduces: folds, ..options.of_job() },
-            ..options.describe(program.name.clone(), invocation.native)
+            ..described
         };
         let template = JobTemplate {
             description,

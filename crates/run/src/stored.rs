@@ -1,9 +1,10 @@
 //! Jobs on the disk: continues one, or writes the outputs that it has.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use essaim_base::description::Description;
 use essaim_jobs::Diagnostic;
 use essaim_jobs::as_here::AsHere;
 use essaim_node::{
@@ -18,6 +19,7 @@ use essaim_store::{Inputs, JobFiles, Outputs};
 use essaim_worker::{Program, StopFlag};
 use serde_json::json;
 
+use super::as_here::Trace;
 use super::divide::Divider;
 use super::failures::Failures;
 use super::follow::Followed;
@@ -25,7 +27,7 @@ use super::handle::Run;
 use super::lanes::Jobs;
 use super::options::OutputOptions;
 use super::output::{
-    Destination, Folding, OutputError, folded_in_order, not_folded, write_outputs,
+    Destination, Folding, OutputError, Reader, folded_in_order, not_folded, write_outputs,
 };
 use super::program::engine;
 use super::remembered::Remembered;
@@ -39,6 +41,7 @@ pub struct Attaching {
     is_new: bool,
     to: Destination,
     reporter: Reporter,
+    failure: Arc<OnceLock<Error>>,
 }
 
 impl Attaching {
@@ -67,7 +70,20 @@ impl Attaching {
             );
             reporter.report(message, "destination", json!({ "path": place.to_string_lossy() }));
         }
-        Ok(Attaching { output, is_new: given != OutputOptions::default(), to, reporter })
+        Ok(Attaching {
+            output,
+            is_new: given != OutputOptions::default(),
+            to,
+            reporter,
+            failure: Arc::default(),
+        })
+    }
+
+    /// Returns the place of the error with which a job of detached commands ends if one of them has failed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn failure(&self) -> Arc<OnceLock<Error>> {
+        Arc::clone(&self.failure)
     }
 
     /// Continues a job in the home of `service`. The summary counts from `began`.
@@ -80,8 +96,9 @@ impl Attaching {
         files: JobFiles,
         began: Instant,
     ) -> Result<Run, Error> {
-        let Attaching { output, is_new, to, reporter } = self;
+        let Attaching { output, is_new, to, reporter, failure } = self;
         let as_here = AsHere::of(&files.row().manifest.body);
+        let of_steps = step_reader(service, &files, is_new, &reporter, failure)?;
         let to =
             to.with_files_of(files.row())?.bringing_home(service.home().dir(), as_here.as_ref())?;
         // If the program does not compile, the stored job is unchanged.
@@ -108,9 +125,36 @@ impl Attaching {
             job.spec(),
             None,
         );
-        let followed = Followed::new(job, jobs, Some(writer), reporter);
+        let followed = Followed::new(job, jobs, of_steps.or(Some(writer)), reporter);
         Ok(Followed { began, folds, divider, ..followed }.spawn(service))
     }
+}
+
+/// Returns the reader for a job whose chunks are steps, if it is one. The user must not have named `other_places`.
+fn step_reader(
+    service: &Service,
+    job: &JobFiles,
+    other_places: bool,
+    reporter: &Reporter,
+    failure: Arc<OnceLock<Error>>,
+) -> Result<Option<Reader>, Error> {
+    let Description { lasting, as_here, .. } = Description::of(&job.row().manifest.body);
+    if lasting.step.is_none() {
+        return Ok(None);
+    } else if other_places {
+        let message = "a detached command prints and saves as it would have here";
+        return Err(Error::new(message, "leave out the options for the output").wrong_use());
+    }
+    let unknown = || {
+        Error::new(
+            "this home does not know where the files of the command belong",
+            "attach it where it was started",
+        )
+    };
+    let landing = Remembered::of(job).landing.ok_or_else(unknown)?;
+    let open = |run| Trace::open(service.home().dir(), run, reporter.clone());
+    let trace = as_here.and_then(|job| job.run).map(open).transpose()?;
+    Ok(Some(landing.reader(trace, reporter.clone(), failure)))
 }
 
 /// Returns the destination for the output of a job, after checking all files that would be written.

@@ -67,6 +67,12 @@ pub static TABLE: &[Row] = rows! {
     /// keep to their part of its memory themselves.
     "gpus": Text "N" [after: "cores", fits: |job| job.is_native],
         gpus => |run, gpus| run.more.gpus = gpus;
+    /// Keep copies of PATH, in which the program saves its progress (can be repeated)
+    ///
+    /// PATH is a file or a folder in the working folder, and can contain placeholders. Whenever the program has saved
+    /// something there, essaim copies it to other machines. If a chunk runs again, it finds the latest copy. Before a
+    /// machine leaves, the program gets SIGTERM, and five seconds to save.
+    "checkpoint": Texts "PATH" [fits: |job| job.is_native], path => |run, path| run.more.checkpoint.push(path);
     /// Let the program find your files and your software, and bring its changes home
     ///
     /// Each chunk starts in your working folder, with the variables of your shell. It gets each file when it first
@@ -223,9 +229,9 @@ pub static TABLE: &[Row] = rows! {
     /// Limit the program's CPU time to TIME for each chunk of the input
     ///
     /// Time in which the program waits for a free core does not count. For a limit on the real time
-    /// of the whole job, use --wall.
+    /// of the whole job, use --wall. A native program has no limit by default.
     "timeout": Text "TIME" [heading: "Limits", default: "60s"],
-        chunk_time => |run, time| run.limits.millis = time.as_millis() as u64;
+        chunk_time => |run, time| { run.limits.millis = time.as_millis() as u64; run.more.limits_time = true };
     /// Limit the program's memory to SIZE for each chunk of the input
     ///
     /// With a high limit, a machine may run the program on fewer cores at once. SIZE can contain

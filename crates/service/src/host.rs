@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use coordinator_free::message::Reason;
-use essaim_jobs::{BlobId, JobId};
+use essaim_jobs::{BlobId, JobId, NodeId};
 use essaim_net::{Found, SwarmName};
 use essaim_node::{CoreClaim, Job, NewJob, Node, SubmitError, Whose, runs_here};
 use essaim_store::SavedJob;
@@ -163,6 +163,7 @@ impl Host {
             }
             Call::Traffic => reply(Ok(net.counters().read())),
             Call::GiveWay => reply(Ok(self.finish_unless_reserved())),
+            Call::StopJob(job) => reply(node.stop_job(job).await.map_err(Error::from)),
             Call::Hurry => {
                 self.stage.send_if_modified(|stage| {
                     let is_due = *stage == Stage::Leaving;
@@ -430,18 +431,30 @@ impl Host {
         lock(&self.hosts).iter().any(Hosts::is_starting)
     }
 
-    /// Ends the workers that this node has started. Returns true if there were any.
+    /// Returns the workers of the hosts that are to keep this node's jobs, each with the name of its host.
+    pub fn lasting_workers(&self) -> Vec<(NodeId, String)> {
+        lock(&self.hosts)
+            .iter()
+            .filter(|hosts| hosts.are_lasting)
+            .flat_map(Hosts::workers)
+            .collect()
+    }
+
+    /// Ends the logins to this node's hosts. Their workers end unless they keep jobs. Returns true if there were any.
     pub async fn dismiss_hosts(&self) -> bool {
         let all = std::mem::take(&mut *lock(&self.hosts));
         let has_hosts = !all.is_empty();
         for hosts in all {
+            self.node
+                .dismiss(hosts.workers().into_iter().map(|(worker, _)| worker).collect())
+                .await;
             self.node.expect_loss(hosts.dismiss().await).await;
         }
         has_hosts
     }
 
     pub async fn hand_over(&self) {
-        self.finish();
+        self.end_steps().await;
         self.dismiss_hosts().await;
         let _opening = self.opening.write().await;
         let jobs: Vec<JobId> = lock(&self.jobs).keys().copied().collect();

@@ -110,7 +110,7 @@ impl Service {
     }
 
     /// Starts a worker on each host of `ssh`, in the background. The workers end with the node in
-    /// this process. If this machine runs no chunks, waits for the first one.
+    /// this process. If this machine runs no chunks, waits for the first one, or for all if they are to keep jobs.
     ///
     /// # Errors
     /// Returns an error if the node is in another process or a public swarm, if there are too many
@@ -122,6 +122,10 @@ impl Service {
         let host =
             self.host.as_ref().ok_or_else(|| Error::new("no node has started", "report it"))?;
         let mut hosts = Hosts::start(host.node.net(), ssh, reporter)?;
+        if hosts.are_lasting {
+            hosts.settled().await;
+            hosts.report_failures();
+        }
         let first = hosts.first();
         let starting = hosts.starting();
         hosts.tell_losses(host.node.clone());
@@ -135,12 +139,46 @@ impl Service {
     }
 
     /// Ends the workers of [`Service::add_hosts`]. A command does so before it leaves its jobs, which
-    /// would otherwise be handed over to them. Returns true if there were any.
+    /// would otherwise be handed over to them. Those that are to keep its jobs stay. Returns true if there were any.
     pub async fn dismiss_hosts(&self) -> bool {
         match &self.host {
-            Some(host) => host.dismiss_hosts().await,
-            None => false,
+            Some(host) if host.lasting_workers().is_empty() => host.dismiss_hosts().await,
+            _ => false,
         }
+    }
+
+    /// Returns the workers on the hosts that are to keep this node's jobs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lasting_workers(&self) -> Vec<NodeId> {
+        self.host.iter().flat_map(|host| host.lasting_workers()).map(|(worker, _)| worker).collect()
+    }
+
+    /// Checks that these workers can reach each other. Otherwise each would take the others for dead, and run all chunks.
+    #[doc(hidden)]
+    pub async fn check_hosts_meet(&self) -> Result<(), Error> {
+        let Some(host) = &self.host else { return Ok(()) };
+        let workers = host.lasting_workers();
+        if workers.len() < 2 {
+            return Ok(());
+        }
+        let Some(apart) = host.node.find_apart(self.lasting_workers()).await else { return Ok(()) };
+        let name =
+            |node| workers.iter().find(|(other, _)| *other == node).map_or("?", |(_, name)| name);
+        let [one, other] = apart.map(name);
+        let message = format!(
+            "host {one} cannot reach host {other}, so they could not share a job without this machine"
+        );
+        Err(Error::new(
+            message,
+            "name only one of them, or let their firewalls pass UDP between them",
+        ))
+    }
+
+    /// Lets the node leave one job of another person for good, as [`Node::stop_job`] does.
+    #[doc(hidden)]
+    pub async fn stop_job(&self, job: &str) -> Result<Option<String>, Error> {
+        self.ask(Call::StopJob(job.to_owned())).await
     }
 
     /// Returns the node's home.
@@ -275,10 +313,10 @@ impl Service {
 
     /// Lets a node in this process finish its running chunks, however long they take, while it still answers commands.
     /// Returns false if one of those has asked it to [hurry](Service::hurry). Otherwise, [`Service::shutdown`] must follow.
+    /// [`Service::hand_over`] comes first.
     #[doc(hidden)]
     pub async fn drain(&self) -> bool {
         let Some(host) = &self.host else { return true };
-        host.end_steps().await;
         tokio::select! {
             () = host.node.drain() => true,
             () = host.hurried() => false,

@@ -22,7 +22,7 @@ use crate::control::Request;
 use crate::report::{Error, ErrorKind};
 
 /// Version of essaim, and revision of the messages within it. It is the first line of a connection.
-pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/12");
+pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/13");
 
 /// Description of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -112,6 +112,8 @@ pub enum Call {
     Hurry,
     /// Lets a node leave unless it is reserved. The reply is true if it does.
     GiveWay,
+    /// Leaves the job of another person with this name, or with these first digits.
+    StopJob(String),
 }
 
 /// Part of a step that is not in its [`NewJob`]. That has one chunk, with a tree, and neither arguments nor output files.

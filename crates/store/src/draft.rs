@@ -83,6 +83,8 @@ pub struct Demands {
     pub is_unbounded: bool,
     /// True if the limit on memory is only the default, which in a private swarm is a first guess.
     pub grows: bool,
+    /// True if the limit on time is only the highest that a manifest can have.
+    pub is_endless: bool,
 }
 
 /// What a draft knows about its job, and has not written to its folder yet. Clients send it to their
@@ -408,6 +410,7 @@ impl Draft {
         write(super::runs::SERVES, demands.serves.as_ref().map(encode))?;
         write(super::runs::UNBOUNDED, demands.is_unbounded.then(Vec::new))?;
         write(super::runs::GROWS, demands.grows.then(Vec::new))?;
+        write(super::runs::ENDLESS, demands.is_endless.then(Vec::new))?;
         self.pages.flush()?;
         for entry in fs::read_dir(self.dir.path())? {
             sync(&entry?.path())?;

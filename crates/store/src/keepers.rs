@@ -12,6 +12,8 @@ use super::layout::job_dir;
 
 /// Version of the file's format.
 const VERSION: u16 = 1;
+/// Name of the file with the hosts to which a job was left.
+const HOSTS: &str = "hosts";
 
 /// Peers that work on a job, each with its network addresses in the binary multiaddress format.
 pub type Keepers = Vec<(NodeId, Vec<Vec<u8>>)>;
@@ -35,4 +37,14 @@ pub fn write_keepers(
 pub fn read_keepers(home: &Path, job: JobId) -> Keepers {
     let content = checked_file::read(&path(home, job), VERSION).unwrap_or_default();
     decode(&content, checked_file::MAX_BYTES).unwrap_or_default()
+}
+
+/// Records how the hosts of a detached job are reached. The content means nothing to the store.
+pub fn write_hosts(home: &Path, job: JobId, content: &[u8]) -> io::Result<()> {
+    private_files::replace(&job_dir(home, job).join(HOSTS), content)
+}
+
+/// Returns what [`write_hosts`] has recorded, unless the job has no hosts.
+pub fn read_hosts(home: &Path, job: JobId) -> Option<Vec<u8>> {
+    std::fs::read(job_dir(home, job).join(HOSTS)).ok()
 }

@@ -51,8 +51,11 @@ pub(super) const PEOPLE: &str = "people";
 pub(super) const TIMELINE: &str = "timeline";
 /// Name of the folder with the journals of the runs whose chunks get files on demand.
 const VIEWS: &str = "views";
+/// Name of the folder with the checkpoints of chunks, in one folder per job.
+pub(super) const CHECKPOINTS: &str = "checkpoints";
 /// Names of all files and folders that essaim creates in a home folder.
-pub(super) const NAMES: [&str; 26] = [
+pub(super) const NAMES: [&str; 27] = [
+    CHECKPOINTS,
     STORE,
     LOCK,
     TURN,

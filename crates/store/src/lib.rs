@@ -10,6 +10,8 @@ mod blob_cache;
 mod blobs;
 mod cache_lookup;
 mod checked_file;
+#[doc(hidden)]
+pub mod checkpoints;
 mod chunk_sizes;
 mod clean;
 mod closed_jobs;
@@ -72,6 +74,8 @@ pub use http_files::{HttpFiles, Upload, UploadNames};
 pub use inputs::{FileNumber, Inputs, TextPart};
 pub use job_files::JobFiles;
 pub use job_outcomes::{OUTCOME_BYTES, StoredOutcome};
+#[doc(hidden)]
+pub use keepers::{read_hosts, write_hosts};
 pub use keepers::{read_keepers, write_keepers};
 pub use kept_job::KeptJob;
 pub use kept_log::{KeptResult, KeptRun};

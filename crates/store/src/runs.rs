@@ -37,6 +37,8 @@ pub(super) const SERVES: &str = "serves";
 pub(super) const UNBOUNDED: &str = "unbounded";
 /// Name of the empty file that a job has if its chunks may exceed the memory limit in its manifest.
 pub(super) const GROWS: &str = "grows";
+/// Name of the empty file that a job has if its chunks may exceed the time limit in its manifest.
+pub(super) const ENDLESS: &str = "endless";
 /// Beginning of the name of a file with the outputs of a chunk's parts. The index of the chunk follows.
 pub(super) const PARTS: &str = "parts-";
 /// Name of the file with the encoded [`Tabs`].
@@ -225,6 +227,12 @@ impl Runs {
     #[doc(hidden)]
     pub fn grows(&self) -> bool {
         self.dir.as_ref().is_some_and(|dir| dir.join(GROWS).exists())
+    }
+
+    /// True if the job's user has set no limit on the time of its native chunks. Reads the disk.
+    #[doc(hidden)]
+    pub fn is_endless(&self) -> bool {
+        self.dir.as_ref().is_some_and(|dir| dir.join(ENDLESS).exists())
     }
 
     /// Stores the evidence that the job has earned. An error is only logged.

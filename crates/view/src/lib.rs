@@ -5,6 +5,7 @@
 //! | --- | --- | --- |
 //! | the author's command | [`survey`] | finds out what a run may see, and begins its [`journal`] |
 //! | the author's node | [`source`] | answers the [questions](wire) of workers, as far as the [`scope`] allows |
+//! | the author's command | [`pack`] | packs all that a detached job may need; at a worker, the pack answers in the place of the source |
 //! | a worker's node | [`sight`] | asks, and remembers the answers for all chunks of the run |
 //! | a sandbox process | [`mirror`], [`changes`] | fills a folder where there can be no mount; lists what a chunk has changed |
 //! | the author's command | [`homecoming`] | checks these changes, and makes them |
@@ -19,6 +20,7 @@ mod drafts;
 pub mod homecoming;
 pub mod journal;
 pub mod mirror;
+pub mod pack;
 pub mod places;
 pub mod relay;
 pub mod scope;

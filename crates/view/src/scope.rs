@@ -103,6 +103,16 @@ impl Scope {
         }
     }
 
+    /// Returns the paths that the grants and the system name.
+    pub fn goals(&self) -> impl Iterator<Item = &Path> {
+        self.goals.iter().map(PathBuf::as_path)
+    }
+
+    /// Returns the folders in which the run gets the files beside a named one.
+    pub fn folders_with_stems(&self) -> BTreeSet<&Path> {
+        self.stems.iter().filter_map(|stem| stem.parent()).collect()
+    }
+
     /// True if a path is in the project.
     pub fn is_in_project(&self, path: &Path) -> bool {
         self.project.as_ref().is_some_and(|project| path.starts_with(project))

@@ -95,3 +95,8 @@ pub fn is_secret_variable(name: &str, value: &str) -> bool {
         || has_password(value)
         || is_key(value.as_bytes())
 }
+
+/// True if a file that begins with `start` has a key or a password.
+pub fn has_secret(path: &std::path::Path, start: &[u8]) -> bool {
+    is_key(start) || path.ends_with(".git/config") && has_password(&String::from_utf8_lossy(start))
+}

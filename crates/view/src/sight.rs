@@ -42,6 +42,10 @@ pub trait Link: Send + Sync {
     fn here(&self) -> Option<Arc<Source>>;
     /// Asks a question, and waits for the answer.
     fn ask(&self, question: Question) -> Answer;
+    /// Returns the content of a file that has come with the job.
+    fn packed(&self, _: &Path) -> Option<Body> {
+        None
+    }
     /// Sends a question whose answer does not matter.
     fn tell(&self, question: Question);
     /// Returns a blob if the cache has all of it.
@@ -122,6 +126,8 @@ pub enum Body {
     Cached(Opened),
     /// File of this node's user, which may change.
     Original(Arc<File>),
+    /// Part of a pack, and the position of the content in it.
+    Packed(Arc<File>, u64),
 }
 
 /// Place for a body. Its lock is held while that is fetched.
@@ -326,7 +332,7 @@ impl Sight {
                 let file = source.open_here(path, attributes);
                 Body::Original(file.map_err(|refusal| Fault::Refused(path.to_owned(), refusal))?)
             }
-            None => self.fetch(path, attributes)?,
+            None => self.link.packed(path).map_or_else(|| self.fetch(path, attributes), Ok)?,
         };
         Ok(Arc::clone(slot.insert(Arc::new(body))))
     }
@@ -387,9 +393,10 @@ impl Sight {
         let body = self.body(path, attributes)?;
         let at = at.min(attributes.len);
         let len = (attributes.len - at).min(len.into()) as usize;
-        let file = match &*body {
+        let (file, at) = match &*body {
             Body::Memory(bytes) => return Ok(bytes[at as usize..][..len].to_vec()),
-            Body::Cached(Opened { file, .. }) | Body::Original(file) => file,
+            Body::Cached(Opened { file, .. }) | Body::Original(file) => (file, at),
+            Body::Packed(file, start) => (file, start.saturating_add(at)),
         };
         let mut bytes = vec![0; len];
         let read = file.read_exact_at(&mut bytes, at);

@@ -14,7 +14,7 @@ use essaim_os::file::{AtOffset, Attributes, Form, has_reliable_times, open_witho
 pub use crate::ahead::Memory;
 use crate::journal::{Log, Record, Run};
 use crate::scope::{Access, Judge};
-use crate::secrets::{START_BYTES, has_password, is_key};
+use crate::secrets::{START_BYTES, has_secret};
 use crate::wire::{
     Answer, Content, ENTRIES, Entry, Fact, Facts, INLINE_BYTES, Question, RawPath, Refusal, Use,
 };
@@ -154,7 +154,7 @@ impl Source {
     }
 }
 
-fn entry_at(path: &Path, attributes: Attributes) -> Option<Entry> {
+pub(crate) fn entry_at(path: &Path, attributes: Attributes) -> Option<Entry> {
     let target = if attributes.form == Form::Link {
         Some((&fs::read_link(path).ok()?).into())
     } else {
@@ -355,9 +355,7 @@ impl Reply<'_> {
         check(&file, found).and(check(&file, attributes))?;
         if access != Access::System && !self.run.scope.is_served(path) {
             let start = start_of(&file, found.len.min(START_BYTES as u64))?;
-            let has_login =
-                || path.ends_with(".git/config") && has_password(&String::from_utf8_lossy(&start));
-            if is_key(&start) || has_login() {
+            if has_secret(path, &start) {
                 return Err(self.withhold(path));
             }
         }

@@ -390,3 +390,29 @@ fn no_two_running_chunks_have_one_slot() {
     assert_eq!(lines, ["1 {%}", "2 {%}"]);
     assert_eq!(text(sh(&world, &[], "echo '\\{%}'", &["a"])), "{%}\n");
 }
+
+#[test]
+fn steps_go_to_the_machine_whose_gpu_is_free() {
+    let world = private();
+    let [busy, free] = busy_and_free(&world);
+    let home = world.dir.path().join("author");
+    let step = |_| {
+        let mut exec = world.at(&home, "exec");
+        exec.args([
+            "-n",
+            "--cpus",
+            "0",
+            "--gpus",
+            "1",
+            "--peer",
+            &busy.address,
+            "--peer",
+            &free.address,
+        ]);
+        exec.args(["--", "sh", "-c", "sleep 1; echo $CUDA_VISIBLE_DEVICES"]);
+        std::thread::spawn(move || text(run(&mut exec, b"")))
+    };
+    for step in [0; 3].map(step) {
+        assert_eq!(step.join().unwrap(), "GPU-b0\n");
+    }
+}

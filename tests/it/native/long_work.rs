@@ -66,3 +66,71 @@ fn a_raised_time_limit_keeps_the_finished_chunks_with_the_option_that_the_hint_n
     assert_eq!(job(&["--timeout", "1h", "--cache"]).well().stdout, b"a\nb\n");
     assert_eq!(logged(&folder), ["a", "b", "b"]);
 }
+
+#[test]
+fn an_owners_time_limit_caps_a_job_without_one_and_its_chunk_moves_on() {
+    let world = private();
+    let folder = open_folder(&world, "shared");
+    let worker = |options: &[&str]| {
+        let mut join = world.alone("join");
+        join.args(["--native", "--allow-write"]).arg(&folder).args(options);
+        Worker::start(join)
+    };
+    let strict = worker(&["--max-chunk-time", "1s"]);
+    let job = |time: &str| {
+        run(with_script(&mut author(&world, &[&strict]), "sleep $1; echo $1", &[time]), b"")
+    };
+    assert_eq!(job("0").well().stdout, b"0\n");
+    let mut command = author(&world, &[&strict]);
+    let (mut long, events) =
+        spawn(with_script(command.arg("--json"), "sleep 900", &["a"]).stdout(Stdio::null()));
+    let failure =
+        events.iter().find(|event| event.to_string().contains("runs each chunk for at most 1 s"));
+    assert!(failure.is_some_and(|event| event.to_string().contains("--max-chunk-time")));
+    long.kill().and_then(|()| long.wait()).unwrap();
+}
+
+#[test]
+fn a_chunk_that_only_sleeps_is_pointed_out_and_not_ended() {
+    let world = private();
+    let worker = Worker::start({
+        let mut join = world.alone("join");
+        join.arg("--native");
+        join
+    });
+    let ran =
+        run(with_script(&mut author(&world, &[&worker]), "sleep 66; echo $1", &["awake"]), b"");
+    assert!(ran.stderr.contains("chunk 0 has only slept for a minute"), "{}", ran.stderr);
+    assert_eq!(ran.well().stdout, b"awake\n");
+}
+
+#[test]
+fn an_owner_stops_one_job_and_another_machine_runs_it_at_once() {
+    let world = private();
+    let folder = open_folder(&world, "shared");
+    let homes = ["one", "other"].map(|name| world.dir.path().join(name));
+    let workers = homes.each_ref().map(|home| {
+        let mut join = world.at(home, "join");
+        join.args(["--native", "--allow-write"]).arg(&folder);
+        Worker::start(join)
+    });
+    let time = long_time(22);
+    let script =
+        format!("cd {}; echo >>log; [ $(wc -l <log) = 2 ] || sleep {time}", folder.display());
+    let mut command = author(&world, &[&workers[0], &workers[1]]);
+    let (mut job, _events) =
+        spawn(with_script(&mut command, &script, &["a"]).stdout(Stdio::null()));
+    until("the chunk runs", || sleepers(&time).len() == 1);
+    let is_busy = |home: &&std::path::PathBuf| {
+        String::from_utf8(run(&mut world.at(home, "status"), b"").stdout)
+            .unwrap()
+            .contains("1 running")
+    };
+    until("a status shows it", || homes.iter().any(|home| is_busy(&home)));
+    let home = homes.iter().find(is_busy).unwrap();
+    fails(&run(world.at(home, "stop").arg("xz"), b""), &["no job `xz`"]);
+    run(world.at(home, "stop").arg("sh"), b"").well();
+    assert!(job.wait().unwrap().success());
+    assert_eq!((sleepers(&time), logged(&folder).len()), (vec![], 2));
+    assert!(workers.iter().all(|worker| process::is_running(worker.process())));
+}

@@ -181,9 +181,7 @@ pub(super) fn load(engine: &wasmtime::Engine, file: File) -> wasmtime::Result<wa
 /// Attaches an open file to each chunk that reads its input from a file. The files came with the
 /// request.
 fn with_inputs(chunks: &mut [Chunk], from: &mut FromParent) -> Result<(), String> {
-    for input in
-        chunks.iter_mut().flat_map(|chunk| std::iter::once(&mut chunk.input).chain(&mut chunk.tree))
-    {
+    for input in chunks.iter_mut().flat_map(essaim_wasi::Chunk::inputs_mut) {
         if let Input::File(stretch) = input {
             stretch.file = Handle::new(Arc::new(from.file().ok_or("a file did not come along")?));
         }

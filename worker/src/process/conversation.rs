@@ -204,6 +204,8 @@ pub(super) fn sort(
         | Report::Needs { ticket, .. }
         | Report::Part { ticket, .. }
         | Report::File { ticket, .. }
+        | Report::Checkpoint { ticket, .. }
+        | Report::Asleep { ticket, .. }
         | Report::Finished { ticket, .. }
         | Report::Failed { ticket, .. } => ticket,
         // A sandbox process has no reports about programs.
@@ -233,7 +235,16 @@ pub(super) fn sort(
             sorted.recall.extend(behind.filter(|other| !state.recalled.contains(other)));
             state.recalled.extend(&sorted.recall);
         }
-        Report::Progress { .. } | Report::Log { .. } => sorted.told.push(report),
+        Report::Progress { .. } | Report::Log { .. } | Report::Asleep { .. } => {
+            sorted.told.push(report);
+        }
+        Report::Checkpoint { len, .. } => {
+            // Anything but a file could keep its reader waiting.
+            let Some(sent) = process.node.get_mut().file().filter(is_regular) else {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "a missing checkpoint"));
+            };
+            sorted.told.push(Report::Checkpoint { ticket, len, file: Handle::new(Arc::new(sent)) });
+        }
         Report::Needs { bytes, .. } => {
             state.window[at].needed = bytes;
             sorted.has_grown = true;

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 
 use essaim_jobs::Limits;
 use essaim_jobs::extras::Extras;
+use essaim_jobs::lasting::Lasting;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path, replace_placeholders};
 use essaim_jobs::{Role, bounds};
 
@@ -24,13 +25,27 @@ pub fn with_values<'a>(
     role: Role,
     chunk: &Chunk,
 ) -> Result<Cow<'a, ProgramSpec>, ChunkError> {
-    if let Some(step) = &chunk.step {
-        let argv = step.argv.clone();
-        let out_files = [&step.outputs[..], &step.logs].concat();
-        return Ok(Cow::Owned(ProgramSpec { argv, out_files, ..job.clone() }));
-    } else if role != Role::Map
-        || job.values == 0 && job.out_files.is_empty() && job.chunk_env.is_empty()
-    {
+    let Some(step) = &chunk.step else { return filled(job, role, chunk) };
+    let out_files = [&step.outputs[..], &step.logs].concat();
+    let lasting = job.lasting.clone();
+    let job = match lasting.step {
+        Some(_) => {
+            filled(&ProgramSpec { lasting: Default::default(), ..job.clone() }, role, chunk)?
+                .into_owned()
+        }
+        None => ProgramSpec { argv: step.argv.clone(), ..job.clone() },
+    };
+    Ok(Cow::Owned(ProgramSpec { out_files, lasting, ..job }))
+}
+
+/// Replaces the placeholders of a job with the values of a chunk.
+fn filled<'a>(
+    job: &'a ProgramSpec,
+    role: Role,
+    chunk: &Chunk,
+) -> Result<Cow<'a, ProgramSpec>, ChunkError> {
+    let has_paths = !job.out_files.is_empty() || !job.lasting.checkpoint.is_empty();
+    if role != Role::Map || job.values == 0 && !has_paths && job.chunk_env.is_empty() {
         return Ok(Cow::Borrowed(job));
     }
     let number = chunk.chunk;
@@ -58,13 +73,16 @@ pub fn with_values<'a>(
         let replace = |path: &String| replace_in_path(path, values, input, number);
         let out_files: Result<Vec<String>, _> = job.out_files.iter().map(replace).collect();
         let logs: Result<Vec<String>, _> = job.extras.logs.iter().map(replace).collect();
-        Ok::<_, PlaceholderError>((argv, env, out_files?, logs?))
+        let checkpoint: Result<Vec<String>, _> =
+            job.lasting.checkpoint.iter().map(replace).collect();
+        Ok::<_, PlaceholderError>((argv, env, out_files?, logs?, checkpoint?))
     };
-    let (argv, env, out_files, logs) =
+    let (argv, env, out_files, logs, checkpoint) =
         replaced().map_err(|error| ChunkError::Arguments(error.to_string()))?;
     let limits = Limits { memory_bytes: job.memory_of(chunk), ..job.limits };
     let extras = Extras { logs, ..job.extras.clone() };
-    Ok(Cow::Owned(ProgramSpec { argv, env, out_files, limits, extras, ..job.clone() }))
+    let lasting = Lasting { checkpoint, ..job.lasting.clone() };
+    Ok(Cow::Owned(ProgramSpec { argv, env, out_files, limits, extras, lasting, ..job.clone() }))
 }
 
 /// Reads the values of a chunk from a file. Of values that are too long, it reads just enough for

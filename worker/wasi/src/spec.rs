@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use essaim_jobs::as_here::AsHere;
 use essaim_jobs::extras::Extras;
+use essaim_jobs::lasting::Lasting;
 use essaim_jobs::native::Native;
 use essaim_jobs::{AuthorId, ExitStatuses, Limits, Role};
 use serde::{Deserialize, Serialize};
@@ -65,6 +66,8 @@ pub struct ProgramSpec {
     pub native: Option<Native>,
     /// Facts about a native program that gets its author's files on demand.
     pub as_here: Option<AsHere>,
+    /// Needs of a native program that concern long work.
+    pub lasting: Lasting,
     /// Environment of the native program. Only the node needs it.
     #[serde(skip)]
     pub environment: Arc<[Layer]>,
@@ -131,8 +134,10 @@ pub struct Chunk {
     pub tree: Vec<Input>,
     /// What the chunk has for itself.
     pub share: Share,
-    /// Arguments and output files that take the place of the job's, if the job is open.
+    /// Arguments and output files that take the place of the job's, if the chunk is a step.
     pub step: Option<Box<essaim_jobs::step::Step>>,
+    /// Latest checkpoint of an earlier run of the chunk, as its sandbox process has packed it.
+    pub checkpoint: Option<Input>,
     /// Way to the files of the chunk's author, if it gets them on demand. Only the node needs it.
     #[serde(skip)]
     pub view: Held,
@@ -161,12 +166,18 @@ impl Chunk {
             tree: Vec::new(),
             share: Share::default(),
             step: None,
+            checkpoint: None,
             view: Held::default(),
         }
     }
 
     /// Returns all inputs of the chunk.
     pub fn inputs(&self) -> impl Iterator<Item = &Input> {
-        std::iter::once(&self.input).chain(&self.tree)
+        std::iter::once(&self.input).chain(&self.tree).chain(&self.checkpoint)
+    }
+
+    /// Returns all inputs of the chunk, in the same order.
+    pub fn inputs_mut(&mut self) -> impl Iterator<Item = &mut Input> {
+        std::iter::once(&mut self.input).chain(&mut self.tree).chain(&mut self.checkpoint)
     }
 }

@@ -140,12 +140,24 @@ pub async fn survey(
     purpose: SurveyPurpose,
     jobs: &mut [SurveyedJob],
 ) -> Result<(), NetError> {
+    survey_after(config, purpose, jobs, async |_| ()).await
+}
+
+/// Works as [`survey`] does, once `connect` has made further connections. Its result is dropped in the end.
+#[doc(hidden)]
+pub async fn survey_after<T>(
+    config: net::Config,
+    purpose: SurveyPurpose,
+    jobs: &mut [SurveyedJob],
+    connect: impl AsyncFnOnce(&net::Handle) -> T,
+) -> Result<(), NetError> {
     let Some(first) = jobs.first() else { return Ok(()) };
     let (context, seconds) = match purpose {
         SurveyPurpose::Listing => ("essaim 2026 survey for a list v1", 2),
         SurveyPurpose::Return => ("essaim 2026 survey before a return v1", 10),
     };
     let (net, mut events) = start_apart(config, &first.home, context).await?;
+    let connections = connect(&net).await;
     // Only a node that takes part in a job searches the DHT for members.
     net.subscribe(Topic::Job(first.id)).await;
     let ids: Vec<JobId> = jobs.iter().map(|job| job.id).collect();
@@ -194,7 +206,7 @@ pub async fn survey(
             None => break,
         }
     }
-    drop(asking);
+    drop((asking, connections));
     net.shutdown().await;
     Ok(())
 }

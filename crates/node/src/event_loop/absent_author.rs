@@ -51,6 +51,7 @@ pub(super) fn on_author_location(ctx: &mut Context, announcement: VerifiedAnnoun
     let addresses: Vec<Multiaddr> =
         location.addresses.iter().filter_map(|text| text.as_str().parse().ok()).collect();
     state.location = location.clone();
+    state.was_left |= location.left;
     // An author whose last node was this one is absent.
     state.author_node = Some(node).filter(|node| *node != me);
     // A restored member looks after the job until the author is back.

@@ -65,6 +65,14 @@ impl EventLoop {
         } else if let Some(keeping) = state.safekeeping.take() {
             saving::delete(keeping.files).await;
         }
+        // A job that this node only leaves may come back to it.
+        let may_return =
+            statement.is_none() && self.leaving || reason.is_none() && state.author.is_some();
+        if state.checkpoints.is_some() && !may_return {
+            let home = self.ctx.node.home.clone();
+            let remove = move || essaim_store::checkpoints::remove_checkpoints(&home, job);
+            let _ = tokio::task::spawn_blocking(remove).await;
+        }
         state.kept.values().for_each(|id| self.ctx.node.blobs.forget(id));
         self.announcer.unsubscribe(&self.ctx, job).await;
         if state.author.is_some() && reason.is_some() {
@@ -157,8 +165,11 @@ impl EventLoop {
     pub(super) async fn end_overdue_jobs(&mut self) {
         self.dormant.delete_overdue(&self.ctx, &self.ends).await;
         // The core counts the author's absence from the restart.
-        let is_overdue =
-            |state: &&JobState| state.is_restored() && state.author_heard.elapsed() >= state.keep;
+        let is_overdue = |state: &&JobState| {
+            let has_only_short_steps = state.is_open() && !state.long_runs.has_any();
+            (state.is_restored() || has_only_short_steps)
+                && state.author_heard.elapsed() >= state.keep
+        };
         let overdue = self.ctx.jobs.states().filter(is_overdue).map(|state| state.location.job);
         for job in overdue.chain(stepping::forgotten(&self.ctx)).collect::<Vec<_>>() {
             self.end(job, Some(Reason::Cancelled), None).await;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use coordinator_free::io::Input;
 use coordinator_free::message::Close;
-use essaim_jobs::{AuthorId, JobId, NodeId, Signed};
+use essaim_jobs::{AuthorId, Diagnostic, JobId, NodeId, Signed};
 use essaim_store::History;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::Instrument;
 
-use super::EventLoop;
+use super::{EventLoop, parting};
 use crate::authoring::job_handle::OpenJob;
 use crate::authoring::job_handle::Progress;
 use crate::authoring::step::{NewStep, StartingHosts};
@@ -22,6 +22,7 @@ use crate::observing::bottleneck::Bottleneck;
 use crate::observing::diagnosis::Finding;
 use crate::observing::snapshot::Snapshot;
 use crate::observing::timeline::Timeline;
+use crate::questions::OfHost;
 use crate::running::assets::Assets;
 use crate::segment::Segment;
 use crate::spans;
@@ -79,6 +80,16 @@ pub enum Command {
     People(oneshot::Sender<Vec<Person>>),
     /// Blocks a person, or allows the person again.
     Block(AuthorId, bool, oneshot::Sender<io::Result<()>>),
+    /// Makes this node the worker on a host, and asks if it has work that is worth more than its login.
+    Hosted(oneshot::Sender<bool>),
+    /// Brings the question of a peer to the worker on a host. The answer is encoded.
+    Asked(OfHost, oneshot::Sender<Vec<u8>>),
+    /// Tells the workers on some hosts that their logins end on purpose.
+    Dismiss(Vec<NodeId>, oneshot::Sender<()>),
+    /// Asks for two of the workers on some hosts that cannot reach each other.
+    FindApart(Vec<NodeId>, oneshot::Sender<Option<[NodeId; 2]>>),
+    /// Leaves one job of another person for good. The answer describes it, unless there is no such job.
+    StopJob(String, oneshot::Sender<Result<Option<String>, Diagnostic>>),
     /// Leaves all jobs, and ends the event loop.
     Leave { is_patient: bool },
 }
@@ -154,7 +165,16 @@ impl EventLoop {
                 }
                 answer(reply, self.work.people.block(person, is_blocked));
             }
+            Command::Hosted(reply) => {
+                self.is_hosted = true;
+                answer(reply, self.has_lasting_work());
+            }
+            Command::Asked(question, reply) => self.on_asked(question, reply).await,
+            Command::Dismiss(workers, done) => self.dismiss(workers, done),
+            Command::FindApart(workers, reply) => self.find_apart(workers, reply),
+            Command::StopJob(job, reply) => answer(reply, parting::stop_job(&mut self.ctx, &job)),
             Command::Leave { is_patient } => {
+                parting::announce(&self.ctx);
                 self.leaving = true;
                 self.is_patient = is_patient;
                 for job in self.ctx.jobs.ids() {

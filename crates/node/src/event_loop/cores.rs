@@ -2,13 +2,15 @@
 //! and may have claimed more cores. Other authors share the lent cores that are left by their weights.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use coordinator_free::io::Input;
 use essaim_base::description::Description;
 use essaim_jobs::extras::WHOLE_GPU;
 use essaim_jobs::{AuthorId, JobId};
-use essaim_worker::Workers;
+use essaim_worker::{Shortage, Workers};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tracing::info;
 
 use super::accounts::Accounts;
@@ -17,6 +19,9 @@ use super::status::StatusBoard;
 use crate::job::JobState;
 use crate::lending::claims::Claims;
 use crate::lending::governor::Lent;
+
+/// Time after which a machine without a free GPU asks for chunks again.
+const WITHOUT_GPUS: Duration = Duration::from_secs(5);
 
 /// Need of one job for cores.
 struct Need {
@@ -42,11 +47,20 @@ pub(super) struct Cores {
     advertised: Option<u16>,
     /// Weights by which the authors of this node's jobs share the cores.
     weights: BTreeMap<AuthorId, u32>,
+    /// Numbers of the jobs whose chunks have waited for a GPU here, each with the latest time at which they did.
+    without_gpus: BTreeMap<u32, Instant>,
 }
 
 impl Cores {
     pub(super) fn new(lent: watch::Receiver<Lent>, claims: watch::Receiver<Claims>) -> Cores {
-        Cores { lent, claims, claimed: 0, advertised: None, weights: BTreeMap::new() }
+        Cores {
+            lent,
+            claims,
+            claimed: 0,
+            advertised: None,
+            weights: BTreeMap::new(),
+            without_gpus: BTreeMap::new(),
+        }
     }
 
     /// Returns the number of cores that the node currently lends.
@@ -87,9 +101,16 @@ impl Cores {
     /// regularly, because this depends on the number of chunks that this node's user has.
     pub(super) fn share_threads(&mut self, ctx: &mut Context, accounts: &Accounts) {
         self.weigh_authors(ctx, accounts);
+        self.note_busy_gpus(ctx);
         let ready: Vec<&JobState> = ctx.jobs.states().filter(|state| state.may_run()).collect();
-        let needs: Vec<Need> =
-            ready.iter().map(|state| need(ctx, state, self.lent().cores, self.claimed)).collect();
+        let used = cores_in_use(&ready);
+        let need_of = |state: &&JobState| {
+            let need = need(ctx, state, self.lent().cores, self.claimed);
+            let is_blocked = self.without_gpus.contains_key(&state.number)
+                || !need.is_over && waits_for_cores(state, &used, self.lent().cores);
+            Need { fitting: if is_blocked { 0 } else { need.fitting }, ..need }
+        };
+        let needs: Vec<Need> = ready.iter().map(need_of).collect();
         let threads = shares(self.lent().cores, self.claimed, &needs, &self.weights);
         let changed: Vec<(JobId, u16)> = ready
             .iter()
@@ -102,6 +123,18 @@ impl Cores {
         }
     }
 
+    /// Notes the jobs whose chunks all wait for a GPU. These get no threads for a while, so the chunks go elsewhere.
+    fn note_busy_gpus(&mut self, ctx: &Context) {
+        self.without_gpus.retain(|_, since| since.elapsed() < WITHOUT_GPUS);
+        for state in ctx.jobs.states().filter(|state| state.description.extras.gpus > 0) {
+            if state.member.load().running > 0 {
+                self.without_gpus.remove(&state.number);
+            } else if ctx.node.pool.shortage(state.number.into()) == Some(Shortage::Gpus) {
+                self.without_gpus.insert(state.number, Instant::now());
+            }
+        }
+    }
+
     /// Updates the advert of a node that lends cores, if its number of idle cores has changed.
     pub(super) async fn advertise(&mut self, ctx: &Context, status: &StatusBoard) {
         let idle = status.idle_of(self.lent().cores);
@@ -109,6 +142,26 @@ impl Cores {
             ctx.node.net.advertise(ctx.node.advert(idle)).await;
         }
     }
+}
+
+/// Returns the cores on which the native chunks of each author run.
+fn cores_in_use(jobs: &[&JobState]) -> BTreeMap<AuthorId, u32> {
+    let mut used = BTreeMap::new();
+    for state in jobs {
+        let cores = state.description.native.as_ref().map_or(0, |native| native.cores);
+        *used.entry(state.manifest.author).or_default() +=
+            state.member.load().running * u32::from(cores);
+    }
+    used
+}
+
+/// True if a native job of an absent author runs nothing here, because its author's other jobs have the `lent` cores. Without
+/// threads, it gives its chunks to the first member that has a free core.
+fn waits_for_cores(state: &JobState, used: &BTreeMap<AuthorId, u32>, lent: u16) -> bool {
+    state.description.native.is_some()
+        && state.is_author_absent()
+        && state.member.load().running == 0
+        && used.get(&state.manifest.author).is_some_and(|used| *used >= lent.into())
 }
 
 fn need(ctx: &Context, state: &JobState, lent: u16, claimed: u16) -> Need {

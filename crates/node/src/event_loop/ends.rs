@@ -157,6 +157,11 @@ impl Ends {
         self.ended.iter().find(|(ended, _)| ended == job).map(|(_, statement)| statement.clone())
     }
 
+    /// Returns the statements about the `most` jobs that have ended last.
+    pub(super) fn latest(&self, most: usize) -> Vec<Signed<Close>> {
+        self.ended.iter().rev().take(most).map(|(_, statement)| statement.clone()).collect()
+    }
+
     /// Tells all peers that the user has cancelled a job, and counts their confirmations.
     pub(super) fn revoke(
         &mut self,

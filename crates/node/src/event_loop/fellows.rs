@@ -45,7 +45,7 @@ pub(super) async fn introduce_newcomers(ctx: &mut Context) {
 }
 
 /// Returns the addresses of those `members` that are among the connected `peers`.
-fn described(peers: &[PeerInfo], members: &BTreeSet<NodeId>) -> Vec<Fellow> {
+pub(super) fn described(peers: &[PeerInfo], members: &BTreeSet<NodeId>) -> Vec<Fellow> {
     // Until a peer has described itself, nobody can dial its address.
     let peers = peers.iter().filter(|peer| members.contains(&peer.node) && !peer.agent.is_empty());
     peers.map(fellow).collect()

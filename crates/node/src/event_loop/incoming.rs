@@ -18,8 +18,8 @@ use tracing::{Instrument, Span, debug, info, warn};
 use super::context::TaskEvent;
 use super::visit::Output;
 use super::{
-    EventLoop, absent_author, accounts, diagnoses, fellows, files, joining, outputs, restoring,
-    saving, stepping,
+    EventLoop, absent_author, accounts, diagnoses, fellows, files, joining, outputs, parting,
+    restoring, saving, stepping,
 };
 use crate::authoring::handover::{Answer, CustodyReply};
 use crate::job::DefaultLimits;
@@ -97,9 +97,13 @@ impl EventLoop {
                     &mut self.ctx,
                     from,
                     job,
-                    DefaultLimits { is_unbounded, grows },
-                    input_bytes,
+                    DefaultLimits { is_unbounded, grows, is_endless: false },
+                    Some(input_bytes),
                 );
+            }
+            Some(Added::Endless { job }) => {
+                let defaults = DefaultLimits { is_endless: true, ..DefaultLimits::default() };
+                return files::on_facts(&mut self.ctx, from, job, defaults, None);
             }
             Some(Added::Watch { job }) => return self.logs.on_watch(&self.ctx, from, job),
             Some(Added::Logs { job, excerpts }) => {
@@ -159,7 +163,7 @@ impl EventLoop {
         }
     }
 
-    fn on_message(&mut self, job: JobId, from: NodeId, message: Message, bytes: usize) {
+    pub(super) fn on_message(&mut self, job: JobId, from: NodeId, message: Message, bytes: usize) {
         let statement = self.ends.close_statement(&job);
         if let Some(statement) = statement
             && !matches!(message, Message::Close(_))
@@ -206,11 +210,33 @@ impl EventLoop {
             PoolEvent::Refused { program, error } => self.on_program_refused(program, &error),
             PoolEvent::Started { number, chunk } => {
                 if let Some(job) = self.ctx.jobs.by_number(number) {
+                    if let Some(state) = self.ctx.jobs.get_mut(&job)
+                        && state.description.native.is_some()
+                    {
+                        state.long_runs.on_started(chunk);
+                    }
                     self.ctx.input(job, Input::Started { chunk });
                     self.tell_of_step(job, chunk, Pieces::default());
                 }
             }
-            PoolEvent::Finished { number, finished } => {
+            PoolEvent::Checkpoint { number, chunk, file, len } => {
+                if let Some(state) = self.ctx.jobs.numbered(number)
+                    && let Some(checkpoints) = &state.checkpoints
+                {
+                    self.ctx.tasks.spawn(checkpoints.save(chunk.0, file, len));
+                }
+            }
+            PoolEvent::Asleep { number, chunk, is_asleep } => {
+                if let Some(state) = self.ctx.jobs.numbered_mut(number) {
+                    let asleep = &mut state.long_runs.asleep;
+                    _ = if is_asleep { asleep.insert(chunk) } else { asleep.remove(&chunk) };
+                }
+            }
+            PoolEvent::Finished { number, mut finished } => {
+                if self.leaving {
+                    parting::withhold(&self.ctx, number, &mut finished.results);
+                }
+                files::blame_owner(&self.ctx, number, &mut finished.results);
                 let results = &finished.results;
                 let cpu_micros = finished.cpu_micros;
                 self.tabs.on_finished(&mut self.ctx, number, results, cpu_micros);
@@ -378,6 +404,7 @@ impl EventLoop {
                 saving::on_saved(&mut self.ctx, job, number, saved);
             }
             TaskEvent::HandedOver { job, outcome } => self.on_handed_over(job, outcome).await,
+            TaskEvent::Interrupted { job, chunk } => self.ctx.input(job, Input::Interrupted(chunk)),
             TaskEvent::Parted { job } => self.end(job, None, None).await,
             TaskEvent::Stored { job, stored } => self.on_stored(job, stored).await,
             TaskEvent::StepOutput { job, chunk, worker, saved } => {

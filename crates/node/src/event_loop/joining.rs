@@ -11,7 +11,7 @@ use super::context::{Context, TaskEvent};
 use super::programs::Programs;
 use super::status::printable;
 use super::{EventLoop, absent_author};
-use crate::lending::admission::{lacking_ability, native_refusal};
+use crate::lending::admission::{admitted_options, lacking_ability, native_refusal};
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::running::assets::{Assets, program_of, unpacked};
@@ -72,9 +72,18 @@ impl EventLoop {
             return debug!("a job is not joined: its invitation does not reach this node");
         }
         let jobs = self.ctx.jobs.count_of(&manifest.author);
+        let stopped = self.ctx.node.stopped.contains(&job).then(|| {
+            StandbyNotice::of(
+                Cause::Refuses,
+                "its owner has stopped this job there",
+                "ask its owner",
+            )
+        });
+        let options = admitted_options(manifest);
         let refusal = lacking_ability(manifest)
             .or(native)
-            .or_else(|| self.ctx.node.admission.refusal(&manifest.author, &manifest.options, jobs));
+            .or(stopped)
+            .or_else(|| self.ctx.node.admission.refusal(&manifest.author, &options, jobs));
         if let Some(notice) = refusal {
             let author = announcement.location().node;
             return self.standby.send(&self.ctx, author, Some(job), Some(&notice));

@@ -149,6 +149,11 @@ impl Logs {
         }
     }
 
+    /// Returns a part of what a reader has not seen of the logs that are here.
+    pub(super) fn read_own(&mut self, reader: &mut LogReader) -> Vec<Excerpt> {
+        self.book.read(reader, RATE)
+    }
+
     /// Returns what a reader has not seen, and asks the members for more. Returns `None` if the job is not open,
     /// and nothing of it is here.
     pub(super) fn read(&mut self, ctx: &Context, reader: &mut LogReader) -> Option<Vec<Excerpt>> {

@@ -4,7 +4,7 @@
 //! tasks.
 //!
 //! [`EventLoop`] only connects its parts, in this file and in [`command`], [`incoming`], [`joining`],
-//! [`opening`], [`closing`] and [`snapshots`]. The parts take the shared [`context`] as an argument,
+//! [`opening`], [`closing`], [`hosting`] and [`snapshots`]. The parts take the shared [`context`] as an argument,
 //! and know nothing of the loop. Those with state keep it private:
 //!
 //! | component | state |
@@ -38,12 +38,14 @@ mod fetching;
 mod files;
 mod helping;
 mod history;
+mod hosting;
 mod incoming;
 mod joining;
 mod kept;
 mod logs;
 mod opening;
 mod outputs;
+mod parting;
 mod programs;
 mod restoring;
 mod saving;
@@ -95,6 +97,7 @@ use crate::lending::claims::Claims;
 use crate::lending::governor::{Governor, Lent, OwnerRequest, watch_machine};
 use crate::lending::power::Power;
 use crate::observing::status::{Engagement, Status};
+use crate::running::checkpoints::Shelf;
 use crate::running::reports::{PoolEvent, ProgressGauges, QuotaOwners, Reporter};
 use crate::running::table::InputBudgets;
 use crate::since_1970;
@@ -102,7 +105,7 @@ use crate::tabs::port::{TabEvent, TabPort};
 use crate::tuning::TUNING;
 use crate::views::Views;
 use crate::wire::Ownership;
-use crate::{explanations, spans};
+use crate::{explanations, questions, spans};
 
 pub use command::Command;
 
@@ -111,6 +114,9 @@ const REPORTS: usize = 256;
 
 /// Maximum number of further events and commands that one iteration handles if they are waiting.
 const WAITING: usize = 1_024;
+
+/// Time in which the peers of a leaving node hear that its running chunks have ended.
+const HAND_BACK: Duration = Duration::from_millis(500);
 
 /// Components needed to create an event loop.
 pub struct Parts<'a> {
@@ -129,6 +135,8 @@ pub struct Parts<'a> {
     pub status: watch::Sender<Status>,
     pub engagement: watch::Sender<Engagement>,
     pub volunteering: Option<Volunteering>,
+    /// Queue of the event loop's own commands.
+    pub commands: mpsc::WeakSender<Command>,
 }
 
 /// Event loop of a node.
@@ -160,6 +168,8 @@ pub struct EventLoop {
     leaving: bool,
     /// True if the node leaves only when its work is done, however long that takes.
     is_patient: bool,
+    /// True if the node is the worker on a host, which a login by ssh has started.
+    is_hosted: bool,
 }
 
 /// Creates a timer that does not make up for missed ticks.
@@ -215,8 +225,9 @@ impl EventLoop {
         }
 
         let views = Views::new(home.to_owned(), Arc::clone(&blobs));
-        let asked = Arc::clone(&views);
-        net.answer_questions(Arc::new(move |inquiry| asked.answer_peer(inquiry)));
+        essaim_store::checkpoints::sweep_checkpoints(home);
+        let shelf = Arc::new(Shelf::new(home.to_owned(), config.disk_bytes));
+        questions::answer(&net, Arc::clone(&views), Arc::clone(&shelf), parts.commands);
         let ctx = Context {
             tasks: BackgroundTasks::new(alarm.clone(), input_budgets),
             node: LocalNode {
@@ -238,6 +249,8 @@ impl EventLoop {
                 memory_bytes: terms.memory_bytes,
                 lends: terms.lends_to_others(),
                 admission,
+                stopped: Default::default(),
+                shelf,
                 native,
                 started: Instant::now(),
                 incarnation,
@@ -269,6 +282,7 @@ impl EventLoop {
             reports,
             leaving: false,
             is_patient: false,
+            is_hosted: false,
         };
         Ok((event_loop, port))
     }
@@ -290,6 +304,7 @@ impl EventLoop {
         // The first tick would come at once, but a new job decides itself if it needs a search.
         find_workers.reset();
         let mut leave_by = None;
+        let mut has_interrupted = false;
         let mut reports = Vec::new();
         let mut tab_events = Vec::new();
         // True if nothing has happened since the latest report of the status.
@@ -367,9 +382,18 @@ impl EventLoop {
                 let by = *leave_by.get_or_insert_with(|| Instant::now() + TUNING.leave_within);
                 let is_done =
                     self.ctx.jobs.is_empty() && self.visited().all(|(.., chunks)| chunks == 0);
-                if is_done || by <= Instant::now() {
+                if !is_done && by > Instant::now() {
+                    continue;
+                }
+                let jobs = self.ctx.jobs.ids().into_iter();
+                if has_interrupted
+                    || jobs.filter(|job| parting::interrupt(&mut self.ctx, *job)).count() == 0
+                {
                     return self.stop().await;
                 }
+                has_interrupted = true;
+                self.carry_out_all().await;
+                leave_by = Some(Instant::now() + HAND_BACK);
             }
         }
     }
@@ -435,6 +459,7 @@ impl EventLoop {
         self.programs.forget_idle(&self.ctx, self.cores.lent().cores);
         self.end_overdue_jobs().await;
         self.ends.record(&self.ctx).await;
+        saving::drop_sealed_checkpoints(&self.ctx);
         saving::record_all_keepers(&mut self.ctx).await;
     }
 

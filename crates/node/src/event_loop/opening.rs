@@ -27,7 +27,8 @@ use crate::lending::safekeeping::Safekeeping;
 use crate::lending::weights::Place;
 use crate::observing::outcome;
 use crate::observing::snapshot::Traffic;
-use crate::running::assets::{Assets, program_of, spec_of};
+use crate::running::assets::{Assets, packed_view, program_of, spec_of};
+use crate::running::checkpoints::Checkpoints;
 use crate::running::input_watch::WatchedBlob;
 use crate::running::postponed::Postponed;
 use crate::running::prefetch::{Prefetch, PrefetchConfig};
@@ -38,6 +39,10 @@ use crate::wire::{AuthorLocation, VerifiedAnnouncement};
 /// Maximum number of queued requests to prefetch inputs for one job. The core's window of chunks is
 /// smaller.
 const BATCHES: usize = 8_192;
+/// Longest time for which a silent member is awaited if its chunks have checkpoints.
+const WITH_CHECKPOINTS: Duration = Duration::from_secs(60);
+/// Time for which an open job with long native steps waits for its author, in seconds.
+const STEPS_KEPT: u32 = 24 * 3_600;
 
 impl EventLoop {
     /// Starts work on a job submitted by this node's user.
@@ -153,6 +158,7 @@ impl EventLoop {
         let refusal =
             native_refusal(self.ctx.node.native.as_deref(), &manifest, cores, author.is_some());
         let will_run = self.ctx.node.cpus > 0 && refusal.is_none();
+        let pack = description.lasting.has_pack.then(|| packed_view(&assets.data));
         let mut spec = spec_of(&manifest, description.clone(), assets.data);
         if let Some(author) = &author {
             spec.author = Author::Own;
@@ -185,7 +191,8 @@ impl EventLoop {
         });
         let payer = author.is_none().then_some(manifest.author);
         self.quota_owners.add(number, payer, near_bytes(&manifest));
-        let prefetch = start_prefetch(&self.ctx, number, &manifest, &description, watching, payer);
+        let (prefetch, checkpoints) =
+            start_prefetch(&self.ctx, number, &manifest, &description, watching, payer, pack);
         let run = description
             .as_here
             .as_ref()
@@ -201,6 +208,9 @@ impl EventLoop {
             member,
             prefetch,
             postponed: Postponed::default(),
+            checkpoints,
+            long_runs: Default::default(),
+            was_left: location.left,
             location,
             author_node,
             announcement,
@@ -280,7 +290,11 @@ fn new_member(
         Purpose::Steps => (Supply::Appended, STEPS_PER_JOB),
         _ => (Supply::Table, manifest.chunks),
     };
-    let author_silence = ctx.node.admission.keep(&manifest.options);
+    // A long step outlasts a night in which its author's machine sleeps. The node drops a job with short ones earlier.
+    let has_native_steps = description.purpose == Purpose::Steps && description.native.is_some();
+    let keep_seconds = if has_native_steps { STEPS_KEPT } else { manifest.options.keep_seconds };
+    let author_silence =
+        ctx.node.admission.keep(&essaim_jobs::JobOptions { keep_seconds, ..manifest.options });
     let longest_chunk = Duration::from_millis(manifest.options.limits.millis);
     // This node may have dropped the job before. Its peers ignore numbers that they have seen,
     // and get less than one message per millisecond from it.
@@ -316,6 +330,9 @@ fn new_member(
         tuning,
     };
     let mut member = Member::new(config, ctx.node.now());
+    if !description.lasting.checkpoint.is_empty() {
+        member.limit_patience(WITH_CHECKPOINTS);
+    }
     if crate::explanations::are_wanted() {
         member.record_decisions();
     }
@@ -336,7 +353,19 @@ fn start_prefetch(
     description: &Description,
     holders: watch::Receiver<Holders>,
     payer: Option<AuthorId>,
-) -> Prefetch {
+    pack: Option<essaim_worker::Held>,
+) -> (Prefetch, Option<Arc<Checkpoints>>) {
+    let checkpoints = (!description.lasting.checkpoint.is_empty()).then(|| {
+        let chunks = if manifest.is_open() { STEPS_PER_JOB } else { manifest.chunks };
+        let shelf = Arc::clone(&ctx.node.shelf);
+        Arc::new(Checkpoints::open(
+            manifest.id(),
+            chunks,
+            shelf,
+            ctx.node.net.clone(),
+            holders.clone(),
+        ))
+    });
     let source = BlobSource::shared(&ctx.node.blobs, &ctx.node.net, holders, payer);
     let config = PrefetchConfig {
         number,
@@ -344,6 +373,8 @@ fn start_prefetch(
         description: description.clone(),
         source: BlobSource { near_bytes: near_bytes(manifest), ..source },
         views: Arc::clone(&ctx.node.views),
+        pack,
+        checkpoints: checkpoints.clone(),
         host: ctx.node.native.clone(),
         budgets: ctx.tasks.input_budgets.clone(),
         pool: Arc::clone(&ctx.node.pool),
@@ -351,5 +382,5 @@ fn start_prefetch(
         lost: ctx.tasks.lost_sender.clone(),
         window: BATCHES,
     };
-    Prefetch::start(config, ctx.node.alarm.watch(NodeFailure::Prefetch))
+    (Prefetch::start(config, ctx.node.alarm.watch(NodeFailure::Prefetch)), checkpoints)
 }

@@ -35,6 +35,7 @@ pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {
         Output::Stop(chunks) => {
             state.prefetch.drop_chunks(&chunks);
             state.postponed.drop_chunks(&chunks);
+            state.long_runs.on_ended(chunks.iter().copied());
             let tickets = chunks.iter().map(|chunk| ticket(state.number, *chunk)).collect();
             ctx.node.pool.submit(Request::Stop { tickets });
         }
@@ -195,6 +196,7 @@ pub(super) fn on_finished(ctx: &mut Context, number: u32, finished: Finished) {
     let chunks: Vec<_> = results.iter().map(|(chunk, _)| *chunk).collect();
     state.postponed.drop_chunks(&chunks);
     state.prefetch.drop_chunks(&chunks);
+    state.long_runs.on_ended(chunks);
     if let Some(author) = &mut state.author {
         author.work.measure(results.len() as u32, Duration::from_micros(cpu_micros));
     }

@@ -24,6 +24,7 @@ use super::ends::Ends;
 use super::saving::delete;
 use crate::authoring::survey::record_request;
 use crate::job::JobState;
+use crate::lending::admission::admitted_options;
 use crate::lending::safekeeping::Header;
 use crate::running::assets::Assets;
 use crate::running::source::{BlobSource, Holders, LARGE_BYTES};
@@ -198,7 +199,8 @@ fn is_over(ctx: &Context, ends: &Ends, dormant: &Dormant) -> bool {
 
 /// True if the owner's rules do not allow a job on the disk beside the jobs `allowed`.
 fn is_refused(ctx: &Context, dormant: &Dormant, allowed: &[(Dormant, Option<Assets>)]) -> bool {
-    let Manifest { author, options, swarm, .. } = &**dormant.announcement.manifest();
+    let Manifest { author, swarm, .. } = &**dormant.announcement.manifest();
+    let options = &admitted_options(dormant.announcement.manifest());
     let others = allowed.iter().map(|(other, _)| other.announcement.manifest());
     let jobs = others.filter(|other| other.author == *author && other.swarm == *swarm).count();
     let is_here = ctx.node.lends && *swarm == ctx.node.swarm;

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use essaim_jobs::{Diagnostic, JobId, Leaf, NodeId};
+use essaim_jobs::{ChunkIndex, Diagnostic, JobId, Leaf, NodeId};
+use essaim_store::checkpoints::{ChunkCheckpoints, chunks_with_checkpoints};
 use essaim_store::{KeptJob, write_keepers};
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -113,6 +114,20 @@ pub(super) async fn record_keepers(
     write_to_disk("the members of a job were not recorded", write).await;
     if let Some(author) = ctx.jobs.author_mut(&job) {
         author.keepers = members;
+    }
+}
+
+/// Deletes the checkpoints of the chunks whose outputs are final.
+pub(super) fn drop_sealed_checkpoints(ctx: &Context) {
+    for state in ctx.jobs.states().filter(|state| state.checkpoints.is_some()) {
+        let job = state.location.job;
+        let sealed = state.member.sealed().clone();
+        let home = ctx.node.home.clone();
+        spawn_blocking(move || {
+            let chunks = chunks_with_checkpoints(&home, job).into_iter();
+            let over = chunks.filter(|chunk| sealed.contains(ChunkIndex(*chunk)));
+            over.for_each(|chunk| ChunkCheckpoints::of(&home, job, chunk).remove());
+        });
     }
 }
 

@@ -114,6 +114,14 @@ impl Standby {
         if fetching.is_some() && state.member.view().members[0].load.running == 0 {
             return fetching;
         }
+        if let Some(chunk) = state.long_runs.asleep.first() {
+            let message = format!(
+                "chunk {} has only slept for a minute or more",
+                state.manifest.first_chunk + chunk.0
+            );
+            let hint = "it may wait for something that is not on that machine: `essaim logs` shows what it has printed, and --timeout ends such chunks";
+            return Some(StandbyNotice::of(Cause::LongRunning, message, hint));
+        }
         (state.ready && is_crowded).then(StandbyNotice::slowed)
     }
 

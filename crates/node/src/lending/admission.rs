@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use essaim_base::description::Description;
-use essaim_jobs::{AuthorId, JobOptions, Manifest, ability};
+use essaim_jobs::{AuthorId, JobOptions, Manifest, ability, bounds};
 use essaim_worker::native::Host;
 
 use crate::observing::diagnosis::Cause;
@@ -92,6 +92,16 @@ impl Admission {
         let wanted = keep_time(options);
         self.max_keep.map_or(wanted, |most| most.min(wanted)).max(TUNING.least_kept)
     }
+}
+
+/// Returns the options by which a job is admitted. A native one with the highest time limit may have none of its user's. It is
+/// not refused for that, but its chunks get the owner's limit.
+pub(crate) fn admitted_options(manifest: &Manifest) -> JobOptions {
+    let mut options = manifest.options;
+    if manifest.is_native() && options.limits.millis == bounds::CHUNK_MILLIS {
+        options.limits.millis = 0;
+    }
+    options
 }
 
 /// Returns the reason why a node with `cores` cores does not run the native program of a job.

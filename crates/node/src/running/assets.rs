@@ -7,13 +7,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
-use essaim_jobs::as_here::AsHere;
+use essaim_jobs::lasting::PACK;
 use essaim_jobs::native::layer_of;
 use essaim_jobs::{BlobId, BlobRef, Manifest, encode};
 use essaim_store::CachedBlob;
+use essaim_view::pack::Pack;
+use essaim_view::sight::View;
 use essaim_worker::native::{Host, Layer, has_common_data};
 use essaim_worker::{
-    Author, DataFile, Input, Mode, PROGRAM_BYTES, ProgramId, ProgramSpec, Stretch,
+    Author, DataFile, Held, Input, Mode, PROGRAM_BYTES, ProgramId, ProgramSpec, Stretch,
 };
 use tokio::task::spawn_blocking;
 
@@ -107,15 +109,16 @@ impl Assets {
 pub fn program_of(manifest: &Manifest, description: Option<&Description>) -> ProgramId {
     let mode =
         Mode { metered: manifest.options.limits.fuel.is_some(), strict: manifest.options.strict };
-    let Some(Description { native: Some(native), extras, as_here, .. }) = description else {
+    let Some(Description { native: Some(native), extras, as_here, lasting, .. }) = description
+    else {
         return ProgramId { hash: manifest.program.id.0, mode };
     };
     let (mut parts, data): (Vec<_>, Vec<_>) =
         manifest.data.iter().partition(|file| layer_of(file.name.as_str()).is_some());
-    if has_common_data(native, data.iter().map(|file| file.blob.len).sum()) {
+    if as_here.is_none() && has_common_data(native, data.iter().map(|file| file.blob.len).sum()) {
         parts.extend(data);
     }
-    let platform = as_here.as_ref().map(|as_here| &as_here.platform);
+    let platform = as_here.as_ref().map(|as_here| (&as_here.platform, lasting.has_pack));
     // No WebAssembly program can have this hash.
     let hash = blake3::derive_key(
         "essaim 2026 native program v1",
@@ -142,11 +145,19 @@ pub fn unpacked(manifest: &Manifest, host: Option<&Host>, is_checked: bool) -> B
     if !has_software(manifest) {
         return BTreeSet::new();
     }
-    let are_needless = AsHere::of(manifest).is_some_and(|job| host.shows_all(&job));
+    let Description { as_here, lasting, .. } = Description::of(manifest);
+    let are_needless = !lasting.has_pack && as_here.is_some_and(|job| host.shows_all(&job));
     let here = layers(manifest)
         .into_iter()
         .filter(|(id, _)| are_needless || host.has_layer(*id, is_checked));
     here.flat_map(|(_, parts)| parts).map(|at| manifest.data[at].blob).collect()
+}
+
+/// Returns the view that the chunks of a job get of the pack among its data files.
+pub fn packed_view(data: &[DataFile]) -> Held {
+    let parts = data.iter().filter(|file| file.name.starts_with(PACK));
+    let parts = parts.filter_map(|part| part.file.clone().into_file()).collect();
+    Held(Some(Arc::new(View::new(Arc::new(Pack::new(parts))))))
 }
 
 fn has_software(manifest: &Manifest) -> bool {
@@ -175,11 +186,14 @@ pub fn spec_of(
         chunk_env,
         has_trees,
         extras,
+        lasting,
         ..
     } = description;
     let (environment, data) = match native {
         Some(_) => {
-            let others = data.iter().filter(|file| layer_of(&file.name).is_none());
+            let is_packed = |file: &DataFile| lasting.has_pack && file.name.starts_with(PACK);
+            let others =
+                data.iter().filter(|file| layer_of(&file.name).is_none() && !is_packed(file));
             let layer = |(id, parts): (_, Vec<usize>)| Layer {
                 id,
                 parts: parts.into_iter().filter_map(|at| data.get(at).cloned()).collect(),
@@ -191,6 +205,7 @@ pub fn spec_of(
     ProgramSpec {
         native,
         as_here,
+        lasting,
         environment,
         name,
         argv,

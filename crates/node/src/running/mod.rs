@@ -3,8 +3,10 @@
 
 pub mod assets;
 mod budget;
+pub mod checkpoints;
 pub mod entries;
 pub mod input_watch;
+pub mod long_runs;
 pub mod postponed;
 pub mod prefetch;
 pub mod reports;

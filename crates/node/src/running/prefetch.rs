@@ -13,12 +13,13 @@ use essaim_base::locking::Locking;
 use essaim_jobs::placeholder::replace_in_path;
 use essaim_jobs::{ChunkIndex, Manifest};
 use essaim_worker::native::Host;
-use essaim_worker::{Chunk, Input, Request, Workers};
+use essaim_worker::{Chunk, Held, Input, Request, Workers};
 use futures::future::{AbortHandle, AbortRegistration, Abortable, OptionFuture};
 use futures::{StreamExt, stream};
 use tokio::sync::mpsc;
 use tracing::Instrument;
 
+use super::checkpoints::Checkpoints;
 use super::entries::Entries;
 use super::input_watch::InputWatch;
 use super::source::{BlobError, BlobSource};
@@ -72,6 +73,10 @@ pub struct PrefetchConfig {
     pub source: BlobSource,
     /// Runs of this node's user, of which the job may be one.
     pub views: Arc<Views>,
+    /// View of the job's pack, if it has one.
+    pub pack: Option<Held>,
+    /// Checkpoints of the job's chunks, if they have any.
+    pub checkpoints: Option<Arc<Checkpoints>>,
     /// This machine as a place for native programs, if it is one.
     pub host: Option<Arc<Host>>,
     /// Limits on prefetched inputs, shared by all jobs.
@@ -187,7 +192,8 @@ async fn run(
     let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
     let is_open = config.description.purpose == Purpose::Steps;
     let job = config.manifest.id();
-    let views = config.description.as_here.as_ref().map(|as_here| {
+    let on_demand = if config.pack.is_some() { None } else { config.description.as_here.as_ref() };
+    let views = on_demand.map(|as_here| {
         JobViews::new(
             job,
             as_here.run,
@@ -197,6 +203,8 @@ async fn run(
         )
     });
     let views = views.as_ref();
+    let pack = config.pack.as_ref();
+    let checkpoints = config.checkpoints.as_deref();
     if config.manifest.pages.len() == 1 && !is_open {
         // The page travels while the member asks for chunks. After a failure, it is asked for again.
         let _ = table.page(0).await;
@@ -233,8 +241,14 @@ async fn run(
                 .instrument(crate::spans::chunk(None, chunk));
             let with_view = async move {
                 let view = OptionFuture::from(views.map(|views| views.of(chunk)));
-                let (input, view) = tokio::join!(fetch, view);
-                (chunk, input, view.unwrap_or_default())
+                let restored = OptionFuture::from(checkpoints.map(|all| all.restore(chunk.0)));
+                let (input, view, checkpoint) = tokio::join!(fetch, view, restored);
+                (
+                    chunk,
+                    input,
+                    view.or_else(|| pack.cloned()).unwrap_or_default(),
+                    checkpoint.flatten(),
+                )
             };
             Abortable::new(with_view, stopped)
         });
@@ -250,7 +264,7 @@ async fn run(
         // With the place reserved, a chunk is either wanted or in the queue of the event loop.
         let place = OptionFuture::from(detour.get().map(mpsc::Sender::reserve)).await;
         let mut chunks = Vec::with_capacity(batch.len());
-        for (chunk, input, view) in batch.into_iter().flatten() {
+        for (chunk, input, view, checkpoint) in batch.into_iter().flatten() {
             // The chunk may have been dropped while its input waited for earlier ones.
             let is_wanted = wanted.lock().remove(&chunk).is_some();
             match input {
@@ -260,8 +274,16 @@ async fn run(
                     let ticket = ticket(config.number, chunk);
                     // The random numbers of a step must not depend on its place in the job.
                     let chunk = if is_open { 0 } else { config.manifest.first_chunk + chunk.0 };
-                    let mut chunk =
-                        Chunk { file, tree, step, view, ..Chunk::new(ticket, chunk, input) };
+                    let step =
+                        step.or_else(|| config.description.lasting.step.clone().map(Box::new));
+                    let mut chunk = Chunk {
+                        file,
+                        tree,
+                        step,
+                        view,
+                        checkpoint,
+                        ..Chunk::new(ticket, chunk, input)
+                    };
                     chunk.share.memory_bytes = config
                         .description
                         .extras

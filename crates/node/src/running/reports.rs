@@ -41,6 +41,10 @@ pub enum PoolEvent {
     Started { number: u32, chunk: ChunkIndex },
     /// A running chunk has written to its streams. `is_first` is as in [`Report::Log`].
     Logged { number: u32, chunk: ChunkIndex, pieces: Pieces, is_first: bool },
+    /// A native chunk has saved its progress. The first `len` bytes of the file are its packed checkpoint.
+    Checkpoint { number: u32, chunk: ChunkIndex, file: Arc<std::fs::File>, len: u64 },
+    /// All processes of a native chunk have slept for long, or one has woken up since.
+    Asleep { number: u32, chunk: ChunkIndex, is_asleep: bool },
     /// The worker pool has finished chunks of one job.
     Finished { number: u32, finished: Finished },
     /// A program has printed nothing on a chunk, but wrote files, which are lost.
@@ -199,6 +203,19 @@ impl Reporter {
                 Report::Log { ticket, pieces, is_first } => {
                     let (number, chunk) = of_ticket(ticket);
                     done.push(PoolEvent::Logged { number, chunk, pieces, is_first });
+                }
+                Report::Checkpoint { ticket, len, file } => {
+                    let (number, chunk) = of_ticket(ticket);
+                    done.extend(file.into_file().map(|file| PoolEvent::Checkpoint {
+                        number,
+                        chunk,
+                        file,
+                        len,
+                    }));
+                }
+                Report::Asleep { ticket, is_asleep } => {
+                    let (number, chunk) = of_ticket(ticket);
+                    done.push(PoolEvent::Asleep { number, chunk, is_asleep });
                 }
                 // Only sandbox processes ask, and their supervisor answers.
                 Report::Needs { .. } => {}

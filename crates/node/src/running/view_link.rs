@@ -146,7 +146,8 @@ impl Link for ViewLink {
             return self.views.answer(&Inquiry { subject: self.subject, question });
         }
         let is_needed = !matches!(question, Question::Missed(_));
-        let patience = if is_needed { TUNING.download_patience } else { Duration::ZERO };
+        // The author's machine may be asleep. The wait ends with the job.
+        let patience = if is_needed { Duration::MAX } else { Duration::ZERO };
         self.wait(self.clone().ask_author(question, patience)).unwrap_or(Err(Refusal::NoRun))
     }
 
@@ -179,6 +180,7 @@ impl Link for ViewLink {
         let Some(host) = self.host.clone() else { return };
         let content = match body {
             Body::Memory(bytes) => Input::Bytes(bytes.clone()),
+            Body::Packed(..) => return,
             Body::Cached(Opened { file, .. }) | Body::Original(file) => {
                 Input::File(Stretch::of(essaim_worker::Handle::new(Arc::clone(file)), name.len))
             }

@@ -175,6 +175,7 @@ impl Node {
                 is_unbounded: outputs.runs().is_unbounded(),
                 // A chunk that can be divided needs no more memory.
                 grows: outputs.runs().grows() && inputs.cutting().is_none(),
+                is_endless: outputs.runs().is_endless(),
             },
             holders,
             informed: Default::default(),

@@ -1,5 +1,6 @@
 //! The author's command in a run whose chunks get its files on demand (`--as-here`).
 
+mod pack;
 mod trace;
 
 use std::path::{Path, PathBuf};
@@ -19,6 +20,7 @@ use crate::native;
 use crate::options::RunOptions;
 use crate::software::Software;
 
+pub use self::pack::pack;
 pub use self::trace::Trace;
 
 /// Checks that the other options of a run fit `--as-here`, and that nothing but a command line has started it.
@@ -36,11 +38,6 @@ pub fn check(options: &RunOptions, more: &More) -> Result<(), Error> {
         (
             "no other machine can have the paths of Windows",
             "leave out --as-here, and name the files with --in",
-        )
-    } else if options.detach {
-        (
-            "with --as-here, chunks need this machine until they end",
-            "leave out --detach, or name the files with --in",
         )
     } else if options.native.reuses {
         ("with --as-here, essaim cannot tell if an earlier result still holds", "leave out --cache")
@@ -90,6 +87,9 @@ pub fn describe(options: &RunOptions, more: &More) -> Result<(Software, Native, 
     if is_in_system {
         found.program = options.program.file_name().unwrap_or_default().into();
     }
+    if options.detach {
+        return describe_detached(found, more);
+    }
     let named_only = More { installed: vec!["/".into()], ..more.clone() };
     let mut all = Software::named(&mut found.clone(), more)?;
     let mut software = Software::named(&mut found, &named_only)?;
@@ -105,6 +105,19 @@ pub fn describe(options: &RunOptions, more: &More) -> Result<(Software, Native, 
         run: None,
     };
     Ok((software, Native { origin: Origin::Worker, platform: None, ..native }, as_here))
+}
+
+/// Describes the program of a run that cannot ask this machine for files. Its environment is packed, and the rest is the worker's.
+fn describe_detached(
+    mut options: RunOptions,
+    more: &More,
+) -> Result<(Software, Native, AsHere), Error> {
+    let mut software = Software::named(&mut options, more)?;
+    let mut native = native::describe(&options)?;
+    software.complete(&options, more, &mut native)?;
+    let program = options.program.to_string_lossy().into_owned();
+    let as_here = AsHere { program, platform: platform(), ..AsHere::default() };
+    Ok((software, Native { origin: Origin::Worker, ..native }, as_here))
 }
 
 /// Returns an identifier that no other run has.

@@ -17,6 +17,8 @@ pub struct Trace {
     reporter: Reporter,
     /// Number of the steps whose changes have been made.
     brought: u32,
+    /// True if the run outlasts this process.
+    is_detached: bool,
 }
 
 impl Trace {
@@ -26,7 +28,13 @@ impl Trace {
     /// Returns an error if its journal cannot be written.
     pub fn begin(folder: &Path, survey: &Survey, reporter: Reporter) -> Result<Trace, Error> {
         let id = new_id();
-        Ok(Trace { home: Home::new(folder, id, begin(folder, id, survey)?), reporter, brought: 0 })
+        let home = Home::new(folder, id, begin(folder, id, survey)?);
+        Ok(Trace { home, reporter, brought: 0, is_detached: false })
+    }
+
+    /// Opens the run of a detached job.
+    pub(crate) fn open(folder: &Path, id: BlobId, reporter: Reporter) -> Result<Trace, Error> {
+        Ok(Trace { home: Home::open(folder, id)?, reporter, brought: 0, is_detached: true })
     }
 
     /// Returns the identifier by which the node knows the run.
@@ -58,6 +66,8 @@ impl Trace {
 impl Drop for Trace {
     fn drop(&mut self) {
         self.report();
-        self.home.forget();
+        if !self.is_detached {
+            self.home.forget();
+        }
     }
 }

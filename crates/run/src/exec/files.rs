@@ -10,7 +10,7 @@ use super::outputs::{Target, check_distinct};
 use crate::trees::Listing;
 
 /// Files of a step, with their paths as they were typed.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct ExecFiles {
     pub inputs: Vec<String>,
     pub outputs: Vec<String>,
@@ -25,6 +25,14 @@ impl ExecFiles {
             crate::files::metadata(input.as_ref(), "--in takes files and folders of this machine")?;
         }
         Ok(self.clone())
+    }
+
+    /// Returns the outputs and the logs with paths that begin at `base`.
+    pub(super) fn below(&self, base: &Path) -> ExecFiles {
+        let below = |paths: &[String]| {
+            paths.iter().map(|path| base.join(path).to_string_lossy().into_owned()).collect()
+        };
+        ExecFiles { inputs: Vec::new(), outputs: below(&self.outputs), logs: below(&self.logs) }
     }
 
     /// Returns the paths to which the logs of such a step lead.

@@ -1,12 +1,13 @@
 //! One step, as `essaim exec` runs it: a command with its input files, its output files and its streams.
 
+mod detached;
 mod files;
+mod landing;
 mod outputs;
 mod series;
 mod streams;
 
 use std::io::{self, Read};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -18,8 +19,8 @@ use essaim_node::{NewJob, StepEnd, StepNews};
 use essaim_service::report::{Error, Event, Observer, Reporter};
 use essaim_service::{RunningStep, Service, StepOrder, StepUpdate, Storage};
 use essaim_store::{Draft, SealedOutput};
+use essaim_view::survey::Survey;
 
-use self::outputs::Target;
 use self::streams::Streams;
 use crate::as_here::Trace;
 use crate::choices::Choices;
@@ -31,29 +32,26 @@ use crate::output::{OutputError, unreadable};
 use crate::program::CheckedProgram;
 use crate::software::Software;
 use crate::trees::Listing;
-use crate::{as_here, native, variables};
+use crate::{as_here, extras, native, variables};
 
 pub use self::files::ExecFiles;
-pub use self::series::{Series, SeriesEnd, SeriesStep};
+pub(crate) use self::landing::Landing;
+pub use self::series::{Series, SeriesCommand, SeriesEnd, SeriesStep};
 
 /// Number of the reports that no machine takes a step after which its user is told. They are two seconds apart.
 const PATIENCE: u32 = 3;
+/// Maximum length of the name of a detached step, in bytes.
+const DETACHED_NAME_BYTES: usize = 40;
 
 /// Step that has been checked.
 #[derive(Debug)]
 pub struct Exec {
-    name: String,
     choices: Choices,
     description: Description,
     program: CheckedProgram,
     software: Software,
     listing: Listing,
-    /// Outputs, and then logs.
-    targets: Vec<Target>,
-    /// True if the working folder is among the outputs.
-    returns_rest: bool,
-    /// Files of a step with `--as-here`, which has no targets.
-    named: ExecFiles,
+    landing: Landing,
     reporter: Reporter,
 }
 
@@ -84,6 +82,7 @@ impl Exec {
         let mut native = None;
         options.env.extend(variables::of_shell(more, &reporter)?);
         as_here::check(options, more)?;
+        extras::check_checkpoint(options, more)?;
         let mut as_here = None;
         if more.is_as_here {
             let described = as_here::describe(options, more)?;
@@ -135,49 +134,76 @@ impl Exec {
             description.options.retries = 0;
         }
         description.extras.software = software.folders();
-        let name =
-            name.or_else(|| files.outputs.first().cloned()).unwrap_or_else(|| program.name.clone());
-        let name = printable_line(&essaim_jobs::bounds::cut(name, essaim_jobs::bounds::NAME_BYTES));
-        Ok(Exec {
+        // The list of jobs must tell many detached commands apart.
+        let arguments = if choices.detach { &choices.args[..] } else { &[] };
+        let command = || [std::slice::from_ref(&program.name), arguments].concat().join(" ");
+        let name = name.or_else(|| files.outputs.first().cloned()).unwrap_or_else(command);
+        let name = essaim_jobs::bounds::cut(
             name,
-            choices,
-            description,
-            program,
-            software,
-            listing,
+            if choices.detach { DETACHED_NAME_BYTES } else { essaim_jobs::bounds::NAME_BYTES },
+        );
+        let name = printable_line(&name);
+        let landing = Landing {
+            name,
+            base: Default::default(),
             targets,
             returns_rest,
+            folder: listing.folder(),
+            newest: listing.times().first().copied().unwrap_or(SystemTime::UNIX_EPOCH),
             named,
-            reporter,
-        })
+            is_series: false,
+        };
+        Ok(Exec { choices, description, program, software, listing, landing, reporter })
     }
 
-    /// Writes the files of the step to a draft in a home.
-    fn job(&self, home: &Storage, stdin: &mut dyn Read) -> Result<(NewJob, bool), Error> {
-        let not_stored = |error| not_stored(home.dir(), &error);
-        let mut draft = home.draft().map_err(not_stored)?;
+    /// Writes the software of the step to a draft in a home.
+    fn job_without_chunks(&self, home: &Storage) -> Result<NewJob, Error> {
+        let mut draft = home.draft().map_err(|error| not_stored(home.dir(), &error))?;
         let mut data = Data::default();
         draft.expect_transient_files();
         let reporter = Reporter(Arc::new(OnlyNews(self.reporter.clone())));
         data.add_layers(self.software.pack(home.dir(), &reporter)?, &mut draft)?;
-        OwnFiles::default().add_listed(&self.listing, &mut draft, home.dir())?;
-        let has_read = push(stdin, &mut draft).map_err(|error| {
-            Error::new(format!("cannot copy standard input: {error}"), "-n leaves it unread")
-        })?;
         let description = Description { data: data.mounts, ..self.description.clone() };
         let work = self.choices.job(description, self.program.bytes.clone().into(), draft);
-        Ok((NewJob { reuse: false, ..work }, has_read))
+        Ok(NewJob { reuse: false, ..work })
     }
 
-    /// Begins the run of a step with `--as-here` in the home folder of its node.
-    fn trace(&self, folder: &Path) -> Result<Option<Trace>, Error> {
+    /// Writes all files of the step to a draft in a home. Also returns true if standard input was not empty.
+    fn job(&self, home: &Storage, stdin: &mut dyn Read) -> Result<(NewJob, bool), Error> {
+        let mut work = self.job_without_chunks(home)?;
+        OwnFiles::default().add_listed(&self.listing, &mut work.draft, home.dir())?;
+        let has_read = push(stdin, &mut work.draft).map_err(|error| {
+            Error::new(format!("cannot copy standard input: {error}"), "-n leaves it unread")
+        })?;
+        Ok((work, has_read))
+    }
+
+    /// Describes the run of a step with `--as-here`.
+    fn survey(&self) -> Result<Option<Survey>, Error> {
         let Some(job) = &self.description.as_here else { return Ok(None) };
         let Choices { released: options, more } = &self.choices;
-        let ExecFiles { inputs, outputs, logs } = &self.named;
+        let ExecFiles { inputs, outputs, logs } = &self.landing.named;
         let words =
             [std::slice::from_ref(&job.program), &options.args, inputs, outputs, logs].concat();
-        let survey = as_here::survey(words, &options.env, more)?;
-        Trace::begin(folder, &survey, self.reporter.clone()).map(Some)
+        as_here::survey(words, &options.env, more).map(Some)
+    }
+
+    /// Returns the command line of the step, and the files that it returns.
+    fn step(&self) -> Step {
+        let Landing { targets, named, folder, returns_rest, .. } = &self.landing;
+        let paths = |is_log| {
+            let wanted = targets.iter().filter(|target| target.is_log == is_log);
+            wanted.map(|target| target.inner.clone()).collect()
+        };
+        let real_logs =
+            || named.real_logs().iter().map(|log| log.to_string_lossy().into_owned()).collect();
+        Step {
+            argv: self.choices.args.clone(),
+            outputs: paths(false),
+            logs: if self.description.as_here.is_some() { real_logs() } else { paths(true) },
+            folder: folder.clone(),
+            returns_rest: *returns_rest,
+        }
     }
 
     /// Runs the step through the node of another process, and prints its streams. Returns `None` if that node takes no
@@ -193,24 +219,9 @@ impl Exec {
         // Reading standard input and packing the software can take any time.
         let Some(reservation) = service.reserve().await else { return Ok(None) };
         let (work, has_read) = self.job(&service.home(), stdin)?;
-        let paths = |is_log| {
-            self.targets
-                .iter()
-                .filter(|target| target.is_log == is_log)
-                .map(|target| target.inner.clone())
-                .collect()
-        };
-        let trace = self.trace(service.home().dir())?;
-        let real_logs = || {
-            self.named.real_logs().iter().map(|log| log.to_string_lossy().into_owned()).collect()
-        };
-        let step = Step {
-            argv: self.choices.args.clone(),
-            outputs: paths(false),
-            logs: if trace.is_some() { real_logs() } else { paths(true) },
-            folder: self.listing.folder(),
-            returns_rest: self.returns_rest,
-        };
+        let begin = |survey| Trace::begin(service.home().dir(), &survey, self.reporter.clone());
+        let trace = self.survey()?.map(begin).transpose()?;
+        let step = self.step();
         let gone = || {
             self.error(Error::new(
                 "your node has ended",
@@ -218,7 +229,7 @@ impl Exec {
             ))
         };
         let order = StepOrder {
-            name: self.name.clone(),
+            name: self.landing.name.clone(),
             step,
             run: trace.as_ref().map(Trace::id),
             ..StepOrder::default()
@@ -235,13 +246,13 @@ impl Exec {
                     streams.add(run, &pieces).map_err(OutputError::of_step)?;
                 }
                 StepUpdate::News(StepNews::Again(Diagnostic { message, .. })) => {
-                    let message = format!("step {} runs again: {message}", self.name);
+                    let message = format!("step {} runs again: {message}", self.landing.name);
                     self.reporter.warn(&Diagnostic::new(message, ""), "retry");
                 }
                 StepUpdate::News(StepNews::Shrunk(cores)) => {
                     let message = format!(
                         "step {} gets only {cores} of its cores: no machine has more",
-                        self.name
+                        self.landing.name
                     );
                     self.reporter.warn(&Diagnostic::new(message, ""), "fewer-cores");
                 }
@@ -253,7 +264,7 @@ impl Exec {
                 StepUpdate::News(StepNews::Waiting { reasons, is_first, .. }) => {
                     waited += 1;
                     if is_first && waited == PATIENCE {
-                        let message = format!("step {} waits for a machine", self.name);
+                        let message = format!("step {} waits for a machine", self.landing.name);
                         self.reporter.warn(&StepNews::with_reasons(&message, &reasons), "waiting");
                     }
                 }
@@ -290,11 +301,7 @@ impl Exec {
     }
 
     fn error(&self, error: Error) -> Error {
-        if error.parts().0.is_empty() {
-            error
-        } else {
-            error.in_context(format!("step {}", self.name))
-        }
+        self.landing.error(error)
     }
 }
 
@@ -317,33 +324,8 @@ impl StepOutput<'_> {
     pub fn save(self) -> Result<u8, Error> {
         let StepOutput { exec, status, output, mut trace } = self;
         let Some((output, _file)) = output else { return Ok(status) };
-        if let Some(trace) = &mut trace {
-            let logs = (status != 0).then(|| exec.named.real_logs());
-            trace.bring(&output, logs.as_deref()).map_err(|error| exec.error(error))?;
-            let checked = if status == 0 { exec.named.check_outputs() } else { Ok(()) };
-            return checked.map(|()| status).map_err(|error| exec.error(error));
-        }
-        let (written, tree) =
-            output.written_tree().map_err(|error| unreadable(&error).of_step())?;
-        let newest = exec.listing.times().first().copied().unwrap_or(SystemTime::UNIX_EPOCH);
-        let candidates = if exec.returns_rest { &written.files[..] } else { &[] };
-        let paths = candidates.iter().map(|(path, _)| path.as_str());
-        let mut targets = exec.targets.clone();
-        let folder = exec.listing.folder();
-        for (inner, path) in outputs::rest(paths, &folder, &exec.targets) {
-            if Path::new(path).symlink_metadata().is_ok() {
-                let name = &exec.name;
-                let path = printable_line(path);
-                let message =
-                    format!("step {name} has written `{path}`, which is not replaced here");
-                exec.reporter
-                    .warn(&Diagnostic::new(message, "name it among the outputs"), "not-replaced");
-            } else {
-                targets.push(Target::new(path, inner.to_owned(), false)?);
-            }
-        }
-        let saved = outputs::save(&targets, &written.files, &tree, status == 0, newest);
-        saved.map(|()| status).map_err(|error| exec.error(error.of_step()))
+        let saved = exec.landing.save(&output, status, trace.as_mut(), &exec.reporter);
+        saved.map(|()| status).map_err(|error| exec.error(error))
     }
 }
 

@@ -20,7 +20,7 @@ use crate::output::{ChunkFiles, OutputError, not_written};
 const STAGE: &str = ".essaim-";
 
 /// Output or log of a step.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Target {
     path: PathBuf,
     /// Path by which the program knows it.
@@ -41,6 +41,11 @@ impl Target {
             return Err(Error::new(message, "name a file, or a folder below this one").wrong_use());
         }
         Ok(Target { path, inner, is_log })
+    }
+
+    /// Returns the same target with a path that begins at `base`.
+    pub fn below(&self, base: &Path) -> Target {
+        Target { path: base.join(&self.path), ..self.clone() }
     }
 
     /// Writes what an output has for the target into a new folder beside its place. Returns `None` if it has nothing.

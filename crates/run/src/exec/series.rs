@@ -11,6 +11,8 @@ use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
 use essaim_base::locking::Locking;
+use essaim_jobs::bounds::ARG_BYTES;
+use essaim_jobs::extras::SLOT;
 use essaim_jobs::step::Step;
 use essaim_jobs::{Diagnostic, FailureNote};
 use essaim_node::{StepEnd, StepNews};
@@ -21,9 +23,11 @@ use essaim_store::SealedOutput;
 use essaim_view::survey::Survey;
 
 use super::streams::Streams;
-use super::{Exec, ExecFiles, PATIENCE};
+use super::{DETACHED_NAME_BYTES, Exec, ExecFiles, PATIENCE};
 use crate::as_here::{self, Trace};
 use crate::choices::Choices;
+use crate::files::not_stored;
+use crate::handle::Run;
 use crate::output::{OutputError, unreadable};
 
 /// Maximum number of the steps of a run. Its journal grows with each.
@@ -68,6 +72,15 @@ pub struct SeriesStep<'a> {
     pub changing: &'a Mutex<()>,
 }
 
+/// Command of a series that is detached.
+#[derive(Debug)]
+pub struct SeriesCommand {
+    /// Script for the shell.
+    pub script: String,
+    /// Words that may be paths, beside the script.
+    pub values: Vec<PathBuf>,
+}
+
 /// End of a step of a series.
 #[derive(Debug)]
 pub enum SeriesEnd {
@@ -94,9 +107,16 @@ impl Series {
         reporter: Reporter,
     ) -> Result<Series, Error> {
         let mut exec = Exec::new(choices, &ExecFiles::default(), None, reporter)?;
-        if let Some(job) = exec.description.as_here.as_mut().filter(|_| !are_hosts_named) {
+        if let Some(job) =
+            exec.description.as_here.as_mut().filter(|_| !are_hosts_named && !exec.choices.detach)
+        {
             job.unsent = Some("software".to_owned());
         }
+        exec.landing.is_series = true;
+        exec.landing.name = essaim_jobs::bounds::cut(
+            words.last().cloned().unwrap_or_default(),
+            DETACHED_NAME_BYTES,
+        );
         let survey = as_here::survey(words, &exec.choices.env, &exec.choices.more)?;
         let survey = Survey { sends_secrets: are_hosts_named, ..survey };
         Ok(Series { exec, survey, latest: RefCell::default() })
@@ -136,6 +156,40 @@ impl Series {
         shared.borrow_mut().steps += 1;
         shared.borrow_mut().trace.name(values.chain(script))?;
         Ok(shared)
+    }
+
+    /// Submits commands for a `shell` as one job. The run ends once peers have taken that over.
+    ///
+    /// # Errors
+    /// Returns an error if a command is too long, or if the files cannot be read or stored.
+    pub async fn detach(
+        &self,
+        service: &Service,
+        shell: &str,
+        commands: &[SeriesCommand],
+    ) -> Result<Run, Error> {
+        let home = service.home();
+        let not_stored = |error| not_stored(home.dir(), &error);
+        let mut work = self.exec.job_without_chunks(&home)?;
+        let mut journal = self.exec.begin(service, &self.survey, &mut work)?;
+        for SeriesCommand { script, .. } in commands {
+            if script.len() > ARG_BYTES {
+                let message = format!("a detached command can have at most {ARG_BYTES} bytes");
+                return Err(Error::new(message, "put it into a script, or give it fewer values"));
+            }
+            work.draft.push_copy(script.as_bytes()).map_err(not_stored)?;
+        }
+        let values =
+            commands.iter().flat_map(|command| &command.values).filter_map(|value| value.to_str());
+        let scripts = commands.iter().map(|command| command.script.as_str());
+        journal.name(values.chain(scripts)).map_err(not_stored)?;
+        let slot = format!("PARALLEL_JOBSLOT=\\{SLOT}");
+        work.description.argv =
+            ["PARALLEL_SEQ={#}", &slot, shell, "-c", "{}"].map(String::from).into();
+        work.description.values = 1;
+        work.description.extras.has_slot = true;
+        let step = Step { logs: vec!["/".to_owned()], ..Step::default() };
+        self.exec.leave(service, work, step, Some(journal)).await
     }
 
     /// Runs a step through the node of another process. Dropping the future cancels the step.

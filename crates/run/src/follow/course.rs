@@ -212,6 +212,29 @@ impl Course {
         self.running().any(|job| job.progress.borrow().live_peers(me).next().is_some())
     }
 
+    /// True if a node is a member of a running job.
+    pub fn has_member(&self, node: &NodeId) -> bool {
+        let has = |job: &Opened| {
+            let progress = job.progress.borrow();
+            progress.view.iter().flat_map(|view| &view.members).any(|member| member.node == *node)
+        };
+        self.running().any(has)
+    }
+
+    /// Returns the nodes at which a chunk only sleeps, each with its notice.
+    pub fn sleepers(&self) -> Vec<(NodeId, essaim_jobs::Diagnostic)> {
+        let mut all = Vec::new();
+        for job in self.running() {
+            let progress = job.progress.borrow();
+            let asleep = progress
+                .standby
+                .iter()
+                .filter(|(_, notice)| notice.cause == essaim_node::Cause::LongRunning);
+            all.extend(asleep.map(|(node, notice)| (*node, notice.text.clone())));
+        }
+        all
+    }
+
     /// Returns the reason why the run has ended; `None` if jobs go on elsewhere, or if a part of the
     /// input was not read.
     pub fn reason(&self) -> Option<Reason> {

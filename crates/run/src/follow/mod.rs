@@ -15,8 +15,10 @@ use std::time::{Duration, Instant};
 
 use coordinator_free::io::Notice;
 use coordinator_free::message::Reason;
+use essaim_jobs::Diagnostic;
 use essaim_jobs::{FailureKind, FailureNote, JobId};
 use essaim_node::{Progress, Segment, earlier_bound};
+use essaim_service::report::labels::peer_label;
 use essaim_service::report::{Error, Reporter};
 use essaim_service::{Opened, Service};
 use essaim_worker::StopFlag;
@@ -240,6 +242,7 @@ async fn follow(
         folds: followed.folds,
         has_combining_failed: false,
         peer_deadline: detaches.then(|| opened + PEER_TIMEOUT),
+        sleepers: Default::default(),
     };
     match thread {
         None => state.record_written(Ok(())),
@@ -331,6 +334,8 @@ struct State<'a> {
     has_combining_failed: bool,
     /// Time until which a job that is to be detached waits for a peer.
     peer_deadline: Option<Instant>,
+    /// Messages about sleeping chunks that the user has got.
+    sleepers: std::collections::HashSet<String>,
 }
 
 impl State<'_> {
@@ -426,6 +431,17 @@ impl State<'_> {
             }
         }
         self.course.tick(&service.home());
+        for (node, text) in self.course.sleepers() {
+            if self.sleepers.insert(text.message.clone()) {
+                let place = if node == service.me() {
+                    "this machine".to_owned()
+                } else {
+                    peer_label(&node)
+                };
+                let message = format!("on {place}, {}", text.message);
+                self.notices.reporter.warn(&Diagnostic::new(message, text.hint), "asleep");
+            }
+        }
         // A person knows from the message `leaving`.
         let is_handed = |job: &Opened| job.progress.borrow().is_handed_over;
         if !self.is_handed_over && self.course.running().map(is_handed).min() == Some(true) {
@@ -434,16 +450,20 @@ impl State<'_> {
             self.notices.reporter.record("handed-over", json!({ "jobs": jobs }));
         }
         let Some(deadline) = self.peer_deadline.as_mut() else { return Ok(()) };
-        if self.course.has_peers(service.me()) {
+        let delays = self.course.view(service.me()).delays;
+        // A large program or data file takes its time.
+        if delays.preparing() > 0 {
+            *deadline = Instant::now() + PEER_TIMEOUT;
+        }
+        let is_late = *deadline < Instant::now();
+        let has_answered =
+            |host: &essaim_jobs::NodeId| self.course.has_member(host) || delays.refuses(host);
+        let have_all_answered = service.lasting_workers().iter().all(has_answered);
+        if self.course.has_peers(service.me()) && (have_all_answered || is_late) {
             self.peer_deadline = None;
             self.course.jobs.lanes.leave(Duration::ZERO);
-        } else if *deadline < Instant::now() {
-            let delays = self.course.view(service.me()).delays;
-            if delays.preparing() == 0 {
-                return Err(Stop::Left(outcome::no_worker(self.course.latest, &delays)));
-            }
-            // A large program or data file takes its time.
-            *deadline += PEER_TIMEOUT;
+        } else if is_late {
+            return Err(Stop::Left(outcome::no_worker(self.course.latest, &delays)));
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use essaim_view::journal::Log;
 pub(super) const NAMED: usize = 4;
 
 /// Returns a path as the user would type it in a folder.
-pub(super) fn spelled(path: &Path, folder: &Path) -> String {
+pub fn spelled(path: &Path, folder: &Path) -> String {
     let inner = path
         .strip_prefix(folder)
         .ok()
@@ -21,7 +21,7 @@ pub(super) fn spelled(path: &Path, folder: &Path) -> String {
 }
 
 /// Names the first of some paths.
-pub(super) fn listed(mut paths: impl Iterator<Item = String>) -> String {
+pub fn listed(mut paths: impl Iterator<Item = String>) -> String {
     let named: Vec<String> = paths.by_ref().take(NAMED).collect();
     named.join(", ") + if paths.next().is_some() { " and more" } else { "" }
 }

@@ -53,6 +53,7 @@ pub use self::files::{ChunkFiles, check_folder, check_place, is_common};
 pub use self::fold::{fold_failure, not_folded, note_of};
 pub use self::folder::result_names;
 pub use self::live::Logs;
+pub(crate) use self::missed::{listed, spelled};
 
 /// Reason why the output of a job is incomplete.
 #[derive(Debug)]

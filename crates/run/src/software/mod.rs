@@ -170,6 +170,15 @@ impl Software {
         Some(lacking.path().to_string_lossy().into_owned())
     }
 
+    /// Returns the folders of this machine that travel, by their real paths.
+    pub fn real_folders(&self) -> Vec<PathBuf> {
+        let real = |source: &SoftwareSource| match source {
+            SoftwareSource::Folder { real, is_searched: true, .. } => Some(real.clone()),
+            _ => None,
+        };
+        self.sources.iter().filter_map(real).collect()
+    }
+
     /// Returns the folders with the commands in the tree.
     pub fn folders(&self) -> Vec<String> {
         self.searched.iter().map(|(_, inside)| inside.clone()).collect()

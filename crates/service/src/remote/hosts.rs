@@ -1,6 +1,5 @@
 //! Workers of one node on hosts: their start, their return after a loss, and the messages about them.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +43,8 @@ pub struct Hosts {
     states: watch::Sender<Vec<State>>,
     reporter: Reporter,
     tasks: JoinSet<()>,
+    /// True if the workers are to keep detached jobs after their logins.
+    pub(crate) are_lasting: bool,
 }
 
 impl Hosts {
@@ -69,6 +70,7 @@ impl Hosts {
                 "leave out -S, or start the job anew with `essaim run -S`",
             ));
         }
+        let are_lasting = ssh.is_lasting;
         let sessions = Arc::new(Sessions::new(net.clone(), ssh, reporter.clone()));
         let states = watch::Sender::new(vec![State::Starting(None); logins.len()]);
         let mut tasks = JoinSet::new();
@@ -83,7 +85,7 @@ impl Hosts {
                 set(State::Ended);
             });
         }
-        Ok(Hosts { logins, states, reporter, tasks })
+        Ok(Hosts { logins, states, reporter, tasks, are_lasting })
     }
 
     /// Guesses the number of cores on the hosts that have not failed, before they have told it.
@@ -111,25 +113,60 @@ impl Hosts {
         })
     }
 
-    /// Tells `node` of each worker whose login has ended. It has ended, too, so waiting for its chunks would be in vain.
+    /// Tells `node` of each worker that has left, or that another one has replaced. Waiting for its chunks would be in vain.
     pub(crate) fn tell_losses(&mut self, node: Node) {
         let mut states = self.states.subscribe();
+        let mut latest = vec![None; self.logins.len()];
         self.tasks.spawn(async move {
-            let mut known = HashSet::new();
             loop {
-                let worker =
-                    |state: &State| if let State::Joined(id) = state { Some(*id) } else { None };
-                let present: HashSet<NodeId> =
-                    states.borrow_and_update().iter().filter_map(worker).collect();
-                for lost in known.difference(&present) {
-                    node.give_up(*lost).await;
+                let now = states.borrow_and_update().clone();
+                for (latest, state) in latest.iter_mut().zip(now) {
+                    let present = match state {
+                        State::Joined(worker) => Some(worker),
+                        State::Ended => None,
+                        State::Starting(_) | State::Lost => continue,
+                    };
+                    if let Some(lost) = std::mem::replace(latest, present)
+                        && present != Some(lost)
+                    {
+                        node.give_up(lost).await;
+                    }
                 }
-                known = present;
                 if states.changed().await.is_err() {
                     return;
                 }
             }
         });
+    }
+
+    /// Returns the workers that are connected, each with the name of its host.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn workers(&self) -> Vec<(NodeId, String)> {
+        let states = self.states.borrow();
+        let joined = |(login, state): (&Login, &State)| match state {
+            State::Joined(worker) => Some((*worker, login.to_string())),
+            _ => None,
+        };
+        self.logins.iter().zip(&*states).filter_map(joined).collect()
+    }
+
+    /// Waits until each host has a worker, or has failed once.
+    #[doc(hidden)]
+    pub async fn settled(&self) {
+        let is_open = |state: &State| matches!(state, State::Starting(None));
+        // The sender lives as long as `self`.
+        let _ = self.states.subscribe().wait_for(|all| !all.iter().any(is_open)).await;
+    }
+
+    /// Reports the hosts whose first login has failed, although they are tried again.
+    #[doc(hidden)]
+    pub fn report_failures(&self) {
+        for (login, state) in self.logins.iter().zip(&*self.states.borrow()) {
+            if let State::Starting(Some(error)) = state {
+                report(&self.reporter, login, error, "host-failed");
+            }
+        }
     }
 
     /// Waits until a worker has joined, and returns true, or until none can.
@@ -151,6 +188,8 @@ impl Hosts {
         let mut workers = Vec::new();
         for (login, state) in self.logins.iter().zip(states) {
             match state {
+                // That was reported at the beginning.
+                State::Starting(_) if self.are_lasting => {}
                 State::Starting(Some(error)) => {
                     report(&self.reporter, login, &error, "host-failed");
                 }

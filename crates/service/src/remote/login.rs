@@ -38,6 +38,16 @@ impl Login {
         words.into_iter().filter(|word| !is_here(word)).map(str::parse).collect()
     }
 
+    /// Returns the host as it was typed, with its cores.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_cores(&self) -> String {
+        let cores = self.cores.map(|cores| format!("{cores}/")).unwrap_or_default();
+        let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
+        // Only brackets tell the colons of an IPv6 address from that of a port.
+        format!("{cores}[{}]{port}", self.destination)
+    }
+
     /// Returns the arguments by which ssh finds the host. A command can follow them.
     #[doc(hidden)]
     #[must_use]

@@ -1,6 +1,6 @@
 //! Workers on machines to which the user can log in. The system's `ssh` starts each one, and carries
 //! its connection to this node, so no other port has to be open. A worker lives as long as this
-//! connection.
+//! connection, unless it keeps a detached job, or has lost the connection during a long chunk. A later login then finds it again.
 //!
 //! | step | this machine | the host |
 //! | --- | --- | --- |
@@ -18,3 +18,5 @@ pub use hosts::Hosts;
 pub use login::{Login, read_logins};
 pub use session::Ssh;
 pub use worker::{ARGUMENT, Order, PROBE, tether};
+#[doc(hidden)]
+pub use worker::{NamedOrder, PROBE_LASTING, pass_on};

@@ -23,7 +23,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::login::Login;
-use super::worker::{JOINED, Order, READY};
+use super::worker::{JOINED, NamedOrder, Order, PROBE, PROBE_LASTING, READY};
 use crate::report::{Error, Reporter, format};
 
 /// Number of logins that are begun at once. sshd refuses some beyond 10 (`MaxStartups`), and all
@@ -39,6 +39,8 @@ const EXIT: Duration = Duration::from_secs(2);
 const TEXT_BYTES: usize = 1_024;
 /// Beginning of the line by which `start.sh` asks for a copy. The host's system follows.
 const MISSING: &str = "essaim-missing ";
+/// Line by which `start.sh` says that the worker would end with its login.
+const MORTAL: &str = "essaim-mortal";
 /// Reason for the end of a session about which ssh and the host have said nothing.
 const ENDED: &str = "the connection has ended";
 /// Maximum number of copies that a host gets in one session: one per folder that `start.sh` tries.
@@ -74,6 +76,9 @@ pub struct Ssh {
     pub options: Vec<String>,
     /// Command `essaim` of this machine, which is copied to the hosts that lack it.
     pub command: Option<PathBuf>,
+    /// True if the workers are to keep detached jobs after their logins.
+    #[doc(hidden)]
+    pub is_lasting: bool,
 }
 
 /// Reason why a session has ended.
@@ -102,6 +107,8 @@ struct Streams {
     from: BufReader<ChildStdout>,
     to: ChildStdin,
     stage: Stage,
+    /// True if the host ends all processes of a login with it.
+    is_mortal: bool,
 }
 
 /// Step that a session has reached.
@@ -139,7 +146,8 @@ impl Sessions {
             unreachable!("all three streams are pipes");
         };
         let messages = tokio::spawn(stderr_tail(messages));
-        let mut streams = Streams { from: BufReader::new(from), to, stage: Stage::Login };
+        let mut streams =
+            Streams { from: BufReader::new(from), to, stage: Stage::Login, is_mortal: false };
         let _ = timeout(LOGIN_TURN, streams.from.fill_buf()).await;
         drop(turn);
         let done = self.converse(login, &mut streams, on_joined).await;
@@ -184,8 +192,9 @@ impl Sessions {
         let script = lines.filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join(" ");
         let mut ssh = std::process::Command::new("ssh");
         ssh.arg("-T").args(OPTIONS.into_iter().flat_map(|option| ["-o", option]));
+        let probe = if self.ssh.is_lasting { PROBE_LASTING } else { PROBE };
         let copy = copy_name(self.ssh.command.as_deref());
-        ssh.args(login.arguments()).arg(format!("sh -c '{script}' sh {copy}"));
+        ssh.args(login.arguments()).arg(format!("sh -c '{script}' sh {copy} {probe}"));
         essaim_os::process::apart_from_terminal(&mut ssh);
         let mut ssh = Command::from(ssh);
         ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
@@ -214,6 +223,10 @@ impl Sessions {
                 timeout(ANSWER, streams.to.write_all(piece)).await??;
             }
         }
+        if streams.is_mortal {
+            let hint = "run `loginctl enable-linger` there, or ask its administrator to";
+            return Ok(Err(Error::new("it ends your processes when you log out", hint)));
+        }
         streams.stage = Stage::Order;
         let mut options = self.ssh.options.clone();
         if let Some(cores) = login.cores {
@@ -224,6 +237,7 @@ impl Sessions {
         let is_open = self.net.addresses().iter().any(|at| !net::is_on_loopback(at));
         options.extend((!is_open).then(|| "--listen=/ip4/127.0.0.1/tcp/0".to_owned()));
         let order = Order { key: self.net.swarm().key_text().unwrap_or_default(), options };
+        let order = NamedOrder { order, host: Some(login.to_string()) };
         streams.to.write_all(order.line().as_bytes()).await?;
         streams.wait_for(JOINED).await?;
         streams.stage = Stage::Connection;
@@ -311,6 +325,7 @@ impl Streams {
                     return Err(io::Error::other(ENDED));
                 }
                 let line = String::from_utf8_lossy(&line);
+                self.is_mortal |= line.trim_end() == MORTAL;
                 let system = line.trim_end().strip_prefix(MISSING).map(str::to_owned);
                 if system.is_some() || line.trim_end() == wanted {
                     return Ok(system);

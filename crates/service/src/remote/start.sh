@@ -1,10 +1,21 @@
 # Starts essaim as a worker on a host. `session.rs` joins these lines, and puts them between single quotes for any login shell.
 # So each ends with `;` or a keyword, and none has a single quote, a backslash or an exclamation mark. $1 names the copy.
+# $2 is the argument by which a command shows that it is new enough.
+scope=;
+# systemd may end all processes of a login with it, but not those of a user who lingers.
+if [ "$2" = --probe-lasting ] && busctl get-property org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.login1.Manager KillUserProcesses 2>/dev/null </dev/null | grep -q true; then
+    if loginctl show-user -p Linger "$(id -u)" 2>/dev/null </dev/null | grep -q yes && systemd-run --user --scope --quiet true 2>/dev/null </dev/null; then
+        scope="systemd-run --user --scope --quiet";
+    else
+        echo;
+        echo essaim-mortal;
+    fi;
+fi;
 folder="${XDG_CACHE_HOME:-$HOME/.cache}/essaim/bin";
 copy="$folder/$1";
 touch -c "$copy" 2>/dev/null;
 for essaim in "$copy" essaim "$HOME/.local/bin/essaim" "$HOME/.cargo/bin/essaim"; do
-    if "$essaim" remote-worker --probe </dev/null >/dev/null 2>&1; then exec "$essaim" remote-worker; fi;
+    if "$essaim" remote-worker "$2" </dev/null >/dev/null 2>&1; then exec $scope "$essaim" remote-worker; fi;
 done;
 # Saves a copy as $part. Fails if it cannot be written or run in this folder, and exits if it would run in none.
 receive() {
@@ -22,11 +33,11 @@ trap exit HUP PIPE TERM;
 # Copies of other versions go once they have not been used for a month.
 find "$folder" -type f -mtime +30 -exec rm -f {} + 2>/dev/null;
 if (umask 077 && mkdir -p "$folder") && part=$(mktemp "$folder/part.XXXXXX") && receive && mv "$part" "$copy"; then
-    exec "$copy" remote-worker;
+    exec $scope "$copy" remote-worker;
 fi;
 # The home is read-only, full, or forbids programs. A copy among the files of all users serves this session only.
 for folder in ${TMPDIR:+"$TMPDIR"} /var/tmp /tmp; do
     clean;
-    if part=$(mktemp "$folder/essaim.XXXXXX") && receive; then "$part" remote-worker; exit; fi;
+    if part=$(mktemp "$folder/essaim.XXXXXX") && receive; then $scope "$part" remote-worker; exit; fi;
 done;
 exit 1;

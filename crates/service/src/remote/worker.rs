@@ -1,7 +1,7 @@
 //! The end on the host: a worker that another machine has started.
 
 use std::io::{self, BufRead, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, Shutdown, TcpStream};
 use std::thread;
 
 use essaim_node::Node;
@@ -14,6 +14,8 @@ use tokio::sync::mpsc;
 pub const ARGUMENT: &str = "remote-worker";
 /// Second argument with which the command only shows, by its exit status, that it knows the first.
 pub const PROBE: &str = "--probe";
+/// Such an argument that only a command knows whose workers can outlive their logins.
+pub const PROBE_LASTING: &str = "--probe-lasting";
 /// Line by which a worker asks for its order.
 pub(super) const READY: &str = "essaim-ready";
 /// Line after which the streams of a worker carry its connection.
@@ -31,6 +33,39 @@ pub struct Order {
     pub options: Vec<String>,
 }
 
+/// Order with the name of its host. Workers of the releases ignore the name.
+#[derive(Serialize, Deserialize)]
+#[allow(missing_debug_implementations, reason = "it contains a secret")]
+pub struct NamedOrder {
+    #[serde(flatten)]
+    pub order: Order,
+    /// Name by which the author knows the host. Equal orders with the same name are for the same worker.
+    #[serde(default)]
+    pub host: Option<String>,
+}
+
+impl NamedOrder {
+    /// Returns the order as a line.
+    #[must_use]
+    pub fn line(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default() + "\n"
+    }
+
+    /// Reads an order.
+    pub fn read(from: impl BufRead) -> io::Result<NamedOrder> {
+        let mut line = String::new();
+        from.take(ORDER_BYTES).read_line(&mut line)?;
+        Ok(serde_json::from_str(&line)?)
+    }
+
+    /// Asks the machine at the other end of the streams for an order.
+    pub fn ask(from: impl BufRead, mut to: impl Write) -> io::Result<NamedOrder> {
+        // A login script may have printed a part of a line.
+        write!(to, "\n{READY}\n").and_then(|()| to.flush())?;
+        NamedOrder::read(from)
+    }
+}
+
 impl Order {
     /// Returns the order as a line.
     #[must_use]
@@ -43,19 +78,15 @@ impl Order {
     /// # Errors
     /// Returns an error if the next line is no order.
     pub fn read(from: impl BufRead) -> io::Result<Order> {
-        let mut line = String::new();
-        from.take(ORDER_BYTES).read_line(&mut line)?;
-        Ok(serde_json::from_str(&line)?)
+        NamedOrder::read(from).map(|named| named.order)
     }
 
     /// Asks the machine at the other end of the streams for an order.
     ///
     /// # Errors
     /// Returns an error if that machine has gone.
-    pub fn ask(from: impl BufRead, mut to: impl Write) -> io::Result<Order> {
-        // A login script may have printed a part of a line.
-        write!(to, "\n{READY}\n").and_then(|()| to.flush())?;
-        Order::read(from)
+    pub fn ask(from: impl BufRead, to: impl Write) -> io::Result<Order> {
+        NamedOrder::ask(from, to).map(|named| named.order)
     }
 }
 
@@ -79,13 +110,24 @@ pub async fn tether(
     socket.set_nodelay(true)?;
     let end = Multiaddr::from(Ipv4Addr::LOCALHOST).with(Protocol::Tcp(socket.local_addr()?.port()));
     writeln!(to, "{JOINED}").and_then(|()| to.flush())?;
+    let passed = tokio::select! {
+        passed = pass_on((from, to), (socket.try_clone()?, socket.try_clone()?)) => passed,
+        () = node.net().hold(&end) => Ok(()),
+    };
+    // The node may stay, and must not take the peer for connected.
+    let _ = socket.shutdown(Shutdown::Both);
+    passed
+}
+
+/// Passes bytes between two pairs of streams in both directions, until one has ended.
+pub async fn pass_on(
+    one: (impl Read + Send + 'static, impl Write + Send + 'static),
+    other: (impl Read + Send + 'static, impl Write + Send + 'static),
+) -> io::Result<()> {
     let (ends, mut ended) = mpsc::channel(2);
-    pump(from, socket.try_clone()?, ends.clone())?;
-    pump(socket, to, ends)?;
-    tokio::select! {
-        _ = ended.recv() => {}
-        () = node.net().hold(&end) => {}
-    }
+    pump(one.0, other.1, ends.clone())?;
+    pump(other.0, one.1, ends)?;
+    ended.recv().await;
     Ok(())
 }
 

@@ -14,6 +14,8 @@ use super::format::abridged;
 pub struct Error {
     diagnostic: Diagnostic,
     kind: ErrorKind,
+    /// Exit status of the user's command, if that has failed.
+    status: Option<u8>,
 }
 
 /// Kind of an [`Error`].
@@ -71,6 +73,20 @@ impl Error {
         self.kind
     }
 
+    /// Makes the error stand for a command of the user that has ended with an exit status.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_status(self, status: u8) -> Error {
+        Error { status: Some(status), ..self }
+    }
+
+    /// Returns the exit status for which the error stands.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn status(&self) -> Option<u8> {
+        self.status
+    }
+
     /// Changes the kind of the error.
     #[must_use]
     pub fn of_kind(self, kind: ErrorKind) -> Error {
@@ -100,7 +116,7 @@ impl Error {
 impl From<Diagnostic> for Error {
     fn from(Diagnostic { message, hint }: Diagnostic) -> Error {
         let diagnostic = Diagnostic { message: abridged(&message), hint: abridged(&hint) };
-        Error { diagnostic, kind: ErrorKind::Failed }
+        Error { diagnostic, kind: ErrorKind::Failed, status: None }
     }
 }
 

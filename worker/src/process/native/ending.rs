@@ -23,7 +23,7 @@ use crate::process::frame;
 
 /// Exit statuses by which a shell reports a program that it cannot start, and one ended by SIGTERM.
 const NOT_STARTED: i32 = 126;
-const TERMINATED: i32 = 143;
+pub(super) const TERMINATED: i32 = 143;
 /// Exit statuses for SIGKILL and SIGTERM. With these, a step counts as failed, and may run elsewhere.
 const BY_THE_SYSTEM: [i32; 2] = [137, TERMINATED];
 /// Time in which SIGTERM reaches this process, if it has ended a program and is meant for all.

@@ -456,7 +456,7 @@ impl Host {
             if let Some(as_here) = &job.as_here {
                 host = host.as_here(as_here);
             }
-            let shows_all = job.as_here.is_some() && host.support.has_view;
+            let shows_all = job.as_here.is_some() && host.support.has_view && !job.lasting.has_pack;
             let executable =
                 if native.origin == Origin::Job { program.bytes()? } else { Bytes::new() };
             // A cleaner of temporary files may have removed the folder.

@@ -4,6 +4,7 @@
 
 mod advice;
 mod as_here;
+mod checkpoint;
 mod command;
 mod common;
 mod ending;

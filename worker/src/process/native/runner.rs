@@ -22,6 +22,7 @@ use essaim_wasi::{
     with_values,
 };
 
+use super::checkpoint::Saver;
 use super::command::{Commands, has_value_argument, user_name, with_slot};
 use super::ending::{self, Delivery, add_bytes, is_void, terminated};
 use super::host::Order;
@@ -137,7 +138,7 @@ impl Runner {
         if result.is_err() {
             system::end_descendants();
         }
-        let (mut pieces, is_first) = self.logs.finish(result.is_ok());
+        let (mut pieces, is_first) = self.logs.finish(result.is_ok() && job.lasting.step.is_none());
         let files = std::mem::take(&mut self.log_files);
         if result.is_err() {
             for (stream, path) in (FIRST_FILE..).zip(files) {
@@ -147,7 +148,8 @@ impl Runner {
         if let Some(report) = Report::log(chunk.ticket, pieces, is_first) {
             frame::write(&*self.node, &Message::Reports(vec![report]))?;
         }
-        let is_void = is_void(&result);
+        // Another attempt here would lack the checkpoint that this one has saved.
+        let is_void = is_void(&result) && job.lasting.checkpoint.is_empty();
         self.server.take_if(|_| is_void);
         let mut is_clean = true;
         if self.server.is_none() {
@@ -203,6 +205,7 @@ impl Runner {
         let file = file.filter(|file| given.iter().all(|other| other.path != *file));
         given.extend(file.map(|file| Given::file(file, chunk.input.clone())));
         let node = Arc::clone(&self.node);
+        let to_node = Arc::clone(&self.node);
         let ticket = chunk.ticket;
         // The chunk's last report meets the same error.
         let say = move |report| drop(frame::write(&*node, &Message::Reports(vec![report])));
@@ -214,6 +217,8 @@ impl Runner {
         let start = chunk.step.as_ref().map_or("", |step| &step.folder);
         self.fill(&job, &given, start)?;
         self.log_files.clone_from(&job.extras.logs);
+        let folder = self.scratch.folder.join(start);
+        let saver = Saver::begin(&job, chunk, &folder, &self.commands.temporary, &to_node)?;
         let began = watch::cpu();
         let serves = self.commands.native.origin == Origin::Environment;
         let command = self.commands.of(&job, &chunk.share);
@@ -243,7 +248,12 @@ impl Runner {
                     .flat_map(|gpu| gpu.files.clone())
                     .collect();
                 let own = command.get_program().to_string_lossy().into_owned();
-                let name = if serves { &own } else { &job.name };
+                // The name of a detached step is only for people.
+                let name = match &job.lasting.step {
+                    _ if serves => &own,
+                    Some(_) => &self.commands.native.command,
+                    None => &job.name,
+                };
                 self.confined
                     .start(command, name, &devices)
                     .map_err(|error| self.not_started(&error))?
@@ -273,6 +283,7 @@ impl Runner {
             ticket,
             say: &say,
             logs,
+            saver,
         };
         let Some(status) = watch.follow(&mut program, input, began, &mut streams)? else {
             system::suspend_descendants(std::process::id(), true);

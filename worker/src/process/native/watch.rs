@@ -13,7 +13,8 @@ use essaim_jobs::{Limits, printable_line};
 use essaim_os::native::{Running, reaped_cpu, usage};
 use essaim_wasi::{Collector, Input, Tail};
 
-use super::scratch;
+use super::checkpoint::{Saver, Turn};
+use super::{ending, scratch};
 use crate::error::{Failure, bounded};
 use crate::message::{LOG_EVERY, Report};
 
@@ -29,6 +30,8 @@ const GRACE: Duration = Duration::from_secs(1);
 /// Remark on a program whose processes are killed after this time.
 const KILLED: &str = "the program has left processes in the background; they were killed, and their \
                       output may be missing; `wait` at the end of a script waits for them";
+/// Time for which all processes of a chunk must sleep before that is pointed out.
+const ASLEEP: Duration = Duration::from_secs(60);
 /// Exit status by which a shell reports a program whose file has become too long (SIGXFSZ).
 pub(super) const TOO_LONG: i32 = 153;
 /// Maximum number of bytes that are passed at once. It is the usual capacity of a pipe.
@@ -53,6 +56,18 @@ pub(super) struct Watch<'a> {
     /// Function that sends a report about the chunk.
     pub(super) say: &'a dyn Fn(Report),
     pub(super) logs: &'a mut Unsent,
+    /// Saver of the chunk's checkpoints, if it has any.
+    pub(super) saver: Option<Saver<'a>>,
+}
+
+/// Time in which all processes of a chunk have slept.
+#[derive(Default)]
+struct Slept {
+    total: Duration,
+    /// Time since one of them was last seen at work.
+    unbroken: Duration,
+    /// True if a remark has pointed a long sleep out.
+    is_told: bool,
 }
 
 /// Streams of a chunk.
@@ -88,11 +103,12 @@ impl Streams {
 
     /// Adds a line of essaim's own to standard error. The author shows such lines in any case.
     pub(super) fn remark(&mut self, text: &str) {
+        self.write_stderr(self.line_of(text).as_bytes());
+    }
+
+    fn line_of(&self, remark: &str) -> String {
         let is_in_line = self.stderr.bytes().last().is_some_and(|byte| *byte != b'\n');
-        let text = printable_line(text);
-        self.write_stderr(
-            format!("{}essaim: {text}\n", if is_in_line { "\n" } else { "" }).as_bytes(),
-        );
+        format!("{}essaim: {}\n", if is_in_line { "\n" } else { "" }, printable_line(remark))
     }
 }
 
@@ -118,13 +134,16 @@ impl Watch<'_> {
         let mut head = Vec::new();
         let mut piece = vec![0; PIECE];
         let mut read = 0;
-        let mut slept = Duration::ZERO;
+        let mut slept = Slept::default();
         let mut checked = Instant::now();
         let mut pause = POLL_INTERVAL;
         let mut has_looked = false;
         let mut files_due = checked + FILE_POLL_INTERVAL;
         let mut logged = checked;
         let mut leaving = None;
+        if let Some(remark) = self.saver.as_ref().and_then(Saver::beginning) {
+            self.remark(streams, &remark);
+        }
         loop {
             if unsent.is_empty() && program.stdin.is_some() {
                 let len = input.read_at(&mut piece, read).map_err(|error| Failure::Internal {
@@ -155,8 +174,17 @@ impl Watch<'_> {
                 return Ok(None);
             }
             let is_idle = printed + stderr_len == 0;
-            if let Some((status, is_alone)) = ended {
-                let is_late = *leaving.get_or_insert(slept) + GRACE <= slept;
+            let turn = self.saver.as_mut().map(|saver| saver.tend(ended));
+            match turn {
+                Some(Turn::Over) => return Err(ending::terminated()),
+                Some(Turn::Remark(text)) => self.remark(streams, &text),
+                Some(Turn::GoOn) | None => {}
+            }
+            let is_parting = self.saver.as_ref().is_some_and(Saver::is_parting);
+            if let Some((status, is_alone)) = ended
+                && !is_parting
+            {
+                let is_late = *leaving.get_or_insert(slept.total) + GRACE <= slept.total;
                 if is_idle && (is_alone || is_late || self.serves) {
                     if !is_alone {
                         streams.remark(KILLED);
@@ -191,14 +219,36 @@ impl Watch<'_> {
         }
     }
 
+    /// Adds a line of essaim's own to standard error, and to the log in which the user can see it at once.
+    pub(super) fn remark(&mut self, streams: &mut Streams, text: &str) {
+        let line = streams.line_of(text);
+        streams.write_stderr(line.as_bytes());
+        self.logs.write(STDERR, line.as_bytes());
+    }
+
+    /// Follows the sleep of the chunk's processes over the time `passed`, and points out a long one.
+    fn follow_sleep(&mut self, slept: &mut Slept, passed: Option<Duration>, streams: &mut Streams) {
+        let was_asleep = slept.unbroken >= ASLEEP;
+        slept.total += passed.unwrap_or_default();
+        slept.unbroken = passed.map_or(Duration::ZERO, |passed| slept.unbroken + passed);
+        let is_asleep = slept.unbroken >= ASLEEP;
+        if is_asleep != was_asleep {
+            (self.say)(Report::Asleep { ticket: self.ticket, is_asleep });
+        }
+        // The author's node passes no such report on to the command of a step.
+        if is_asleep && streams.errors.is_some() && !std::mem::replace(&mut slept.is_told, true) {
+            self.remark(streams, "the command has only slept for a minute; it may wait for something that is not on this machine");
+        }
+    }
+
     /// Checks the limits on processes. If all of them sleep, the time `passed` is added to `slept`,
-    /// which has the same limit as CPU time. Otherwise a program could wait for ever.
+    /// which has the same limit as CPU time.
     fn check_processes(
         &mut self,
         began: Duration,
-        slept: &mut Duration,
+        slept: &mut Slept,
         passed: Duration,
-        streams: &Streams,
+        streams: &mut Streams,
     ) -> Result<(), Failure> {
         let Limits { memory_bytes, millis, .. } = self.limits;
         let most = memory_bytes.min(self.memory_bytes);
@@ -208,7 +258,7 @@ impl Watch<'_> {
                 .into_iter()
                 .for_each(self.say);
         }
-        *slept += if used.is_busy { Duration::ZERO } else { passed };
+        self.follow_sleep(slept, (!used.is_busy).then_some(passed), streams);
         let stderr = || streams.stderr.text();
         Err(if used.threads > THREADS {
             Failure::Native {
@@ -224,7 +274,7 @@ impl Watch<'_> {
             Failure::HostMemory { bytes: self.memory_bytes }
         } else if (reaped_cpu() + used.cpu).saturating_sub(began).as_millis() >= millis.into() {
             Failure::TimedOut { millis, stderr: stderr() }
-        } else if slept.as_millis() >= millis.into() {
+        } else if slept.total.as_millis() >= millis.into() {
             Failure::Slept { millis, stderr: stderr() }
         } else {
             return Ok(());

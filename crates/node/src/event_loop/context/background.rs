@@ -50,6 +50,8 @@ pub enum TaskEvent {
     HandedOver { job: JobId, outcome: Result<HandoverEnd, String> },
     /// All peers have acknowledged the author's departure, or the time limit has passed.
     Parted { job: JobId },
+    /// The checkpoint of a chunk that this node gives up has been passed on.
+    Interrupted { job: JobId, chunk: ChunkIndex },
     /// The output of a step is in a file, or this node has no room for it.
     StepOutput { job: JobId, chunk: ChunkIndex, worker: NodeId, saved: std::io::Result<OutputFile> },
     /// The program and data of a job from a link's gate were fetched, or the fetch failed.
@@ -72,7 +74,8 @@ impl TaskEvent {
             | TaskEvent::StepOutput { job, .. }
             | TaskEvent::Saved { job, .. }
             | TaskEvent::HandedOver { job, .. }
-            | TaskEvent::Parted { job } => Some(*job),
+            | TaskEvent::Parted { job }
+            | TaskEvent::Interrupted { job, .. } => Some(*job),
             TaskEvent::InputLost(_) | TaskEvent::Offered { .. } => None,
         }
     }

@@ -58,6 +58,10 @@ pub struct LocalNode {
     pub lends: bool,
     /// Limits for the jobs that this node accepts from other people.
     pub admission: Admission,
+    /// Jobs that the owner has stopped at this node.
+    pub stopped: std::collections::HashSet<essaim_jobs::JobId>,
+    /// Checkpoints in the home folder.
+    pub shelf: Arc<crate::running::checkpoints::Shelf>,
     /// Consent of the owner to native programs.
     pub native: Option<Arc<Host>>,
     /// Start time of the event loop. All jobs of this node count their time from this moment.

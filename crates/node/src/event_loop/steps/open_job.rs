@@ -46,14 +46,11 @@ impl OpenJob {
     ) -> bool {
         let is_new = ctx.node.now() < self.opened + ANSWERED;
         // A member that is ready withdraws its notice before it reports its threads.
-        let members = state.member.view().members;
-        let is_member =
-            |peer: &NodeId| members.iter().any(|member| member.node == *peer && member.alive);
         let is_joining = |peer: &NodeId| {
             let notice = state.author.as_ref().and_then(|author| author.evidence.notice_of(peer));
             !seating.seats.contains_key(peer)
                 && match notice.map(|notice| notice.cause) {
-                    None => is_new || is_member(peer),
+                    None => is_new || state.member.is_alive(peer),
                     Some(cause) => matches!(cause, Cause::Preparing | Cause::Slowed),
                 }
         };

@@ -92,7 +92,9 @@ impl Cause {
     pub fn of_peer(name: &str) -> Cause {
         let known = serde_json::from_value(name.into()).ok();
         known
-            .filter(|cause| (Cause::Preparing..=Cause::Refuses).contains(cause))
+            .filter(|cause| {
+                (Cause::Preparing..=Cause::Refuses).contains(cause) || *cause == Cause::LongRunning
+            })
             .unwrap_or(Cause::Refuses)
     }
 }

@@ -75,7 +75,10 @@ impl StandbyNotice {
                 format!("{} of memory", size(bytes)),
                 "wait, or give the job a lower --memory, or lend more with --memory there",
             ),
-            Shortage::Gpus => ("GPUs".to_owned(), add),
+            Shortage::Gpus => {
+                let message = "waiting for GPUs, which other jobs or programs use";
+                return StandbyNotice::of(Cause::Busy, message, add);
+            }
             Shortage::Cores => ("cores".to_owned(), add),
         };
         StandbyNotice::of(Cause::Busy, format!("waiting for {what}, which other jobs use"), hint)

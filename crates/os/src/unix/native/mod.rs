@@ -8,6 +8,7 @@ mod filter;
 mod fuse;
 mod keeper;
 mod landlock_calls;
+mod leaving;
 mod namespaces;
 mod refusals;
 mod root;
@@ -26,6 +27,10 @@ pub use files::{
 pub use fuse::serve_view;
 pub use keeper::{dismiss, in_copy, keep, support, was_terminated};
 pub use landlock_calls::why_no_landlock;
+pub use leaving::{announce_leaving, expect_leaving, is_leaving};
 pub use running::Running;
-pub use tree::{end_descendants, files_being_written, reaped_cpu, suspend_descendants, usage};
+pub use tree::{
+    end_descendants, files_being_written, reaped_cpu, suspend_descendants, terminate_descendants,
+    usage,
+};
 pub use view::{Mount, account_number, is_opaque, is_removal, own_mounts};

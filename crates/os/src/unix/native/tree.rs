@@ -25,21 +25,28 @@ fn threads(pid: u32) -> impl Iterator<Item = PathBuf> {
         .map(|entry| entry.path())
 }
 
+/// Returns the children of a process.
+pub(super) fn children(parent: u32) -> Vec<u32> {
+    let mut all = Vec::new();
+    for thread in threads(parent) {
+        let listed = fs::read_to_string(thread.join("children")).unwrap_or_default();
+        all.extend(listed.split_ascii_whitespace().filter_map(|word| word.parse::<u32>().ok()));
+    }
+    all
+}
+
 /// Calls `visit` for each descendant of a process, before its children are listed.
 fn walk(root: u32, mut visit: impl FnMut(u32)) {
     let mut left = vec![root];
     while let Some(parent) = left.pop() {
-        for thread in threads(parent) {
-            let children = fs::read_to_string(thread.join("children")).unwrap_or_default();
-            for child in children.split_ascii_whitespace().filter_map(|word| word.parse().ok()) {
-                visit(child);
-                left.push(child);
-            }
+        for child in children(parent) {
+            visit(child);
+            left.push(child);
         }
     }
 }
 
-fn signal(pid: u32, signal: Signal) {
+pub(super) fn signal(pid: u32, signal: Signal) {
     // The process may have ended.
     let _ = Pid::from_raw(pid.cast_signed()).map(|pid| kill_process(pid, signal));
 }
@@ -60,6 +67,11 @@ pub fn suspend_descendants(root: u32, is_suspended: bool) {
             return;
         }
     }
+}
+
+/// Sends SIGTERM to all descendants of this process.
+pub fn terminate_descendants() {
+    walk(std::process::id(), |pid| signal(pid, Signal::TERM));
 }
 
 /// Returns the paths of the files that descendants of this process have open for writing.

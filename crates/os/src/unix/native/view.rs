@@ -118,8 +118,8 @@ pub(super) fn enter(overlay: &Overlay, rules: &Rules) -> io::Result<()> {
     LINKS.iter().try_for_each(|(name, target)| symlink(target, dev.join(name)))?;
     fs::create_dir(dev.join("shm"))?;
     for (file, path) in &overlay.shown {
-        mount_bind(file, inside(path))?;
-        set_read_only(&inside(path), true, 0)?;
+        mount_bind_recursive(file, inside(path))?;
+        set_read_only(&inside(path), true, libc::AT_RECURSIVE)?;
     }
     mount_bind_recursive("/proc", &proc)?;
     mount_bind_recursive("/sys", &sys)?;

@@ -25,6 +25,7 @@ use essaim_wasi::{
     Chunk, ChunkError, Collector, Input, Output, ProgramSpec, Tail, with_archive, with_values,
 };
 
+use super::super::checkpoint::Saver;
 use super::super::command::{has_value_argument, with_slot};
 use super::super::ending::{self, Delivery, add_bytes};
 use super::super::host::no_view;
@@ -115,7 +116,7 @@ impl Visit<'_> {
         if ending::is_void(&result) {
             result = Err(ending::terminated());
         }
-        let (pieces, is_first) = logs.finish(result.is_ok());
+        let (pieces, is_first) = logs.finish(result.is_ok() && self.job.lasting.step.is_none());
         let spent = Spent {
             cpu_micros: watch::cpu().as_micros() as u64,
             wall_micros: at.elapsed().as_micros() as u64,
@@ -159,8 +160,13 @@ impl Visit<'_> {
         let [files, upper, temporary, spare] =
             ["files", "files/upper", "files/shm", "spare"].map(|name| own.join(name));
         create(&[&upper, &temporary, &spare])?;
-        let Prepared { paths, shown } =
-            Prepared::new(&upper, self.setting, rules.has_gpu).map_err(of_disk)?;
+        let prepared = if self.job.lasting.has_pack {
+            let shown: Vec<_> = rules.read.iter().chain(&rules.software).cloned().collect();
+            Prepared::of_this_machine(&upper, lower, &shown, rules)
+        } else {
+            Prepared::new(&upper, self.setting, rules.has_gpu)
+        };
+        let Prepared { paths, shown } = prepared.map_err(of_disk)?;
         system::hand_over(&files).map_err(of_disk)?;
         let overlay = Overlay { lower: lower.clone(), upper, spare, shown };
         let allowed = rules
@@ -184,6 +190,9 @@ impl Visit<'_> {
         let share = &self.chunk.share;
         let program = self.program();
         let Root::Mirror(root, mirror) = root else {
+            if job.lasting.has_pack {
+                return self.command_with_pack(job);
+            }
             let mut command = commands.in_view(program, job, share, self.setting);
             for name in ["PATH", "LD_LIBRARY_PATH"].into_iter().filter(|_| self.site.rules.has_gpu)
             {
@@ -217,6 +226,21 @@ impl Visit<'_> {
         Ok(command)
     }
 
+    /// Returns the command of a chunk that finds its author's files at their paths, among the software of this machine.
+    fn command_with_pack(&self, job: &ProgramSpec) -> io::Result<Command> {
+        let program = self.program();
+        let file = program.contains('/').then(|| self.setting.folder.join(program));
+        let command = self.site.commands.with_file(job, &self.chunk.share, file);
+        let mut command = command.ok_or(ErrorKind::NotFound)?;
+        let given: Vec<OsString> = command.get_envs().map(|(name, _)| name.to_owned()).collect();
+        let of_shell = self.setting.variables.iter().map(|(name, value)| (&name.0, &value.0));
+        let is_set_here = |name: &OsString| given.contains(name) && name != "LANG";
+        command.envs(of_shell.filter(|(name, _)| !is_set_here(name)));
+        command.env("HOME", &self.setting.home.0).env("TMPDIR", "/tmp");
+        command.env("USER", &self.setting.user.0).current_dir(&*self.setting.folder);
+        Ok(command)
+    }
+
     fn run(&self, logs: &mut Unsent) -> Result<Output, Failure> {
         let Visit { site, chunk, .. } = *self;
         let host = &site.commands.host;
@@ -238,6 +262,18 @@ impl Visit<'_> {
             .env("ESSAIM_CHUNK", chunk.chunk.to_string())
             .env("ESSAIM_SLOT", chunk.share.slot.to_string());
         system::set_umask(self.setting.umask);
+        let folder = room.root.inside(&self.setting.folder);
+        if let Root::Mirror(_, mirror) = &room.root {
+            // The changes that come home need to know what was at these paths before.
+            for path in Saver::paths_in(chunk)? {
+                mirror.prepare(&folder.join(path), Need::Target).map_err(internal)?;
+            }
+        }
+        let temporary = match room.root {
+            Root::Overlay { .. } => Path::new("/dev/shm"),
+            Root::Mirror(..) => &site.rules.temporary,
+        };
+        let saver = Saver::begin(&job, chunk, &folder, temporary, self.node)?;
         let mut program =
             room.confined.start(command, self.program(), &devices).map_err(not_started)?;
         let pass = say.clone();
@@ -257,6 +293,7 @@ impl Visit<'_> {
             ticket,
             say: &say,
             logs,
+            saver,
         };
         let status = watch.follow(&mut program, input, Duration::ZERO, &mut streams)?;
         self.end(&job, &room, status.unwrap_or_default(), streams)

@@ -1,0 +1,149 @@
+//! Jobs that are left to hosts. The job records its hosts, so that later commands can log in there by themselves.
+
+use std::path::Path;
+
+use essaim_jobs::{JobId, encode};
+use essaim_net::{Handle, SwarmName, swarm_of_link};
+use essaim_os::process::this_executable;
+use essaim_run::Run;
+use essaim_service::Service;
+use essaim_service::remote::{Hosts, Login, Ssh};
+use essaim_store::{Home, derived_seed, read_hosts, write_hosts};
+use serde::{Deserialize, Serialize};
+
+use crate::console::{Console, print};
+use crate::fail::{Fail, with_hint};
+use crate::interrupts::Interrupts;
+use crate::node::{Machine, NodeOptions, unwritable};
+use crate::{native, run};
+
+/// Option that lets a worker keep as many jobs of one author as it can have at all.
+const MANY_JOBS: &str = "--max-jobs-per-author=64";
+
+/// Hosts of a detached job, and all that is needed to meet its workers there.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobHosts {
+    /// Hosts as `-S` takes them.
+    logins: Vec<String>,
+    /// Options of `essaim join` for the workers.
+    options: Vec<String>,
+    /// Key of the workers' swarm.
+    key: String,
+}
+
+impl JobHosts {
+    /// Describes the workers for a new job in a home. Without a private swarm, they get one that depends on nothing but the
+    /// user, the hosts and their options. So all such jobs share the same workers, and wait for each other's cores.
+    pub fn new(options: &NodeOptions, home: &Home, logins: &[Login]) -> Result<JobHosts, Fail> {
+        let mut logins: Vec<String> = logins.iter().map(Login::with_cores).collect();
+        logins.sort_unstable();
+        logins.dedup();
+        let mut words =
+            native::words_for_hosts(options.native.as_ref().map(|terms| &terms.allowance));
+        words.push(MANY_JOBS.to_owned());
+        let own = home.seed("node").map_err(with_hint)?;
+        let first = options.homes()?.into_iter().next();
+        let user =
+            first.and_then(|first| derived_seed(&first, "essaim 2027 swarm of detached jobs v1"));
+        let of_hosts = swarm_of_link(&encode(&(user.unwrap_or(own), &logins, &words)));
+        let key = options.swarm.key_text().or(of_hosts.key_text()).unwrap_or_default();
+        Ok(JobHosts { logins, options: words, key })
+    }
+
+    /// Returns the hosts of a job in a home folder, if it was left to any.
+    pub fn of(home: &Path, job: JobId) -> Option<JobHosts> {
+        serde_json::from_slice(&read_hosts(home, job)?).ok()
+    }
+
+    /// Returns the options for a node that meets the workers. It needs to find no other peers.
+    pub fn node_options(&self, options: &NodeOptions) -> Result<NodeOptions, Fail> {
+        let swarm: SwarmName = self
+            .key
+            .parse()
+            .map_err(|error| Fail::of(&error, "cancel the job, and run it again"))?;
+        if swarm.id() == options.swarm.id() {
+            return Ok(options.clone());
+        }
+        Ok(NodeOptions { swarm, mdns: false, internet: None, ..options.clone() })
+    }
+
+    fn ssh(&self) -> Result<Ssh, Fail> {
+        let mut ssh = Ssh::default();
+        ssh.logins = self.logins.iter().map(|login| login.parse()).collect::<Result<_, _>>()?;
+        ssh.options.clone_from(&self.options);
+        ssh.command = this_executable().ok();
+        ssh.is_lasting = true;
+        Ok(ssh)
+    }
+
+    /// Logs in to the hosts for a node that runs no chunks, and waits until each has answered or failed.
+    pub async fn add_to(&self, console: Console, service: &Service) -> Result<(), Fail> {
+        service.add_hosts(self.ssh()?, console.reporter()).await
+    }
+
+    /// Logs in to the hosts for a network that only looks at the job, and waits until each has answered or failed.
+    pub async fn visit(&self, console: Console, net: &Handle) -> Result<Hosts, Fail> {
+        let hosts = Hosts::start(net, self.ssh()?, console.reporter())?;
+        hosts.settled().await;
+        hosts.report_failures();
+        Ok(hosts)
+    }
+}
+
+/// Node that only submits a job, and leaves it to other machines.
+pub struct Leaver {
+    pub service: Service,
+    hosts: Option<JobHosts>,
+}
+
+impl Leaver {
+    /// Starts the node, and logs in to the hosts.
+    ///
+    /// # Errors
+    /// Returns an error if no machine could take a job over, or if the hosts could not share one.
+    pub async fn start(
+        console: Console,
+        options: &NodeOptions,
+        machine: Machine,
+        logins: &[Login],
+    ) -> Result<Leaver, Fail> {
+        let machine = Machine { cpus: 0, lends: false, ..machine };
+        let home = options.open_home()?;
+        if logins.is_empty() && options.swarm.is_private() {
+            return Ok(Leaver {
+                service: options.embed(console, home, machine).await?,
+                hosts: None,
+            });
+        } else if logins.is_empty() {
+            let hint = "name hosts with -S, or pair this machine with one that runs `essaim join --native`";
+            return Err(Fail::new("no other machine could take the command over", hint).wrong_use());
+        }
+        let hosts = JobHosts::new(options, &home, logins)?;
+        let service = hosts.node_options(options)?.embed(console, home, machine).await?;
+        hosts.add_to(console, &service).await?;
+        service.check_hosts_meet().await?;
+        Ok(Leaver { service, hosts: Some(hosts) })
+    }
+
+    /// Waits until other machines have taken over the job of a run, and prints its identifier.
+    ///
+    /// # Errors
+    /// Returns an error if none has.
+    pub async fn leave(
+        self,
+        console: Console,
+        run: Run,
+        interrupts: Interrupts,
+    ) -> Result<(), Fail> {
+        let job = run.job();
+        if let Some(hosts) = &self.hosts {
+            let home = self.service.home();
+            let record = serde_json::to_vec(hosts).unwrap_or_default();
+            write_hosts(home.dir(), job, &record)
+                .map_err(|error| unwritable(home.dir(), &error))?;
+        }
+        let ended = run::watch(console, self.service, run, interrupts, None).await;
+        // For a script. The message on standard error has the identifier, too.
+        ended.and(print(job))
+    }
+}

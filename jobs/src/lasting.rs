@@ -1,0 +1,50 @@
+//! What a native job needs to outlast its author's command, and the machines that run it. The manifest of such a job needs
+//! the ability [`crate::ability::LASTING`], and has its [`Lasting`] among its environment variables.
+
+use serde::{Deserialize, Serialize};
+
+use crate::native::{from_digits, to_digits};
+use crate::step::Step;
+use crate::{Manifest, ability, bounds};
+
+/// Name of the environment variable of a manifest that has its [`Lasting`].
+pub const VARIABLE: &str = "ESSAIM_LASTING";
+/// Maximum number of the paths of a checkpoint.
+pub const CHECKPOINT_PATHS: usize = 16;
+/// Length of the pieces in which a checkpoint travels, in bytes. A piece that has not changed is not sent again.
+pub const PIECE_BYTES: u64 = 960 << 10;
+/// Maximum number of the pieces of a checkpoint. Their hashes fit into one message.
+pub const PIECES: usize = 32_000;
+/// Beginning of the names of the data files that make up a pack. Their numbers follow, from 0 on.
+pub const PACK: &str = "essaim-pack/";
+
+/// Needs of a job's chunks that concern long work. Most jobs have the default. The encoding cannot grow.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lasting {
+    /// Paths of the files and folders in which the program saves its progress. They have placeholders, except for a step.
+    #[serde(deserialize_with = "bounds::seq::<_, _, CHECKPOINT_PATHS>")]
+    pub checkpoint: Vec<String>,
+    /// Step as which each chunk runs, although the job is not open. Its arguments are those of the job.
+    pub step: Option<Step>,
+    /// True if the files that the chunks get [as here](crate::as_here) are among the job's data, as a *pack*.
+    pub has_pack: bool,
+}
+
+impl Lasting {
+    /// Returns the needs in a manifest, or `None` if they are malformed.
+    #[must_use]
+    pub fn of(manifest: &Manifest) -> Option<Lasting> {
+        if !manifest.needs().contains(&ability::LASTING) {
+            return Some(Lasting::default());
+        }
+        let (_, value) =
+            manifest.variables().iter().rfind(|(name, _)| name.as_str() == VARIABLE)?;
+        from_digits(value.as_str()).filter(|_| manifest.is_native())
+    }
+
+    /// Returns the name and the value of the environment variable, unless the needs are the default.
+    #[must_use]
+    pub fn variable(&self) -> Option<(String, String)> {
+        (*self != Lasting::default()).then(|| (VARIABLE.to_owned(), to_digits(self)))
+    }
+}

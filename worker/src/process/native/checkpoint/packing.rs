@@ -1,0 +1,127 @@
+//! A checkpoint as one file: the contents of its files, their list, and the length of that. Each long file begins a piece,
+//! so its pieces stay the same while it does, or only grows.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+
+use essaim_jobs::lasting::{PIECE_BYTES, PIECES};
+use essaim_jobs::{bounds, decode, encode};
+use essaim_os::file::{Attributes, Form, set_mode, symlink};
+use essaim_view::wire::RawPath;
+use essaim_wasi::Input;
+use serde::{Deserialize, Serialize};
+
+/// Maximum length of the list, in bytes.
+const LIST_BYTES: u64 = 64 << 20;
+
+/// File, folder or link in a checkpoint.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Item {
+    /// Path from the working folder on.
+    pub(super) path: RawPath,
+    attributes: Attributes,
+    /// Target of a link.
+    target: Option<RawPath>,
+}
+
+impl Item {
+    pub(super) fn is_file(&self) -> bool {
+        self.attributes.form == Form::File
+    }
+
+    /// Returns the position of the file's content in a pack that has `len` bytes before it.
+    fn position(&self, len: u64) -> u64 {
+        if self.attributes.len >= PIECE_BYTES { len.next_multiple_of(PIECE_BYTES) } else { len }
+    }
+}
+
+/// Lists what is at and below some paths in a folder. A folder comes before what is in it.
+pub(super) fn list(folder: &Path, paths: &[String]) -> io::Result<Vec<Item>> {
+    let mut items = Vec::new();
+    let mut left: Vec<PathBuf> =
+        paths.iter().map(|path| Path::new(path).components().collect()).collect();
+    while let Some(path) = left.pop() {
+        let place = folder.join(&path);
+        let Some(attributes) = Attributes::at(&place) else { continue };
+        let mut target = None;
+        match attributes.form {
+            Form::Folder => {
+                let names = fs::read_dir(&place).into_iter().flatten().flatten();
+                left.extend(names.map(|entry| path.join(entry.file_name())));
+            }
+            Form::Link => target = fs::read_link(&place).ok().map(|target| (&target).into()),
+            Form::File => {}
+        }
+        items.push(Item { path: (&path).into(), attributes, target });
+        if items.len() > bounds::DATA_FILES {
+            return Err(io::Error::other(format!("it has more than {} files", bounds::DATA_FILES)));
+        }
+    }
+    items.sort_unstable_by(|one, other| Path::cmp(&one.path, &other.path));
+    items.dedup();
+    Ok(items)
+}
+
+/// Packs the entries of a folder into a file without a name. Also returns its length.
+pub(super) fn pack(items: &[Item], folder: &Path, temporary: &Path) -> io::Result<(File, u64)> {
+    let most = PIECES as u64 * PIECE_BYTES - LIST_BYTES;
+    let files = || items.iter().filter(|item| item.is_file());
+    if files().fold(0, |len, item| item.position(len) + item.attributes.len) > most {
+        return Err(io::Error::other(format!("it has more than {} GiB", most >> 30)));
+    }
+    let mut packed = tempfile::tempfile_in(temporary)?;
+    let mut len = 0;
+    for item in files() {
+        len = packed.seek(SeekFrom::Start(item.position(len)))? + item.attributes.len;
+        let mut content = File::open(folder.join(&*item.path))?.take(item.attributes.len);
+        io::copy(&mut content, &mut packed)?;
+    }
+    let list = encode(&items);
+    packed.seek(SeekFrom::Start(len))?;
+    packed.write_all(&list)?;
+    packed.write_all(&(list.len() as u64).to_le_bytes())?;
+    let len = packed.stream_position()?;
+    Ok((packed, len))
+}
+
+/// Returns the list of a packed checkpoint.
+pub(super) fn items_in(packed: &Input) -> io::Result<Vec<Item>> {
+    let malformed = || io::Error::from(io::ErrorKind::InvalidData);
+    let end = packed.len().checked_sub(8).ok_or_else(malformed)?;
+    let len = packed.part(end, 8).bytes()?.first_chunk().copied().map(u64::from_le_bytes);
+    let len = len.filter(|len| *len <= end.min(LIST_BYTES)).ok_or_else(malformed)?;
+    decode(&packed.part(end - len, len).bytes()?, LIST_BYTES as usize).map_err(|_| malformed())
+}
+
+/// Replaces what is at some paths in a folder with a packed checkpoint. The process is confined as its program is.
+pub(super) fn unpack(packed: &Input, folder: &Path, paths: &[String]) -> io::Result<()> {
+    let items = items_in(packed)?;
+    for old in list(folder, paths)?.iter().rev() {
+        let place = folder.join(&*old.path);
+        let is_folder = |item: &Item| item.attributes.form == Form::Folder;
+        if !is_folder(old) {
+            fs::remove_file(place)?;
+        } else if !items.iter().any(|item| item.path == old.path && is_folder(item)) {
+            fs::remove_dir(place)?;
+        }
+    }
+    let mut len = 0;
+    for item in &items {
+        let place = folder.join(&*item.path);
+        place.parent().map_or(Ok(()), fs::create_dir_all)?;
+        match (item.attributes.form, &item.target) {
+            (Form::Folder, _) => fs::create_dir_all(&place)?,
+            (Form::Link, target) => symlink(target.as_deref().unwrap_or(Path::new("")), &place)?,
+            (Form::File, _) => {
+                let at = item.position(len);
+                len = at.saturating_add(item.attributes.len);
+                let file = File::create(&place)?;
+                packed.part(at, item.attributes.len).write_to(&file)?;
+                file.set_modified(item.attributes.modified.into())?;
+                set_mode(&place, item.attributes.mode)?;
+            }
+        }
+    }
+    Ok(())
+}
