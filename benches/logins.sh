@@ -39,6 +39,11 @@ as_root() { nsenter --target "$(<"$lab/$1/tmp/sshd")" --mount "${@:2}"; }
 strip_bare() {
     [ -d "$lab/opt/minimal" ] || cp -a "$(debian)/usr" "$lab/opt/minimal"
     as_root "$1" sh -ec 'mount -t tmpfs none /opt/own; mount --bind /opt/minimal /usr'
+    allow_views "$1"
+}
+
+# Lets `ada` have namespaces and FUSE on the host $1.
+allow_views() {
     # Only with a /proc of which nothing is covered does the kernel let a user mount another, and so have namespaces.
     as_root "$1" sh -ec 'mkdir /home/proc; mount -t proc proc /home/proc'
     # Without udev, only root can use the device. Each distribution lets all users.

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use essaim_test_support::{Ran, process, run, script, spawn, until};
 
-use crate::hosts::Lab;
+use crate::hosts::{Lab, SSH};
 
 /// Hosts, a project, and a folder through which a test talks to the commands there.
 struct Bench {
@@ -228,7 +228,7 @@ fn nothing_is_left_of_a_job_that_is_cancelled_or_has_expired() {
     bench.run("cancel", &[&job]).well();
     ["a", "b"].into_iter().for_each(|host| bench.lab.is_left_clean(host));
 
-    bench.detach("a,b", &["--keep", "10s"], "sleep 900.921");
+    bench.detach("a,b", &["--keep", "1m"], "sleep 900.921");
     assert!(bench.host_of(&["a", "b"], "").is_some());
     ["a", "b"].into_iter().for_each(|host| bench.lab.is_left_clean(host));
     assert!(!Command::new("pgrep").args(["-f", "sleep 900[.]921"]).status().unwrap().success());
@@ -308,17 +308,18 @@ fn a_host_that_has_started_again_finds_the_last_whole_checkpoint() {
 #[test]
 fn a_long_step_outlasts_the_loss_of_its_login_and_ctrl_c_still_ends_it() {
     let bench = Bench::new(&["a"]);
+    // The bytes pass through processes whose end is that of the connection.
+    let pass = r#"sh -c 'echo $$ >>"$HOSTS/link"; exec cat'"#;
+    let ssh =
+        SSH.trim_end().replace("env -i", &format!("echo $$ >\"$HOSTS/link\"; {pass} | env -i"));
+    script(bench.lab.path("bin/ssh"), &format!("{ssh} | {pass}\n"));
     let script = format!("echo run >>$M/log; sleep 11; touch $M/long; {}; echo $M", awaiting("go"));
     let (mut step, _events) = spawn(&mut bench.exec("a", &[], &script));
     let (mut other, _events) = spawn(&mut bench.exec("a", &[], "sleep 900 # interrupted"));
     until("the step is a long one", || bench.marks.join("long").exists());
-    let is_login = |id: &u32| {
-        fs::read(format!("/proc/{id}/environ")).is_ok_and(|all| !all.starts_with(b"HOME="))
-    };
     let worker = bench.worker("a").unwrap();
-    let login =
-        std::iter::successors(Some(worker), |id| process::parent(*id)).find(is_login).unwrap();
-    kill(login, "KILL");
+    let link = fs::read_to_string(bench.lab.path("link")).unwrap();
+    link.split_whitespace().for_each(|process| kill(process.parse().unwrap(), "KILL"));
     until("a second login reaches the worker", || {
         fs::read_to_string(bench.lab.path("words")).unwrap().lines().count() == 2
     });

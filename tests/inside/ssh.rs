@@ -226,7 +226,7 @@ fn join_takes_a_lost_host_back_and_gives_it_the_typed_conditions() {
     lab.processes("one").into_iter().for_each(|id| _ = process::signal(id, "KILL"));
     assert_eq!(hub.event("host-lost")["host"], "one");
     let second = hub.event("host-joined");
-    assert_ne!(first["peer"], second["peer"]);
+    assert_eq!(first["peer"], second["peer"], "the worker finds its home again");
 
     let other = World::new("other").in_swarm(file);
     let peers =

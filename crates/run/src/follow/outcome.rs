@@ -206,8 +206,11 @@ pub fn report_detached(reporter: &Reporter, id: JobId, end: &End, key: &Path) {
     reporter.report(Diagnostic::new(message, hint), "detached", fields);
 }
 
-/// Returns the path of the file with the key of a job's author.
+/// Returns the path of the file with the key of a job's author. It is empty if only this home can find the job's hosts.
 pub fn key_file(service: &Service, job: JobId) -> PathBuf {
+    if !service.lasting_workers().is_empty() {
+        return PathBuf::new();
+    }
     essaim_store::author_key_file(service.home().dir(), job)
 }
 
@@ -233,9 +236,10 @@ fn handover(end: &End) -> String {
 /// Returns a hint on how to continue the job on another machine. The hint is empty if no peer keeps
 /// the job. `key` is the path of the author's key.
 fn elsewhere(end: &End, key: &Path) -> String {
-    let key = key.display();
-    let hint = || format!("\non another machine: the same with --key FILE, a copy of {key}");
-    end.handed.map_or_else(String::new, |_| hint())
+    if end.handed.is_none() || key.as_os_str().is_empty() {
+        return String::new();
+    }
+    format!("\non another machine: the same with --key FILE, a copy of {}", key.display())
 }
 
 /// Returns the error for a file that cannot be written to its place. `reason` names the file.
