@@ -18,7 +18,7 @@ const GAP: Duration = Duration::from_millis(500);
 const OUTPUT_BYTES: usize = 512 << 10;
 
 /// Sends wrong outputs to the authors. Those of different keys differ: strangers that agree would
-/// have about one in 10,000 believed, as `docs/trust.md` says, and the soak permits none.
+/// have about one in 10,000 believed, and the soak permits none.
 pub async fn lie(field: &Field, count: Count) {
     loop {
         let word = rand::random::<u64>().to_string();
