@@ -100,7 +100,7 @@ pub async fn kept_results(
     let rest = count(left, "chunk");
     if left == 0 || forgetful.is_empty() && silent.is_empty() {
         let rest = if left == 0 { String::new() } else { format!(", and none yet of {rest}") };
-        let message = format!("peers have the results of {kept}{rest}");
+        let message = format!("other machines have the results of {kept}{rest}");
         return Some(KeptResults { job: id, results, message, event: "kept", fields });
     }
     let reasons =
@@ -108,8 +108,8 @@ pub async fn kept_results(
     let reasons = reasons.into_iter().filter(|(peers, ..)| !peers.is_empty());
     let reasons: Vec<String> = reasons
         .map(|(peers, one, many)| match peers.as_slice() {
-            [peer] => format!("peer {} {one} its results", peer.short()),
-            _ => format!("{} peers {many} their results", peers.len()),
+            [peer] => format!("machine {} {one} its results", peer.short()),
+            _ => format!("{} machines {many} their results", peers.len()),
         })
         .collect();
     let message = format!(
@@ -118,11 +118,11 @@ pub async fn kept_results(
         reasons.join(", and ")
     );
     let hint = if silent.is_empty() {
-        "a peer deletes a job when --keep or its --max-keep is over, and when its owner's limits \
+        "a machine deletes a job when --keep or its --max-keep is over, and when its owner's limits \
          no longer allow the job"
     } else {
-        "a peer that starts again with the same home still has its results; --peer ADDR names one \
-         that is not found"
+        "a machine still has its results when essaim starts there again with the same home; --peer \
+         ADDR names one that is not found"
     };
     let names = |peers: &[NodeId]| peers.iter().map(ToString::to_string).collect::<Vec<_>>();
     fields["forgetful"] = names(&forgetful).into();

@@ -88,9 +88,6 @@ pub async fn nodes(homes: &[PathBuf]) -> HashSet<NodeId> {
 
 /// Returns the error for a node that does not answer a request.
 pub fn no_answer(home: &Path, error: &io::Error) -> Fail {
-    let message = format!("the node in {} does not answer: {error}", home.display());
-    Fail::new(
-        message,
-        "check whether that node is stopped (Ctrl-Z), or is of another version of essaim",
-    )
+    let message = format!("essaim in {} does not answer: {error}", home.display());
+    Fail::new(message, "check whether that essaim is stopped (Ctrl-Z), or is of another version")
 }

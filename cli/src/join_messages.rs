@@ -88,7 +88,7 @@ async fn report_search(console: Console, options: &NodeOptions, node: &Node) {
             if node.engagement().borrow().jobs.is_empty() { ", and waits for a job" } else { "" };
         let message = format!(
             "essaim: this machine reaches {} ({}{more}){waits}",
-            count(peers.len() as u64, "peer"),
+            count(peers.len() as u64, "other machine"),
             names.join(", ")
         );
         console.mention(message, "reached", json!({ "connected": peers.len(), "peers": names }));

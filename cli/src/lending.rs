@@ -151,7 +151,7 @@ fn work_text(work: &WorkReport, people: &[Person]) -> String {
     for WorkerUse { process, cpu_percent, memory_bytes, .. } in &work.workers {
         let share =
             cpu_percent.map(|percent| format!("{percent} % of a core, ")).unwrap_or_default();
-        text += &format!("\n  worker {process}: {share}{} of memory", size(*memory_bytes));
+        text += &format!("\n  process {process}: {share}{} of memory", size(*memory_bytes));
     }
     let refused = people.iter().filter(|person| person.is_blocked).take(SHOWN);
     text.extend(refused.map(|person| format!("\n  refuses {}", person.label)));
@@ -180,11 +180,11 @@ fn work_text(work: &WorkReport, people: &[Person]) -> String {
 fn as_text(status: &NodeStatus, lends: bool) -> String {
     let lending = &status.lending;
     let mut text =
-        format!("node {} {}", label_of(&status.peer, &status.name), summary(status, lends));
+        format!("machine {} {}", label_of(&status.peer, &status.name), summary(status, lends));
     text += &format!(
         "\n  swarm {}, {}, {} run, {} of them failed\n  home {}",
         status.swarm,
-        count(lending.connected as u64, "peer"),
+        count(lending.connected as u64, "other machine"),
         count(lending.chunks_run, "chunk"),
         lending.chunks_failed,
         status.home

@@ -240,8 +240,8 @@ impl NodeOptions {
         let found = self.search(machine, memory_bytes).await;
         let mut unfit = found.as_ref().err().into_iter().flatten();
         if let Some(About { cpus, .. }) = unfit.find(|about| about.invites && !about.lends) {
-            let message = "the volunteers of your running node do not work for this command, whose \
-                           options need a node of its own";
+            let message = "the volunteers of your running essaim do not work for this command, whose \
+                           options make it run by itself";
             let hint =
                 format!("give both the same options for the network and the cores: --cpus {cpus}");
             console.warn(&Diagnostic::new(message, hint), "other-node");
@@ -467,13 +467,12 @@ pub fn report_gaps(console: Console, node: &Node) {
     tokio::spawn(async move {
         let address = namesake.await;
         let message = format!(
-            "the node at {address} seems to have the same key as this one, {me} in {}; peers take \
-             two such nodes for one",
+            "the machine at {address} seems to have the same key as this one, {me} in {}; others take \
+             the two for one machine",
             home.display()
         );
-        let hint = "if you have copied the home folder of a node, end one of the two nodes, and \
-                    delete the file node.key in its home folder: the node gets a new key when it \
-                    starts again";
+        let hint = "if you have copied a home, stop essaim in one of the two, and delete the file \
+                    node.key there: essaim creates a new key when it starts again";
         console.warn(&Diagnostic::new(message, hint), "same-key");
     });
 }
@@ -497,7 +496,7 @@ pub fn report_unreached(console: Console, net: &Handle) {
         for next in 0.. {
             let Ok(all) = others.wait_for(|all| all.len() > next).await else { return };
             let (peer, Diagnostic { message, hint }) = &all[next];
-            let message = format!("peer {}: {message}", peer_label::peer_label(peer));
+            let message = format!("machine {}: {message}", peer_label::peer_label(peer));
             console.warn(&Diagnostic::new(message, hint), "other-version");
         }
     });
@@ -524,7 +523,7 @@ pub fn report_unreached(console: Console, net: &Handle) {
             let now = unreached.borrow_and_update().clone();
             for Unreached { peer, reason } in &now {
                 if !reported.contains(peer) {
-                    let message = format!("essaim: cannot reach the peer {peer}: {reason}");
+                    let message = format!("essaim: cannot reach the machine {peer}: {reason}");
                     let hint = "is essaim running there, in the same swarm, and does no firewall \
                                 block the port? It is tried again";
                     let fields = json!({ "peer": peer.to_string(), "reason": reason });

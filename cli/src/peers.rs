@@ -1,4 +1,4 @@
-//! `essaim peers`: lists the peers that lend cores, as found through the distributed hash table.
+//! `essaim peers`: lists the machines that lend cores, as found through the distributed hash table.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -74,7 +74,7 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
         return Err(no_lenders(options, connected));
     }
     if cores_here > 0 {
-        let alone = if found.is_empty() { ", and no peer lends any" } else { "" };
+        let alone = if found.is_empty() { ", and no other one lends any" } else { "" };
         let message = format!("essaim: this machine lends {}{alone}", count(cores_here, "core"));
         console.report(message, "this-machine", json!({ "cores": cores_here }));
     }
@@ -158,15 +158,17 @@ pub async fn find_lenders(net: &Handle, homes: &[PathBuf], within: Duration) -> 
 
 /// Returns the error for a swarm in which no peer lends cores.
 pub fn no_lenders(options: &NodeOptions, connected: usize) -> Fail {
-    let message =
-        format!("no peer of the swarm `{}` lends cores ({} connected)", options.swarm, connected);
+    let message = format!(
+        "no other machine of the swarm `{}` lends cores ({} connected)",
+        options.swarm, connected
+    );
     let hint = match options.internet {
         Some(_) => {
             "run `essaim join --internet` on another machine, and search longer: --within 1m"
         }
         None => {
-            "run `essaim join` on another machine or in another terminal, or name a peer with \
-                 --peer ADDR"
+            "run `essaim join` on another machine or in another terminal, or name a machine \
+                 with --peer ADDR"
         }
     };
     Fail::new(message, hint)
@@ -178,12 +180,12 @@ fn identify(name: &str, nodes: impl Iterator<Item = NodeId>) -> Result<NodeId, F
     match (named.next(), named.next()) {
         (Some(node), None) => Ok(node),
         (None, _) => Err(Fail::new(
-            format!("no known peer has an identifier that begins with `{name}`"),
-            "`essaim peers --json` prints the identifiers of the peers that lend cores; a complete \
+            format!("no known machine has an identifier that begins with `{name}`"),
+            "`essaim peers --json` prints the identifiers of the machines that lend cores; a complete \
              identifier is always accepted",
         )),
         (Some(_), Some(_)) => Err(Fail::new(
-            format!("the identifiers of several peers begin with `{name}`"),
+            format!("the identifiers of several machines begin with `{name}`"),
             "use more digits: `essaim peers --json` prints whole identifiers",
         )),
     }
@@ -204,7 +206,7 @@ fn set_own(console: Console, home: &Storage, node: NodeId, is_own: bool) -> Resu
         true => ("is yours now: its results are not checked", "mine"),
         false => ("is not yours any more: its results are checked", "not-mine"),
     };
-    let message = format!("essaim: peer {} {message}", peer_label(&node));
+    let message = format!("essaim: machine {} {message}", peer_label(&node));
     console.report(message, event, json!({ "peer": node.to_string() }));
     Ok(())
 }
@@ -216,16 +218,16 @@ fn forgive(console: Console, home: &Storage, name: &str) -> Result<(), Fail> {
     let mut named = known.iter().filter(|known| is_named(&known.node, name));
     let (Some(one), None) = (named.next(), named.next()) else {
         let message = format!(
-            "`{name}` does not identify exactly one peer in the records of {}",
+            "`{name}` does not identify exactly one machine in the records of {}",
             home.dir().display()
         );
         return Err(Fail::new(
             message,
-            "`essaim peers` lists the peers that are not trusted; --home DIR selects another home",
+            "`essaim peers` lists the machines that are not trusted; --home DIR selects another home",
         ));
     };
     home.forgive(one.node)?;
-    let message = format!("essaim: peer {} is trusted again", one.node.short());
+    let message = format!("essaim: machine {} is trusted again", one.node.short());
     console.report(message, "forgiven", json!({ "peer": one.node.to_string() }));
     Ok(())
 }
@@ -236,7 +238,7 @@ fn report_distrusted(console: Console, known: &[PeerReputation]) {
         let Some(left) = distrusted_for else { continue };
         let left = coarse_duration(*left);
         let message = format!(
-            "essaim: peer {} is not trusted for another {left}: {} of its results were wrong, {} \
+            "essaim: machine {} is not trusted for another {left}: {} of its results were wrong, {} \
              right; `essaim peers --forgive {0}` trusts it again",
             node.short(),
             repute.outvoted,
@@ -283,7 +285,7 @@ fn list(
     if !console.is_json() {
         print_text(format!(
             "{:<width$} {:>5} {:>10} {:>8} {:<7}  {:<11} {:<24} ADDRESS",
-            "PEER", "CORES", "MEMORY", "RTT", "ROUTE", "TRUST", "ENGINE"
+            "MACHINE", "CORES", "MEMORY", "RTT", "ROUTE", "TRUST", "ENGINE"
         ))?;
     }
     for (node, peer) in found {
@@ -295,7 +297,7 @@ fn list(
     }
     if !console.is_json() {
         let lend = if found.len() == 1 { "lends" } else { "lend" };
-        let peers = count(found.len() as u64, "peer");
+        let peers = count(found.len() as u64, "other machine");
         let cores = count(cores, "core");
         let message = format!("essaim: {peers} {lend} {cores}, {idle} of them free");
         console.report(message, "peers", json!({}));
@@ -398,7 +400,7 @@ mod tests {
 
     #[test]
     fn a_peer_cannot_add_lines_to_the_list() {
-        let engine = "wasmtime\nessaim: 1 peer\x1b]52;c;aGk=\x07".to_owned();
+        let engine = "wasmtime\nessaim: 1 machine\x1b]52;c;aGk=\x07".to_owned();
         let peer = Found {
             node: NodeId([7; 32]),
             addresses: vec!["/dns4/a\nb/tcp/1".parse().unwrap()],
@@ -407,7 +409,7 @@ mod tests {
             is_relayed: false,
         };
         let line = PeerReport::new(&peer, false, &[]).as_text();
-        assert!(line.contains(r"wasmtime\nessaim: 1 peer\u001b]52;c;aGk=\u0007"), "{line:?}");
+        assert!(line.contains(r"wasmtime\nessaim: 1 machine\u001b]52;c;aGk=\u0007"), "{line:?}");
         assert!(!line.contains(char::is_control), "{line:?}");
     }
 }

@@ -9,9 +9,9 @@ use crate::format::short;
 pub fn describe(reachability: &Reachability, address: Option<&str>) -> String {
     let how = match reachability {
         Reachability::Unknown => {
-            return "no peer in another network has tried to connect".to_owned();
+            return "no machine in another network has tried to connect".to_owned();
         }
-        Reachability::Unreachable => return "peers in other networks cannot connect".to_owned(),
+        Reachability::Unreachable => return "machines in other networks cannot connect".to_owned(),
         Reachability::Direct { quic: true, tcp: true } => "by TCP and QUIC".to_owned(),
         Reachability::Direct { quic: true, .. } => "by QUIC, but not by TCP".to_owned(),
         Reachability::Direct { .. } => "by TCP, but not by QUIC".to_owned(),
@@ -21,7 +21,7 @@ pub fn describe(reachability: &Reachability, address: Option<&str>) -> String {
         Reachability::Relayed { relays } => format!("mostly through {} only", names(relays)),
     };
     let option = address.map_or_else(String::new, |address| format!(": --peer {address}"));
-    format!("peers in other networks can connect {how}{option}")
+    format!("machines in other networks can connect {how}{option}")
 }
 
 /// Names the relays of a node, such as `the relays 1a2b3c4d and 5e6f7a8b`.
@@ -41,13 +41,13 @@ mod tests {
         let punching = Reachability::HolePunching { relays };
         assert_eq!(
             describe(&punching, Some("10.0.0.1:7")),
-            "peers in other networks can connect by hole punching, after a first contact through \
+            "machines in other networks can connect by hole punching, after a first contact through \
              the relays 1a1a1a1a and 2b2b2b2b: --peer 10.0.0.1:7"
         );
         let open = Reachability::Direct { quic: false, tcp: true };
         assert_eq!(
             describe(&open, None),
-            "peers in other networks can connect by TCP, but not by QUIC"
+            "machines in other networks can connect by TCP, but not by QUIC"
         );
     }
 }

@@ -279,7 +279,7 @@ fn differs(now: &Status, before: &Status) -> bool {
 fn status_line(status: &Status) -> String {
     let mut line = format!(
         "essaim: {}, {} run",
-        count(status.connected as u64, "peer"),
+        count(status.connected as u64, "other machine"),
         count(status.chunks_run, "chunk")
     );
     if status.chunks_failed > 0 {

@@ -117,7 +117,7 @@ impl Running {
             _ => "the swarm with which it has started".to_owned(),
         };
         let message =
-            format!("the running node {}in {home} stays in {swarm}", label.unwrap_or_default());
+            format!("the running essaim {}in {home} stays in {swarm}", label.unwrap_or_default());
         let hint = if self.can_finish {
             let home = essaim_os::file::quoted(&home);
             format!("to move it, end it with `essaim stop --home {home}`, and start it again")

@@ -28,7 +28,7 @@ const NEEDS: [Need; 6] = [
         format: |limit| limit.to_string(),
         least: 256,
         enough: 1_024,
-        effect: "the node cannot connect to many peers",
+        effect: "essaim cannot connect to many machines",
     },
     Need {
         resource: Resource::Processes,
@@ -37,7 +37,7 @@ const NEEDS: [Need; 6] = [
         format: |limit| limit.to_string(),
         least: 64,
         enough: 512,
-        effect: "the node cannot start enough threads on a machine with many cores",
+        effect: "essaim cannot start enough threads on a machine with many cores",
     },
     Need {
         resource: Resource::AddressSpace,
@@ -65,7 +65,7 @@ const NEEDS: [Need; 6] = [
         format: size,
         least: 16 << 20,
         enough: 1 << 30,
-        effect: "the node cannot store longer inputs, outputs and programs",
+        effect: "essaim cannot store longer inputs, outputs and programs",
     },
     Need {
         resource: Resource::CpuTime,
@@ -74,7 +74,7 @@ const NEEDS: [Need; 6] = [
         format: |limit| format!("{limit} s"),
         least: 600,
         enough: u64::MAX,
-        effect: "the system ends the node after this processor time",
+        effect: "the system ends essaim after this processor time",
     },
 ];
 

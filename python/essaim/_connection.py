@@ -127,7 +127,7 @@ class Connection:
             connection._process.kill()
             messages = connection._last_messages()
         if not event:
-            raise BrokenSwarm(f"the node that prepares the interpreter has ended\n{messages}".strip(), "run `essaim doctor`")
+            raise BrokenSwarm(f"the essaim that prepares the interpreter has ended\n{messages}".strip(), "run `essaim doctor`")
         if event["event"] != "output":
             raise failure(event)
         return event["data"]
@@ -182,7 +182,7 @@ class Connection:
                 on_event(event)
         status = self._process.wait()
         self._messages.join()
-        message = "".join([f"the node has ended with status {status}\n", *self._lines]).strip()
+        message = "".join([f"essaim has ended with status {status}\n", *self._lines]).strip()
         on_event({"event": "closed", "error": BrokenSwarm(message, "create a new Swarm; its method `attach` continues a map")})
 
     def _forward_messages(self) -> None:

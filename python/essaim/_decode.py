@@ -240,7 +240,7 @@ class Decoder:
         if not (isinstance(kind, type) and issubclass(kind, BaseException)):
             raise ValueError("the class of an exception is no exception")
         if hasattr(kind, "__del__") or not all(base in self._sent() or _is_passive(base) for base in kind.__mro__):
-            raise ValueError(f"the methods of {kind.__name__} could act on what a stranger has chosen")
+            raise ValueError(f"the methods of {kind.__name__} could act on what another machine has chosen")
         # Python trusts the positions in these when it prints them.
         if issubclass(kind, SyntaxError):
             args, attributes = args[:1], {}

@@ -30,7 +30,7 @@ _PER_FOLDER, _REMEMBERED = 10, 10_000
 _SEND = "name it in Swarm(files=[…])"
 _FETCH = "name it, or its folder, in Swarm(outputs=[…])"
 _SEND_OR_FETCH = "if the call reads your file, name it in Swarm(files=[…]); to save changes, in Swarm(outputs=[…])"
-_UNSEEN = f"if a call does, {_SEND}; a worker can tell if its essaim is new, and its --scratch has no `noatime`"
+_UNSEEN = f"if a call does, {_SEND}; a machine can tell if its essaim is new, and its --scratch has no `noatime`"
 _TOO_LATE = "the calls of one map do not see the files of other calls; write what they share, such as a heading, before it"
 # Text and hint for each kind of note about a path.
 _PATHS = {
@@ -39,7 +39,7 @@ _PATHS = {
     "removed": ("a call has deleted or renamed {}, but only in the sandbox", "do that after the call has ended"),
     "missed": ("a call has looked for {}, which exists only on this machine", _SEND),
     "listed": ("a call has listed the folder {}, which has more in it on this machine", _SEND),
-    "maybe-listed": ("a worker cannot tell if machine code has listed {}, which has more in it on this machine", _UNSEEN),
+    "maybe-listed": ("essaim cannot tell if machine code has listed {}, which has more in it on this machine", _UNSEEN),
 }
 
 

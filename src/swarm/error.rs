@@ -86,7 +86,7 @@ pub enum Error {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// A chunk failed, and no retries are left.
-    #[error("chunk {chunk} failed at peer {}: {message}", peer.short())]
+    #[error("chunk {chunk} failed on machine {}: {message}", peer.short())]
     Chunk {
         /// Index of the failed chunk, counted from 0.
         chunk: u32,

@@ -101,7 +101,7 @@ fn an_author_that_runs_nothing_claims_no_bound_and_cannot_ask_for_one() {
     let (_theirs, workers) = strangers(&world, 2, false);
     let home = world.dir.path().join("home");
     let ran = job(world.at(&home, "run"), &world, &workers, &["--cpus", "0"]).well();
-    let said = "no run of your own has confirmed the 600 results from strangers";
+    let said = "no run of your own has confirmed the 600 results from others";
     assert!(ran.stderr.contains(said) && !ran.stderr.contains("confidence"), "{}", ran.stderr);
     let cached = job(world.at(&home, "run"), &world, &[], &["--json"]).well();
     let id = cached.event("submitted")["job"].as_str().unwrap().to_owned();

@@ -106,7 +106,7 @@ fn a_final_output_that_turns_out_wrong_fails_its_job_and_serves_no_later_one() {
     let (home, job) = begun(&world, &essaim_worker::tag(), 1, Some(0.01));
     let attached = run(world.at(&home, "attach").arg(job.to_string()), b"");
     assert_eq!((attached.status, &attached.stdout[..]), (1, &b"dirty\n"[..]));
-    let said = ["the output of chunk 0", "is wrong", "peer 01010101", "hint: discard"];
+    let said = ["the output of chunk 0", "is wrong", "machine 01010101", "hint: discard"];
     assert!(said.iter().all(|words| attached.stderr.contains(words)), "{}", attached.stderr);
     assert_eq!(echo(&world, &home).stdout, b"a\nb\n");
 }

@@ -116,7 +116,7 @@ fn nobody_is_there() {
     let words = run(world.bare("explain").arg("--home").arg(&author.home), b"").well().stdout;
     let words = String::from_utf8(words).unwrap();
     assert!(
-        words.contains("no-peers: no peer is connected") && words.contains("hint: "),
+        words.contains("no-peers: no other machine is connected") && words.contains("hint: "),
         "{words}"
     );
     let beyond =

@@ -245,7 +245,10 @@ fn join_takes_a_lost_host_back_and_gives_it_the_typed_conditions() {
 fn a_command_that_no_host_can_serve_ends() {
     let lab = Lab::new(&[]);
     let ran = run(&mut lab.count("dead", 1), b"");
-    assert_eq!((ran.status, &ran.event("error")["message"]), (1, &"no host has a worker".into()));
+    assert_eq!(
+        (ran.status, &ran.event("error")["message"]),
+        (1, &"essaim has started on no host".into())
+    );
     fs::remove_file(lab.path("words")).unwrap();
     for host in ["a;touch b", "x,-oProxyCommand=true", "$(true)", ","] {
         let ran = run(&mut lab.count(host, 1), b"");

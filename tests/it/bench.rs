@@ -68,7 +68,7 @@ fn figures_that_were_not_measured_are_left_out() {
     assert!(run["seconds"]["median"].is_number(), "{work}");
     assert_eq!([&work["items"], &run["speedup"], &run["efficiency"]], [&Value::Null; 3]);
     let page = std::fs::read_to_string(html).unwrap();
-    assert!(page.contains("one peer was not measured") && !page.contains("0 items"), "{page}");
+    assert!(page.contains("one machine was not measured") && !page.contains("0 items"), "{page}");
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn a_program_of_the_person_is_measured() {
         b"",
     )
     .well();
-    assert!(table.stderr.contains("essaim: measuring 1 peer"), "{}", table.stderr);
+    assert!(table.stderr.contains("essaim: measuring 1 machine"), "{}", table.stderr);
     let table = String::from_utf8(table.stdout).unwrap();
     assert!(
         table.lines().any(|line| line.starts_with("moody") && line.contains("1.00×")),

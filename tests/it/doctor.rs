@@ -53,7 +53,7 @@ fn a_healthy_machine_passes_all_checks() {
     let words = |name: &str| {
         checks.iter().find(|check| check["check"] == name).unwrap()["words"].as_str().unwrap()
     };
-    assert!(words("peers").contains("1 peer found, 1 of them lend"), "{}", words("peers"));
+    assert!(words("peers").contains("1 other machine found, 1 of them lend"), "{}", words("peers"));
     assert!(words("cores").contains("lends 1"), "{}", words("cores"));
     #[cfg(linux)]
     assert!(words("home").contains(&format!("process {}", worker.process())), "{}", words("home"));

@@ -83,6 +83,7 @@ mod uses;
 mod volunteers;
 #[cfg(linux)]
 mod wine;
+mod words;
 #[cfg(unix)]
 mod writes;
 

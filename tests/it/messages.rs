@@ -51,7 +51,7 @@ impl Held {
 
     /// Leaves the job when its command has noticed the peer, and returns all messages.
     fn leave(mut self) -> String {
-        until("the peer is shown", || self.said().contains("1 peer working"));
+        until("the peer is shown", || self.said().contains("1 other machine working"));
         assert!(process::signal(self.author.id(), "TERM"));
         self.author.wait().unwrap();
         self.said()
@@ -80,7 +80,7 @@ fn files_that_no_peer_takes_are_reported() {
         words.push(name);
     }
     let said = Held::start(&world, &peer, &shared, &words).leave();
-    assert!(said.contains("no peer has taken some of its files"), "{said}");
+    assert!(said.contains("no other machine has taken some of its files"), "{said}");
 }
 
 #[test]
@@ -89,10 +89,10 @@ fn a_job_is_not_promised_to_a_peer_that_has_ended() {
     let shared = open_folder(&world, "shared");
     let mut peer = worker(&world, &["--allow-write", shared.to_str().unwrap()]);
     let job = Held::start(&world, &peer, &shared, &[":::", "a"]);
-    until("the peer is shown", || job.said().contains("1 peer working"));
+    until("the peer is shown", || job.said().contains("1 other machine working"));
     peer.kill();
     let said = job.leave();
-    assert!(said.contains("essaim attach") && !said.contains("its peers"), "{said}");
+    assert!(said.contains("essaim attach") && !said.contains("other machines go on"), "{said}");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn the_chunk_of_a_peer_that_returns_is_not_said_to_run_again() {
     let peer = worker(&world, &["--allow-write", shared.to_str().unwrap()]);
     let mut job = Held::start(&world, &peer, &shared, &[":::", "a"]);
     assert!(process::signal(peer.process(), "STOP"));
-    until("the silence is reported", || job.said().contains("essaim: peer "));
+    until("the silence is reported", || job.said().contains("essaim: machine "));
     assert!(process::signal(peer.process(), "CONT"));
     fs::write(shared.join("go"), "").unwrap();
     assert!(job.author.wait().unwrap().success());

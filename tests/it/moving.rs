@@ -115,7 +115,7 @@ fn peers_are_listed_with_the_cores_that_they_lend_and_those_that_are_free() {
     let job = submitted(&events);
     until("the core is busy", || cores() == (1, 0));
     let summary = peers(&[]).stderr;
-    assert!(summary.contains("1 peer lends 1 core, 0 of them free"), "{summary}");
+    assert!(summary.contains("1 other machine lends 1 core, 0 of them free"), "{summary}");
     run(world.author("cancel").arg(job), b"").well();
     until("the core is free", || cores() == (1, 1));
 }

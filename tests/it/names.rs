@@ -16,7 +16,7 @@ fn a_machine_is_named_beside_its_identifier() {
     let mut command = world.alone("run");
     command.args(["--cpus", "0", "--peer", &worker.address, "--joblog"]).arg(&log);
     let ran = run(command.arg(guest("echo")).args([":::", "1", "2"]), b"").well();
-    assert!(ran.stderr.contains(&format!("by 1 peer: {label} 2")), "{}", ran.stderr);
+    assert!(ran.stderr.contains(&format!("by 1 other machine: {label} 2")), "{}", ran.stderr);
     let log = std::fs::read_to_string(log).unwrap();
     let hosts: Vec<&str> = log.lines().filter_map(|line| line.split('\t').nth(1)).collect();
     assert_eq!(hosts, ["Host", &label, &label]);
@@ -28,7 +28,7 @@ fn a_machine_is_named_beside_its_identifier() {
     let ran = peers(&[]);
     let listed = String::from_utf8(ran.stdout).unwrap();
     assert!(listed.lines().any(|line| line.starts_with(&label)), "{listed}");
-    assert!(ran.stderr.contains("essaim: 1 peer lends "), "{}", ran.stderr);
+    assert!(ran.stderr.contains("essaim: 1 other machine lends "), "{}", ran.stderr);
     let listed: Value = serde_json::from_slice(&peers(&["--json"]).stdout).unwrap();
     assert_eq!(listed["name"], "lab-3");
 }

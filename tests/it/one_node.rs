@@ -86,7 +86,7 @@ fn a_job_goes_on_after_ctrl_c_without_peers_although_the_node_is_paused() {
     let job = submitted(&events);
     assert!(process::signal(client.id(), "INT"));
     let message = wait_for(&events, "error")["message"].to_string();
-    assert!(message.contains("your running node goes on"), "{message}");
+    assert!(message.contains("your running essaim goes on"), "{message}");
     assert_eq!(client.wait().unwrap().code(), Some(130));
     until("the node has finished the job", || jobs(&world)[0]["state"] == "uncollected");
     for verb in ["results", "attach", "results"] {
@@ -128,7 +128,7 @@ fn nothing_is_lost_if_the_node_dies_or_leaves_under_a_client() {
         let (status, error) = client.ends("error");
         let hint = error["hint"].as_str().unwrap();
         assert!(status != 0 && hint.contains(&format!("essaim attach {}", &job[..8])), "{error}");
-        let cause = if signal == "KILL" { "has ended" } else { "your node was stopped" };
+        let cause = if signal == "KILL" { "has ended" } else { "your running essaim was stopped" };
         assert!(error["message"].as_str().unwrap().contains(cause), "{error}");
         until("the node has ended", || !process::is_running(node.process()));
         let attached = run(command(&world, "attach").arg(&job), b"").well();

@@ -369,10 +369,14 @@ fn the_work_for_a_killed_author_is_listed_and_survives_a_restart() {
 fn jobs_shows_how_far_the_peers_are_and_works_without_them() {
     let mut crew = Crew::new("progress", 1);
     crew.detach_paused(&[], "echo", &values());
-    until("nothing is done", || crew.list().contains("0 of 8 chunks done, 0 of them at 1 peer,"));
+    until("nothing is done", || {
+        crew.list().contains("0 of 8 chunks done, 0 of them on 1 other machine,")
+    });
     crew.tell_all("resume");
-    until("all is done", || crew.list().contains("8 of 8 chunks done, 8 of them at 1 peer,"));
-    let unknown = "detached  0 of 8 chunks here, no peer answers for it, submitted";
+    until("all is done", || {
+        crew.list().contains("8 of 8 chunks done, 8 of them on 1 other machine,")
+    });
+    let unknown = "detached  0 of 8 chunks here, no other machine answers for it, submitted";
     assert!(process::signal(crew.workers[0].process(), "STOP"));
     assert!(crew.list().contains(unknown));
     crew.workers.clear();

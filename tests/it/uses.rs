@@ -242,7 +242,7 @@ fn two_nodes_in_one_home() {
     refused(
         world.bare("join").arg("--home").arg(&home).arg("--no-mdns"),
         1,
-        &["another essaim node", "--home DIR"],
+        &["another essaim is running", "--home DIR"],
     );
 }
 

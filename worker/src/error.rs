@@ -35,7 +35,7 @@ pub enum EngineError {
         message: String,
     },
     /// The operating system refused to start a thread.
-    #[error("cannot start a worker thread: {message}")]
+    #[error("cannot start a thread for chunks: {message}")]
     Thread {
         /// Error message of the operating system.
         message: String,
@@ -302,10 +302,10 @@ pub enum Failure {
         name: String,
     },
     /// The worker does not know the job or the program of the chunk.
-    #[error("the worker does not have the program of this chunk")]
+    #[error("the machine does not have the program of this chunk")]
     NotLoaded,
     /// The worker's queue is full.
-    #[error("the worker has {most} chunks in its queue already")]
+    #[error("the machine has {most} chunks in its queue already")]
     QueueFull {
         /// Maximum number of chunks in a worker's queue.
         most: u64,
@@ -317,7 +317,7 @@ pub enum Failure {
         message: String,
     },
     /// The chunk failed because of an error in the worker or its machine.
-    #[error("the worker failed: {message}")]
+    #[error("the process that runs the chunk failed: {message}")]
     Internal {
         /// Description of the error in the worker or its machine.
         message: String,
@@ -411,7 +411,7 @@ impl Failure {
                 "recurse less: use a loop, or a stack of your own on the heap"
             }
             Failure::Stopped => {
-                "nothing is wrong: another peer was first, or the job was cancelled"
+                "nothing is wrong: another machine was first, or the job was cancelled"
             }
             Failure::Sink { .. } => "see why what reads the output went away",
             Failure::NoFunction { .. } => "choose a function of the program with --invoke",

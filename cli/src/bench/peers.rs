@@ -96,7 +96,7 @@ impl Trial<'_> {
         let mut counts =
             if self.bench.on.is_empty() { Options::doubling(most) } else { self.bench.on.clone() };
         if counts.iter().any(|peers| *peers > most) {
-            let message = format!("only {} can be measured", count(most.into(), "peer"));
+            let message = format!("only {} can be measured", count(most.into(), "other machine"));
             (self.progress)(Progress::Warning(&message, "`essaim peers` lists the machines"));
         }
         counts = counts.into_iter().map(|peers| peers.min(most)).chain([0]).collect();
@@ -145,7 +145,7 @@ impl Trial<'_> {
                     machines.push(Machine::new(found, start_seconds, bytes_per_second));
                 }
                 Err(fail) => (self.progress)(Progress::Warning(
-                    &format!("peer {label} is left out: {}", fail.parts().0),
+                    &format!("machine {label} is left out: {}", fail.parts().0),
                     "`essaim status` on that machine says if it is paused or busy",
                 )),
             }
@@ -199,7 +199,7 @@ impl Trial<'_> {
             machines.iter().filter(|machine| connected.iter().all(|peer| peer.node != machine.node))
         {
             let message =
-                format!("peer {} has left, so its figures are too low", peer_label(&lost.node));
+                format!("machine {} has left, so its figures are too low", peer_label(&lost.node));
             (self.progress)(Progress::Warning(&message, "measure again when it is back"));
         }
     }
@@ -219,7 +219,7 @@ impl Trial<'_> {
         for &peers in counts {
             let chosen = &machines[..peers.into()];
             self.node.only_with(chosen.iter().map(|machine| machine.node)).await;
-            let case = format!("{name} with {}", count(peers.into(), "peer"));
+            let case = format!("{name} with {}", count(peers.into(), "other machine"));
             (self.progress)(Progress::Case(&case));
             let cores =
                 chosen.iter().fold(self.cores, |sum, machine| sum.saturating_add(machine.cores));

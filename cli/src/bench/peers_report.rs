@@ -165,7 +165,7 @@ impl Report {
 impl Workload {
     fn text(&self, machines: &[Machine]) -> String {
         let time = |seconds| running_time(Duration::from_secs_f64(seconds));
-        let mut text = "  peers  working       time  speed-up  limit\n".to_owned();
+        let mut text = " others  working       time  speed-up  limit\n".to_owned();
         for Run { peers, working, seconds, speedup, bottleneck } in &self.runs {
             let limit = bottleneck.map(|bottleneck| bottleneck.cause()).unwrap_or_default();
             text +=
@@ -174,9 +174,9 @@ impl Workload {
             text += "\n";
         }
         if self.runs.iter().any(|run| run.peers > 0 && run.bottleneck.is_none()) {
-            text += "  A limit is named if peers work for two seconds: try a larger input or --scale.\n";
+            text += "  A limit is named if other machines work for two seconds: try a larger input or --scale.\n";
         }
-        text += "\n  cores  round trip        link    core ÷ yours  chunks  peer\n";
+        text += "\n  cores  round trip        link    core ÷ yours  chunks  machine\n";
         for (machine, share) in machines.iter().zip(&self.shares) {
             text += &format!(
                 "  {:5} {:>11} {:>11} {:>15} {:5.0} %  {}\n",
@@ -190,10 +190,10 @@ impl Workload {
         }
         text + &match self.pays_from_seconds {
             Some(seconds) => format!(
-                "\n  The peers save a fifth or more of such a job if it takes {} or longer here.\n",
+                "\n  The other machines save a fifth or more of such a job if it takes {} or longer here.\n",
                 time(seconds)
             ),
-            None => "\n  The peers save less than a fifth of this job.\n".to_owned(),
+            None => "\n  The other machines save less than a fifth of this job.\n".to_owned(),
         }
     }
 }

@@ -61,7 +61,10 @@ impl LocalSwarm {
 
     async fn worker(&self) -> Result<Child, Fail> {
         let failed = |reason: String| {
-            Fail::new(format!("a worker does not start: {reason}"), "`essaim doctor` says more")
+            Fail::new(
+                format!("a process that stands for a machine does not start: {reason}"),
+                "`essaim doctor` says more",
+            )
         };
         let exe = std::env::current_exe().map_err(|error| failed(error.to_string()))?;
         let mut command = Command::new(exe);
@@ -131,7 +134,7 @@ impl Swarm for LocalSwarm {
         match tokio::time::timeout(START_TIMEOUT, connected).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(Diagnostic::new(
-                "the author does not find the workers on this machine",
+                "the processes that stand for machines do not find each other",
                 "`essaim doctor` checks the network",
             )),
         }
@@ -154,7 +157,7 @@ impl Swarm for LocalSwarm {
 pub fn scratch_home() -> Result<(TempDir, Home), Fail> {
     let hint = "free some space, or name another folder with TMPDIR";
     let dir = tempfile::tempdir().map_err(|error| {
-        Fail::new(format!("cannot create a folder for the nodes: {error}"), hint)
+        Fail::new(format!("cannot create a folder for the measurement: {error}"), hint)
     })?;
     let home = Home::open(&dir.path().join("author")).map_err(with_hint)?;
     Ok((dir, home))

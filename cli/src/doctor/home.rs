@@ -58,7 +58,7 @@ pub fn repair(options: &NodeOptions) -> Result<Vec<Check>, Fail> {
         let (jobs, Repair { lost, unrestored, shortened, .. }) = match repaired {
             Ok(repaired) => repaired,
             Err(error @ HomeError::InUse(_)) => {
-                let hint = "if that home is damaged, end the node first";
+                let hint = "if that home is damaged, stop essaim there first";
                 return Check::warning("repair", error.to_string(), hint);
             }
             Err(error) => {
@@ -67,7 +67,7 @@ pub fn repair(options: &NodeOptions) -> Result<Vec<Check>, Fail> {
         };
         let restored = lost.map(|lost| {
             format!(
-                "a new database has {} of {}; other jobs and the reputations of peers are lost, \
+                "a new database has {} of {}; other jobs and the reputations of other machines are lost, \
                  and their files are in {}",
                 jobs.len(),
                 count((jobs.len() + unrestored) as u64, "unfinished job"),
@@ -88,7 +88,7 @@ pub fn repair(options: &NodeOptions) -> Result<Vec<Check>, Fail> {
 }
 
 /// Checks the home folder `dir`, the keys in it, and the free space on its disk. `limit` is the
-/// number of bytes that blobs of other nodes may occupy on its disk.
+/// number of bytes that files of other machines may occupy on its disk.
 pub fn checks(dir: &Path, limit: u64) -> Vec<Check> {
     let mut checks = vec![used(dir)];
     checks.extend(keys(dir));
@@ -119,7 +119,7 @@ fn used(dir: &Path) -> Check {
         Err(HomeError::InUse(_)) => {
             let by = lock_holder(&dir.join("lock"))
                 .map_or_else(String::new, |process| format!(" (process {process})"));
-            Check::ok("home", format!("a node of yours runs in {}{by}", dir.display()))
+            Check::ok("home", format!("essaim is running in {}{by}", dir.display()))
         }
         Err(error) => Check::bad("home", Fail::of(&error, "").to_string(), error.hint()),
     }
@@ -165,7 +165,7 @@ fn key_problem(dir: &Path, name: &str) -> Option<(String, String)> {
             )),
             _ => Some((
                 format!("{shown} is not a key"),
-                "move the file away; the next node creates a new key".to_owned(),
+                "move the file away; essaim creates a new key at its next start".to_owned(),
             )),
         },
     }
@@ -182,7 +182,7 @@ fn disk(dir: &Path, free: u64, limit: u64) -> Check {
         Check::warning("disk", message, hint)
     } else if free < limit {
         let hint = format!(
-            "blobs of other nodes may occupy {} there: allow less with --disk SIZE, or free some \
+            "files of other machines may occupy {} there: allow less with --disk SIZE, or free some \
              space",
             size(limit)
         );

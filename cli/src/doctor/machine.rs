@@ -37,7 +37,7 @@ pub async fn checks(dir: &Path) -> Vec<Check> {
 /// `lent` the memory that a node lends by default, both in bytes.
 fn memory(available: u64, lent: u64) -> Check {
     let message =
-        format!("{} available; a node lends {} by default (--memory)", size(available), size(lent));
+        format!("{} available; essaim lends {} by default (--memory)", size(available), size(lent));
     if available < CHUNK_BYTES / 8 {
         Check::bad("memory", message, "close other programs: this is too little to run any chunk")
     } else if available.min(lent) < CHUNK_BYTES {
@@ -59,8 +59,8 @@ fn limits(limit: impl Fn(Resource) -> Option<u64>, threads: &io::Result<()>) -> 
     let low = ulimits::low(limit);
     let no_threads = threads.as_ref().err().map(|error| {
         format!(
-            "raise `ulimit -u`, or the limit of this container, or end other programs: the threads \
-             of a node cannot start ({error})"
+            "raise `ulimit -u`, or the limit of this container, or end other programs: essaim cannot \
+             start its threads ({error})"
         )
     });
     let hints: Vec<_> = no_threads.into_iter().chain(low.iter().map(LowLimit::advice)).collect();
@@ -78,11 +78,11 @@ fn cores(all: u16, on_battery: bool, lent: Option<(u16, Option<LendingLimit>)>) 
     let cores = count(u64::from(all), "core");
     let (lends, hint) = match lent {
         Some((lent, Some(why))) => (
-            format!(", of which the node here lends {lent}: {}", reason(why)),
+            format!(", of which the running essaim lends {lent}: {}", reason(why)),
             "`essaim status` prints more; `essaim resume`, --hours, --when and --on-battery \
              change it",
         ),
-        Some((lent, None)) => (format!(", of which the node here lends {lent}"), ""),
+        Some((lent, None)) => (format!(", of which the running essaim lends {lent}"), ""),
         None if on_battery => (
             ", on battery power: `essaim join` would lend none".to_owned(),
             "connect this machine to power, or run `essaim join --on-battery`",

@@ -102,7 +102,7 @@ pub async fn doctor(console: Console, options: &NodeOptions, repair: bool) -> Re
     print(vec![clock.check()]);
     if bad > 0 {
         let keep = if bad == 1 { "keeps" } else { "keep" };
-        let message = format!("found {} that {keep} a node from working", count(bad, "problem"));
+        let message = format!("found {} that {keep} essaim from working", count(bad, "problem"));
         return Err(Fail::new(message, "follow the hint of each problem"));
     }
     printed

@@ -28,7 +28,7 @@ const REACH_TIMEOUT: Duration = Duration::from_secs(12);
 /// Interval between two queries for peers.
 const QUERY_INTERVAL: Duration = Duration::from_millis(200);
 /// Advice for a machine that peers in other networks cannot dial.
-const OUTSIDE_HINT: &str = "name the same reachable peer with --peer ADDR on both sides, which \
+const OUTSIDE_HINT: &str = "name the same reachable machine with --peer ADDR on both sides, which \
                             connects them, or forward a port of the router to this machine and \
                             name the port with --listen";
 
@@ -51,7 +51,7 @@ pub async fn checks(console: Console, options: &NodeOptions, home: &Path) -> Vec
         Ok(node) => node,
         Err(fail) => {
             let (message, hint) = fail.parts();
-            let hint = format!("{hint}; a running node of yours may use the port");
+            let hint = format!("{hint}; a running essaim of yours may use the port");
             return vec![Check::bad("ports", message, hint)];
         }
     };
@@ -147,7 +147,7 @@ fn ports(addresses: &[Multiaddr], wanted: &[Multiaddr], names_all: bool) -> Chec
     } else {
         shared_address(addresses).iter().map(ToString::to_string).collect()
     };
-    let message = format!("a node can listen on {}: {}", names(there), named.join(", "));
+    let message = format!("essaim can listen on {}: {}", names(there), named.join(", "));
     if missing.is_empty() {
         Check::ok("ports", message)
     } else if wanted.is_empty()
@@ -182,14 +182,14 @@ fn reach(addresses: &[Multiaddr], known: &Reachability, outside: Option<&str>) -
 fn reach_by(addresses: &[Multiaddr]) -> Check {
     let ips: Vec<IpAddr> = addresses.iter().filter_map(ip).collect();
     if let Some(ip) = ips.iter().find(|ip| is_public(**ip)) {
-        let effect = "without a firewall, every peer can reach this machine";
+        let effect = "without a firewall, every other machine can reach this one";
         return Check::ok("reach", format!("{ip} is a public address: {effect}"));
     }
     if ips.iter().all(IpAddr::is_loopback) {
         let hint = "omit --listen, or give an address of the local network";
         return Check::warning("reach", "only processes on this machine can connect", hint);
     }
-    let message = "this machine has only addresses of a local network: peers elsewhere cannot dial \
+    let message = "this machine has only addresses of a local network: machines elsewhere cannot dial \
                    it, but it can dial them";
     Check::warning("reach", message, OUTSIDE_HINT)
 }
@@ -198,9 +198,9 @@ fn reach_by(addresses: &[Multiaddr]) -> Check {
 /// which the nodes of this machine can find each other.
 fn peers(connected: usize, lending: usize, mdns: bool, has_place: bool) -> Check {
     let message =
-        format!("{} found, {lending} of them lend cores", count(connected as u64, "peer"));
+        format!("{} found, {lending} of them lend cores", count(connected as u64, "other machine"));
     if !has_place {
-        let message = message + "; nodes on this machine may not find each other";
+        let message = message + "; essaim's processes on this machine may not find each other";
         let hint = "set XDG_RUNTIME_DIR to a folder that only you can write to";
         return Check::warning("peers", message, hint);
     }
@@ -215,8 +215,8 @@ fn peers(connected: usize, lending: usize, mdns: bool, has_place: bool) -> Check
         let hint = "run `essaim join` on another machine to lend its cores";
         Check::warning("peers", message + scope, hint)
     } else {
-        let hint = "run `essaim join` on another machine, with the same --swarm; name a peer in \
-                    another network with --peer ADDR; in a local network, allow UDP port 5353 \
+        let hint = "run `essaim join` on another machine, with the same --swarm; name a machine \
+                    in another network with --peer ADDR; in a local network, allow UDP port 5353 \
                     (multicast)";
         Check::warning("peers", message + scope, hint)
     }

@@ -17,7 +17,7 @@ pub fn sentence(found: &Finding) -> String {
     let who = peers(found);
     let chunk = chunk(found);
     let number = found.number.unwrap_or(0);
-    let place = format!("{} {who}", if found.here { "on" } else { "at" });
+    let place = format!("on {who}");
     let since = found.seconds.map_or_else(String::new, |seconds| format!(" for {}", time(seconds)));
     let errors = if found.words.is_some() { "; its standard error ends with" } else { "" };
     let is_tabs = |peer: &String| NodeId::parse(peer).map(Worker::from) == Some(Worker::Tabs);
@@ -27,10 +27,13 @@ pub fn sentence(found: &Finding) -> String {
         }
         _ if found.is_of_fold() => "folding the outputs failed".to_owned(),
         Cause::NoPeers if number == 0 => {
-            "no peer is connected, and this machine lends no cores".to_owned()
+            "no other machine is connected, and this one lends no cores".to_owned()
         }
         Cause::NoPeers => {
-            format!("{} connected, but none lends cores to this job", count(number, "peer"))
+            format!(
+                "{} connected, but none lends cores to this job",
+                count(number, "other machine")
+            )
         }
         Cause::Preparing if found.words.is_some() => format!("{who} is getting ready{since}"),
         Cause::Preparing => {
@@ -85,7 +88,7 @@ pub fn sentence(found: &Finding) -> String {
             format!("{who} has run {chunk}; its result is held back until it is believed")
         }
         Cause::Collecting => format!("{who} has run {chunk}; its output is being sent"),
-        Cause::GoesOn => format!("the job makes progress: {} at work", count(number, "member")),
+        Cause::GoesOn => format!("the job makes progress: {} at work", count(number, "machine")),
         Cause::Detached if found.number == Some(0) => {
             "all outputs are on this machine, but they have not been printed".to_owned()
         }
@@ -132,16 +135,16 @@ pub fn hint(found: &Finding, job: &str) -> String {
             "connect that machine to power, or run `essaim join --on-battery` there"
         }
         Cause::OutsideHours => {
-            "change --hours on that machine, or list other peers with `essaim peers`"
+            "change --hours on that machine, or list other machines with `essaim peers`"
         }
         Cause::OthersUseIt => "wait, or run `essaim join --when always` on that machine",
-        Cause::Busy => "wait, or list other peers with `essaim peers`",
+        Cause::Busy => "wait, or list other machines with `essaim peers`",
         Cause::ProgramRefused => {
             "read the message of that machine; another one may be able to: `essaim peers` lists \
              them"
         }
         Cause::DataMissing => {
-            "check that this machine can be reached from that peer: `essaim doctor` checks this \
+            "check that this machine can be reached from that one: `essaim doctor` checks this \
              machine"
         }
         Cause::DiskFull if found.peers.is_empty() => {
@@ -161,7 +164,7 @@ pub fn hint(found: &Finding, job: &str) -> String {
             "lend the cores of more machines with `essaim join`, or require less with --copies or --trust"
         }
         Cause::HeldBack => {
-            "wait: other machines check some results of each peer; if all machines are yours, use \
+            "wait: other machines check some results of each one; if all machines are yours, use \
              --trust own"
         }
         Cause::Disagreement => {
@@ -192,7 +195,7 @@ pub fn hint(found: &Finding, job: &str) -> String {
 /// this machine is called `this machine`.
 fn peers(found: &Finding) -> String {
     let name = |at: usize| found.names.get(at).map_or("", String::as_str);
-    let label = |(at, peer): (usize, &String)| format!("peer {}", label_of(peer, name(at)));
+    let label = |(at, peer): (usize, &String)| format!("machine {}", label_of(peer, name(at)));
     let mut names: Vec<String> = found.peers.iter().enumerate().map(label).collect();
     if found.here
         && let Some(first) = names.first_mut()
@@ -203,7 +206,7 @@ fn peers(found: &Finding) -> String {
         let others = names.split_off(NAMED_PEERS - 1).len();
         names.push(count(others as u64, "other"));
     }
-    if names.is_empty() { "some peer".to_owned() } else { names.join(", ") }
+    if names.is_empty() { "some machine".to_owned() } else { names.join(", ") }
 }
 
 fn chunk(found: &Finding) -> String {
@@ -248,13 +251,13 @@ mod tests {
         });
         assert_eq!(
             sentence(&found),
-            "chunk 7 reached its limit of 64.0 MiB of memory at peer a1a1a1a1, peer b2b2b2b2"
+            "chunk 7 reached its limit of 64.0 MiB of memory on machine a1a1a1a1, machine b2b2b2b2"
         );
         let found =
             at(Finding { seconds: Some(12), here: true, ..Finding::of(Cause::LongRunning) });
         assert_eq!(
             sentence(&found),
-            "this machine, peer b2b2b2b2 has been running chunk 7 for 12s"
+            "this machine, machine b2b2b2b2 has been running chunk 7 for 12s"
         );
         let found = Finding {
             input: Some("0.25".into()),
@@ -264,12 +267,12 @@ mod tests {
         };
         assert_eq!(
             sentence(&found),
-            "chunk 7 (0.25) failed on this machine, peer b2b2b2b2; it is not tried again"
+            "chunk 7 (0.25) failed on this machine, machine b2b2b2b2; it is not tried again"
         );
         let found = Finding { passed: true, ..at(Finding::of(Cause::ChunkFails)) };
         assert_eq!(
             sentence(&found),
-            "chunk 7 failed at peer a1a1a1a1, peer b2b2b2b2; it has succeeded on another machine \
+            "chunk 7 failed on machine a1a1a1a1, machine b2b2b2b2; it has succeeded on another machine \
              since"
         );
     }

@@ -107,7 +107,7 @@ pub async fn explain(
 
 /// Returns the error for an unknown job.
 pub fn nothing_known(job: Option<&str>) -> Fail {
-    let status = "`essaim status` prints the state of a node that lends this machine's cores";
+    let status = "`essaim status` prints what this machine lends to others";
     match job {
         Some(job) => Fail::new(
             format!("no job {job} is known on this machine"),

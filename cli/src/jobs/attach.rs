@@ -44,7 +44,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
             let service = match home {
                 Access::Node(_) if !hosts.is_empty() => {
                     let hint = "leave out -S; `essaim join --ssh HOSTS` adds hosts to the swarm";
-                    return Err(Fail::new("a running node has the job", hint).wrong_use());
+                    return Err(Fail::new("a running essaim has the job", hint).wrong_use());
                 }
                 Access::Node(service) => service.with_cores(machine.cpus),
                 Access::Free(home) => {
@@ -106,7 +106,7 @@ async fn adopt(
     job: &str,
     key: Option<[u8; 32]>,
 ) -> Result<JobFiles, Fail> {
-    let node = service.node().ok_or_else(|| Fail::new("no node has started", "report it"))?;
+    let node = service.node().ok_or_else(|| Fail::new("essaim has not started", "report it"))?;
     report_asking(console, job);
     let saved = node.adopt(&job.to_ascii_lowercase(), key).await?;
     if saved.row().manifest.body.is_auxiliary() {

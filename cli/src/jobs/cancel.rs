@@ -110,9 +110,9 @@ async fn revoke(
     let (id, informed) = revoked.map_err(|e| Fail::of(&e, e.hint()))?;
     if informed == 0 {
         let message =
-            format!("no peer that works on job {} has received the cancellation", id.short());
+            format!("no machine that works on job {} has received the cancellation", id.short());
         let hint =
-            "the peers may have left just now: try again, or list the peers with `essaim peers`";
+            "the machines may have left just now: try again, or list them with `essaim peers`";
         return Err(Fail::new(message, hint));
     }
     report(console, id, informed);
@@ -121,7 +121,7 @@ async fn revoke(
 
 /// Reports that a job was cancelled, and how many peers were informed.
 fn report(console: Console, id: JobId, informed: usize) {
-    let peers = count(informed as u64, "peer");
+    let peers = count(informed as u64, "other machine");
     let message = format!("essaim: cancelled job {}; informed {peers}", id.short());
     console.report(message, "cancelled", json!({ "job": id.to_string(), "peers": informed }));
 }

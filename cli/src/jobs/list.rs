@@ -112,14 +112,14 @@ impl Listed {
             (Some(end), _) if state == State::Ended => return ending(end),
             (_, Some(peers @ 1..)) => {
                 format!(
-                    "{}, {} of them at {}",
+                    "{}, {} of them on {}",
                     counts(self.done(), "done"),
                     self.at_peers,
-                    count(peers, "peer")
+                    count(peers, "other machine")
                 )
             }
             _ if state == State::Detached => {
-                counts((*sealed).into(), "here") + ", no peer answers for it"
+                counts((*sealed).into(), "here") + ", no other machine answers for it"
             }
             _ => counts((*sealed).into(), "here"),
         };

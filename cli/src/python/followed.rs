@@ -155,6 +155,6 @@ fn early_end(end: Option<End>, outputs: &Outputs) -> Fail {
         (_, Some(trouble)) => Fail::new(trouble, "free some disk space, and attach the job"),
         (Some(Reason::Cancelled), _) => Fail::new("the job was cancelled", "run the calls again"),
         (Some(_), _) => Fail::new("the job has failed", "`essaim explain` tells why"),
-        _ => Fail::new("the node has left the job", "attach the job to get its other results"),
+        _ => Fail::new("essaim has left the job", "attach the job to get its other results"),
     }
 }

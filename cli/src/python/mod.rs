@@ -225,7 +225,7 @@ impl Server {
             Request::Peers { tag } => return self.list_peers(tag),
             Request::Page { tag } => return self.show_page(tag).await,
         };
-        let gone = || Fail::new("the node has ended", "create a new Swarm");
+        let gone = || Fail::new("essaim has ended", "create a new Swarm");
         let (job, ended) = match job.and_then(|job| job.ok_or_else(gone)) {
             Ok(job) => job,
             Err(fail) => return self.client.refuse(tag, &fail),

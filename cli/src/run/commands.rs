@@ -49,7 +49,7 @@ pub fn report(console: Console, service: &Service, invocation: &Invocation, is_a
             Some(Some(here)) if *here == file => Vec::new(),
             Some(Some(here)) => vec![format!("{} on this machine", here.display())],
             Some(None) => vec!["none on this machine".to_owned()],
-            None if service.node().is_none() => vec!["that of your running node here".to_owned()],
+            None if service.node().is_none() => vec!["that of your running essaim here".to_owned()],
             None => Vec::new(),
         };
         places.extend((!is_alone).then(|| "each other machine's own".to_owned()));

@@ -184,7 +184,7 @@ pub async fn watch(
                 (_, false) => {
                     is_leaving = true;
                     if service.dismiss_hosts().await {
-                        let message = "essaim: the workers of -S have ended; the same command starts them again";
+                        let message = "essaim: the hosts of -S no longer work for you; the same command starts essaim there again";
                         console.report(message, "hosts-ended", json!({}));
                     }
                     // Without a terminal, nobody presses Ctrl-C again.

@@ -133,7 +133,7 @@ impl ProgressView {
             (0, _, Some(here)) => return summary(here).to_owned(),
             (0, false, None) if state.browser_cores == 0 => {
                 let first = delays.lines().into_iter().next();
-                return first.unwrap_or_else(|| "waiting for peers".to_owned());
+                return first.unwrap_or_else(|| "waiting for other machines".to_owned());
             }
             _ => self.name_workers(state),
         };
@@ -144,23 +144,25 @@ impl ProgressView {
             slowed => text += &format!(", {slowed} of them busy with other things"),
         }
         if let Some(doing) = preparation(delays) {
-            text +=
-                &format!(", {} getting ready: {doing}", count(delays.preparing() as u64, "peer"));
+            text += &format!(
+                ", {} getting ready: {doing}",
+                count(delays.preparing() as u64, "machine")
+            );
         }
         text
     }
 
-    /// Names the machines that work on the job, such as `2 peers + this machine`. A peer is always
-    /// another machine.
+    /// Names the machines that work on the job, such as `2 other machines + this one`.
     fn name_workers(&self, state: &JobView) -> String {
-        let peers = count(state.workers as u64, "peer");
+        let peers = count(state.workers as u64, "other machine");
         let browsers = format!("{} of volunteers", count(state.browser_cores.into(), "core"));
         let has_browsers = state.browser_cores > 0;
         let is_here = self.working(state) > state.workers;
+        let here = if state.workers > 0 && !has_browsers { "this one" } else { "this machine" };
         let parts = [
             (state.workers > 0 || !has_browsers && !is_here).then_some(peers.as_str()),
             has_browsers.then_some(browsers.as_str()),
-            is_here.then_some("this machine"),
+            is_here.then_some(here),
         ];
         parts.into_iter().flatten().collect::<Vec<_>>().join(" + ")
     }
@@ -228,30 +230,30 @@ impl ProgressView {
         });
         let now = if self.has_had_peers { "any more" } else { "yet" };
         let copies = self.copies;
-        let peers = count(connected as u64, "peer");
+        let peers = count(connected as u64, "other machine");
         let idle = "and this machine lends nothing (--cpus 0)";
         let (message, hint) = match (self.lends, connected) {
             (true, _) if copies > 1 => (
                 format!(
-                    "no peer works on this {now}, and each chunk needs {copies} machines \
+                    "no other machine works on this {now}, and each chunk needs {copies} machines \
                      (--copies){delays}"
                 ),
-                "run `essaim join` on other machines, or name a peer with --peer ADDR",
+                "run `essaim join` on other machines, or name a machine with --peer ADDR",
             ),
             (true, _) => {
-                (format!("no peer works on this {now}; this machine works alone{delays}"), "")
+                (format!("no other machine works on this {now}; this one works alone{delays}"), "")
             }
             (false, _) if let Some(browsers) = state.delays.of_browsers() => {
                 (format!("nobody works on this, {idle}{delays}"), browsers.text.hint.as_str())
             }
             (false, 0) => (
-                format!("no peer is connected {now}, {idle}"),
-                "run `essaim join` on another machine or in another terminal, or name a peer with \
+                format!("no other machine is connected {now}, {idle}"),
+                "run `essaim join` on another machine or in another terminal, or name a machine with \
                  --peer ADDR",
             ),
             (false, _) => (
                 format!("{peers} connected, but none works on this {now}, {idle}{delays}"),
-                "run `essaim peers` to see which peers lend cores",
+                "run `essaim peers` to see which machines lend cores",
             ),
         };
         self.console.mention(

@@ -81,7 +81,11 @@ async fn status(console: Console, options: &NodeOptions, scope: Scope) -> Result
     }
     let home = scope.home().or_else(|| options.home.clone());
     if scope == Scope::System && !essaim_os::confine::is_root() {
-        console.report("essaim: with sudo, this command shows the node, too", "hint", json!({}));
+        console.report(
+            "essaim: with sudo, this command also shows what the service lends",
+            "hint",
+            json!({}),
+        );
         return Ok(());
     }
     lending::send(console, &NodeOptions { home, ..options.clone() }, LendingRequest::Status).await

@@ -69,7 +69,7 @@ pub async fn run(file: &Path) -> Result<(), Fail> {
             _ = interrupts.next() => return finish(&definition.home, node).await,
         };
         let Err(error) = ended else { break };
-        append(&log, &format!("essaim: the node has failed, and starts again: {error}"));
+        append(&log, &format!("essaim: the service has failed, and starts again: {error}"));
         tokio::select! {
             () = tokio::time::sleep(PAUSE) => next = Definition::read(file).ok(),
             _ = interrupts.next() => break,

@@ -30,10 +30,10 @@ Documentation=man:essaim-service(1)
 ExecStart={}
 {}{account}Restart=on-failure
 RestartSec=5
-# Only the node gets the signal. It finishes the running chunks, and hands the others back.
+# Only the main process gets the signal. It finishes the running chunks, and hands the others back.
 KillMode=mixed
 TimeoutStopSec=60
-# A chunk that runs out of memory does not end the node.
+# A chunk that runs out of memory does not end the service.
 OOMPolicy=continue
 LogRateLimitIntervalSec=60
 LogRateLimitBurst=100

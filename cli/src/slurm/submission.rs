@@ -84,7 +84,8 @@ impl Submitted {
         let folder = std::path::absolute(&folder).unwrap_or(folder);
         write_files(&folder, &order).map_err(|error| unwritable(&folder, &error))?;
         if node.home().refused().is_some() {
-            let message = format!("workers on other machines will not find {}", folder.display());
+            let message =
+                format!("the other machines of the cluster will not find {}", folder.display());
             let hint = "name a folder that they see, too, with --home DIR";
             console.warn(&Diagnostic::new(message, hint), "slurm");
         }
@@ -115,7 +116,7 @@ impl Submitted {
             "essaim: submitted {} to Slurm as job {number}{place}; each ends after {idle} without work\n  \
              `essaim run` in this swarm uses them, and with --cpus 0 no core here\n  \
              their logs are in {}\n  press Ctrl-C to cancel them",
-            count(workers.into(), "worker"),
+            count(workers.into(), "allocation"),
             folder.display()
         );
         let fields = json!({
@@ -131,7 +132,7 @@ impl Submitted {
                 return false;
             }
             let message =
-                format!("essaim: all workers in Slurm have ended; see {}", folder.display());
+                format!("essaim: all allocations in Slurm have ended; see {}", folder.display());
             let hint = "none is submitted again: for new ones, start this command again";
             console.report(Diagnostic::new(message, hint), "slurm-ended", fields);
             true
@@ -146,7 +147,7 @@ impl Submitted {
         if !self.waiting.await.unwrap_or(false)
             && let Err(error) = ask("scancel", &words).await
         {
-            let message = format!("the workers in Slurm are not cancelled: {error}");
+            let message = format!("the allocations in Slurm are not cancelled: {error}");
             let hint = format!("run `scancel {}`", words.join(" "));
             self.console.warn(&Diagnostic::new(message, hint), "slurm");
         }

@@ -33,7 +33,7 @@ const TITLE: Style = Style::new().fg(Color::Cyan);
 const KEYS: [(&str, &str); 4] = [
     ("↑ ↓", "select another job"),
     ("?", "this help"),
-    ("q, Esc", "quit; the nodes go on"),
+    ("q, Esc", "quit; the work goes on"),
     ("Ctrl-C", "quit, too"),
 ];
 
@@ -105,8 +105,8 @@ fn title_line(model: &Model) -> Line<'static> {
         cpus => format!("{lent} of {}", count(cpus, "core")),
     };
     let run = count(model.nodes.iter().map(|node| node.snapshot.chunks_run).sum(), "chunk");
-    let nodes = count(model.nodes.len() as u64, "node");
-    let text = format!("  {nodes} here, {cores} lent, {run} run");
+    let nodes = model.nodes.len();
+    let text = format!("  {nodes} running here, {cores} lent, {run} run");
     let mut line = Line::from_iter([" essaim".bold().cyan(), Span::raw(text)]);
     let paused = lenders().filter(|node| node.cpus > 0 && node.lent == 0).count();
     if paused > 0 {

@@ -19,7 +19,7 @@ const MAP_HEIGHT: usize = 4;
 
 /// Formats all nodes and jobs as plain text. The text ends with a line break.
 pub fn of(model: &Model) -> String {
-    let silent = |home: &PathBuf| format!("the node in {} does not answer", home.display());
+    let silent = |home: &PathBuf| format!("essaim in {} does not answer", home.display());
     let nodes = model.nodes.iter().map(of_node).chain(model.no_answer.iter().map(silent));
     let steps = model
         .nodes
@@ -37,10 +37,10 @@ fn of_node(node: &Node) -> String {
         cpus if !node.lends => format!("has {} for your own jobs", count(cpus.into(), "core")),
         cpus => format!("lends {} of {}", snapshot.lent, count(cpus.into(), "core")),
     };
-    let peers = count(snapshot.connected as u64, "peer");
+    let peers = count(snapshot.connected as u64, "other machine");
     let run = count(snapshot.chunks_run, "chunk");
     format!(
-        "node {}  {lends}, {peers}, {run} run  (home {})",
+        "essaim {}  {lends}, {peers}, {run} run  (home {})",
         label_of(&snapshot.peer, &snapshot.name),
         node.home.display()
     )

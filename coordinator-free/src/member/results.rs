@@ -470,7 +470,7 @@ impl Member {
             self.author.as_ref().is_some_and(|author| author.failures.bears_one_more(&self.ctx));
         match last {
             Some(worker) if bears => {
-                let message = "no two peers agree on its output";
+                let message = "no two machines agree on its output";
                 let note = FailureNote::new(FailureKind::Disagreement, message, "");
                 self.give_up(chunk, worker, note);
             }

@@ -83,22 +83,27 @@ impl Bound {
 
 impl fmt::Display for Bound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Bound { results, unproven, runs, .. } = *self;
+        let Bound { results, unproven, runs, voided, .. } = *self;
         let those = match results {
-            0 => return f.write_str("no result is from a stranger"),
-            1 => "the 1 result from a stranger".to_owned(),
-            _ => format!("the {results} results from strangers"),
+            0 => return f.write_str("no result is from others"),
+            1 => "the 1 result from others".to_owned(),
+            _ => format!("the {results} results from others"),
         };
         match self.share() {
             Some(0.0) => write!(f, "your own runs have confirmed {those}"),
             Some(share) if self.drawn() < self.certain() => {
-                // Two digits, rounded up.
+                // The share of wrong results has two digits, rounded up.
                 let digits = (-(100.0 * share).log10().floor() + 1.0).max(0.0);
                 let scale = 10_f64.powf(digits);
-                let percent = (100.0 * share * scale - 1e-9).ceil() / scale;
-                let runs = if runs == 1 { "1 run".to_owned() } else { format!("{runs} runs") };
-                let evidence = format!("with 99 % confidence, by {runs} of your own");
-                write!(f, "fewer than {percent} % of {those} are wrong, {evidence}")
+                let right = 100.0 - (100.0 * share * scale - 1e-9).ceil() / scale;
+                // The runs of a round that has ended do not count.
+                let after = if voided > 0 { "after a wrong or withdrawn result, " } else { "" };
+                write!(
+                    f,
+                    "{after}your machine checked {runs} of {those} at random, and all were right: \
+                     with 99 % confidence, more than {right:.0$} % of the {results} are right",
+                    digits as usize
+                )
             }
             _ if unproven == results => {
                 write!(f, "no run of your own has confirmed {those}, so any may be wrong")

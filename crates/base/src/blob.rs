@@ -205,10 +205,10 @@ pub trait Pieces: fmt::Debug + Send + Sync {
 #[derive(Debug, thiserror::Error)]
 pub enum PieceError {
     /// The received bytes are not the expected piece of the blob.
-    #[error("piece {0} does not match the blob's hash")]
+    #[error("part {0} of a file does not match its hash")]
     Wrong(u32),
     /// The piece could not be written to disk.
-    #[error("piece {0} cannot be stored: {1}")]
+    #[error("part {0} of a file cannot be stored: {1}")]
     Disk(u32, io::Error),
 }
 

@@ -139,7 +139,11 @@ mod tests {
         let disturbed = report(&[(1, 9.0, 1.0), (2, 1.0, 0.5)]);
         assert_eq!((headlines(&calm), headlines(&disturbed)), (3, 0));
         assert!(
-            disturbed.doubts().unwrap().message.contains("on 2 peers are impossible, and left out")
+            disturbed
+                .doubts()
+                .unwrap()
+                .message
+                .contains("on 2 machines are impossible, and left out")
         );
         assert!(disturbed.workloads[0].runs[1].efficiency.is_nan());
     }

@@ -97,9 +97,9 @@ impl Report {
     }
 }
 
-/// Names a run, such as `primes on 2 peers`.
+/// Names a run, such as `primes on 2 machines`.
 fn on(name: &str, run: &Run) -> String {
-    format!("{name} on {}", count(run.peers.into(), "peer"))
+    format!("{name} on {}", count(run.peers.into(), "machine"))
 }
 
 /// Returns the times of a run, and those of the same work in native code if it was measured.
@@ -138,8 +138,8 @@ mod tests {
         let doubts = report.doubts().unwrap().message;
         for words in [
             "used 75 % of the cores",
-            "the times of 1 of 33 measurements vary widely (the slowest round of primes on 1 peer",
-            "the figures of mandelbrot on 2 peers are impossible",
+            "the times of 1 of 33 measurements vary widely (the slowest round of primes on 1 machine",
+            "the figures of mandelbrot on 2 machines are impossible",
         ] {
             assert!(doubts.contains(words), "{words:?} is not in {doubts:?}");
         }

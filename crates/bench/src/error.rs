@@ -26,7 +26,7 @@ pub enum Error {
     #[error("the suite's program failed: {0}")]
     Guest(Failure),
     /// The simulator rejects the measured running times of the chunks.
-    #[error("cannot simulate {peers} peers: {error}")]
+    #[error("cannot simulate {peers} machines: {error}")]
     Forecast {
         /// Number of simulated peers.
         peers: u16,

@@ -96,7 +96,7 @@ pub async fn measure_suite<S: Swarm>(
             progress(Progress::Case(&format!(
                 "{} on {}",
                 workload.name,
-                count(peers.into(), "peer")
+                count(peers.into(), "machine")
             )));
             let (_, input) = workload.input(options.scale * f64::from(cases[at].times), pace);
             let job = swarm.job(&program, stored(&input, scratch)?, workload.kernel);
@@ -176,7 +176,7 @@ pub async fn measure_program<S: Swarm>(
     let mut answer = None;
     for case in &cases {
         swarm.grow(case.peers).await?;
-        progress(Progress::Case(&count(case.peers.into(), "peer")));
+        progress(Progress::Case(&count(case.peers.into(), "machine")));
         // Not counted: the peers fetch and compile the program.
         swarm.run(job, case.peers, Answer::Joined).await?;
         let mut measured = Rounds::default();

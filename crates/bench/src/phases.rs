@@ -29,7 +29,7 @@ pub const PHASES: [Phase; 5] = [
     Phase {
         class: "start",
         name: "starting",
-        meaning: "announcing the job to the peers, sending them the program and compiling it, \
+        meaning: "announcing the job to the machines, sending them the program and compiling it, \
                   until the first chunk runs",
         is_work: false,
         seconds: |phases| phases.start,
@@ -37,7 +37,7 @@ pub const PHASES: [Phase; 5] = [
     Phase {
         class: "run",
         name: "running",
-        meaning: "the work itself: processor time of the chunks, divided by the number of peers",
+        meaning: "the work itself: processor time of the chunks, divided by the number of machines",
         is_work: true,
         seconds: |phases| phases.run,
     },
@@ -51,7 +51,7 @@ pub const PHASES: [Phase; 5] = [
     Phase {
         class: "tail",
         name: "tail",
-        meaning: "at the end, when some peers had no chunk left while others still ran",
+        meaning: "at the end, when some machines had no chunk left while others still ran",
         is_work: false,
         seconds: |phases| phases.tail,
     },

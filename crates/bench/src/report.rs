@@ -172,7 +172,8 @@ impl Report {
     pub(crate) fn lacking_reference(&self) -> Option<&'static str> {
         let runs = self.workloads.iter().flat_map(|workload| &workload.runs);
         let is_lacking = runs.map(|run| run.peers).min()? > 1;
-        is_lacking.then_some("one peer was not measured, so there are no speed-ups: add 1 to --on")
+        is_lacking
+            .then_some("one machine was not measured, so there are no speed-ups: add 1 to --on")
     }
 
     /// Describes how often and with how much work the workloads were measured.

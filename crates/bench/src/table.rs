@@ -22,15 +22,15 @@ pub fn table(report: &Report) -> String {
         machine.processor, machine.cores, machine.system, machine.version
     );
     let _ = writeln!(out, "{}", report.conditions());
-    let _ = writeln!(out, "seconds with peers up and warm; last column: largest loss");
+    let _ = writeln!(out, "a machine is a process here, up and warm; last column: largest loss");
     if let Some(reason) = report.lacking_reference() {
         let _ = writeln!(out, "{reason}");
     }
-    let words = "speed-up: against one peer; efficiency: against native code, if there is any";
+    let words = "speed-up: against one machine; efficiency: against native code, if there is any";
     let _ = writeln!(out, "{words}\n");
     let heads = [
         ["", "", "", "native", "speed", "effi-", "sand-", ""],
-        ["workload", "peers", "seconds", "seconds", "-up", "ciency", "box", ""],
+        ["workload", "machines", "seconds", "seconds", "-up", "ciency", "box", ""],
     ];
     for head in heads {
         let _ = writeln!(out, "{}", line(head).trim_end());
@@ -75,7 +75,7 @@ fn row(name: &str, workload: &Workload, run: &Run) -> String {
 fn line([name, peers, seconds, native, speedup, efficiency, sandbox, rest]: [&str; 8]) -> String {
     let name = printable_line(name);
     format!(
-        "{name:<11} {peers:>5} {seconds:>12} {native:>7} {speedup:>6} {efficiency:>6} {sandbox:>6}  {rest}"
+        "{name:<10} {peers:>8} {seconds:>12} {native:>7} {speedup:>6} {efficiency:>6} {sandbox:>6}  {rest}"
     )
 }
 

@@ -513,7 +513,7 @@ impl Handle {
         match self.client.ask(|reply| Command::Dial(None, vec![address], reply)).await {
             Some(Dialled::Connected(peer)) => addr::node_id(&peer).ok_or_else(String::new),
             Some(Dialled::Failed(reason)) => Err(reason),
-            _ => Err("this node is leaving".to_owned()),
+            _ => Err("essaim is leaving".to_owned()),
         }
     }
 

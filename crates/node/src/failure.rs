@@ -10,25 +10,25 @@ use tokio::sync::watch;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeFailure {
     /// The event loop panicked.
-    #[error("the node's event loop failed")]
+    #[error("essaim's event loop failed")]
     EventLoop,
     /// The task that drives the network ended.
-    #[error("the node's network task ended")]
+    #[error("essaim's part that drives the network ended")]
     Network,
     /// The thread that watches the machine's load and power ended.
     #[error("the thread that decides how many cores are lent failed")]
     Governor,
     /// The worker pool stopped sending reports.
-    #[error("the node's sandbox reports no more results")]
+    #[error("essaim's sandbox reports no more results")]
     Reports,
     /// The thread that writes a job's outputs to disk panicked.
     #[error("the thread that stores a job's outputs failed")]
     Outputs,
     /// The task that prefetches a job's inputs panicked.
-    #[error("the task that fetches a job's inputs failed")]
+    #[error("essaim's part that fetches a job's inputs failed")]
     Prefetch,
     /// A background task of the event loop panicked.
-    #[error("a background task of the node failed")]
+    #[error("a part of essaim that runs in the background failed")]
     Background,
 }
 

@@ -61,17 +61,17 @@ impl Delays {
         self.slowed.len()
     }
 
-    /// Describes the delays, one line per node, such as `peer 1a2b3c4d@lab-3: paused by its owner`.
+    /// Describes each delay in a line, such as `machine 1a2b3c4d@lab-3: paused by its owner`.
     pub fn lines(&self) -> Vec<String> {
         let here = self.here.iter().map(|notice| format!("this machine: {}", summary(notice)));
         let peers = self.peers.iter().take(MAX_NAMED);
         let peers = peers.map(|(peer, notice)| {
-            let kind = if Worker::from(*peer) == Worker::Tabs { "" } else { "peer " };
+            let kind = if Worker::from(*peer) == Worker::Tabs { "" } else { "machine " };
             format!("{kind}{}: {}", peer_label(peer), summary(notice))
         });
         let more = self.peers.len().saturating_sub(MAX_NAMED);
         let more =
-            (more > 0).then(|| format!("{} not working yet", count(more as u64, "more peer")));
+            (more > 0).then(|| format!("{} not working yet", count(more as u64, "more machine")));
         here.chain(peers).chain(more).collect()
     }
 
@@ -124,7 +124,7 @@ mod tests {
         assert_eq!((lines.len(), lines[0].as_str()), (6, "this machine: compiling"));
         assert_eq!(
             (&*lines[1], &*lines[5]),
-            ("peer 01010101: paused", "2 more peers not working yet")
+            ("machine 01010101: paused", "2 more machines not working yet")
         );
         assert_eq!(delays.fields()[1]["cause"], "paused");
     }

@@ -226,7 +226,7 @@ fn report_browsers(reporter: &Reporter, manifest: &Manifest, is_shared: bool) {
         let message = format!("volunteers do not work on this job: {message}");
         reporter.warn(&Diagnostic::new(message, hint), "no-browsers");
     } else if is_shared {
-        let message = "the running node has invited volunteers: whoever has its link can read the \
+        let message = "the running essaim has invited volunteers: whoever has its link can read the \
                        program and the inputs of this job";
         let hint = "`essaim invite --revoke` ends the link";
         reporter.warn(&Diagnostic::new(message, hint), "browsers-read");

@@ -38,7 +38,7 @@ pub async fn ask<T: DeserializeOwned>(home: &Path, call: &Call) -> Result<T, Err
 async fn begin<T: DeserializeOwned>(home: &Path, call: &Call) -> Result<(T, Connection), Error> {
     let (reply, node) = exchange(home, call).await.map_err(|_| {
         let hint = "nothing that it has stored is lost; run the command again";
-        Error::new(format!("the node in {} has ended", home.display()), hint)
+        Error::new(format!("essaim in {} has ended", home.display()), hint)
     })?;
     Ok((reply_of(&reply)?, node))
 }

@@ -224,14 +224,14 @@ impl Host {
         cores: u16,
     ) -> Result<Opened, Error> {
         if self.node.engagement().borrow().plea.is_some() {
-            let hint = "`essaim serve` and `essaim run` start another node for your own jobs";
+            let hint = "`essaim serve` and `essaim run` start another essaim for your own jobs";
             return Err(
-                Error::new("this node works for the author of a link alone", hint).wrong_use()
+                Error::new("this essaim works for the author of a link alone", hint).wrong_use()
             );
         } else if work.description.native.is_some() && self.node.native().is_none() {
             let hint = "start it with --native, in a private swarm (`essaim pair`)";
             return Err(
-                Error::new("this node was not started for native programs", hint).wrong_use()
+                Error::new("this essaim was not started for native programs", hint).wrong_use()
             );
         }
         check_cores(work.draft.demands().wrong_below, cores.max(self.about.cpus))?;

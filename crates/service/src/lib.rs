@@ -120,7 +120,7 @@ impl Service {
             return Ok(());
         }
         let host =
-            self.host.as_ref().ok_or_else(|| Error::new("no node has started", "report it"))?;
+            self.host.as_ref().ok_or_else(|| Error::new("essaim has not started", "report it"))?;
         let mut hosts = Hosts::start(host.node.net(), ssh, reporter)?;
         if hosts.are_lasting {
             hosts.settled().await;
@@ -133,7 +133,7 @@ impl Service {
         host.node.expect_hosts(starting).await;
         if self.cores() == 0 && !first.await {
             let hint = "see the messages about the hosts, or let this machine's cores work, too";
-            return Err(Error::new("no host has a worker", hint));
+            return Err(Error::new("essaim has started on no host", hint));
         }
         Ok(())
     }

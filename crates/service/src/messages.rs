@@ -211,7 +211,7 @@ pub fn unpack(
     Parcel { description, program, draft, reuse }: Parcel,
     home: &Home,
 ) -> Result<NewJob, Error> {
-    let hint = "with --home DIR, the command starts a node of its own";
+    let hint = "with --home DIR, the command does without the running essaim";
     let draft = Draft::of_parcel(home, draft).map_err(|error| Error::of(&error, hint))?;
     let program = program.map_or_else(|(path, blob)| Code::File(path.into(), blob), Code::from);
     Ok(NewJob { description, program, draft, reuse })
@@ -238,7 +238,7 @@ pub fn reply<T: Serialize>(reply: Result<T, Error>) -> Vec<u8> {
 
 /// Decodes the reply to a call.
 pub fn reply_of<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
-    let hint = "end the node with `essaim stop`, and start it again";
+    let hint = "end the running essaim with `essaim stop`, and start it again";
     decode(bytes, bytes.len()).map_err(|error| Error::of(&error, hint))?
 }
 

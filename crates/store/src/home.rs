@@ -29,7 +29,7 @@ type Opener = fn(&Path) -> Result<Home, HomeError>;
 #[derive(Debug, thiserror::Error)]
 pub enum HomeError {
     /// Another node is already using the home folder.
-    #[error("another essaim node is running in {0}")]
+    #[error("another essaim is running in {0}")]
     InUse(PathBuf),
     /// No default home folder can be determined for the user.
     #[error("no home folder is known for this user")]
@@ -63,7 +63,7 @@ impl HomeError {
     #[must_use]
     pub fn hint(&self) -> String {
         match self {
-            HomeError::InUse(_) => "give this node its own home with --home DIR".into(),
+            HomeError::InUse(_) => "give this one its own home with --home DIR".into(),
             HomeError::NoDefault => "name a folder with --home DIR or ESSAIM_HOME".into(),
             HomeError::Foreign(_) => "choose an empty folder with --home DIR".into(),
             HomeError::BadKey(path) => {

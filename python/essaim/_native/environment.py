@@ -226,5 +226,5 @@ class Environment:
 
     def _on_packing(self, length: int) -> None:
         if self._packed_bytes < _NOTICEABLE_BYTES <= self._packed_bytes + length:
-            tell("packing your interpreter and its packages for the workers; later runs pack only what has changed")
+            tell("packing your interpreter and its packages for other machines; later runs pack only what has changed")
         self._packed_bytes += length

@@ -33,7 +33,7 @@ _AS_HERE = (
 )
 # Exit status of a shell that has not found a command.
 _NOT_FOUND = 127
-_SEND_COMMAND = "\n  hint: if the worker lacks a command that you have, send it with --essaim-options='--with COMMAND'\n"
+_SEND_COMMAND = "\n  hint: if that machine lacks a command that you have, send it with --essaim-options='--with COMMAND'\n"
 
 
 # Snakemake reads these annotations, and knows only `Optional`.

@@ -64,7 +64,7 @@ class Facts:
             message = f"essaim: rule {facts.rule} uses {variable.label}, which cannot be sent ({error})"
             if variable in required:
                 raise WorkflowError(f"{message}\n  hint: use a value that pickle takes, or {LOCAL}")
-            _warn_once(f"{message}\n  hint: the worker makes its own; if that may differ, {LOCAL}")
+            _warn_once(f"{message}\n  hint: the other machine makes its own; if that may differ, {LOCAL}")
         facts.pickles = values.pickles
         return facts
 

@@ -37,7 +37,7 @@ def _guard(root: str, expected: list[Facts]) -> None:
             facts.impose(job, root)
         except Different as difference:
             raise WorkflowError(
-                f"essaim: in rule {job.rule.name}, {difference} differs on the worker, which has read the Snakefile again\n"
+                f"essaim: in rule {job.rule.name}, {difference} differs on its machine, which has read the Snakefile again\n"
                 f"  hint: if you have edited the workflow during the run, start it again; otherwise {LOCAL}"
             ) from None
         await prepare(job)

@@ -121,7 +121,7 @@ class Steps:
         if self._is_plain(job):
             return None
         if not _software.is_environment(sys.prefix):
-            return "needs Snakemake on the workers, which is in no venv and no conda environment here"
+            return "needs Snakemake on the other machines, which is in no venv and no conda environment here"
         home = os.path.join(os.path.commonpath([self._workflow.workdir_init, self._workflow.basedir]), "")
         files = [file for file in [*job.input, *job.output] if not is_flagged(file, "sourcecache_entry")]
         if far := next((file for file in files if os.path.isabs(file) and not file.startswith(home)), None):

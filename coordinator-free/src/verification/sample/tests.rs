@@ -182,17 +182,19 @@ fn a_bound_is_one_sentence_that_claims_no_more_than_was_earned() {
         none,
         some,
         Bound { pooled: 94.2, ..some },
+        Bound { voided: 1, ..some },
         Bound { unproven: 0, ..some },
         Bound { unproven: 9, ..some },
     ];
     assert_eq!(
         said.map(|bound| bound.to_string()),
         [
-            "no run of your own has confirmed the 2000 results from strangers, so any may be wrong",
-            "fewer than 4.7 % of the 2000 results from strangers are wrong, with 99 % confidence, by 100 runs of your own",
-            "fewer than 4.8 % of the 2000 results from strangers are wrong, with 99 % confidence, by 100 runs of your own",
-            "your own runs have confirmed the 2000 results from strangers",
-            "your own runs have confirmed 1991 of the 2000 results from strangers",
+            "no run of your own has confirmed the 2000 results from others, so any may be wrong",
+            "your machine checked 100 of the 2000 results from others at random, and all were right: with 99 % confidence, more than 95.3 % of the 2000 are right",
+            "your machine checked 100 of the 2000 results from others at random, and all were right: with 99 % confidence, more than 95.2 % of the 2000 are right",
+            "after a wrong or withdrawn result, your machine checked 100 of the 2000 results from others at random, and all were right: with 99 % confidence, more than 92.0 % of the 2000 are right",
+            "your own runs have confirmed the 2000 results from others",
+            "your own runs have confirmed 1991 of the 2000 results from others",
         ]
     );
 }

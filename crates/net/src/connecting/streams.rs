@@ -87,17 +87,17 @@ type Outbound = ReadyUpgrade<StreamProtocol>;
 /// Reason why a stream could not be opened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    #[error("the peer cannot be reached: {0}")]
+    #[error("the machine cannot be reached: {0}")]
     Unreachable(String),
-    #[error("the peer cannot be reached: no address of the peer is known")]
+    #[error("the machine cannot be reached: no address of it is known")]
     NoAddress,
-    #[error("the peer does not support this protocol")]
+    #[error("the machine does not support this protocol")]
     NotSpoken,
     #[error("the connection was lost")]
     Lost,
-    #[error("the peer did not answer in time")]
+    #[error("the machine did not answer in time")]
     TimedOut,
-    #[error("too many streams wait for the peer")]
+    #[error("too many streams wait for the machine")]
     TooMany,
     #[error("the network is shut down")]
     Closed,
@@ -319,9 +319,9 @@ impl NetworkBehaviour for Behaviour {
 /// Returns a short explanation of a failed dial, for the user.
 pub fn dial_error_text(error: &DialError) -> String {
     match error {
-        DialError::NoAddresses => "no address of the peer is known".to_owned(),
+        DialError::NoAddresses => "no address of the machine is known".to_owned(),
         DialError::LocalPeerId { .. } => {
-            "the node there has the same key: it is this node, or one home folder is a copy of the \
+            "essaim there has the same key: it is this process, or one home is a copy of the \
              other"
                 .to_owned()
         }

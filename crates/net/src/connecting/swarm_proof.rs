@@ -95,7 +95,7 @@ pub fn transport(
                 let proven = timeout(CONNECTIONS.proof, proof.exchange(muxer)).await;
                 let muxer = proven.unwrap_or_else(|late| Err(late.into())).map_err(|error| {
                     tracing::debug!(%peer, %error, "a peer without the key of the swarm");
-                    let refused = format!("the peer has not proved the key of the swarm {name}");
+                    let refused = format!("the machine has not proved the key of the swarm {name}");
                     io::Error::new(ErrorKind::PermissionDenied, refused)
                 })?;
                 Ok::<Connected, io::Error>((peer, muxer))
@@ -115,7 +115,7 @@ fn as_dialled(connected: Connected, endpoint: &ConnectedPoint) -> io::Result<Con
     };
     match dialled {
         Some(peer) if peer != connected.0 => {
-            Err(io::Error::other(format!("another node answers there, {}", connected.0)))
+            Err(io::Error::other(format!("another machine answers there, {}", connected.0)))
         }
         _ => Ok(connected),
     }

@@ -31,10 +31,10 @@ pub enum AddrError {
     #[error("{0:?} is not a valid name for a machine")]
     MachineName(String),
     /// Invalid peer address.
-    #[error("{0:?} is not the address of a peer")]
+    #[error("{0:?} is not the address of a machine")]
     Peer(String),
     /// The host name of a peer has no address.
-    #[error("the peer {peer} has no address: {reason}")]
+    #[error("the machine {peer} has no address: {reason}")]
     Unresolved {
         /// Address of the peer, as entered by the user.
         peer: String,

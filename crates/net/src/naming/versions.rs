@@ -40,14 +40,14 @@ pub fn obstacle(agent: &str, needs: &[&str]) -> Option<Diagnostic> {
     let manifest = manifest_version(agent)?;
     let reason = if manifest == VERSION {
         let lacking = needs.iter().find(|need| !has_ability(agent, need))?;
-        format!("the job needs the ability `{lacking}`, which the peer lacks")
+        format!("the job needs the ability `{lacking}`, which that machine lacks")
     } else {
         "the two cannot work together".to_owned()
     };
     let theirs = word(agent, "essaim").unwrap_or("?");
     let ours = env!("CARGO_PKG_VERSION");
     let message = format!(
-        "the peer runs essaim {theirs} (manifest {manifest}), this machine {ours} (manifest \
+        "that machine runs essaim {theirs} (manifest {manifest}), this one {ours} (manifest \
          {VERSION}): {reason}"
     );
     Some(Diagnostic::new(message, UPGRADE))

@@ -348,7 +348,7 @@ impl SwarmTask {
                 .build(),
             None => match addresses.into_iter().next() {
                 Some(address) => DialOpts::unknown_peer_id().address(address).build(),
-                None => return Err(Dialled::Failed("the peer has no address".to_owned())),
+                None => return Err(Dialled::Failed("the machine has no address".to_owned())),
             },
         };
         let id = opts.connection_id();

@@ -111,7 +111,7 @@ impl<S: AsyncRead + Unpin> Body<S> {
                 return Ok(());
             }
         }
-        Err(io::Error::new(io::ErrorKind::InvalidData, "a piece has the wrong length"))
+        Err(io::Error::new(io::ErrorKind::InvalidData, "a part of a file has the wrong length"))
     }
 }
 

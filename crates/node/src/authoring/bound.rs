@@ -39,7 +39,7 @@ pub fn bound_fields(bound: &Bound) -> Value {
 /// Describes the bound of a job, and that of the jobs from which it has taken outputs, in a line each.
 pub fn bound_lines(own: &Bound, earlier: &Bound) -> impl Iterator<Item = String> + use<> {
     let is_weak = own.share().is_none_or(|share| share > WEAK);
-    let advice = if is_weak { "; --wrong-below asks for a bound" } else { "" };
+    let advice = if is_weak { "; --wrong-below asks for more checks" } else { "" };
     let own = (own.results() > 0).then(|| format!("{own}{advice}"));
     own.into_iter()
         .chain((earlier.results() > 0).then(|| format!("in the earlier jobs, {earlier}")))

@@ -134,7 +134,7 @@ impl Handover {
         if keepers.contains(&0) {
             let notice = StandbyNotice::of(
                 Cause::DataMissing,
-                "no peer has taken some of the job's files",
+                "no other machine has taken some of the job's files",
                 "attach the job",
             );
             lacking.extend(self.peers.iter().map(|peer| (*peer, notice.clone())));

@@ -127,8 +127,8 @@ pub struct Volunteering {
 /// Reason why a node lends no cores to a public swarm on Windows and macOS.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "cannot lend cores to a public swarm: on this system, only WebAssembly would keep the programs \
-     of strangers from your files and your network"
+    "cannot lend cores to a public swarm: on this system, only WebAssembly would keep other people's \
+     programs from your files and your network"
 )]
 struct Unconfined;
 

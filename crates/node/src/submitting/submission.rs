@@ -47,7 +47,7 @@ pub enum SubmitError {
     #[error("several jobs begin with {0}")]
     Ambiguous(String),
     /// No peer sends the program or the data of the job.
-    #[error("cannot get the job from its peers: {0}")]
+    #[error("cannot get the job from other machines: {0}")]
     Unreachable(String),
     /// A data file has changed since the job was submitted.
     #[error("the data file `{0}` has changed since the job was submitted")]
@@ -56,7 +56,7 @@ pub enum SubmitError {
     #[error(transparent)]
     Home(#[from] HomeError),
     /// The node is shutting down.
-    #[error("the node is shutting down")]
+    #[error("essaim is shutting down")]
     Gone,
 }
 
@@ -77,11 +77,11 @@ impl SubmitError {
             SubmitError::OtherSwarm => "add the option --swarm with which the job was submitted".into(),
             SubmitError::Unknown(_) => {
                 "`essaim jobs` lists the jobs of this machine; for a job from another one, name a \
-                 peer that works on it with --peer ADDR"
+                 machine that works on it with --peer ADDR"
                     .into()
             }
             SubmitError::Ambiguous(_) => "give more digits".into(),
-            SubmitError::Unreachable(_) => "are its peers there? `essaim peers` lists who is".into(),
+            SubmitError::Unreachable(_) => "are its machines there? `essaim peers` lists who is".into(),
             SubmitError::Changed(_) => "put it back as it was, or cancel the job and run it again".into(),
             SubmitError::Home(e) => e.hint(),
             SubmitError::Gone => "start it again".into(),

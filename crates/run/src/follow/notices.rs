@@ -144,7 +144,7 @@ impl NoticeLog {
             }
             Notice::Banned { peer } => {
                 let message = format!(
-                    "essaim: peer {} was wrong too often: it gets no more work",
+                    "essaim: machine {} was wrong too often: it gets no more work",
                     peer_label(&peer)
                 );
                 self.reporter.report(message, "banned", json!({ "peer": peer.to_string() }));
@@ -201,7 +201,7 @@ impl NoticeLog {
 
     fn record_lost(&mut self, lost: LostPeer) {
         let message = format!(
-            "essaim: peer {} does not answer; other machines may take over its {}",
+            "essaim: machine {} does not answer; other machines may take over its {}",
             peer_label(&lost.peer),
             lost.unfinished()
         );
@@ -209,13 +209,13 @@ impl NoticeLog {
         self.summary.lost.push(lost);
     }
 
-    /// Names nodes, such as `peer 1a2b3c4d@lab-3 and this machine`.
+    /// Names nodes, such as `machine 1a2b3c4d@lab-3 and this machine`.
     fn names(&self, nodes: &[NodeId]) -> String {
         let name = |node: &NodeId| {
             if *node == self.me {
                 "this machine".to_owned()
             } else {
-                format!("peer {}", peer_label(node))
+                format!("machine {}", peer_label(node))
             }
         };
         nodes.iter().map(name).collect::<Vec<_>>().join(" and ")
@@ -225,7 +225,7 @@ impl NoticeLog {
 /// Reports the number of peers excluded from a job because of wrong results, if any.
 pub fn report_distrusted(reporter: &Reporter, job: &Job) {
     if job.distrusted > 0 {
-        let peers = count(job.distrusted as u64, "peer");
+        let peers = count(job.distrusted as u64, "machine");
         let are = if job.distrusted == 1 { "is" } else { "are" };
         let message = format!(
             "essaim: {peers} whose results were wrong before {are} not trusted with this job"

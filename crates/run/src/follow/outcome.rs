@@ -69,14 +69,14 @@ pub fn leaving(course: &Course, service: &Service) -> (Option<String>, Value) {
     let message = match &jobs[..] {
         [] => Some("essaim: nothing more is read; a second Ctrl-C ends it at once".to_owned()),
         _ if service.node().is_none() => Some(format!(
-            "essaim: leaving {} to your running node; until this command ends, a second Ctrl-C \
+            "essaim: leaving {} to your running essaim; until this command ends, a second Ctrl-C \
              cancels it",
             names(course)
         )),
         _ if !course.has_peers(service.me()) => None,
         // Only the handover shows if a peer stays. The workers of `-S` end with this command.
         _ => Some(format!(
-            "essaim: leaving {}, and looking for peers that keep it; until this command ends, a \
+            "essaim: leaving {}, and looking for other machines that keep it; until this command ends, a \
              second Ctrl-C cancels it",
             names(course)
         )),
@@ -141,11 +141,11 @@ fn left(course: &Course, service: &Service) -> Error {
     let unread = if unread.is_empty() { String::new() } else { format!("; {unread}") };
     let is_released = course.opened().any(essaim_service::Opened::is_released);
     let is_stopped = service.node().is_none() && !is_released;
-    let cause = if is_stopped { ", because your node was stopped" } else { "" };
+    let cause = if is_stopped { ", because your running essaim was stopped" } else { "" };
     let here = format!("{}{cause}: {sealed} of {of} are here", names(course));
     let (message, hint) = if is_released {
         (
-            format!("detached from {here}; your running node goes on{unread}"),
+            format!("detached from {here}; your running essaim goes on{unread}"),
             format!("{attach} gets the rest, {cancel} ends it"),
         )
     } else if total.handed.is_some() {
@@ -167,20 +167,21 @@ fn left(course: &Course, service: &Service) -> Error {
 pub fn cut_short(course: &Course) -> Error {
     let attach = course.opened().map(|job| format!("`essaim attach {}` goes on", job.id.short()));
     let hint = attach.collect::<Vec<_>>().join("\n");
-    let message = "stopped at once: the peers may not have all that they need";
+    let message = "stopped at once: the other machines may not have all that they need";
     Error::new(message, hint).of_kind(ErrorKind::Interrupted)
 }
 
 /// Returns the error for a node that has ended without leaving its jobs.
 pub fn node_ended(course: &Course) -> Error {
     let hint = format!("{} goes on: {}", attach_commands(course), loss(course));
-    Error::new(format!("the node of {} has ended", names(course)), hint)
+    Error::new(format!("the essaim that ran {} has ended", names(course)), hint)
 }
 
 /// Returns the error for a job that is to be detached, but on which no peer works.
 pub fn no_worker(job: JobId, delays: &Delays) -> Error {
     let id = job.short();
-    let message = format!("no peer works on job {id}: it stands still{}", delays.as_rest());
+    let message =
+        format!("no other machine works on job {id}: it stands still{}", delays.as_rest());
     let hint =
         format!("`essaim join` on another machine lends one; `essaim attach {id}` runs it here");
     Error::new(message, hint)
@@ -220,15 +221,15 @@ fn handover(end: &End) -> String {
         end.progress.standby.iter().any(|(_, notice)| notice.cause == Cause::DataMissing);
     match end.handed {
         None => "no other machine goes on with it: it stands still until you attach".into(),
-        Some(_) if is_incomplete => "no peer has taken some of its files, so the chunks that need them wait until you attach".into(),
+        Some(_) if is_incomplete => "no other machine has taken some of its files, so the chunks that need them wait until you attach".into(),
         Some(handed) if handed.lonely == handed.blobs => format!("it goes on elsewhere, with one copy of its {}", size(handed.bytes)),
         Some(handed) if handed.lonely > 0 => format!(
-            "its peers go on, and keep {} for it, {} at only one of them",
+            "other machines go on, and keep {} for it, {} at only one of them",
             size(handed.bytes),
             count(handed.lonely, "file")
         ),
         Some(handed) => {
-            format!("its peers go on, and keep {} for it", size(handed.bytes))
+            format!("other machines go on, and keep {} for it", size(handed.bytes))
         }
     }
 }

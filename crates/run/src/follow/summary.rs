@@ -104,7 +104,7 @@ impl Summary {
         }
         for lost in &self.lost {
             text.push_str(&format!(
-                "\n  peer {} stopped answering while it had {}",
+                "\n  machine {} stopped answering while it had {}",
                 peer_label(&lost.peer),
                 lost.unfinished()
             ));
@@ -174,7 +174,7 @@ fn checks(checks: &Checks, chunks: u32) -> Option<String> {
         parts.push(format!("{checked} checked"));
     }
     if wrong_peers > 0 {
-        parts.push(format!("{} with wrong results found", count(wrong_peers, "peer")));
+        parts.push(format!("{} with wrong results found", count(wrong_peers, "machine")));
     }
     if again > 0 {
         parts.push(format!("{} run again", count(again, "chunk")));
@@ -185,7 +185,7 @@ fn checks(checks: &Checks, chunks: u32) -> Option<String> {
     }
     if unchecked > 0 {
         parts.push(format!(
-            "{} unchecked, because only one peer was there (with --cpus 1, this machine checks)",
+            "{} unchecked, because only one other machine was there (with --cpus 1, this one checks)",
             count(unchecked, "output")
         ));
     }
@@ -207,16 +207,17 @@ fn workers(end: &End, me: NodeId) -> String {
     let has_volunteers = others.iter().any(|(id, _)| Worker::from(**id) == Worker::Tabs);
     let who = match (others.len() as u64, has_volunteers) {
         (1, true) => "volunteers".to_owned(),
-        (all, true) => format!("{}, volunteers", count(all - 1, "peer")),
-        (all, false) => count(all, "peer"),
+        (all, true) => format!("{}, volunteers", count(all - 1, "other machine")),
+        (all, false) => count(all, "other machine"),
     };
+    let here = if has_volunteers { "this machine" } else { "this one" };
     let mut text = match (names.len(), own) {
         (0, 0) if reused > 0 => "none of them run again".to_owned(),
         (0, _) if reused > 0 => format!("by this machine: {own}"),
         (0, _) => "all by this machine".to_owned(),
         (1, 0) if has_volunteers && reused == 0 => "all by volunteers".to_owned(),
         (_, 0) => format!("by {who}: {}", names.join(", ")),
-        _ => format!("by {who} and this machine: {}, this machine {own}", names.join(", ")),
+        _ => format!("by {who} and {here}: {}, this machine {own}", names.join(", ")),
     };
     if reused > 0 && reused < end.progress.chunks.saturating_sub(end.progress.given_up) {
         text.push_str(&format!(", run before {reused}"));

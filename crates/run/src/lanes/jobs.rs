@@ -292,7 +292,7 @@ impl Jobs {
     fn report_unchecked(&mut self) {
         if !std::mem::replace(&mut self.reported_unchecked, true) {
             let message = "no other machine can check the results of a peer, so they are believed";
-            let hint = "with --cpus 1, this machine checks; --copies 2 waits for a second peer";
+            let hint = "with --cpus 1, this machine checks; --copies 2 waits for a second machine";
             self.reporter.warn(&Diagnostic::new(message, hint), "unchecked");
         }
     }
@@ -322,7 +322,7 @@ fn has_unchecked(progress: &Progress) -> bool {
 /// Warns that a peer with a wrong result has returned `results` results in other jobs of the run.
 fn report_doubt(reporter: &Reporter, peer: NodeId, results: u32) {
     let message = format!(
-        "the output so far may be wrong: peer {} has returned a wrong result, and {} in earlier \
+        "the output so far may be wrong: machine {} has returned a wrong result, and {} in earlier \
          parts of the input",
         peer_label(&peer),
         count(results.into(), "other one")

@@ -431,7 +431,7 @@ pub fn unreadable(error: &io::Error) -> OutputError {
         ErrorKind::InvalidData => {
             "another machine has sent it: run the command again with --no-cache --trust quorum"
         }
-        _ => "check the disk of the node's home",
+        _ => "check the disk of essaim's home",
     };
     OutputError::Failed(Error::new(format!("cannot read an output back: {error}"), hint))
 }

@@ -95,7 +95,7 @@ fn none<T>(response: Option<Response>) -> io::Result<Option<T>> {
         None | Some(Response::NotApplicable) => Ok(None),
         Some(Response::Malformed { message }) => Err(io::Error::new(
             ErrorKind::InvalidData,
-            format!("the node cannot decode the request: {message}"),
+            format!("the running essaim cannot decode the request: {message}"),
         )),
         Some(_) => {
             Err(io::Error::new(ErrorKind::InvalidData, "the response is for another request"))
@@ -139,7 +139,7 @@ pub async fn exchange<T: DeserializeOwned>(
     let mut node = connect(home, request).await?;
     let mut line = String::new();
     if (&mut node).take(RESPONSE_BYTES).read_line(&mut line).await? == 0 {
-        return Err(io::Error::new(ErrorKind::UnexpectedEof, "the node is leaving"));
+        return Err(io::Error::new(ErrorKind::UnexpectedEof, "the running essaim is leaving"));
     }
     Ok((serde_json::from_str(&line)?, node))
 }

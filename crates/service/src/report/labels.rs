@@ -42,10 +42,14 @@ pub fn peer_label(peer: &NodeId) -> String {
     }
 }
 
-/// Names the place where a chunk was run: `on this machine`, or `at peer` with the peer's label.
+/// Names the place where a chunk was run: `on this machine`, or `on machine` with the peer's label.
 /// `me` is this machine's node.
 pub fn place(peer: NodeId, me: NodeId) -> String {
-    if peer == me { "on this machine".to_owned() } else { format!("at peer {}", peer_label(&peer)) }
+    if peer == me {
+        "on this machine".to_owned()
+    } else {
+        format!("on machine {}", peer_label(&peer))
+    }
 }
 
 /// Returns the name that a peer has given itself, if it has told one.
@@ -70,6 +74,6 @@ mod tests {
     #[test]
     fn a_place_is_this_machine_or_a_peer() {
         let [me, peer] = [1, 2].map(|n| NodeId([n; 32]));
-        assert_eq!([place(me, me), place(peer, me)], ["on this machine", "at peer 02020202"]);
+        assert_eq!([place(me, me), place(peer, me)], ["on this machine", "on machine 02020202"]);
     }
 }

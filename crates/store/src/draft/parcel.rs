@@ -61,7 +61,7 @@ impl Draft {
         let DraftParcel { dir, files, contents } = parcel;
         if let Some((path, _)) = files.iter().find(|(path, id)| identity(path.as_ref()) != *id) {
             let path = Path::new(path).display();
-            return Err(io::Error::other(format!("your running node does not find {path}")));
+            return Err(io::Error::other(format!("your running essaim does not find {path}")));
         }
         let draft = Draft::with_files(home.dir(), Some(&home.jobs_dir().join(dir)))?;
         let paths = files.into_iter().map(|(path, _)| path.into()).collect();

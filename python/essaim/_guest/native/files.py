@@ -328,7 +328,7 @@ class Scratch(paths.Tree):
         mistaken = next((file for path in self.unreached for file in _Process.links.mistaken(path)), None)
         super().__init__(Places(root + places.folder, places.home, files, outputs, places.data))
         if mistaken:
-            notices.differs(f"a worker has another file at {mistaken!r}, which machine code would read\n  hint: {RELATIVE}")
+            notices.differs(f"the machine has another file at {mistaken!r}, which machine code would read\n  hint: {RELATIVE}")
         self._reopened = list(handles.reopen())
         # True if another interpreter may run, which looks for modules in the working folder.
         self._has_python = _has_children()

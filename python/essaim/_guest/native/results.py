@@ -15,10 +15,10 @@ from . import definitions
 # Number of the first bytes of a result in which paths are looked for.
 _SEARCHED_BYTES = 1 << 20
 _NO_FOLDER = (
-    "a result contains a path in the working folder of the worker, as from `os.getcwd` or `abspath`\n"
+    "a result contains a path in the call's working folder, as from `os.getcwd` or `abspath`\n"
     "  hint: with the option `files` or `outputs`, it arrives as the path here"
 )
-_HIDDEN = "a result contains a path of the worker, as from `__file__` or `abspath`\n  hint: return it as a `str` or a `Path`"
+_HIDDEN = "a result contains a path of its machine, as from `__file__` or `abspath`\n  hint: return it as a `str` or a `Path`"
 
 
 def _roots() -> list[str]:

@@ -67,7 +67,9 @@ impl Bottleneck {
             let speed = |bytes| format!(" ({}/s)", ByteSize(bytes).display().si());
             let speed = self.bytes_per_second.map(speed).unwrap_or_default();
             let plural = if peers == 1 { "" } else { "s" };
-            format!("{name}{speed} limits this job: {helping} of {peers} peer{plural} can help")
+            format!(
+                "{name}{speed} limits this job: {helping} of {peers} other machine{plural} can help"
+            )
         };
         match self.limit {
             Limit::Cores => "the cores limit this job: more machines would help".into(),
@@ -75,7 +77,8 @@ impl Bottleneck {
             Limit::Download => line("fetching outputs"),
             Limit::Chunks => "this job has fewer chunks than there are cores".into(),
             Limit::Idleness => {
-                "peers are often idle: the job is short, or its chunks are tiny or uneven".into()
+                "other machines are often idle: the job is short, or its chunks are tiny or uneven"
+                    .into()
             }
         }
     }

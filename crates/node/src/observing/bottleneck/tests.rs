@@ -80,9 +80,10 @@ impl Job {
 fn the_line_names_the_limit_and_the_gain() {
     let slow = Job { each: 1, megabytes_per_second: 2.4, ..JOB };
     let cores = "the cores limit this job: more machines would help";
-    let idle = "peers are often idle: the job is short, or its chunks are tiny or uneven";
-    let line =
-        |name, peers| format!("{name} (2.4 MB/s) limits this job: {peers} of 8 peers can help");
+    let idle = "other machines are often idle: the job is short, or its chunks are tiny or uneven";
+    let line = |name, peers| {
+        format!("{name} (2.4 MB/s) limits this job: {peers} of 8 other machines can help")
+    };
     let gain =
         |limit: &str, times| format!("{limit}; about {times} times as fast as this machine alone");
     for (job, expected) in [
@@ -102,7 +103,7 @@ fn the_line_names_the_limit_and_the_gain() {
         (Job { supplied: 2, ..slow }, gain(idle, "1.8")),
         (
             Job { supplied: 0, each: 0, is_upload_full: true, ..JOB },
-            "the upload limits this job: 0 of 8 peers can help".into(),
+            "the upload limits this job: 0 of 8 other machines can help".into(),
         ),
     ] {
         assert_eq!(job.line(10), Some(expected));
@@ -112,7 +113,7 @@ fn the_line_names_the_limit_and_the_gain() {
 #[test]
 fn the_upload_limits_a_job_that_is_withheld_from_its_peers() {
     let job = Job { each: 0, is_withheld: true, is_upload_full: true, ..JOB };
-    assert_eq!(job.line(10).unwrap(), "the upload limits this job: 0 of 8 peers can help");
+    assert_eq!(job.line(10).unwrap(), "the upload limits this job: 0 of 8 other machines can help");
     assert_eq!(Job { is_upload_full: false, ..job }.line(10), None);
 }
 
