@@ -56,11 +56,12 @@ class Inviter:
         screen.page.goto(link)
         expect(screen.page.get_by_role("heading", level=1)).to_contain_text(" asks for your computing power")
 
-    def lend(self, screen, name, link=None):
+    def lend(self, screen, name, link=None, is_named=False):
         """Opens the link in a real browser, and lends one core."""
         self.visit(screen, link)
         screen.page.get_by_label("Name of this device").fill(name)
         screen.page.get_by_role("slider").fill("1")
+        screen.page.get_by_role("checkbox").set_checked(is_named)
         screen.button("Start").click()
         self.tab(name, lambda tab: tab["cores"])
 

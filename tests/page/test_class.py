@@ -106,6 +106,7 @@ def test_the_projector_draws_the_picture_and_thanks_name_only_those_who_agree(wo
     expect(page.get_by_role("listitem")).to_have_text([f"#1{MARKUP}{node.tab(MARKUP)['accepted']}"])
     screen.audit()
 
+    guest.page.get_by_text("Settings:").click()
     for agrees in [False, True]:
         guest.page.get_by_role("checkbox").set_checked(agrees)
         until(lambda: node.server.api("GET", "/invitation")["volunteers"][0]["is_named"] == agrees)

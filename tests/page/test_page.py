@@ -61,7 +61,7 @@ def test_a_job_from_the_form_fills_the_map_and_is_cancelled(world, screen):
     screen.audit()
     screen.button("Close").click()
 
-    screen.link("Peers").click()
+    screen.link("Machines").click()
     expect(page.get_by_role("row", name="lab-3")).to_contain_text("direct")
     screen.audit()
     screen.link("Jobs").click()
@@ -91,7 +91,7 @@ def test_a_volunteer_sees_what_the_machine_has_done(world, screen):
     expect(screen.page.get_by_role("group", name="CPU time given")).to_contain_text("3 chunks in all")
     expect(screen.card("CPU time per day")).to_contain_text("3 chunks")
     expect(screen.card("Work by program")).to_contain_text(MARKUP[:30])
-    expect(screen.card("Workers")).to_contain_text("MiB")
+    expect(screen.card("Sandboxes")).to_contain_text("MiB")
     expect(screen.page.locator("#planted")).to_have_count(0)
     screen.audit()
 
@@ -129,8 +129,8 @@ def test_the_node_is_paused_resumed_and_finished(world, screen):
 
     screen.tolerate("net::ERR_")
     screen.button("Finish").click()
-    screen.button("Stop the node").click()
-    expect(screen.page.get_by_role("alert")).to_contain_text("The node does not answer")
+    screen.button("Stop essaim").click()
+    expect(screen.page.get_by_role("alert")).to_contain_text("essaim does not answer")
     assert until(server.process.poll, lambda status: status is not None) == 0
     screen.audit()
 

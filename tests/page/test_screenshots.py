@@ -16,6 +16,7 @@ from tabs import Inviter, output
 
 FOLDER = os.environ.get("ESSAIM_SCREENSHOTS")
 CHUNKS = 900
+DEVICES = ["Front row, left", "Chrome on Android", "Table by the window", "Safari on iPhone", "Lab PC 12", "Firefox on Linux"]
 
 
 def with_palette(picture):
@@ -61,9 +62,8 @@ def test_screenshots_of_a_running_job(world, screen):
 def test_screenshots_of_a_class(world, context, screen):
     node = Inviter(world, "--cpus", "0", "--invite-name", "Prof. Ada", "--invite-about", "We draw a fractal.", "--invite-trust")
     guests = [Screen(context.new_page()) for _ in range(6)]
-    for number, guest in enumerate(guests):
-        node.lend(guest, f"Desk {'ABCDEF'[number]}")
-        guest.page.get_by_role("checkbox").set_checked(number < 4)
+    for number, (guest, name) in enumerate(zip(guests, DEVICES)):
+        node.lend(guest, name, is_named=number < 4)
 
     def save(page, name, width, height):
         page.set_viewport_size({"width": width, "height": height})
@@ -74,10 +74,11 @@ def test_screenshots_of_a_class(world, context, screen):
             picture.quantize(method=Image.Quantize.FASTOCTREE).save(Path(FOLDER, f"{name}-{scheme}.png"), optimize=True)
 
     screen.open(node.server, "projector")
-    node.start("mandelbrot", "0..4320", "--block", "12", "--", "7680", "4320")
-    expect(screen.tile("of “mandelbrot”")).to_have_text(re.compile(r"^[5-9]\d"))
+    job = node.start("mandelbrot", "0..2880", "--block", "16", "--", "5120", "2880")
+    expect(screen.tile("of “mandelbrot”")).to_have_text(re.compile(r"^[4-9]\d"))
     save(screen.page, "projector", 1280, 720)
     save(guests[0].page, "volunteer", 390, 760)
+    output(job)
     output(node.command("invite", "--thanks", file := world.folder / "thanks.html"))
     guests[0].page.goto(file.as_uri())
-    save(guests[0].page, "thanks", 800, 500)
+    save(guests[0].page, "thanks", 800, 900)

@@ -224,3 +224,6 @@ def test_the_page_states_the_bound_that_covers_the_tabs(world, pool, screen):
     assert bound["wrong_below"] <= 0.3 and 0 < bound["own_runs"] <= bound["results"] <= 400
     screen.open(node.server, f"jobs/{job}")
     expect(screen.card("Trust")).to_contain_text(bound["sentence"][1:])
+    # The finding comes first, and no share of wrong results reads as an alarm.
+    said = screen.card("Trust").locator("p").inner_text()
+    assert said.lower().startswith(bound["sentence"]) and "wrong" not in said and str(bound["results"]) in said.split(".")[0]

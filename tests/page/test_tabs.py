@@ -43,7 +43,7 @@ def test_a_phone_works_only_between_start_and_stop(world, screen):
     node, page = Inviter(world, "--cpus", "0"), screen.page
     job = node.server.submit(GUESTS / "slow.wat", name=f"{MARKUP}.wat", range="0..100000", options=["--block", "1"])
     node.visit(screen)
-    expect(page.get_by_text(f"pieces of “{MARKUP}")).to_be_visible()
+    expect(page.get_by_text(f"chunks of “{MARKUP}")).to_be_visible()
     assert not page.evaluate("isSecureContext")
     screen.audit()
     assert (node.tabs(), page.workers, node.server.job(job)["sealed"]) == ([], [], 0)
@@ -169,13 +169,13 @@ def test_a_tab_behind_a_proxy_with_tls_returns_after_a_freeze_a_locked_screen_an
 
         def freeze():
             # The event alone stops no timers, and the page would connect again at the next answer to its regular request.
-            with screen.page.expect_event("requestfailed", lambda request: request.url.endswith("/about")):
-                screen.page.route("**/about", lambda route: route.abort())
+            with screen.page.expect_event("requestfailed", lambda request: "/about?" in request.url):
+                screen.page.route("**/about?*", lambda route: route.abort())
             screen.page.evaluate("document.dispatchEvent(new Event('freeze'))")
 
         def resume():
             screen.page.evaluate("document.dispatchEvent(new Event('resume'))")
-            screen.page.unroute("**/about")
+            screen.page.unroute("**/about?*")
 
         for interrupt, end in [
             (freeze, resume),

@@ -16,11 +16,11 @@ use tokio::sync::{Mutex, Semaphore, watch};
 
 use super::guard::Guard;
 use super::monitor::Monitor;
-use super::preview::Preview;
 use super::problem::Problem;
 use super::state::JobInfo;
 use crate::fail::Fail;
 use crate::peers::PeerReport;
+use crate::web::preview::Preview;
 
 /// Maximum number of jobs that are planned at once, and of folds. Both run a program in this
 /// process.
@@ -68,11 +68,11 @@ impl Api {
     /// # Errors
     /// Returns an error if the node belongs to another command, or is leaving.
     pub fn check_open(&self) -> Result<(), Problem> {
-        let hint = "`essaim serve` starts a node that accepts jobs";
+        let hint = "start `essaim serve`, which accepts jobs";
         if !self.monitor.accepts_jobs {
-            Err(Problem::conflict("this node belongs to a command with jobs of its own", hint))
+            Err(Problem::conflict("this page belongs to a command with jobs of its own", hint))
         } else if self.monitor.service.is_leaving() {
-            Err(Problem::conflict("this node is leaving", hint))
+            Err(Problem::conflict("essaim is ending", hint))
         } else {
             Ok(())
         }

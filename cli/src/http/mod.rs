@@ -11,7 +11,6 @@ mod guard;
 mod monitor;
 mod open;
 mod page;
-mod preview;
 mod problem;
 mod routes;
 mod state;
@@ -102,7 +101,7 @@ impl Listener {
         options: &NodeOptions,
         owner: Owner,
     ) -> Result<Server, Fail> {
-        let node = service.node().ok_or_else(|| Fail::new("no node has started", "report it"))?;
+        let node = service.node().ok_or_else(|| Fail::new("essaim has not started", "report it"))?;
         let Listener { socket, address, hosts } = self;
         let guard = Arc::new(Guard::new(address.port(), hosts));
         let monitor =

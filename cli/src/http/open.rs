@@ -58,7 +58,7 @@ pub async fn open(console: Console, options: &NodeOptions, open: &Open) -> Resul
         let options = NodeOptions { home: Some(home), ..options.clone() };
         Box::pin(self::open(console, &options, open)).await?;
         console.report(
-            "essaim: the page of your steps stays until you press Ctrl-C, or their node ends",
+            "essaim: the page of your steps stays until you press Ctrl-C, or the essaim that runs them ends",
             "visiting",
             json!({}),
         );
@@ -68,7 +68,7 @@ pub async fn open(console: Console, options: &NodeOptions, open: &Open) -> Resul
     } else if found.is_empty() {
         let hint = "start `essaim serve`, or add --http to `essaim join` or `essaim run`; if that \
                     command has --home DIR, give the same option here";
-        return Err(Fail::new("none of your nodes serves a page", hint));
+        return Err(Fail::new("no running essaim serves a page", hint));
     }
     if open.print {
         return Ok(());

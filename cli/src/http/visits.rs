@@ -27,13 +27,13 @@ struct Wish {
 /// Asks the node of another process for its page, which stays until the connection is dropped.
 ///
 /// # Errors
-/// Returns an error if the node has ended, or cannot serve the page as `args` say.
+/// Returns an error if the running essaim has ended, or cannot serve the page as `args` say.
 pub async fn visit(service: &Service, args: &HttpArgs) -> Result<(Page, Connection), Fail> {
     let wish = Wish { address: args.address, hosts: args.hosts.clone(), cores: service.cores() };
     let answer =
         control::exchange::<Result<Page, Fail>>(service.home().dir(), &json!({ "page": wish }))
             .await;
-    let (page, node) = answer.map_err(|_| Fail::new("the node has ended", "start it"))?;
+    let (page, node) = answer.map_err(|_| Fail::new("the running essaim has ended", "start it"))?;
     Ok((page?, node))
 }
 
@@ -80,7 +80,7 @@ impl Visits {
                 wanted.ip() == page.address.ip()
                     && [0, page.address.port()].contains(&wanted.port())
             };
-            let other = || Fail::new("the node has another page", "`essaim open` opens it");
+            let other = || Fail::new("the running essaim has another page", "`essaim open` opens it");
             let is_wanted = address.is_none_or(fits) && hosts.is_empty();
             return is_wanted.then_some(page).ok_or_else(other);
         }

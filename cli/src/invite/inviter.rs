@@ -11,7 +11,7 @@ use essaim_jobs::{Diagnostic, Keypair, Signed};
 use essaim_net::{
     self as net, AddrPart, Internet, MachineName, Multiaddr, PeerAddr, shared_address,
 };
-use essaim_node::{Gate, GateConfig, Givers, Reception, TabPort};
+use essaim_node::{Gate, GateConfig, Givers, Node, Reception, TabPort};
 use essaim_service::{Service, blocking, control};
 use essaim_store::PeopleFiles;
 use serde_json::{Value, json};
@@ -22,6 +22,7 @@ use tokio::time::timeout;
 
 use super::link::{Invitation, Link, Terms, Wish};
 use super::record::Record;
+use super::showcase::Showcase;
 use super::volunteer::gate_address;
 use super::{consent, notices, server};
 use crate::console::Console;
@@ -46,11 +47,13 @@ struct Open {
     server: (watch::Sender<()>, JoinHandle<()>),
     /// Record of the volunteers as it is on the disk.
     saved: Givers,
+    showcase: Showcase,
     is_trusted: bool,
 }
 
 struct Inviter {
     console: Console,
+    node: Node,
     port: TabPort,
     net: net::Handle,
     /// Key of the user, or `None` if the node takes no jobs of its user.
@@ -80,6 +83,7 @@ pub fn start(console: Console, service: &Service, mut gate: GateConfig, is_dht_w
     let files = PeopleFiles::of(home.dir());
     let mut inviter = Inviter {
         console,
+        node: node.clone(),
         port,
         net,
         author,
@@ -116,7 +120,7 @@ impl Inviter {
     /// Answers a [`Wish`], or a [`consent::REQUEST`].
     async fn reply(&mut self, request: Value) -> Result<Value, Fail> {
         let unknown =
-            |error: serde_json::Error| Fail::of(&error, "use the node's version of essaim");
+            |error: serde_json::Error| Fail::of(&error, "use the version of the running essaim");
         if let Some(terms) = request.get(consent::REQUEST) {
             let terms = serde_json::from_value(terms.clone()).map_err(unknown)?;
             return Ok(json!(self.needs_consent(&terms)));
@@ -152,7 +156,8 @@ impl Inviter {
         match wish {
             Wish::Open(terms) => self.serve(terms).await?,
             Wish::Revoke if self.open.is_none() => _ = Record::change(&self.files, Record::end)?,
-            Wish::Revoke | Wish::Rest => self.close(matches!(wish, Wish::Revoke)).await?,
+            Wish::Revoke => self.close(true).await?,
+            Wish::Rest => self.rest().await?,
             Wish::Hide(number, is_hidden) if let Some(Open { record, .. }) = &mut self.open => {
                 record.hidden.remove(&number);
                 record.hidden.extend(is_hidden.then_some(number));
@@ -167,10 +172,11 @@ impl Inviter {
         });
         let givers = self.save().await.unwrap_or_default();
         let volunteers = self.open.iter().flat_map(|open| open.record.shown(&givers)).collect();
-        Ok(Invitation { link, tabs: self.port.status().tabs, volunteers })
+        let jobs = givers.jobs().iter().map(|opened| opened.job.to_string()).collect();
+        Ok(Invitation { link, tabs: self.port.status().tabs, volunteers, jobs })
     }
 
-    /// Saves the record of the volunteers if it has changed, and returns it.
+    /// Saves the record of the volunteers if it has changed, and returns it. Renews their view of the job, too.
     async fn save(&mut self) -> Option<Givers> {
         let open = self.open.as_mut()?;
         let givers = self.port.givers().await?;
@@ -180,6 +186,7 @@ impl Inviter {
                 Err(error) => tracing::warn!(%error, "the work of volunteers was not recorded"),
             }
         }
+        open.showcase.update(&self.node, &givers).await;
         Some(givers)
     }
 
@@ -214,6 +221,15 @@ impl Inviter {
         self.publish()
     }
 
+    /// Stops serving the link, after the volunteers have seen the end of their job.
+    async fn rest(&mut self) -> Result<(), Fail> {
+        self.save().await;
+        if let Some(open) = &self.open {
+            open.showcase.window.linger().await;
+        }
+        self.close(false).await
+    }
+
     /// Stops serving the link, which ends if it `is_over`.
     async fn close(&mut self, is_over: bool) -> Result<(), Fail> {
         let ending = self.open.as_mut().filter(|open| is_over || open.lock.is_none());
@@ -232,7 +248,7 @@ impl Inviter {
     async fn listen(&self, terms: &Terms) -> Result<Open, Fail> {
         let busy = || {
             Fail::new(
-                "this node works for the author of another link",
+                "this machine works for the author of another link",
                 "start `essaim serve --invite`",
             )
         };
@@ -256,7 +272,7 @@ impl Inviter {
         }
         let socket = self.bind(&mut record, terms.at.is_some()).await?;
         if lock.is_none() {
-            let message = "another node of yours has the lasting link, so this one gets a link that ends with it";
+            let message = "another running essaim of yours has the lasting link, so this command gets a link that ends with it";
             self.console.warn(
                 &Diagnostic::new(
                     message,
@@ -279,11 +295,13 @@ impl Inviter {
         });
         self.port.continue_link(link, saved.clone()).await;
         let (closing, closed) = watch::channel(());
-        let router = server::router(Arc::clone(&reception), &record, closed.clone());
+        let showcase = Showcase::new(link, lock.is_some().then(|| self.files.clone()), &saved);
+        let window = Arc::clone(&showcase.window);
+        let router = server::router(Arc::clone(&reception), window, &record, closed.clone());
         let server = (closing, tokio::spawn(connections::serve(socket, router, closed)));
         let gate = self.open_gate(&reception, &record).await;
         record.was_announced |= self.is_for_dht(&record);
-        Ok(Open { record, lock, reception, gate, server, saved, is_trusted: false })
+        Ok(Open { record, lock, reception, gate, server, saved, showcase, is_trusted: false })
     }
 
     /// Saves the page of thanks of a link whose counts a new one replaces.

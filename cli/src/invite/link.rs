@@ -58,6 +58,9 @@ pub struct Invitation {
     /// Holders of the valid link, with what they have given, also to earlier nodes. The most generous one is first.
     #[serde(default)]
     pub volunteers: Vec<Giver>,
+    /// Identifiers of the latest jobs that have been open to the valid link, in the order in which they were opened.
+    #[serde(default)]
+    pub jobs: Vec<String>,
 }
 
 /// Link for browsers. Whoever has it can read the programs and inputs of the user's jobs.

@@ -3,7 +3,7 @@
 //!
 //! The link is saved in the user's home (`record`). Each node's command answers requests about it on the control
 //! socket (`inviter`). The option `--invite`, the verb `essaim invite` and the owner's page all send such requests.
-//! The link has a server of its own (`server`), which knows nothing but the node's tabs.
+//! The link has a server of its own (`server`), which knows nothing but the node's tabs, and a view of one job (`showcase`).
 
 mod consent;
 mod inviter;
@@ -11,6 +11,7 @@ mod link;
 mod notices;
 mod record;
 mod server;
+mod showcase;
 mod thanks;
 pub mod volunteer;
 
@@ -58,7 +59,7 @@ pub async fn open(
 ) -> Result<Option<Link>, Fail> {
     let Some(terms) = terms else { return Ok(None) };
     let link = serve(console, service.home().dir(), terms).await?;
-    let link = link.ok_or_else(|| Fail::new("the node has made no link", "start it again"))?;
+    let link = link.ok_or_else(|| Fail::new("essaim has made no link", "start it again"))?;
     if !console.shows_bar() {
         report(console, &link);
     }
@@ -90,9 +91,9 @@ pub async fn invite(console: Console, homes: &[PathBuf], terms: Option<Terms>) -
         nodes.extend(ask(home, &Wish::Show).await?.map(|answer| (home, answer.link.is_some())));
     }
     let none = || {
-        let hint = "start `essaim serve --invite`, or add --invite to `essaim run`; if a node runs \
+        let hint = "start `essaim serve --invite`, or add --invite to `essaim run`; if essaim runs \
                     with --home DIR, give the same option here";
-        Fail::new("none of your nodes is running", hint)
+        Fail::new("essaim is not running on this machine", hint)
     };
     let change = |how: &dyn Fn(&mut Record)| {
         homes
@@ -120,7 +121,7 @@ pub async fn invite(console: Console, homes: &[PathBuf], terms: Option<Terms>) -
     let serving: Vec<_> = nodes.iter().filter(|(_, has_link)| *has_link).collect();
     for (home, _) in &serving {
         ask(home, &Wish::Revoke).await?.ok_or_else(|| {
-            Fail::new(format!("the node in {} does not answer", home.display()), "try again")
+            Fail::new(format!("essaim in {} does not answer", home.display()), "try again")
         })?;
     }
     let idle = change(&Record::end)?;
@@ -130,7 +131,7 @@ pub async fn invite(console: Console, homes: &[PathBuf], terms: Option<Terms>) -
     let links = serving.len() + usize::from(idle.is_some());
     let untold = idle.map_or(
         "",
-        |_| "; no node was serving it, so its holders are not told, but they get nothing more",
+        |_| "; essaim was not serving it, so its volunteers are not told, but they get nothing more",
     );
     console.report(
         format!("essaim: {} revoked{untold}", count(links as u64, "link")),

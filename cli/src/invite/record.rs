@@ -10,6 +10,7 @@ use essaim_store::PeopleFiles;
 use serde::{Deserialize, Serialize};
 
 use super::link::{Link, Place, Terms};
+use super::thanks::{self, Picture};
 use crate::fail::{Fail, cannot};
 
 const FILE: &str = "link";
@@ -81,7 +82,10 @@ impl Record {
         };
         let Ok(Some(_lock)) = files.lock() else {
             let hint = "run `essaim invite` without --home, or end the command with --invite first";
-            return Err(Fail::new("another node serves your link, and has not answered", hint));
+            return Err(Fail::new(
+                "another running essaim serves your link, and has not answered",
+                hint,
+            ));
         };
         change(&mut record);
         record.write(files).map(|()| Some(record))
@@ -118,7 +122,9 @@ impl Record {
 
     /// Returns the page of thanks, unless nobody has helped.
     pub fn thanks(&self, files: &PeopleFiles) -> Result<Option<String>, Fail> {
-        Ok(super::thanks::page(&self.link(), &self.shown(&self.givers(files)?)))
+        let givers = self.givers(files)?;
+        let picture = Picture::read(files, self.number());
+        Ok(thanks::page(&self.link(), &self.shown(&givers), &givers, picture.as_ref()))
     }
 
     /// Takes the conditions that are given. Returns true if the link has to be served in another way now.

@@ -1,5 +1,6 @@
-//! Server of a link: the volunteers' page, the files of jobs, and a WebSocket per tab. Every path
-//! begins with the link's secret, to which its short address leads. The server has no access to the node except its tabs.
+//! Server of a link: the volunteers' page, the files and the progress of jobs, and a WebSocket per tab. Every path
+//! begins with the link's secret, to which its short address leads. The server has no access to the node except its tabs
+//! and the window of its showcase.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -18,10 +19,12 @@ use essaim_jobs::{AuthorId, BlobId, printable_line};
 use essaim_net::{is_public, link_of};
 use essaim_node::{Reception, TAB_MESSAGE_BYTES, TabHello};
 use futures::{SinkExt, StreamExt, future};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::record::Record;
+use super::showcase::Window;
 use crate::web::connections::Connection;
 use crate::web::{self, HEADERS, is_same};
 
@@ -32,6 +35,7 @@ static FILES: &[(&str, &[u8])] = &[
     ("crew.js", include_bytes!("page/crew.js")),
     ("icon.svg", include_bytes!("../http/page/icon.svg")),
     ("index.html", include_bytes!("page/index.html")),
+    ("progress.js", include_bytes!("page/progress.js")),
     ("runner.js", include_bytes!("page/runner.js")),
     ("style.css", include_bytes!("../http/page/style.css")),
     ("volunteer.css", include_bytes!("page/volunteer.css")),
@@ -58,6 +62,7 @@ const GUESSES_IN_ALL: usize = 1_000;
 /// Node that invites, as far as the holders of a link may know it.
 struct Host {
     reception: Arc<Reception>,
+    window: Arc<Window>,
     secret: String,
     /// Digits of the short address.
     code: String,
@@ -93,6 +98,7 @@ type Shared = State<Arc<Host>>;
 /// Returns the routes of a link, which is served until `closed` loses its sender.
 pub(super) fn router(
     reception: Arc<Reception>,
+    window: Arc<Window>,
     record: &Record,
     closed: watch::Receiver<()>,
 ) -> Router {
@@ -100,6 +106,7 @@ pub(super) fn router(
     let code = record.code.replace('-', "");
     let host = Arc::new(Host {
         reception,
+        window,
         secret,
         code,
         guesses: Mutex::default(),
@@ -110,6 +117,7 @@ pub(super) fn router(
         .route("/{secret}", get(with_slash))
         .route("/{secret}/about", get(about))
         .route("/{secret}/files/{name}", get(file))
+        .route("/{secret}/picture", get(picture))
         .route("/{secret}/socket", get(socket))
         .with_state(Arc::clone(&host));
     // Layers wrap each route, so the outer router has only one: no path avoids the guard.
@@ -141,14 +149,39 @@ async fn guard(
     response
 }
 
-/// Says who asks, and for what.
-async fn about(State(host): Shared) -> Json<Value> {
+/// Tab that asks about the link.
+#[derive(Deserialize)]
+struct Asker {
+    /// Secret of the tab, as in its [`TabHello`].
+    #[serde(default)]
+    key: String,
+}
+
+/// Says who asks, for what, and how far the job is.
+async fn about(State(host): Shared, Query(asker): Query<Asker>) -> Json<Value> {
+    let job = host.window.look().map(|view| view.progress(Reception::id_of_browser(&asker.key)));
     let card = host.reception.card.borrow();
     let jobs = host.reception.port.status().jobs;
     let [name, about] = [&card.body.name, &card.body.about].map(|text| printable_line(text));
     let key = AuthorId(card.signer).short();
     let seconds = card.body.left().as_secs();
-    Json(json!({ "name": name, "key": key, "about": about, "jobs": jobs, "seconds": seconds }))
+    Json(
+        json!({ "name": name, "key": key, "about": about, "jobs": jobs, "job": job, "seconds": seconds }),
+    )
+}
+
+/// Part of a picture that a tab lacks.
+#[derive(Deserialize)]
+struct Lack {
+    job: String,
+    /// Number of the job's chunks that were sealed before the tab's last request.
+    since: u32,
+}
+
+/// Sends the new rows of the picture of the job that volunteers see. Any other job has none.
+async fn picture(State(host): Shared, Query(lack): Query<Lack>) -> Response {
+    let rows = host.window.look().and_then(|view| view.rows_since(&lack.job, lack.since));
+    rows.map_or_else(|| StatusCode::NO_CONTENT.into_response(), IntoResponse::into_response)
 }
 
 /// Sends the program or a data file of a job that tabs work on.

@@ -1,30 +1,130 @@
-//! Page of thanks: one file without scripts, which says who has given how much. It has nothing of the link's secret.
+//! Page of thanks: one file without scripts, which says who has given how much, and for which jobs.
+//! It has nothing of the link's secret.
 
+use std::io;
 use std::time::Duration;
 
-use essaim_node::Giver;
-use maud::{DOCTYPE, PreEscaped, html};
+use essaim_node::{Giver, Givers};
+use essaim_store::PeopleFiles;
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+use serde::{Deserialize, Serialize};
 
 use super::link::Link;
 use crate::format::{count, running_time};
+use crate::web::preview::Preview;
 
+/// Name of the file with the [`Picture`].
+const FILE: &str = "picture";
+/// Colour of the pixels that no chunk has drawn.
+const GREY: [u8; 3] = [0xdd; 3];
 const STYLE: &str = "main { max-width: 760px; margin: 0 auto; padding: 32px 16px } \
-    .tiles { margin: 22px 0 14px; grid-template-columns: repeat(auto-fit, minmax(150px, 1fr)) } .tiles b { font-size: 24px } \
-    h1, p, tbody th { white-space: normal; overflow-wrap: anywhere; overflow: hidden } tbody th small { display: inline } \
+    .tiles { margin: 22px 0 14px; grid-template-columns: repeat(auto-fit, minmax(100px, 1fr)) } .tiles b { font-size: min(24px, 4.6vw) } \
+    .tiles div { padding: 12px min(18px, 3vw) } .tiles span { font-size: min(15px, 3.4vw) } \
+    figure { margin: 20px 0 0 } img { display: block; width: 100%; margin-bottom: 4px; border-radius: 12px } \
+    .jobs { margin: 0; padding: 0; list-style: none; color: var(--soft) } .jobs b { color: var(--ink) } \
+    h1, p, li, figcaption, tbody th { white-space: normal; overflow-wrap: anywhere; overflow: hidden } tbody th small { display: inline } \
     .card { margin-bottom: 14px; padding: 6px }";
 
-/// Returns the page for the volunteers of a link, unless none has helped.
-pub fn page(link: &Link, givers: &[Giver]) -> Option<String> {
+/// Picture of the latest job that has one, and that the volunteers of a link have worked on.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Picture {
+    /// Number of the link.
+    link: u64,
+    /// Name of the job.
+    name: String,
+    /// File in the format BMP, in Base64.
+    bitmap: String,
+}
+
+impl Picture {
+    /// Converts a preview, unless that is empty.
+    pub fn of(link: u64, name: &str, preview: &Preview) -> Option<Picture> {
+        let has_pixels = !preview.bytes.is_empty();
+        has_pixels.then(|| Picture {
+            link,
+            name: name.to_owned(),
+            bitmap: base64(&bitmap(preview)),
+        })
+    }
+
+    /// Reads the picture of the link with the number `link`. The page does without a damaged one.
+    pub fn read(files: &PeopleFiles, link: u64) -> Option<Picture> {
+        let picture: Picture = files.read(FILE).ok()?;
+        (picture.link == link && !picture.bitmap.is_empty()).then_some(picture)
+    }
+
+    /// Replaces the picture on the disk. Blocks.
+    pub fn write(&self, files: &PeopleFiles) -> io::Result<()> {
+        files.write(FILE, self)
+    }
+}
+
+/// Encodes a preview as a BMP file with a `BITMAPINFOHEADER` and 24 bits per pixel.
+fn bitmap(preview: &Preview) -> Vec<u8> {
+    const HEADER_BYTES: u32 = 54;
+    let [width, height] = preview.size().map(|side| side as u32);
+    let mut pixels = Vec::new();
+    for row in preview.rows().rev() {
+        for &[red, green, blue, alpha] in row.as_chunks::<4>().0 {
+            pixels.extend(if alpha == 0 { GREY } else { [blue, green, red] });
+        }
+        pixels.resize(pixels.len().next_multiple_of(4), 0);
+    }
+    let file = [HEADER_BYTES + pixels.len() as u32, 0, HEADER_BYTES];
+    let planes_and_depth = 1 | (24 << 16);
+    let info = [40, width, height, planes_and_depth, 0, 0, 0, 0, 0, 0];
+    let header = file.into_iter().chain(info).flat_map(u32::to_le_bytes);
+    b"BM".iter().copied().chain(header).chain(pixels).collect()
+}
+
+/// Encodes bytes in Base64 (RFC 4648).
+fn base64(bytes: &[u8]) -> String {
+    const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let mut text = String::new();
+    for group in bytes.chunks(3) {
+        let bits = group.iter().zip([16, 8, 0]).map(|(byte, shift)| usize::from(*byte) << shift);
+        let bits: usize = bits.sum();
+        let digits = [18, 12, 6, 0].map(|shift| char::from(DIGITS[(bits >> shift) & 63]));
+        text.extend(&digits[..=group.len()]);
+        text.push_str(&"=="[group.len() - 1..]);
+    }
+    text
+}
+
+/// Lists the jobs that volunteers have worked on, with their dates. Jobs of the same name and day stand once.
+fn jobs(record: &Givers) -> Markup {
+    let mut all = Vec::new();
+    for opened in record.jobs().iter().filter(|opened| opened.is_helped) {
+        let entry = (&opened.name, essaim_bench::html::local_day(opened.created_ms));
+        if !all.contains(&entry) {
+            all.push(entry);
+        }
+    }
+    html! {
+        @if !all.is_empty() {
+            ul.jobs aria-label="Jobs" { @for (name, day) in all { li { b { "“" bdi { (name) } "”" } ", " (day) } } }
+        }
+    }
+}
+
+/// Returns the page for the volunteers of a link, unless none has helped. `givers` are those of the `record`, as
+/// others may see them.
+pub fn page(
+    link: &Link,
+    givers: &[Giver],
+    record: &Givers,
+    picture: Option<&Picture>,
+) -> Option<String> {
     let all: Vec<_> = givers.iter().filter(|giver| giver.chunks > 0).collect();
     let (named, others): (Vec<&Giver>, Vec<&Giver>) = all.iter().partition(|giver| giver.is_named);
-    let pieces = |some: &[&Giver]| count(some.iter().map(|giver| giver.chunks).sum(), "piece");
+    let chunks = |some: &[&Giver]| count(some.iter().map(|giver| giver.chunks).sum(), "chunk");
     let time = |some: &[&Giver]| {
         running_time(
             Duration::try_from_secs_f64(some.iter().map(|giver| giver.cpu_seconds).sum())
                 .unwrap_or_default(),
         )
     };
-    let cells = |some: &[&Giver]| html! { td { (time(some)) } td { (pieces(some)) } };
+    let cells = |some: &[&Giver]| html! { td { (time(some)) } td { (chunks(some)) } };
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -37,10 +137,17 @@ pub fn page(link: &Link, givers: &[Giver]) -> Option<String> {
             body { main {
                 h1 { "Thank you for helping " bdi { (link.name) } }
                 p { bdi { (link.about) } }
+                (jobs(record))
+                @if let Some(Picture { name, bitmap, .. }) = picture {
+                    figure {
+                        img src={ "data:image/bmp;base64," (bitmap) } alt="Picture of the result";
+                        figcaption { small { "The result of “" bdi { (name) } "”" } }
+                    }
+                }
                 div.tiles {
                     div { b { (count(all.len() as u64, "volunteer")) } span { "took part" } }
                     div { b { (time(&all)) } span { "of computing" } }
-                    div { b { (pieces(&all)) } span { "accepted" } }
+                    div { b { (chunks(&all)) } span { "accepted" } }
                 }
                 div.card { table {
                     thead { tr { @for heading in ["Volunteer", "Computing", "Accepted"] { th scope="col" { (heading) } } } }
@@ -58,4 +165,15 @@ pub fn page(link: &Link, givers: &[Giver]) -> Option<String> {
         }
     };
     (!all.is_empty()).then(|| page.into_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn base64_gives_the_test_vectors_of_its_rfc() {
+        let texts = ["", "f", "fo", "foo", "foobar"].map(|text| base64(text.as_bytes()));
+        assert_eq!(texts, ["", "Zg==", "Zm8=", "Zm9v", "Zm9vYmFy"]);
+    }
 }

@@ -1,6 +1,7 @@
 //! Parts that the two HTTP servers of a node share: that of its owner, and that of an invitation.
 
 pub mod connections;
+pub mod preview;
 
 use axum::Router;
 use axum::http::header;

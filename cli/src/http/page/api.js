@@ -41,7 +41,7 @@ export async function offerToken(text) {
 }
 
 function unreachable() {
-  return new Failure("The node does not answer.", "Check that `essaim serve` is still running.");
+  return new Failure("essaim does not answer.", "Check that `essaim serve` is still running.");
 }
 
 /** Converts the body of an error response to a `Failure`. A proxy may have sent a body that is not JSON. */
@@ -50,7 +50,7 @@ function refusal(status, body) {
     const { message, hint } = JSON.parse(body);
     return new Failure(message, hint, status);
   } catch {
-    return new Failure(`The node has answered with the HTTP status ${status}.`, "Reload this page.", status);
+    return new Failure(`essaim has answered with the HTTP status ${status}.`, "Reload this page.", status);
   }
 }
 

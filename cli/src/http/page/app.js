@@ -15,7 +15,7 @@ import { StepsView } from "./steps.js";
 import { SubmitView } from "./submit.js";
 import { html, render } from "./vendor/htm-preact.js";
 
-const TABS = [["jobs", "Jobs"], ["new", "New job"], ["steps", "Steps"], ["peers", "Peers"], ["projector", "Projector"], ["machine", "This machine"]];
+const TABS = [["jobs", "Jobs"], ["new", "New job"], ["steps", "Steps"], ["peers", "Machines"], ["projector", "Projector"], ["machine", "This machine"]];
 
 function App() {
   const { connection, node, jobs } = live.use();
@@ -58,14 +58,14 @@ function Tabs({ node, current }) {
 function Connection({ connection, node }) {
   if (connection === "lost") return html`<${Badge} tone="bad">disconnected<//>`;
   if (!node) return null;
-  const peers = count(node.connected, "peer");
+  const peers = count(node.connected, "other machine");
   return html`<${Badge} tone=${node.paused ? "warn" : "good"}>${node.paused ? "paused" : "online"} · ${peers}<//>`;
 }
 
 function Lost({ node }) {
   return html`<div class="problem" role="alert">
-    <p><b>The node does not answer. </b>${node && "The figures below are the last ones that it has sent."}</p>
-    <p class="hint">The page retries. If the node has ended, run <code>essaim serve</code> and <code>essaim open</code>.</p>
+    <p><b>essaim does not answer. </b>${node && "The figures below are the last ones that it has sent."}</p>
+    <p class="hint">The page retries. If essaim has ended, run <code>essaim serve</code> and <code>essaim open</code>.</p>
   </div>`;
 }
 
@@ -79,7 +79,7 @@ function Door({ connection }) {
   const wrong = connection === "wrong-token";
   return html`<${Title} key="locked" text="This page is locked" />
     <${Empty} title=${wrong ? "The token is wrong, or too old" : "The address has no token"}>
-      <p>A secret token keeps other people and web sites away from your jobs. The node creates a new one at each start.</p>
+      <p>A secret token keeps other people and web sites away from your jobs. essaim creates a new one at each start.</p>
       <p>Run <code>essaim open</code> in a terminal, or paste the address that <code>essaim serve</code> has printed.</p>
       <form class="unlock" onSubmit=${unlock}>
         <input name="token" type="password" aria-label="Address or token" placeholder="Address or token" required />
@@ -91,7 +91,7 @@ function Door({ connection }) {
 function NotFound() {
   return html`<${Title} text="Not found" />
     <${Empty} title="This address names no job on this machine">
-      <p>The job may have been removed, or it may belong to another node.</p>
+      <p>The job may have been removed, or it may belong to another home.</p>
       <a class="button" href="#/jobs">Show all jobs</a>
     <//>`;
 }

@@ -62,7 +62,7 @@ function Invitation({ link }) {
 export function useInvitation() {
   const { send, failure } = useCommand();
   const [version, setVersion] = useState(0);
-  /** @type {{ data?: { link: Link | null, tabs: Tab[], volunteers: Volunteer[] } }} */
+  /** @type {{ data?: { link: Link | null, tabs: Tab[], volunteers: Volunteer[], jobs: string[] } }} */
   const { data } = useResource("/invitation", /** @type {any} */ ({ everyMs: REFRESH_MS, version }));
   const change = () => send(data?.link ? "DELETE" : "POST", "/invitation").then(() => setVersion(version + 1));
   const button = html`<button class=${data?.link ? "danger" : "primary"} onClick=${change}>
@@ -80,7 +80,7 @@ export function Browsers() {
     ${data.link && html`<${Invitation} link=${data.link} />`}
     <p class="soft">
       Any phone or computer that opens the link works on your jobs. Whoever has it can read their programs and inputs.
-      By default, the link is announced on BitTorrent's public DHT, where strangers see your IP address.
+      By default, the link is announced on BitTorrent's public DHT, where anybody can see your IP address.
     </p>
     ${data.tabs.length > 0 && html`<${Table} label="Volunteers" columns=${COLUMNS} rows=${data.tabs}
       rowKey=${(/** @type {Tab} */ tab) => tab.tab} />`}

@@ -34,17 +34,20 @@ export function JobView({ node, job, path, query }) {
   const about = `Job ${short(job.job)} · started ${date(job.created_ms)}`;
   const badge = html`<span role="status"><${JobState} job=${job} /></span>`;
   const history = useMemo(() => activity.data && html`<${History} job=${job} activity=${activity.data} />`, [activity.data]);
+  // With its key, the card keeps its picture when it moves to the top.
+  const result = map.data && html`<${Result} key="result" job=${job} />`;
   return html`<${Title} text=${job.name} about=${about} badge=${badge}>
       <${Buttons} node=${node} job=${job} gone=${gone} send=${command.send} />
     <//>
     <${Problem} failure=${command.failure} />
+    ${job.state === "done" && result}
     <${Figures} job=${job} map=${map.data} activity=${activity.data} gone=${gone} />
     ${job.state === "detached" && html`<p class="note">
       This machine has left the job. Other machines continue it if they can. Attach the job to collect results or cancel it.
     </p>`}
     ${gone ? html`<${Gone} />` : html`<${ChunkMap} job=${job} resource=${map} />`}
     <${Diagnosis} job=${job} />
-    ${map.data && html`<${Result} job=${job} />`}
+    ${job.state !== "done" && result}
     ${!gone && (history ?? html`<${Card} title="Machines"><${Pending} resource=${activity} /><//>`)}
     ${path[0] === "chunks" && html`<${ChunkDrawer} job=${job} chunk=${path[1]} query=${query} />`}`;
 }
@@ -115,7 +118,7 @@ function Diagnosis({ job }) {
   return html`<${Card} title="Diagnosis" tools=${again}>
     ${!resource.data ? html`<${Pending} resource=${resource} />`
       : resource.data.length ? html`<${Findings} job=${job} findings=${resource.data} />`
-      : html`<p class="soft">The node has found no problem. The chunks may just need more time.</p>`}
+      : html`<p class="soft">essaim has found no problem. The chunks may just need more time.</p>`}
   <//>`;
 }
 
@@ -129,6 +132,6 @@ function History({ job, activity }) {
 
 function Gone() {
   return html`<${Empty} title="The files of this job are gone">
-    <p>The node remembers how the job has ended, but not its chunks or their outputs.</p>
+    <p>essaim remembers how the job has ended, but not its chunks or their outputs.</p>
   <//>`;
 }

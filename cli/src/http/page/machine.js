@@ -47,9 +47,9 @@ export function MachineView({ node }) {
       <button class=${node.paused ? "primary" : ""} onClick=${() => send("POST", node.paused ? "/node/resume" : "/node/pause")}>
         ${node.paused ? "Resume" : "Pause"}
       </button>
-      ${node.accepts_jobs && !node.leaving && html`<${Confirm} label="Finish" question="Finish and stop the node?"
-        yes="Stop the node" no="Keep it running" onConfirm=${() => send("POST", "/node/finish")}>
-        The node finishes its running chunks, and then exits. This page stops working until you start the node again.
+      ${node.accepts_jobs && !node.leaving && html`<${Confirm} label="Finish" question="Finish and stop essaim?"
+        yes="Stop essaim" no="Keep it running" onConfirm=${() => send("POST", "/node/finish")}>
+        essaim finishes its running chunks, and then exits. This page stops working until you start essaim again.
       <//>`}
     <//>
     <${Problem} failure=${failure} />
@@ -61,7 +61,7 @@ export function MachineView({ node }) {
       ${node.terms.lends && work && html`<${Tile} value=${work.cpu_seconds ? runningTime(work.cpu_seconds) : "0 s"} label="CPU time given">
         ${count(work.chunks, "chunk")} in all
       <//>`}
-      <${Tile} value=${number(node.connected)} label="peers connected"><a href="#/peers">Show peers</a><//>
+      <${Tile} value=${number(node.connected)} label="${node.connected === 1 ? "machine" : "machines"} connected"><a href="#/peers">Show machines</a><//>
     </div>
     ${work?.chunks > 0 && html`<${History} work=${work} people=${people} />`}
     ${card}
@@ -70,8 +70,8 @@ export function MachineView({ node }) {
       ${node.jobs.length ? html`<${Table} label="Jobs on this machine" columns=${JOB_COLUMNS} rows=${node.jobs} />`
         : html`<p class="soft">This machine is not working on any job.</p>`}
     <//>
-    ${work?.workers.length > 0 && html`<${Card} title="Workers">
-      <${Table} label="Workers" columns=${WORKER_COLUMNS} rows=${work.workers} rowKey=${(worker) => worker.process} />
+    ${work?.workers.length > 0 && html`<${Card} title="Sandboxes">
+      <${Table} label="Sandboxes" columns=${WORKER_COLUMNS} rows=${work.workers} rowKey=${(worker) => worker.process} />
     <//>`}`;
 }
 
@@ -100,7 +100,7 @@ function Terms({ node: { cpus, terms }, plea }) {
   ];
   return html`<${Card} title="Schedule and limits">
     <${Facts} rows=${rows} />
-    <small>To change these, start the node with other options. <code>essaim help join</code> lists them.</small>
+    <small>To change these, start essaim with other options. <code>essaim help join</code> lists them.</small>
   <//>`;
 }
 
@@ -112,5 +112,5 @@ function Identity({ node }) {
     ["Identifier", html`<code>${node.peer}</code>`],
     ["Home folder", html`<code>${node.home}</code>`],
   ];
-  return html`<${Card} title="Node"><${Facts} rows=${rows} /><//>`;
+  return html`<${Card} title="Identity"><${Facts} rows=${rows} /><//>`;
 }

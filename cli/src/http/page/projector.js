@@ -1,4 +1,4 @@
-// The view for a projector: the link, its volunteers, and the latest job with its growing result.
+// The view for a projector: the link, its volunteers, and the latest job that was open to it, with its growing result.
 
 import { Code, useInvitation } from "./browsers.js";
 import { count, number, percent, rounded } from "./format.js";
@@ -10,6 +10,8 @@ import { html } from "./vendor/htm-preact.js";
 
 /** Maximum number of the volunteers that are named. */
 const NAMED = 48;
+/** Sizes of the names, each with the greatest number of volunteers that it has room for. @type {[number, string][]} */
+const SIZES = [[10, "few"], [24, "some"], [NAMED, "many"]];
 
 /** @param {{ volunteers: import("./browsers.js").Volunteer[] }} properties */
 function Crowd({ volunteers }) {
@@ -18,7 +20,8 @@ function Crowd({ volunteers }) {
   // Each keeps its place, so that people find themselves again.
   const named = known.sort((a, b) => Math.sign(b.cores) - Math.sign(a.cores)).slice(0, NAMED).sort((a, b) => a.number - b.number);
   const most = Math.max(1, ...named.map((it) => it.chunks));
-  return html`<${Problem} failure=${failure} /><ul class="crowd" aria-label="Volunteers, and their accepted pieces">
+  const size = SIZES.find(([limit]) => named.length <= limit)?.[1];
+  return html`<${Problem} failure=${failure} /><ul class="crowd ${size}" aria-label="Volunteers, and their accepted chunks">
     ${named.map((it) => html`<li key=${it.number} class=${it.cores ? "" : "gone"} style=${{ "--share": `${(100 * it.chunks) / most}%` }}>
       <small>#${it.number}</small>
       <button dir="auto" title="Hide or show this name"
@@ -32,8 +35,8 @@ function Crowd({ volunteers }) {
 /** @param {{ job: import("./result.js").Job }} properties */
 function Speed({ job }) {
   const done = job.sealed - job.failed;
-  return html`<${Tile} value=${percent(done, job.chunks)} label="of “${job.name}”">${number(done)} of ${count(job.chunks, "piece")}<//>
-    ${job.state === "running" ? html`<${Tile} value=${rounded(job.rate)} label="pieces per second">time left: ${timeLeft(job)}<//>`
+  return html`<${Tile} value=${percent(done, job.chunks)} label="of “${job.name}”">${number(done)} of ${count(job.chunks, "chunk")}<//>
+    ${job.state === "running" ? html`<${Tile} value=${rounded(job.rate)} label="chunks per second">time left: ${timeLeft(job)}<//>`
       : html`<${Tile} value=${timeTaken(job)} label="from start to end">${job.state}<//>`}`;
 }
 
@@ -49,7 +52,9 @@ export function ProjectorView({ jobs }) {
   }
   const { link, volunteers } = data;
   const address = link.short_url ?? link.url;
-  const job = jobs.find((it) => it.state === "running") ?? jobs[0];
+  // The room must not see the other jobs of this machine.
+  const opened = data.jobs.flatMap((id) => jobs.filter((it) => it.job === id));
+  const job = opened.find((it) => it.state === "running") ?? opened.at(-1);
   const present = volunteers.filter((it) => it.cores);
   return html`<div class="projector">
     <div class="call">
@@ -64,8 +69,8 @@ export function ProjectorView({ jobs }) {
         <//>
         ${job ? html`<${Speed} job=${job} />` : html`<${Tile} value="Ready" label="for the first job" />`}
       </div>
-      ${job && html`<${Bar} label="Progress" value=${job.sealed} failed=${job.failed} max=${job.chunks} /><${Result} key=${job.job} job=${job} />`}
-      <${Crowd} volunteers=${volunteers} />
+      ${job && html`<${Bar} label="Progress" value=${job.sealed} failed=${job.failed} max=${job.chunks} />`}
+      <div class="room">${job && html`<${Result} key=${job.job} job=${job} />`}<${Crowd} volunteers=${volunteers} /></div>
     </div>
   </div>`;
 }

@@ -19,7 +19,7 @@ export function SubmitView({ node }) {
   const fields = draft.use();
   if (!node.accepts_jobs) {
     return html`<${Title} text="New job" />
-      <${Empty} title="This node accepts no further jobs">
+      <${Empty} title="This essaim accepts no further jobs">
         <p>It belongs to one run of <code>essaim run</code>. To start jobs here, use <code>essaim serve</code>.</p>
       <//>`;
   }
@@ -153,7 +153,7 @@ function Files({ files, onChange }) {
 }
 
 function Sending({ sent, total, stop }) {
-  if (sent >= total) return html`<small role="status">The node is preparing the job…</small>`;
+  if (sent >= total) return html`<small role="status">essaim is preparing the job…</small>`;
   return html`<div>
       <${Bar} label="Upload" value=${sent} max=${total} /><small>Uploading: ${size(sent)} of ${size(total)}</small>
     </div>

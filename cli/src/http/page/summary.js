@@ -16,18 +16,20 @@ function trust({ trust, copies, checks, bound, peers }) {
   const alone = sum(peers, "sealed") > 0 && peers.every((peer) => peer.here || peer.sealed === 0);
   const hasTabs = peers.some((peer) => peer.tab && peer.sealed > 0);
   const liars = checks.wrong_peers;
-  const wrong = liars ? `${count(liars, "machine")} returned wrong results` : "none found a wrong result";
+  const right = checks.checked === 1 ? "the result was right" : "all results were right";
+  const outcome = liars ? `${count(liars, "machine")} returned wrong results` : right;
+  // The findings come first, and the rules behind them last.
   return [
+    bound?.doubted > 0 && `The output may be wrong: ${count(bound.doubted, "result")} came from a machine that was caught later.`,
+    (liars > 0 || (checks.checked > 0 && !bound?.own_runs)) && `${count(checks.checked, "check")} ran, and ${outcome}.`,
+    bound && `${capitalized(bound.sentence)}.`,
     copies > 1 ? `A result counts only if ${number(copies)} machines agree on it.` : RULES[trust],
     alone && "All results so far come from this machine.",
-    (checks.checked > 0 || liars > 0) && `${count(checks.checked, "check")} ran, and ${wrong}.`,
     hasTabs && "This machine checks a sample of the volunteers' results.",
-    checks.checked === 0 && !alone && !hasTabs && trust !== "own" && "This node has counted no checks; it never checks your own machines.",
+    checks.checked === 0 && !alone && !hasTabs && trust !== "own" && "essaim has counted no checks; it never checks your own machines.",
     checks.again > 0 && `${count(checks.again, "chunk")} ran again because of doubts.`,
     checks.held > 0 && `Checks are pending for ${count(checks.held, "result")}.`,
     checks.unchecked > 0 && `No machine was available to check ${count(checks.unchecked, "accepted result")}.`,
-    bound && `${capitalized(bound.sentence)}.`,
-    bound?.doubted > 0 && `The output may be wrong: ${count(bound.doubted, "result")} came from a machine that was caught later.`,
   ];
 }
 
@@ -37,7 +39,7 @@ function cost({ cpu_seconds, bytes_in, bytes_out, peers }) {
   const share = here > 0 && helped ? `, ${runningTime(here)} of it on this machine` : "";
   return [
     cpu_seconds > 0 ? `The finished chunks used ${runningTime(cpu_seconds)} of CPU time${share}.` : "No CPU time is recorded.",
-    bytes_in + bytes_out > 0 && `This node sent ${size(bytes_out)} and received ${size(bytes_in)} of messages.`,
+    bytes_in + bytes_out > 0 && `This machine sent ${size(bytes_out)} and received ${size(bytes_in)} of messages.`,
   ];
 }
 

@@ -73,5 +73,5 @@ pub async fn show_name(State(api): Shared, Path(number): Path<u32>) -> Reply<Inv
 async fn ask(api: &Api, wish: Wish) -> Reply<Invitation> {
     let answer = invite::ask(api.monitor.node.home().dir(), &wish).await;
     let answer = answer.map_err(|fail| Problem::of(StatusCode::CONFLICT, &fail))?;
-    answer.map(Json).ok_or_else(|| Problem::conflict("the node is leaving", "start it again"))
+    answer.map(Json).ok_or_else(|| Problem::conflict("essaim is ending", "start it again"))
 }

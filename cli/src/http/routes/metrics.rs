@@ -36,11 +36,11 @@ fn text(state: &state::State) -> String {
     let lending = &state.node.status.lending;
     let in_state = |wanted| state.jobs.iter().filter(move |job| job.state == wanted);
     let of_node: [(&str, &str, u64); 6] = [
-        ("cores", "Maximum number of cores that the node lends.", lending.cpus.into()),
-        ("cores_lent", "Number of cores that the node lends now.", lending.lent.into()),
-        ("paused", "1 if the owner has paused the node.", status.paused.into()),
-        ("peers_connected", "Number of connected peers.", lending.connected as u64),
-        ("chunks_run_total", "Number of chunks that the node has run.", lending.chunks_run),
+        ("cores", "Maximum number of cores that this machine lends.", lending.cpus.into()),
+        ("cores_lent", "Number of cores that this machine lends now.", lending.lent.into()),
+        ("paused", "1 if the owner has paused this machine.", status.paused.into()),
+        ("peers_connected", "Number of connected machines.", lending.connected as u64),
+        ("chunks_run_total", "Number of chunks that this machine has run.", lending.chunks_run),
         ("chunks_failed_total", "Number of these chunks that have failed.", lending.chunks_failed),
     ];
     let mut text = String::new();

@@ -40,7 +40,7 @@ const ERRORS: [(&str, &str); 13] = [
     ("403", "The request comes from a page of another site."),
     ("404", "There is no such job, chunk or file."),
     ("408", "The body of the request has not arrived in time."),
-    ("409", "The request does not fit the state of the job or the node."),
+    ("409", "The request does not fit the state of the job or the machine."),
     ("410", "The files of the job are gone."),
     ("413", "The body of the request is too long."),
     ("415", "The body of the request is not JSON."),
@@ -52,7 +52,7 @@ const ERRORS: [(&str, &str); 13] = [
 
 #[derive(OpenApi)]
 #[openapi(
-    info(title = "essaim", description = "Runs jobs on a swarm, and controls this node."),
+    info(title = "essaim", description = "Runs jobs on a swarm, and controls this machine."),
     components(schemas(Problem, chunks::ChunkState, events::WholeState)),
     security(("token" = []))
 )]

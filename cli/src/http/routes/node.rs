@@ -32,7 +32,7 @@ pub async fn open_session(State(api): Shared) -> impl IntoResponse {
 /// Returns the state of this node.
 #[utoipa::path(
     get, path = "/node", tag = "node",
-    responses((status = 200, description = "State of the node.", body = NodeInfo))
+    responses((status = 200, description = "State of this machine.", body = NodeInfo))
 )]
 pub async fn show_node(State(api): Shared) -> Json<NodeInfo> {
     Json(api.monitor.state().borrow().node.clone())
@@ -66,7 +66,7 @@ pub async fn show_steps(State(api): Shared) -> Json<Timeline> {
 /// Suspends all chunks that run on this machine, except those of the user's other commands.
 #[utoipa::path(
     post, path = "/node/pause", tag = "node",
-    responses((status = 200, description = "New state of the node.", body = NodeInfo))
+    responses((status = 200, description = "New state of this machine.", body = NodeInfo))
 )]
 pub async fn pause_node(State(api): Shared) -> Json<NodeInfo> {
     apply(&api, LendingRequest::Pause).await
@@ -75,7 +75,7 @@ pub async fn pause_node(State(api): Shared) -> Json<NodeInfo> {
 /// Runs chunks on this machine again after a pause.
 #[utoipa::path(
     post, path = "/node/resume", tag = "node",
-    responses((status = 200, description = "New state of the node.", body = NodeInfo))
+    responses((status = 200, description = "New state of this machine.", body = NodeInfo))
 )]
 pub async fn resume_node(State(api): Shared) -> Json<NodeInfo> {
     apply(&api, LendingRequest::Resume).await
@@ -86,7 +86,7 @@ pub async fn resume_node(State(api): Shared) -> Json<NodeInfo> {
 /// Running chunks are finished first. Unfinished jobs are handed over to their peers.
 #[utoipa::path(
     post, path = "/node/finish", tag = "node",
-    responses((status = 200, description = "Last state of the node.", body = NodeInfo))
+    responses((status = 200, description = "Last state of this machine.", body = NodeInfo))
 )]
 pub async fn finish_node(State(api): Shared) -> Reply<NodeInfo> {
     api.check_open()?;
@@ -105,7 +105,7 @@ async fn apply(api: &Api, request: LendingRequest) -> Json<NodeInfo> {
 /// The search can take some seconds. Its result is repeated for five seconds.
 #[utoipa::path(
     get, path = "/peers", tag = "node",
-    responses((status = 200, description = "Peers, sorted by identifier.", body = Vec<PeerReport>))
+    responses((status = 200, description = "Other machines, sorted by identifier.", body = Vec<PeerReport>))
 )]
 pub async fn list_peers(State(api): Shared) -> Reply<Vec<PeerReport>> {
     let mut latest = api.peers.lock().await;

@@ -24,8 +24,8 @@ use super::chunks::index_of;
 use super::fold::fold;
 use super::{Binary, ChunkPath, JobPath, Shared};
 use crate::http::extension;
-use crate::http::preview::Preview;
 use crate::http::problem::Problem;
+use crate::web::preview::Preview;
 
 /// Shortest and longest interval at which a request looks for an output that has not arrived.
 const POLL: Range<Duration> = Duration::from_millis(2)..Duration::from_millis(100);
@@ -33,6 +33,8 @@ const POLL: Range<Duration> = Duration::from_millis(2)..Duration::from_millis(10
 const CHUNKS_AT_ONCE: u32 = 4_096;
 /// Maximum number of previews in memory.
 const PREVIEWS: usize = 3;
+/// Maximum width and height of a preview, in pixels.
+const PREVIEW_SIDE: u64 = 1_280;
 /// Hint for a request that needs outputs which do not exist.
 const PARTIAL: &str =
     "with partial=true, these chunks are left out; GET …/explain tells the reason";
@@ -157,19 +159,16 @@ pub async fn read_preview(
     let mut preview = all
         .extract_if(.., |preview| preview.job == job)
         .next()
-        .unwrap_or_else(|| Preview::new(job));
+        .unwrap_or_else(|| Preview::new(job, PREVIEW_SIDE));
     // The picture stays when the files of the job are gone.
     if let Ok(Segment { outputs, .. }) = segment {
         let new = outputs.sealed().difference(&preview.seen);
         tokio::task::block_in_place(|| {
             for chunk in new.iter() {
-                if preview.bytes.is_empty() && preview.seen.len() >= CHUNKS_AT_ONCE.into() {
+                if preview.is_hopeless() {
                     break;
                 }
-                preview.seen.add(chunk);
-                let parts =
-                    outputs.get(chunk).and_then(|output| outputs.standing_for(chunk, output).ok());
-                parts.iter().flatten().for_each(|part| _ = preview.draw(part));
+                preview.add(&outputs, chunk);
             }
         });
     }

@@ -144,7 +144,7 @@ export class Crew {
       const worker = (core.worker ??= new Worker("runner.js"));
       const began = performance.now();
       worker.onmessage = ({ data }) => this.#finish(core, data, performance.now() - began);
-      worker.onerror = () => this.#fail(core, "its Web Worker has ended");
+      worker.onerror = () => this.#fail(core, "the browser has ended them");
       core.timer = setTimeout(() => this.#fail(core, "they reach their time limit"), job.order.millis);
       Object.assign(core, { task, isWanted: true });
       const loaded = core.jobs.has(task.job) ? undefined : job.loaded;

@@ -1,8 +1,9 @@
-// The volunteers' page: who asks and for what, the switch, and what this device has contributed.
+// The volunteers' page: who asks and for what, the switch, the job, and what this device has contributed.
 
 import { MEANS, keepAwake } from "./awake.js";
 import { Connection } from "./connection.js";
 import { Crew } from "./crew.js";
+import { chunksWord, element, number, showJob, write } from "./progress.js";
 
 /** Intervals between two updates of the figures, and between two questions about the node's jobs. */
 const SHOW_MS = 200;
@@ -13,7 +14,7 @@ const FAREWELLS = {
   ended: "This invitation has ended. Thank you! You can close this page.",
   full: "There are enough devices at the moment. Try again later.",
   banned: "This device has returned results that differ from the right ones, and gets no more work.",
-  replaced: "Another tab has taken the place of this one.",
+  replaced: "You have opened this page a second time, and the work goes on there.",
   misbehaved: "The connection has ended after an error. Reload this page.",
 };
 /** Labels and colours of the states. */
@@ -28,10 +29,6 @@ const STATES = {
 const BROWSERS = [["Edg", "Edge"], ["Firefox", "Firefox"], ["FxiOS", "Firefox"], ["Chrom", "Chrome"], ["CriOS", "Chrome"], ["Safari", "Safari"]];
 const SYSTEMS = [["Android", "Android"], ["iPhone", "iPhone"], ["iPad", "iPad"], ["CrOS", "ChromeOS"], ["Windows", "Windows"], ["Mac", "Mac"], ["Linux", "Linux"]];
 
-/** @param {string} id */
-const element = (id) => /** @type {HTMLInputElement} */ (document.getElementById(id));
-/** Sets the text of an element. Screen readers would repeat an unchanged one. @param {string} id @param {string} text */
-const write = (id, text) => element(id).textContent === text || (element(id).textContent = text);
 /** @param {string[][]} names */
 const nameIn = (names) => names.find(([part]) => navigator.userAgent.includes(part))?.[1];
 
@@ -77,6 +74,8 @@ let farewell = "";
 let isReachable = true;
 /** Time at which the link ends, by this device's clock. */
 let endsAt = Infinity;
+/** Names of the jobs that are open to the link, as one text. It is undefined before the first answer. @type {string | undefined} */
+let jobs;
 
 function start() {
   const cores = element("cores").value;
@@ -96,6 +95,7 @@ function stop(reason) {
   connection?.close();
   connection = undefined;
   farewell = reason;
+  if (reason) element("settings").toggleAttribute("open", true);
   allowSleep();
   show();
 }
@@ -110,46 +110,67 @@ function problem() {
   return connection && crew.obstacle ? `This browser cannot run the present job: ${crew.obstacle}` : "";
 }
 
+function purpose() {
+  if (farewell || jobs === undefined || !isReachable) return "";
+  if (!connection) return `After Start, your browser computes small chunks of ${jobs || "the next jobs"}.`;
+  if (!jobs) return "No job needs you at the moment. Keep this page open for the next one.";
+  return element("job").hidden ? `Your browser is computing chunks of ${jobs}.` : "";
+}
+
 function show() {
+  const isRunning = Boolean(connection);
+  const hasHelped = standing.chunks > 0;
+  const cores = element("cores").value;
   const [label, tone] = STATES[!connection ? "stopped" : connection.isOpen ? crew.state : "connecting"];
   const seconds = Math.round(crew.given.ms / 1000);
-  const time = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60).toLocaleString("en")} min`;
+  const time = seconds < 120 ? `${seconds} s` : `${number(Math.round(seconds / 60))} min`;
   write("state", label);
-  write("chosen", `${element("cores").value} of ${element("cores").max}`);
-  write("run", crew.given.chunks.toLocaleString("en"));
-  write("accepted", standing.chunks.toLocaleString("en"));
+  write("before", isRunning ? "You are helping " : hasHelped ? "Thank you for helping " : "");
+  write("after", isRunning || hasHelped ? "" : " asks for your computing power");
+  write("purpose", purpose());
+  write("summary", `Settings: ${cores} ${cores === "1" ? "core" : "cores"}, as “${element("name").value}”`);
+  write("chosen", `${cores} of ${element("cores").max}`);
+  write("run", number(crew.given.chunks));
+  write("run-label", `${chunksWord(crew.given.chunks)} computed`);
+  write("accepted", number(standing.chunks));
+  write("accepted-label", `${chunksWord(standing.chunks)} accepted`);
+  write("others", crew.given.chunks > standing.chunks ? "others await a check, or came second" : "");
   write("number", standing.number ? `as #${standing.number}` : "");
   write("time", `in ${time} of computing`);
   write("switch", connection ? "Stop" : "Start");
   write("problem", problem());
   element("state").className = `badge ${tone}`;
-  element("switch").className = connection ? "primary danger" : "primary";
+  element("switch").className = isRunning ? "danger" : "primary";
+  element("form").className = isRunning ? "card running" : "card";
+  element("work").hidden = !isRunning && !hasHelped;
   element("problem").className = farewell === "ended" || !isReachable ? "card" : "problem";
   element("problem").hidden = !problem();
-  element("name").disabled = Boolean(connection);
+  element("name").disabled = isRunning;
   element("form").style.display = ["ended", "banned"].includes(farewell) || typeof WebAssembly === "undefined" ? "none" : "";
   remember();
 }
 
 /** Asks the node who it is and what it works on, until the link has ended. */
 async function ask() {
-  const response = await fetch("about", { signal: AbortSignal.timeout?.(10 * ASK_MS) }).catch(() => undefined);
-  /** @type {{ name: string, key: string, about: string, jobs: string[], seconds: number } | undefined} */
+  const response = await fetch(`about?${new URLSearchParams({ key })}`, { signal: AbortSignal.timeout?.(10 * ASK_MS) })
+    .catch(() => undefined);
+  /** @type {{ name: string, key: string, about: string, jobs: string[], job?: import("./progress.js").Job,
+   *   seconds: number } | undefined} */
   const about = response?.ok ? await response.json().catch(() => undefined) : undefined;
   isReachable = Boolean(about);
+  // The picture costs data, so it waits for Start.
+  showJob(element("work").hidden ? undefined : about?.job);
   if (about) {
-    const jobs = [...new Set(about.jobs)].map((name) => `“${name}”`).join(", ");
+    jobs = [...new Set(about.jobs)].map((name) => `“${name}”`).join(", ");
     endsAt = Date.now() + 1000 * about.seconds;
     connection?.retry();
     write("host", about.name || location.hostname);
     write("key", about.key);
     write("about", about.about);
-    write("purpose", jobs ? `Your browser will compute small pieces of ${jobs}.` : "There is no job at the moment. Your browser will compute small pieces of the next ones.");
   } else if (response?.status === 404 || Date.now() >= endsAt) {
     stop("ended");
   }
-  if (farewell === "ended") write("purpose", "");
-  else setTimeout(ask, ASK_MS);
+  if (farewell !== "ended") setTimeout(ask, ASK_MS);
 }
 
 const cores = Math.min(navigator.hardwareConcurrency || 2, 64);
@@ -170,11 +191,13 @@ element("form").onsubmit = (event) => {
   event.preventDefault();
   if (connection) stop("");
   else start();
+  element("settings").toggleAttribute("open", !connection);
   show();
 };
 // A tab that the browser restores, or that comes back from another page, waits for Start.
 const [arrival] = /** @type {PerformanceNavigationTiming[]} */ (performance.getEntriesByType("navigation"));
 if (saved.isOn && arrival?.type === "reload") start();
+element("settings").toggleAttribute("open", !connection);
 setInterval(show, SHOW_MS);
 show();
 ask();

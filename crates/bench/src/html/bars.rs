@@ -31,7 +31,7 @@ pub fn efficiency(workloads: &[Workload]) -> Markup {
         let width = (non_negative(run.efficiency) / scale * 100.0).min(100.0);
         let (class, reference) = match run.native {
             Some(_) => ("eff", "of native threads"),
-            None => ("eff own", "of one peer, times their number"),
+            None => ("eff own", "of one machine, times their number"),
         };
         let figure = percent(run.efficiency);
         html! {

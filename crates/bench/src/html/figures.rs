@@ -62,7 +62,7 @@ pub fn spread(spread: Option<&Spread>) -> Markup {
 /// Formats the number of peers of a run, such as `2 peers`. In weak scaling, the amount of work
 /// follows: `2 peers, ×2`.
 pub fn peers(run: &Run) -> String {
-    let peers = count(run.peers.into(), "peer");
+    let peers = count(run.peers.into(), "machine");
     if run.times == 1 { peers } else { format!("{peers}, ×{}", run.times) }
 }
 

@@ -101,6 +101,14 @@ fn date(began: u64) -> String {
     at.map_or_else(|| UNKNOWN.to_owned(), |at| at.strftime("%-d %B %Y, %H:%M UTC").to_string())
 }
 
+/// Formats a time in milliseconds since 1970 as a day in this machine's time zone, such as `4 January 2027`.
+#[must_use]
+pub fn local_day(millis: u64) -> String {
+    let at = i64::try_from(millis).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok());
+    let at = at.map(|at| at.to_zoned(jiff::tz::TimeZone::system()));
+    at.map_or_else(|| UNKNOWN.to_owned(), |at| at.strftime("%-d %B %Y").to_string())
+}
+
 /// Renders a note if the benchmark used more peers than the machine has cores.
 fn note_on_shared_cores(report: &Report) -> Markup {
     let cores = report.machine.cores;
@@ -109,8 +117,8 @@ fn note_on_shared_cores(report: &Report) -> Markup {
     html! {
         @if most > cores {
             p class="note" {
-                "There were up to " (most) " peers. Where all of them ran on this machine, more than "
-                (count(cores.into(), "peer")) " share its cores and cannot be as fast as the ideal."
+                "There were up to " (most) " machines. Where all of them were processes on this one, more than "
+                (count(cores.into(), "machine")) " share its cores and cannot be as fast as the ideal."
             }
         }
     }
@@ -152,12 +160,12 @@ fn speedups(report: &Report) -> Markup {
     let plots = [
         (
             "Strong scaling",
-            "The same work on more peers: how many times as fast it is done.",
+            "The same work on more machines: how many times as fast it is done.",
             lines(&report.workloads, strong),
         ),
         (
             "Weak scaling",
-            "More work on more peers: how many times as much is done per time.",
+            "More work on more machines: how many times as much is done per time.",
             lines(&report.workloads, weak),
         ),
     ];
@@ -172,8 +180,8 @@ fn speedups(report: &Report) -> Markup {
         @if !drawn.is_empty() {
             h2 { "Speed-up" }
             p class="about" {
-                "The dotted line is the ideal, on which every peer counts in full; a line below it loses something with \
-                 each peer. "
+                "The dotted line is the ideal, on which every machine counts in full; a line below it loses something with \
+                 each machine. "
                 span class="hover" { "Point at a name to see its line alone." }
             }
             div class="plots" { @for plot in &drawn { (plot) } }
@@ -196,12 +204,12 @@ fn efficiencies(report: &Report) -> Markup {
                  as in weak scaling."
             }
             dl {
-                (legend("", "of native", "the time of as many native threads of one process, divided by the time of the peers"))
+                (legend("", "of native", "the time of as many native threads of one process, divided by the time of the machines"))
                 @if some_without_native_form {
                     (legend(
                         "own",
-                        "of one peer",
-                        "without a native form: the speed-up divided by the number of peers",
+                        "of one machine",
+                        "without a native form: the speed-up divided by the number of machines",
                     ))
                 }
             }
@@ -241,17 +249,17 @@ fn chunks(workloads: &[Workload]) -> Markup {
         (
             "run pale",
             "short ones",
-            "chunks too short to be told apart are one block, fainter the longer its peer waited",
+            "chunks too short to be told apart are one block, fainter the longer its machine waited",
         ),
         ("start pale", "starting", "behind the chunks: until the first of them ran"),
-        ("tail pale", "tail", "behind the chunks: when some peers had no chunk left"),
+        ("tail pale", "tail", "behind the chunks: when some machines had no chunk left"),
     ];
     html! {
         @if !workloads.is_empty() {
             h2 { "Chunk by chunk" }
             p class="about" {
-                "Each workload was split into chunks, which the peers shared among themselves without a coordinator. The \
-                 chart shows the median round on the most peers; beside each peer stands the share of the time in which \
+                "Each workload was split into chunks, which the machines shared among themselves without a coordinator. The \
+                 chart shows the median round on the most machines; beside each machine stands the share of the time in which \
                  it ran chunks."
             }
             dl { @for (class, name, meaning) in legends { (legend(class, name, meaning)) } }
@@ -329,7 +337,10 @@ mod tests {
             page.contains("1.94×") && page.contains("92 %") && page.contains("1.04×"),
             "speed-up, efficiency, sandbox"
         );
-        assert!(page.contains("Weak scaling") && page.contains("peer 2: "), "scaling and chunks");
+        assert!(
+            page.contains("Weak scaling") && page.contains("machine 2: "),
+            "scaling and chunks"
+        );
     }
 
     #[test]
@@ -345,7 +356,7 @@ mod tests {
         assert!(without.contains("mandelbrot") && !without.contains("primes"), "{without}");
         // The names stand beside the points of the most peers.
         let shorter = plots(4, |peers| peers == 4);
-        assert!(shorter.contains("primes, 2 peers") && !shorter.contains("primes, 4 peers"));
+        assert!(shorter.contains("primes, 2 machines") && !shorter.contains("primes, 4 machines"));
         assert!(
             shorter.contains(&format!("primes <tspan class=\"value\">{UNKNOWN}<")),
             "{shorter}"
@@ -370,7 +381,7 @@ mod tests {
     fn forecasts_are_on_the_page_and_marked_as_simulated() {
         let page = page(&sample::report(2));
         for words in [
-            "What more peers would give",
+            "What more machines would give",
             "Nothing of this was run",
             "4,321 chunks",
             "20 ms apart",

@@ -128,7 +128,7 @@ pub fn speedup(title: &str, lines: &[Line<'_>], cores: u16) -> Option<Markup> {
             g transform={ "translate(" (AREA_LEFT) " " (AREA_TOP) ")" } {
                 (axes(&scale, lines))
                 g class="ideal" {
-                    title { "ideal: each peer counts in full" }
+                    title { "ideal: each machine counts in full" }
                     path d=(format!("M0 {:.1}L{right:.1} {:.1}", scale.y(1.0), scale.y(end))) {}
                 }
                 @if (1..scale.max_peers).contains(&cores) {
@@ -163,7 +163,7 @@ fn axes(scale: &Scale, lines: &[Line<'_>]) -> Markup {
         }
         ticks.push((peers, x, written));
     }
-    let unit = if scale.logarithmic { "peers (logarithmic)" } else { "peers" };
+    let unit = if scale.logarithmic { "machines (logarithmic)" } else { "machines" };
     html! {
         @for tick in scale.ticks() {
             @let y = scale.y(tick);
@@ -179,7 +179,7 @@ fn axes(scale: &Scale, lines: &[Line<'_>]) -> Markup {
         path class="axis" d={ "M0 " (bottom) "H" (right) } {}
         text class="unit" x=(right / 2.0) y=(bottom + 40.0) text-anchor="middle" { (unit) }
         text class="unit" transform={ "translate(-50 " (bottom / 2.0) ")rotate(-90)" } text-anchor="middle" {
-            "times as fast as one peer"
+            "times as fast as one machine"
         }
     }
 }
@@ -223,7 +223,7 @@ fn draw(scale: &Scale, line: &Line<'_>, label: f64) -> Markup {
             @for point in &line.points {
                 @let (x, y) = position(point);
                 path class="mark" d=(mark) transform=(format!("translate({x:.1} {y:.1})")) {
-                    title { (Text(line.name)) ", " (point.0) " peers: " (factor(point.1)) }
+                    title { (Text(line.name)) ", " (point.0) " machines: " (factor(point.1)) }
                 }
             }
             @if is_whole {
@@ -278,6 +278,6 @@ mod tests {
     #[test]
     fn names_are_escaped() {
         let svg = speedup("t", &[line(0, &[(1, 1.0), (2, 1.9)])], 2).unwrap().into_string();
-        assert!(svg.contains("a&lt;b, 2 peers: 1.90×") && !svg.contains("a<b"));
+        assert!(svg.contains("a&lt;b, 2 machines: 1.90×") && !svg.contains("a<b"));
     }
 }

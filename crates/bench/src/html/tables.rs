@@ -14,11 +14,11 @@ use crate::report::{Report, Workload};
 const MEANINGS: [(&str, &str); 5] = [
     (
         "Speed-up",
-        "how many times as fast the most peers were as one peer; the ideal is the number of peers.",
+        "how many times as fast the most machines were as one machine; the ideal is the number of machines.",
     ),
     (
         "Efficiency",
-        "the native time divided by the time of the peers or, without a native form, the speed-up divided by their number.",
+        "the native time divided by the time of the machines or, without a native form, the speed-up divided by their number.",
     ),
     (
         "Sandbox",
@@ -29,8 +29,8 @@ const MEANINGS: [(&str, &str); 5] = [
         "the same work on as many threads of one ordinary process of this machine, without a sandbox or a swarm.",
     ),
     (
-        "Peers",
-        "the time from the command to the last result, with the peers up and warm; in small the fastest and the slowest round.",
+        "Machines",
+        "the time from the command to the last result, with the machines up and warm; in small the fastest and the slowest round.",
     ),
 ];
 
@@ -46,11 +46,11 @@ pub fn summary(report: &Report) -> Markup {
         div class="scroll" { table {
             thead { tr {
                 th { "Workload" }
-                th { "Speed-up" small { "on most peers" } }
-                th { "Efficiency" small { "on most peers" } }
+                th { "Speed-up" small { "on most machines" } }
+                th { "Efficiency" small { "on most machines" } }
                 th { "Sandbox" small { "one thread" } }
                 th { "Native" small { "as many threads" } }
-                @for size in &sizes { th { (count((*size).into(), "peer")) } }
+                @for size in &sizes { th { (count((*size).into(), "machine")) } }
             } }
             tbody { @for (workload, runs) in &runs {
                 @let last = runs.last();
@@ -83,16 +83,16 @@ pub fn forecasts(workloads: &[Workload]) -> Markup {
         .collect();
     let Some((_, first)) = found.first() else { return Markup::default() };
     html! {
-        h2 { "What more peers would give" }
+        h2 { "What more machines would give" }
         p class="about" {
             "Nothing of this was run: the costs measured above went through the protocol’s own simulator, \
-             with peers of one core each, as fast as this machine’s and "
+             with machines of one core each, as fast as this machine’s and "
             (format!("{:.0}", first.latency * 1e3)) " ms apart. The forecast leaves out compiling, and sending the \
              program, inputs and outputs."
         }
         div class="scroll" { table {
             thead { tr {
-                th { "Workload" } th { "Peers" } th { "Time" } th { "Ideal" } th { "Speed-up" } th { "Busy" }
+                th { "Workload" } th { "Machines" } th { "Time" } th { "Ideal" } th { "Speed-up" } th { "Busy" }
                 th { "Run twice" }
             } }
             tbody { @for (workload, found) in &found {

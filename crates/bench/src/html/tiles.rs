@@ -16,7 +16,7 @@ pub fn tiles(report: &Report) -> Markup {
         workloads.iter().filter_map(|workload| Some((workload, strong(workload).pop()?))).collect();
     let most = runs.iter().map(|(_, run)| run.peers).max().unwrap_or(1);
     let runs = || runs.iter().filter(|(_, run)| run.peers == most && !report.leaves_out(run));
-    let on = count(most.into(), "peer");
+    let on = count(most.into(), "machine");
     let figures =
         |of: fn(&Run) -> f64| runs().map(move |(workload, run)| (of(run), workload.name.as_str()));
     let native = runs().filter(|(_, run)| run.native.is_some());

@@ -70,7 +70,7 @@ pub fn chart(name: &str, run: &Run) -> Option<Markup> {
     let label_every = 14_usize.div_ceil(height);
     Some(html! {
         svg class="gantt" height=(bottom + 40) role="img"
-            aria-label={ (Text(name)) ": chunks by peer on " (peers(run)) } {
+            aria-label={ (Text(name)) ": chunks by machine on " (peers(run)) } {
             (phases(run, end, bottom))
             (ticks(end, bottom))
             svg width="100%" height=(bottom) viewBox={ "0 0 " (columns) " " (bottom) } preserveAspectRatio="none" {
@@ -85,7 +85,7 @@ pub fn chart(name: &str, run: &Run) -> Option<Markup> {
             @for (peer, blocks) in rows.iter().enumerate().step_by(label_every) {
                 @let y = peer * height + height / 2 + 3;
                 @let busy = blocks.iter().map(|block| block.busy).sum::<f64>() / end;
-                text class="label" x="-8" y=(y) text-anchor="end" { "peer " (peer + 1) }
+                text class="label" x="-8" y=(y) text-anchor="end" { "machine " (peer + 1) }
                 text class="value" x="100%" dx="8" y=(y) {
                     title { (describe_peer(peer, blocks, end)) }
                     (percent(busy))
@@ -215,7 +215,7 @@ fn describe_peer(peer: usize, blocks: &[Block], end: f64) -> String {
     let busy: f64 = blocks.iter().map(|block| block.busy).sum();
     let last = blocks.last().map_or_else(|| UNKNOWN.to_owned(), |block| seconds(block.to));
     format!(
-        "peer {}: {chunks} chunks, {} on the processor, {} of the time; the last ends at {last}",
+        "machine {}: {chunks} chunks, {} on the processor, {} of the time; the last ends at {last}",
         peer + 1,
         seconds(busy),
         percent(busy / end)

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coordinator_free::{Auditor, Verdict};
 use essaim_base::blob::Blob;
-use essaim_jobs::{BlobId, BlobRef, ChunkIndex, Leaf, Manifest, bounds, printable_line};
+use essaim_jobs::{BlobId, BlobRef, ChunkIndex, JobId, Leaf, Manifest, bounds, printable_line};
 use essaim_store::Written;
 use essaim_worker::Chunk;
 use tokio::time::Instant;
@@ -117,6 +117,7 @@ impl Part {
 pub struct Dispatch {
     /// Number of the job in the worker pool.
     job: u32,
+    id: JobId,
     manifest: Arc<Manifest>,
     auditor: Auditor<u32>,
     open: BTreeMap<ChunkIndex, Open>,
@@ -138,6 +139,7 @@ impl Dispatch {
     pub fn new(job: u32, manifest: Arc<Manifest>, seed: [u8; 32]) -> Dispatch {
         Dispatch {
             job,
+            id: manifest.id(),
             auditor: Auditor::new(seed),
             manifest,
             open: BTreeMap::new(),
@@ -299,6 +301,7 @@ impl Dispatch {
         is_deciding: impl Fn(ChunkIndex) -> bool,
         roster: &mut Roster,
     ) -> u16 {
+        roster.note_job(self.id, &self.manifest, false);
         self.follow_connections(offer, roster);
         let Situation { now, threads, is_dry, .. } = situation;
         let tabs = self.cores(situation, roster);
@@ -510,6 +513,7 @@ impl Dispatch {
             part.failures = 0;
         });
         roster.tabs.entry(tab).and_modify(|tab| tab.accept(count.into()));
+        roster.note_job(self.id, &self.manifest, true);
     }
 
     fn run_here(&mut self, index: ChunkIndex) {

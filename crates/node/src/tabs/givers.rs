@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use coordinator_free::Standing;
-use essaim_jobs::NodeId;
+use essaim_jobs::{JobId, Manifest, NodeId, printable_line};
 use essaim_store::PeopleFiles;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -14,6 +14,8 @@ use super::messages::Device;
 const FILE: &str = "volunteers";
 /// Maximum number of volunteers in the record. The absent one who has given least is forgotten first.
 const GIVERS: usize = 1_024;
+/// Maximum number of jobs in the record. The oldest one is forgotten first.
+const OPENED: usize = 64;
 
 /// Holder of a link, with all that it has given through this link.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -34,12 +36,26 @@ pub struct Giver {
     pub cpu_seconds: f64,
 }
 
+/// Job that has been open to the holders of a link.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Opened {
+    pub job: JobId,
+    /// Name of the job, safe to print on a terminal.
+    pub name: String,
+    /// Time of the job's submission, in milliseconds since 1970.
+    pub created_ms: u64,
+    /// True if a result of a volunteer has been accepted.
+    pub is_helped: bool,
+}
+
 /// Volunteers of one link, each with the results of its checks, by the identifiers of their tabs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Givers {
     link: u64,
     arrivals: u32,
     all: BTreeMap<String, (Giver, Standing)>,
+    #[serde(default)]
+    jobs: Vec<Opened>,
 }
 
 impl Givers {
@@ -62,6 +78,26 @@ impl Givers {
         let mut all: Vec<_> = honest.map(|(giver, _)| giver.clone()).collect();
         all.sort_by(|a, b| b.cpu_seconds.total_cmp(&a.cpu_seconds).then(a.number.cmp(&b.number)));
         all
+    }
+
+    /// Returns the latest jobs that have been open to the link, in the order in which they were opened.
+    #[must_use]
+    pub fn jobs(&self) -> &[Opened] {
+        &self.jobs
+    }
+
+    /// Notes that a job is open to the link, and returns its entry.
+    pub(super) fn open(&mut self, job: JobId, manifest: &Manifest) -> &mut Opened {
+        if let Some(at) = self.jobs.iter().rposition(|opened| opened.job == job) {
+            return &mut self.jobs[at];
+        }
+        if self.jobs.len() >= OPENED {
+            self.jobs.remove(0);
+        }
+        let name = printable_line(manifest.name.as_str());
+        let at = self.jobs.len();
+        self.jobs.push(Opened { job, name, created_ms: manifest.created_ms, is_helped: false });
+        &mut self.jobs[at]
     }
 
     /// Returns the entry of a tab, or one for a newcomer.

@@ -3,14 +3,14 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use essaim_jobs::Signed;
+use essaim_jobs::{NodeId, Signed};
 use futures::{Sink, Stream};
 use tokio::sync::watch;
 
 use super::card::Card;
 use super::messages::{Farewell, TabHello};
 use super::port::TabPort;
-use super::roster::TabReport;
+use super::roster::{TabReport, id_of};
 
 /// Link that a node serves.
 #[expect(missing_debug_implementations, reason = "it has the secret of the link")]
@@ -28,6 +28,12 @@ impl Reception {
     pub fn secret(&self) -> u128 {
         let card = self.card.borrow();
         card.body.secret(&card.signer)
+    }
+
+    /// Returns the identifier of the browser's tab that has the secret `key`.
+    #[must_use]
+    pub fn id_of_browser(key: &str) -> NodeId {
+        id_of(key, false)
     }
 
     /// Lets a tab work, as [`TabPort::serve`] does. A link outlives its node.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use coordinator_free::Standing;
 use essaim_base::blob::reserve_transient;
-use essaim_jobs::{NodeId, bounds, printable_line};
+use essaim_jobs::{JobId, Manifest, NodeId, bounds, printable_line};
 use essaim_net::link_of;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
@@ -211,6 +211,13 @@ impl Drop for Answer {
     }
 }
 
+/// Returns the identifier of the tab with a key.
+pub(super) fn id_of(key: &str, is_node: bool) -> NodeId {
+    // The key of a node is public, so no browser may pass for it.
+    let kind = if is_node { "essaim 2026 node as a tab v1" } else { "essaim 2026 tab v1" };
+    NodeId(blake3::derive_key(kind, key.as_bytes()))
+}
+
 /// Tabs that a node knows, by their numbers. A number is never used again.
 #[derive(Debug, Default)]
 pub struct Roster {
@@ -232,10 +239,7 @@ impl Roster {
         address: IpAddr,
         seat: Seat,
     ) -> Option<(TabReport, bool)> {
-        // The key of a node is public, so no browser may pass for it.
-        let kind =
-            if hello.is_node { "essaim 2026 node as a tab v1" } else { "essaim 2026 tab v1" };
-        let id = NodeId(blake3::derive_key(kind, hello.key.as_bytes()));
+        let id = id_of(&hello.key, hello.is_node);
         let name = printable_line(bounds::cut(hello.name, NAME_BYTES).trim());
         hello.name =
             if name.is_empty() { "volunteer".into() } else { bounds::cut(name, NAME_BYTES) };
@@ -307,6 +311,13 @@ impl Roster {
         let tabs = self.tabs.values().filter(|tab| tab.link == self.link);
         tabs.for_each(|tab| self.givers.put(tab.id, tab.entry()));
         self.givers.clone()
+    }
+
+    /// Notes in the record of the link that a job is open to it, unless the job only serves another one.
+    pub fn note_job(&mut self, job: JobId, manifest: &Manifest, is_helped: bool) {
+        if !manifest.is_auxiliary() {
+            self.givers.open(job, manifest).is_helped |= is_helped;
+        }
     }
 
     /// True if the results of a tab need no checks.

@@ -1,11 +1,13 @@
 //! Picture of a job's result that grows with its chunks. A program offers it by a line on standard error, such as
 //! `preview: 640x8+0+120 of 640x360`: its output ends with the pixels of this rectangle (docs/programs.md).
 
-use essaim_jobs::{IntervalSet, JobId};
-use essaim_store::SealedOutput;
+use std::ops::Range;
 
-/// Maximum width and height of a preview, in pixels. A larger picture is thinned out.
-const SIDE: u64 = 1_280;
+use essaim_jobs::{IntervalSet, JobId};
+use essaim_store::{Outputs, SealedOutput};
+
+/// Number of chunks without a part of a picture, after which a job counts as one without a preview.
+const PATIENCE: u64 = 4_096;
 
 /// Part of a picture, in pixels.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,8 +33,11 @@ impl Tile {
 }
 
 /// Preview of one job.
+#[derive(Clone)]
 pub struct Preview {
     pub job: JobId,
+    /// Maximum width and height, in pixels. A larger picture is thinned out.
+    side: u64,
     /// Chunks whose outputs have been looked at.
     pub seen: IntervalSet,
     /// Size of the whole picture, by the first chunk that has named one.
@@ -42,12 +47,38 @@ pub struct Preview {
 }
 
 impl Preview {
-    pub fn new(job: JobId) -> Preview {
-        Preview { job, seen: IntervalSet::new(), whole: None, bytes: Vec::new() }
+    pub fn new(job: JobId, side: u64) -> Preview {
+        Preview { job, side, seen: IntervalSet::new(), whole: None, bytes: Vec::new() }
+    }
+
+    /// Returns the width and the height in pixels, which are 0 if there is no picture.
+    pub fn size(&self) -> [usize; 2] {
+        let Some(&[a, b, c, d]) = self.bytes.first_chunk() else { return [0, 0] };
+        [[a, b], [c, d]].map(|side| u16::from_be_bytes(side).into())
+    }
+
+    /// Returns the rows of pixels, from the top.
+    pub fn rows(&self) -> impl DoubleEndedIterator<Item = &[u8]> {
+        self.bytes.get(4..).unwrap_or_default().chunks_exact(4 * self.size()[0].max(1))
+    }
+
+    /// True if so many chunks have offered no picture that further ones are not read.
+    pub fn is_hopeless(&self) -> bool {
+        self.bytes.is_empty() && self.seen.len() >= PATIENCE
+    }
+
+    /// Draws a sealed chunk, and returns the columns and the rows of each of its parts. Blocks.
+    pub fn add(&mut self, outputs: &Outputs, chunk: u32) -> Vec<[Range<u64>; 2]> {
+        if self.is_hopeless() {
+            return Vec::new();
+        }
+        self.seen.add(chunk);
+        let parts = outputs.get(chunk).and_then(|output| outputs.standing_for(chunk, output).ok());
+        parts.iter().flatten().filter_map(|part| self.draw(part)).collect()
     }
 
     /// Draws the output of a chunk, if that offers a part of the same picture. Blocks.
-    pub fn draw(&mut self, output: &SealedOutput) -> Option<()> {
+    fn draw(&mut self, output: &SealedOutput) -> Option<[Range<u64>; 2]> {
         let Tile { size, at, whole } = output.stderr().lines().rev().find_map(Tile::parse)?;
         let printed = output.printed().ok()?;
         let row_bytes = 3 * size[0];
@@ -55,7 +86,7 @@ impl Preview {
         if *self.whole.get_or_insert(whole) != whole {
             return None;
         }
-        let step = whole[0].max(whole[1]).div_ceil(SIDE);
+        let step = whole[0].max(whole[1]).div_ceil(self.side);
         let [width, height] = whole.map(|side| side.div_ceil(step));
         self.bytes.resize(4 + 4 * (width * height) as usize, 0);
         self.bytes[..4].copy_from_slice(
@@ -75,7 +106,7 @@ impl Preview {
                 ]);
             }
         }
-        Some(())
+        Some([shown(0), shown(1)])
     }
 }
 
