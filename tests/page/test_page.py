@@ -61,7 +61,7 @@ def test_a_job_from_the_form_fills_the_map_and_is_cancelled(world, screen):
     screen.audit()
     screen.button("Close").click()
 
-    screen.link("Machines").click()
+    screen.link("Swarm").click()
     expect(page.get_by_role("row", name="lab-3")).to_contain_text("direct")
     screen.audit()
     screen.link("Jobs").click()

@@ -15,10 +15,14 @@ from nodes import CLIENT, GUESTS, until
 from tabs import Impostor, Inviter, output
 
 MARKUP = "<img src=x onerror=alert(1)>"
-PIXELS = "(canvas) => [...canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height).data]"
-# Twelve chunks of four rows each. A row of a bitmap of this width needs padding.
-FRACTAL = ["mandelbrot", "0..48", "--block", "4", "--", "63", "48"]
+# Twelve chunks of 20 rows each. A row of a bitmap of this width needs padding.
+FRACTAL = ["mandelbrot", "0..240", "--block", "20", "--", "319", "240"]
 ENDLESS = {"range": "0..100000", "options": ["--block", "1"]}
+
+
+def pixels(url):
+    """Returns the pixels of the image in a data URL, in RGB."""
+    return Image.open(io.BytesIO(base64.b64decode(url.split(",")[1]))).convert("RGB").tobytes()
 
 
 def shown_job(node, key=""):
@@ -67,9 +71,9 @@ def test_the_picture_reaches_a_volunteer_before_the_command_ends_and_stands_in_t
     days.add(datetime.date.today())
 
     expect(page.locator("#percent")).to_have_text("done")
-    until(lambda: page.locator("canvas").evaluate(PIXELS) == list(picture.convert("RGBA").tobytes()))
-    tops = re.findall(r"M0 (\d+)h63v4h", page.locator("#outlines").get_attribute("d"))
-    assert tops and {int(top) for top in tops} <= set(range(0, 48, 4))
+    until(lambda: pixels(page.locator("canvas").evaluate("(canvas) => canvas.toDataURL()")) == picture.tobytes())
+    tops = re.findall(r"M0 (\d+)h319v20h", page.locator("#outlines").get_attribute("d"))
+    assert tops and {int(top) for top in tops} <= set(range(0, 240, 20))
     expect(page.locator("#own")).to_have_text(f"{len(tops)} by you")
     expect(page.locator("#accepted")).to_have_text(str(len(tops)))
     screen.audit()
@@ -79,8 +83,8 @@ def test_the_picture_reaches_a_volunteer_before_the_command_ends_and_stands_in_t
     page.goto(file.as_uri())
     assert page.get_by_role("listitem").inner_text() in [f"“mandelbrot”, {day.day} {day:%B %Y}" for day in days]
     image = page.get_by_role("img", name="Picture of the result")
-    assert image.evaluate("(image) => image.naturalWidth") == 63
-    assert Image.open(io.BytesIO(base64.b64decode(image.get_attribute("src").split(",")[1]))).tobytes() == picture.tobytes()
+    assert image.evaluate("(image) => image.naturalWidth") == 319
+    assert pixels(image.get_attribute("src")) == picture.tobytes()
     screen.audit()
 
 
@@ -98,7 +102,7 @@ def test_neither_the_projector_nor_the_link_shows_a_job_that_was_not_open_to_it(
     node, page = Inviter(world, "--cpus", "1"), screen.page
     output(node.start(*FRACTAL))
     earlier = until(lambda: shown_job(node), lambda job: job and job["has_ended"])["id"]
-    assert len(rows(node, earlier)) == 48 * (2 + 4 * 63)
+    assert len(rows(node, earlier)) == 240 * (2 + 4 * 319)
     output(node.command("invite", "--revoke"))
     node.server.ended(node.server.submit(GUESTS / "picky.wat", name="secret.wat", values=[["x"]]))
     node.link = output(node.command("invite")).decode().strip()

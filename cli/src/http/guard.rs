@@ -1,5 +1,5 @@
 //! Checks that every request passes before it is routed. They keep out other users of this machine,
-//! and web pages of other sites in the user's browser. docs/http.md explains the attacks.
+//! and web pages of other sites in the user's browser. docs/internals/web.md explains the attacks.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

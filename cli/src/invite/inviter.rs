@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{MissedTickBehavior, timeout};
 
 use super::link::{Invitation, Link, Terms, Wish};
 use super::record::Record;
@@ -32,6 +32,8 @@ use crate::web::connections;
 /// Interval between two looks at the end of a link, and at its volunteers. The clock of timers stops while a
 /// machine sleeps.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Interval between two looks for a job to show. The outputs of a job may be deleted as soon as it ends.
+const SEEK_EVERY: Duration = Duration::from_millis(50);
 /// Ports for links. They are short to type, and no system gives them to programs that want any port.
 const PORTS: Range<u16> = 7_100..8_000;
 /// Number of attempts to get a port.
@@ -95,7 +97,10 @@ pub fn start(console: Console, service: &Service, mut gate: GateConfig, is_dht_w
     };
     let mut requests = service.invitation_requests();
     tokio::spawn(async move {
+        let mut looks = tokio::time::interval(LOOK_EVERY);
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
+            let is_seeking = inviter.open.as_ref().is_some_and(|open| open.showcase.is_free());
             tokio::select! {
                 request = requests.recv() => {
                     let Some((mut request, mut client)) = request else { return };
@@ -103,7 +108,8 @@ pub fn start(console: Console, service: &Service, mut gate: GateConfig, is_dht_w
                     // The client may have gone.
                     let _ = timeout(LOOK_EVERY, control::respond(&mut client, &answer)).await;
                 }
-                () = tokio::time::sleep(LOOK_EVERY), if inviter.open.is_some() => drop(inviter.save().await),
+                _ = looks.tick(), if inviter.open.is_some() => drop(inviter.save().await),
+                () = next_job(inviter.port.clone()), if is_seeking => inviter.seek().await,
             }
             if inviter.open.as_ref().is_some_and(|open| !open.record.is_valid()) {
                 // The saved link has ended in any case.
@@ -114,6 +120,12 @@ pub fn start(console: Console, service: &Service, mut gate: GateConfig, is_dht_w
             }
         }
     });
+}
+
+/// Waits until it is time to look for a job to show.
+async fn next_job(port: TabPort) {
+    port.wait_for_job().await;
+    tokio::time::sleep(SEEK_EVERY).await;
 }
 
 impl Inviter {
@@ -188,6 +200,15 @@ impl Inviter {
         }
         open.showcase.update(&self.node, &givers).await;
         Some(givers)
+    }
+
+    /// Begins to show a job to the volunteers, if one is open to them.
+    async fn seek(&mut self) {
+        if let Some(open) = &mut self.open
+            && let Some(givers) = self.port.givers().await
+        {
+            open.showcase.update(&self.node, &givers).await;
+        }
     }
 
     /// Saves the link after a change, and shows its new card to the volunteers.

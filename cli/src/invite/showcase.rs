@@ -190,6 +190,11 @@ impl Showcase {
         Showcase { window: Arc::default(), link, files, running: None, latest, saved }
     }
 
+    /// True if no running job is shown.
+    pub fn is_free(&self) -> bool {
+        self.running.is_none()
+    }
+
     /// Publishes the present state of the job that is shown, or of the next one.
     pub async fn update(&mut self, node: &Node, givers: &Givers) {
         let Some(latest) = givers.jobs().last().map(|opened| opened.job) else { return };

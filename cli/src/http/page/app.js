@@ -15,7 +15,7 @@ import { StepsView } from "./steps.js";
 import { SubmitView } from "./submit.js";
 import { html, render } from "./vendor/htm-preact.js";
 
-const TABS = [["jobs", "Jobs"], ["new", "New job"], ["steps", "Steps"], ["peers", "Machines"], ["projector", "Projector"], ["machine", "This machine"]];
+const TABS = [["jobs", "Jobs"], ["new", "New job"], ["steps", "Steps"], ["peers", "Swarm"], ["projector", "Projector"], ["machine", "This machine"]];
 
 function App() {
   const { connection, node, jobs } = live.use();

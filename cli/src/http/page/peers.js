@@ -28,7 +28,7 @@ export function PeersView({ node }) {
   const cores = peers?.reduce((sum, peer) => sum + peer.cores, 0);
   const swarm = node.private ? "your private swarm" : `the public swarm “${node.swarm}”`;
   const about = peers?.length ? `${count(cores, "core")} on ${count(peers.length, "other machine")}` : "Other machines";
-  return html`<${Title} text="Machines" about="${about} in ${swarm}" />
+  return html`<${Title} text="Swarm" about="${about} in ${swarm}" />
     ${!peers ? html`<div class="card"><${Pending} resource=${resource} /></div>`
       : peers.length === 0 ? html`<${NoPeers} node=${node} />`
       : html`<div class="card flush">

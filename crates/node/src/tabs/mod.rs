@@ -1,6 +1,6 @@
 //! Tabs: browsers that lend their cores to this node through an invitation link. A tab is a worker
 //! behind the node, and no member of a job. It is a stranger in any swarm, so the node checks its
-//! results before they become the node's own. docs/browsers.md describes the rules.
+//! results before they become the node's own. docs/internals/volunteers.md describes the rules.
 //!
 //! | module | job |
 //! | --- | --- |

@@ -179,6 +179,12 @@ impl TabPort {
         let _ = self.events.send(TabEvent::Trust).await;
     }
 
+    /// Waits until there is a job that tabs would work on, or until the node has ended.
+    #[doc(hidden)]
+    pub async fn wait_for_job(&self) {
+        let _ = self.status.clone().wait_for(|status| !status.jobs.is_empty()).await;
+    }
+
     /// Returns the record of the latest link, unless the node has ended.
     #[doc(hidden)]
     pub async fn givers(&self) -> Option<Givers> {
