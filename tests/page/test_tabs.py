@@ -215,7 +215,7 @@ def test_a_run_says_why_it_gets_no_browsers(world):
     messages = node.start("--strict", GUESTS / "echo.wat", *VALUES).communicate()[1].decode()
     assert "volunteers do not work on this job" in messages and "hint: leave out --strict" in messages
     messages = node.command("run", "--cpus", "0", GUESTS / "echo.wat", *VALUES).communicate()[1].decode()
-    assert "the volunteers of your running node do not work for this command" in messages and "--cpus 1" in messages
+    assert "the volunteers of your running essaim do not work for this command" in messages and "--cpus 1" in messages
 
 
 def test_a_job_that_waits_for_browsers_says_so(world):

@@ -18,8 +18,7 @@ const FILE: &str = "picture";
 /// Colour of the pixels that no chunk has drawn.
 const GREY: [u8; 3] = [0xdd; 3];
 const STYLE: &str = "main { max-width: 760px; margin: 0 auto; padding: 32px 16px } \
-    .tiles { margin: 22px 0 14px; grid-template-columns: repeat(auto-fit, minmax(100px, 1fr)) } .tiles b { font-size: min(24px, 4.6vw) } \
-    .tiles div { padding: 12px min(18px, 3vw) } .tiles span { font-size: min(15px, 3.4vw) } \
+    .tiles { margin: 22px 0 14px; grid-template-columns: repeat(auto-fit, minmax(150px, 1fr)) } .tiles b { font-size: min(24px, 4.8vw) } \
     figure { margin: 20px 0 0 } img { display: block; width: 100%; margin-bottom: 4px; border-radius: 12px } \
     .jobs { margin: 0; padding: 0; list-style: none; color: var(--soft) } .jobs b { color: var(--ink) } \
     h1, p, li, figcaption, tbody th { white-space: normal; overflow-wrap: anywhere; overflow: hidden } tbody th small { display: inline } \
@@ -141,7 +140,7 @@ pub fn page(
                 @if let Some(Picture { name, bitmap, .. }) = picture {
                     figure {
                         img src={ "data:image/bmp;base64," (bitmap) } alt="Picture of the result";
-                        figcaption { small { "The result of “" bdi { (name) } "”" } }
+                        figcaption { small { "The picture of “" bdi { (name) } "”" } }
                     }
                 }
                 div.tiles {
