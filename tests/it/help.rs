@@ -10,19 +10,24 @@ use essaim_test_support::{World, essaim, guest, root, run};
 use snapbox::{Assert, Data};
 
 /// Headings of the sections that many long helps share. Only the files of `jobs` contain their text.
-const COMMON: [&str; 2] = ["Options for all commands:", "Network options:"];
+const COMMON: [&str; 2] = [
+    "Options for all commands (`essaim help` has details):",
+    "Network options (`essaim help` has details):",
+];
 
 /// Returns the help text of a command such as `swarm new`. The name of `essaim` itself is empty.
 /// Without a terminal, the variable `COLUMNS` sets the width.
 fn help(world: &World, verb: &str, option: &str, columns: usize) -> String {
     let mut words = verb.split(' ').filter(|word| !word.is_empty()).chain([option]);
     let mut command = match words.next().unwrap() {
-        // The words behind this verb are those of GNU parallel.
-        "parallel" => Command::new(essaim()),
+        // These take no options of essaim behind them.
+        "parallel" | "help" => Command::new(essaim()),
         first => world.bare(first),
     };
-    command.args((verb == "parallel").then_some(verb));
-    let ran = run(command.args(words).env("COLUMNS", columns.to_string()), b"").well();
+    command.args([verb, option].into_iter().find(|word| ["parallel", "help"].contains(word)));
+    let ran =
+        run(command.args(words).env_remove("ESSAIM_HOME").env("COLUMNS", columns.to_string()), b"")
+            .well();
     let text = String::from_utf8(ran.stdout).unwrap();
     let is_wide = |line: &&str| line.chars().count() > columns;
     assert_eq!(text.lines().find(is_wide), None, "a line of `essaim {verb} {option}`");
@@ -74,6 +79,9 @@ fn the_help_is_as_in_the_files() {
                 let command = ["essaim", verb, option].join(" ").replace("  ", " ");
                 shown.push_str(&format!("$ {command}\n{own}\n"));
             }
+            if verb.is_empty() {
+                shown.push_str(&format!("$ essaim help\n{}", help(&world, "", "help", *columns)));
+            }
             let name = if verb.is_empty() { "essaim" } else { verb }.replace(' ', "-");
             let path = root().join(format!("tests/help/{name}-{columns}.txt"));
             assert.eq(Data::text(shown), Data::read_from(&path, None).raw());
@@ -85,8 +93,8 @@ fn the_help_is_as_in_the_files() {
 fn each_short_help_fits_one_screen() {
     let world = World::new("help-short");
     for verb in verbs(&world, "").iter().map(String::as_str).chain(["", "bench run"]) {
-        let text = help(&world, verb, "-h", 100);
-        assert!(text.lines().count() <= 40, "{} lines:\n{text}", text.lines().count());
+        let text = help(&world, verb, "-h", 80);
+        assert!(text.lines().count() <= 24, "{} lines:\n{text}", text.lines().count());
     }
 }
 
@@ -98,7 +106,7 @@ fn only_commands_that_use_the_network_show_its_options() {
     online.retain(|verb| help(&world, verb, "--help", 100).contains("--listen <ADDR>"));
     assert_eq!(
         online.join(" "),
-        "run exec attach cancel jobs serve join service install peers pair bench doctor"
+        "run exec bench jobs attach cancel pair peers serve join service install doctor"
     );
     assert!(help(&world, "swarm show", "-h", 100).contains("--swarm <NAME>"));
 }

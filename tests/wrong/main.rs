@@ -17,9 +17,19 @@ fn messages_name_the_fault_and_a_remedy() {
     )
     .unwrap();
     // One topic after another, as only one process at a time can use a home.
-    let topics =
-        ["programs", "installed", "inputs", "options", "jobs", "failures", "http", "invite"];
-    for topic in topics.into_iter().chain(cfg!(linux).then_some("linux")) {
+    let topics = [
+        "verbs",
+        "programs",
+        "installed",
+        "inputs",
+        "options",
+        "jobs",
+        "failures",
+        "http",
+        "invite",
+    ];
+    let of_linux: &[&str] = if cfg!(linux) { &["linux", "steps"] } else { &[] };
+    for topic in topics.iter().chain(of_linux) {
         trycmd::TestCases::new()
             .register_bin("essaim", essaim_test_support::essaim())
             .env("XDG_RUNTIME_DIR", path("run"))

@@ -10,16 +10,13 @@ use super::values::latency;
 
 /// Measure how much faster programs run on more cores or machines.
 ///
-/// essaim starts one process (a peer) per core. The peers run test programs with known results, and
-/// essaim checks every result. For comparison, a single process without essaim does the same work
-/// on as many threads.
+/// essaim starts one process per core, each of which stands for a machine. They run test programs
+/// with known results, and essaim checks every result. For comparison, a single process without
+/// essaim does the same work on as many threads.
 ///
-/// The printed table shows the speed-up: how many times faster the work is done than by one peer.
-/// The table also shows the efficiency: the time of the single process, divided by the time of the
-/// peers.
-///
-/// If other programs seem to have disturbed the measurement, essaim says so, and leaves out
-/// impossible figures. With --json, the results are printed as JSON.
+/// The table shows the speed-up over one core, and the efficiency: the time of the single process,
+/// divided by essaim's. If other programs seem to have disturbed the measurement, essaim says so,
+/// and leaves out impossible figures.
 #[derive(Debug, Args)]
 #[command(
     subcommand_precedence_over_arg = true,
@@ -33,13 +30,13 @@ Examples:
   essaim bench --peers run my.wasm big.txt   the same with your other machines"
 )]
 pub struct Bench {
-    /// Test programs to run, such as `primes` (see --list) [default: all]
+    /// Test programs to run, such as `primes` [default: all]
     #[arg(value_name = "WORK", value_parser = essaim_bench::workloads::parse_name)]
     pub suite: Vec<String>,
     /// List the test programs, without running them
     #[arg(long)]
     pub list: bool,
-    /// Measure on this machine alone, and with 1, 2, 4 … other machines of the swarm
+    /// Measure with 0, 1, 2, 4 … other machines of the swarm
     ///
     /// Prints the speed-up, what limits the job, the speed and the link of each machine, and the
     /// size from which on a job gains from them. The default test program is then `n-body`. As with
@@ -48,8 +45,7 @@ pub struct Bench {
     #[arg(long = "peers")]
     #[arg(conflicts_with_all = ["list", "strong", "simulate", "latency", "csv", "html"])]
     pub with_peers: bool,
-    /// Measure the speed with 1, 4 and 8 cores (for 1,4,8), or as many machines with --peers
-    /// [default: 1, 2, 4 … up to all]
+    /// Use these numbers of cores or machines, such as 1,4,8 [default: 1, 2, 4 … up to all]
     #[arg(long = "on", value_name = "CORES", value_delimiter = ',')]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=64))]
     pub on: Vec<u16>,
@@ -66,12 +62,11 @@ pub struct Bench {
     /// ones show weak scaling.
     #[arg(long, hide_short_help = true)]
     pub strong: bool,
-    /// Also predict, by simulation, how fast a swarm of PEERS machines would be
+    /// Also predict, by simulation, how fast N machines would be
     ///
-    /// Each simulated machine has one core, which is as fast as a core of this machine. The
-    /// prediction does not include the time for compiling the program, and for sending the program,
-    /// inputs and outputs.
-    #[arg(long, value_name = "PEERS", value_parser = clap::value_parser!(u16).range(1..=4096))]
+    /// Each has one core, as fast as one of this machine. The prediction leaves out compiling the
+    /// program, and sending the program, inputs and outputs.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=4096))]
     pub simulate: Option<u16>,
     /// Set the network delay between two machines in the simulation (see --simulate)
     #[arg(long, value_name = "TIME", default_value = "20ms", value_parser = latency)]
@@ -80,7 +75,7 @@ pub struct Bench {
     /// Also write the results to FILE as CSV, for a spreadsheet
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub csv: Option<PathBuf>,
-    /// Also write the results to FILE as a web page with charts
+    /// Also write the results as a web page with charts
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
     /// Program to measure instead of the built-in test programs.

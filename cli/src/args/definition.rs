@@ -12,20 +12,18 @@ use super::{Global, help};
 const ABOUT: &str = "Run a program on many machines at once, without a central server.";
 const EXAMPLES: &str = "\
 Examples:
-  essaim join                            lend this machine's cores to others
-  essaim run wordcount.wasm corpus.txt   run a program on the lines of a text
-  essaim run primes 0..1000000           run an example that is built in
-  essaim run simulate.wasm ::: 1 2 3 4   run a program once for each value
-  essaim parallel gzip ::: *.log         run a line of GNU parallel
-  essaim new hello                       create a Rust program to start from
-  essaim pair                            create a swarm of your own machines
-  essaim peers                           list the machines that lend cores
-  essaim top                             watch the progress of jobs
-  essaim serve                           submit and watch jobs in a browser
-  essaim explain                         find out why a job is stuck
+  essaim run primes 0..10_000_000            count primes on all cores
+  essaim parallel -S n1,n2 gzip ::: *.log    run a one-liner on your ssh hosts
+  essaim exec -S n1,n2 --as-here -- make     run one command on the best host
+  essaim pair                                connect two of your machines
+  essaim join                                lend this machine's cores
+  essaim serve --invite                      let volunteers help, by a link
 
 `essaim run -h` summarizes a command, and `essaim help run` has all details.
-Options that you always use can be set in essaim.toml (see `essaim config`).";
+`essaim help` explains the options that all commands share.";
+/// End of `essaim help`, and of the man page.
+const SETTINGS: &str =
+    "Options that you always use can be set in essaim.toml (see `essaim config`).";
 
 /// Returns the definition of all verbs and their options.
 pub fn command() -> Command {
@@ -66,6 +64,7 @@ pub fn with_verbs(is_wanted: impl Fn(&str) -> bool) -> Command {
         .version(env!("CARGO_PKG_VERSION"))
         .about(ABOUT)
         .after_help(EXAMPLES)
+        .after_long_help(format!("{EXAMPLES}\n{SETTINGS}"))
         .disable_help_flag(true)
         .disable_version_flag(true)
         .args([help, version].map(|option| option.help_heading(GENERAL)))

@@ -20,12 +20,9 @@ use crate::format::size;
 
 /// Options of `essaim run` that a step has, too, each with its help here.
 const ROWS: [(&str, &str); 15] = [
-    ("as-here", "Give the command your files and software, and bring its changes home"),
+    ("as-here", "Use your files and software, and bring changes home"),
     ("serve", "With --as-here, let it use PATH, too (can be repeated)"),
-    (
-        "checkpoint",
-        "Keep copies of PATH, in which the command saves its progress (can be repeated)",
-    ),
+    ("checkpoint", "Keep copies of PATH, in which it saves its progress"),
     ("keep", "Delete a detached step on its machines if you stay away for TIME [default: 7d]"),
     ("gpus", "Give the step N GPUs, or a part of one, such as 0.5"),
     ("memory", "Limit the step to SIZE of memory [default: as much as it needs]"),
@@ -51,16 +48,23 @@ const EXAMPLES: &str = "\
 Examples:
   essaim exec -S n1,n2 --in a.c --out a.o -- cc -c a.c
   essaim exec --in big.log --out big.xz -- sh -c 'xz <big.log >big.xz'
-
-In a Makefile, for `make -j 500`:
-  %.o: %.c
-          essaim exec -n -S n1,n2 --in $^ --out $@ -- cc -c $<";
+  essaim exec --detach --as-here -S n1 --checkpoint ckpt -- python train.py";
 
 const TOPICS: &str = "\
-The node: Steps use your running node if it fits. Otherwise the first step
+In a Makefile, for `make -j 500`:
+  %.o: %.c
+          essaim exec -n -S n1,n2 --in $^ --out $@ -- cc -c $<
+
+Many steps: They share the running essaim if it fits. Otherwise the first step
 starts one, which logs in to the hosts once, and ends within a minute of the
-last step. A pipeline pauses while this machine is off. `essaim top` shows its
-steps.
+last step. `essaim top` shows the steps.
+
+While this machine sleeps: A step that has run on a host for ten seconds goes
+on, and waits a day for you. Further steps start when this machine is back.
+
+Checkpoints: essaim copies each save in the PATH of --checkpoint, which can be
+repeated, to other machines. A step that runs again finds the latest copy.
+Before a machine leaves, the command gets SIGTERM, and five seconds to save.
 
 Exit status: That of the command; 125 if essaim cannot run it or save its
 outputs, and 2 if the command line is wrong.";
@@ -85,7 +89,9 @@ outputs, and 2 if the command line is wrong.";
     mut_arg("sandbox", |sandbox| sandbox.hide(true))
 )]
 pub struct Exec {
-    /// Give the command these files and folders, at the same relative paths
+    /// Give the command these files and folders
+    ///
+    /// It finds them at the same relative paths.
     #[arg(long = "in", value_name = "PATH", num_args = 0..)]
     pub inputs: Vec<String>,
     /// Give the command the paths that FILE lists, too, as --in does
@@ -94,19 +100,22 @@ pub struct Exec {
     /// after each, as `find -print0` writes them.
     #[arg(long = "in-from", value_name = "FILE", hide_short_help = true)]
     pub input_lists: Vec<PathBuf>,
-    /// Save these files and folders if the command succeeds; a missing one is an error
+    /// Save these files and folders if it succeeds
     ///
-    /// A folder that exists here keeps the files that the command has not written. `.` also
-    /// saves the other files that it writes in the working folder, but replaces none.
+    /// A missing one is an error. A folder that exists here keeps the files that the command has
+    /// not written. `.` also saves the other files that it writes in the working folder, but
+    /// replaces none.
     #[arg(long = "out", value_name = "PATH", num_args = 0..)]
     pub outputs: Vec<String>,
-    /// Save these files with any exit status, if the command has written them
+    /// Save these files, if written, with any exit status
     #[arg(long = "log", value_name = "PATH", num_args = 0..)]
     pub logs: Vec<String>,
-    /// Leave the command to other machines, and print its name for `essaim attach`
+    /// Leave it to other machines, and print the job's name
     ///
-    /// It waits there for a free core, and needs this machine no longer. With --as-here, your project and your
-    /// environment are sent first. `essaim attach` prints its streams, brings its files, and ends with its status.
+    /// The step waits for a free core on the hosts of -S, or in your private swarm, and this
+    /// machine can be switched off. With --as-here, your project and your environment are sent
+    /// first. `essaim attach` prints the step's output, brings its files, and ends with its exit
+    /// status.
     #[arg(long, conflicts_with = "node")]
     pub detach: bool,
     /// Leave standard input unread, as `ssh -n` does

@@ -6,14 +6,14 @@ use std::fmt::Write as _;
 
 use clap::{Arg, Command};
 
-use super::global::NETWORK;
+use super::global::{GENERAL, NETWORK};
 
-/// All commands, grouped by their purpose.
+/// All commands, grouped by their purpose. The most useful ones come first.
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("run jobs", &["run", "parallel", "exec", "attach", "results", "cancel"]),
-    ("watch jobs", &["jobs", "top", "explain", "logs", "serve", "open"]),
+    ("run jobs", &["run", "parallel", "exec", "bench"]),
+    ("follow jobs", &["jobs", "top", "logs", "attach", "explain", "cancel", "results"]),
+    ("connect machines", &["pair", "peers", "serve", "invite", "open", "swarm"]),
     ("lend this machine", &["join", "status", "pause", "resume", "stop", "service"]),
-    ("connect machines", &["peers", "pair", "invite", "swarm", "bench"]),
     ("manage programs", &["new", "install", "programs", "uninstall"]),
     ("maintain essaim", &["doctor", "config", "clean", "shell"]),
 ];
@@ -21,13 +21,19 @@ const GROUPS: [(&str, &[&str]); 6] = [
 const ONLINE: [&str; 11] = [
     "run", "exec", "attach", "cancel", "jobs", "serve", "join", "peers", "pair", "bench", "doctor",
 ];
-/// Options that `essaim exec -h` leaves out.
-const LONG_EXEC: [&str; 6] = ["max-output", "no-software", "needs", "strict", "trust", "copies"];
-/// Options in `essaim run -h`. All of them would fill four screens.
-const SHORT_RUN: [&str; 14] = [
-    "per-file", "block", "data", "timeout", "memory", "out", "results", "detach", "native", "cpus",
-    "sshlogin", "swarm", "peer", "help",
+/// Options in the short help of the commands that have too many for one screen, in their order.
+const SHORT: [(&[&str], &str); 6] = [
+    (&["run", "bench run"], "sshlogin native as-here per-file out cpus timeout detach"),
+    (&["exec"], "in out as-here sshlogin cores gpus memory no-stdin detach checkpoint"),
+    (&["attach"], "out results joblog tag unordered cpus sshlogin key swarm peer"),
+    (&["bench"], "list peers on html"),
+    (&["join"], "cpus memory when hours native ssh slurm http swarm peer internet"),
+    (&["service install"], "system cpus memory when hours native http swarm peer internet"),
 ];
+/// Options in `essaim --help`. `tests/compatibility/surface.py` finds these nowhere else.
+const OVERVIEW: [&str; 5] = ["home", "json", "swarm", "no-mdns", "unconfined"];
+/// Options of `essaim` itself in the short help of the other commands.
+const SHARED: [&str; 4] = ["swarm", "peer", "internet", "json"];
 
 /// Prepares the definition of the command line for man pages and completions. Commands that do not
 /// use the network hide its options.
@@ -51,19 +57,43 @@ pub fn manual(mut command: Command) -> Command {
 
 /// Returns the help that `words` request, in the form of clap's error.
 pub fn requested(command: Command, words: &[OsString]) -> Option<clap::Error> {
+    let command = manual(command);
     let is_long = words.iter().any(|word| word == "--help" || word == "help");
-    let mut command = manual(command);
-    if !is_long {
-        command = shorten(command);
-    }
+    let mut first = words.iter().skip(1).take_while(|word| *word != "--help" && *word != "-h");
+    let has_verb = first.any(|word| command.find_subcommand(word).is_some());
     let verbs = list_verbs(&command, is_long);
     let usage = "{about-with-newline}\n{usage-heading} {usage}\n\n";
-    command
+    let options = if is_long { "\n\n{all-args}" } else { "" };
+    let command = command
         .override_usage("essaim [OPTIONS] <COMMAND>")
-        .help_template(format!("{usage}{verbs}{{all-args}}{{after-help}}"))
+        .help_template(format!("{usage}{verbs}{options}{{after-help}}"))
         .mut_subcommands(|verb| verb.hide(true))
-        .try_get_matches_from(words)
-        .err()
+        .mut_subcommands(|verb| if is_long { refer_to_shared(verb) } else { shorten(verb, "") });
+    if has_verb || !is_long {
+        return command.try_get_matches_from(words).err();
+    }
+    // With `-h`, clap lists the options without their details.
+    command.mut_args(in_overview).try_get_matches_from(["essaim", "-h"]).err()
+}
+
+/// Returns an option as `essaim --help` has it.
+fn in_overview(arg: Arg) -> Arg {
+    let is_listed = arg.get_long().is_some_and(|name| OVERVIEW.contains(&name));
+    let arg = summarized(arg).hide(!is_listed).hide_short_help(false);
+    arg.hide_env_values(true).help_heading("Some options for all commands")
+}
+
+/// Leaves the details of the options that all commands share to `essaim help`.
+fn refer_to_shared(verb: Command) -> Command {
+    let brief = |arg: Arg| match arg.get_help_heading() {
+        Some(heading @ (GENERAL | NETWORK)) if arg.get_id() != "help" => {
+            let heading = format!("{heading} (`essaim help` has details)");
+            arg.long_help(None).help_heading(heading)
+        }
+        Some(GENERAL) => arg.hide(true),
+        _ => arg,
+    };
+    verb.mut_args(brief).mut_subcommands(refer_to_shared)
 }
 
 fn is_of_network(arg: &Arg) -> bool {
@@ -76,23 +106,38 @@ fn hide(command: Command, is_hidden: &dyn Fn(&Arg) -> bool) -> Command {
     command.mut_subcommands(|verb| hide(verb, is_hidden))
 }
 
-/// Reduces the help of a command and of its subcommands to one screen each. The options form a
-/// single list.
-fn shorten(command: Command) -> Command {
-    let verb = command.get_name().to_owned();
-    let mut place = 0;
+/// Removes the default and the possible values from the summary of an option.
+fn summarized(arg: Arg) -> Arg {
+    let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+    let summary = help.split(" [default: ").next().unwrap_or_default().to_owned();
+    arg.help(summary).hide_default_value(true).hide_possible_values(true)
+}
+
+/// Reduces the help of a command and of its subcommands to 80 columns and 24 lines each. `parent`
+/// is the command above it, or empty.
+fn shorten(verb: Command, parent: &str) -> Command {
+    let path = format!("{parent} {}", verb.get_name()).trim_start().to_owned();
+    let chosen = SHORT.iter().find(|(paths, _)| paths.contains(&path.as_str()));
+    let has_arguments = verb.get_positionals().next().is_some();
+    let heading = if has_arguments { "Arguments and options" } else { "Options" };
+    let mut index = 0;
     let short = |arg: Arg| {
-        let is_left_out = match (verb.as_str(), arg.get_long()) {
-            ("essaim", _) => is_of_network(&arg),
-            ("exec", Some(name)) => is_of_network(&arg) || LONG_EXEC.contains(&name),
-            ("run", Some(name)) => !SHORT_RUN.contains(&name),
-            _ => false,
+        index += 1;
+        let is_shared = matches!(arg.get_help_heading(), Some(GENERAL | NETWORK));
+        let place = match (arg.get_long(), chosen) {
+            (None, _) => Some(0),
+            (Some(name), Some((_, names))) => names.split(' ').position(|other| other == name),
+            (Some(name), None) => (!is_shared || SHARED.contains(&name)).then_some(index),
         };
-        place += 1;
-        let arg = if is_left_out { arg.hide(true) } else { arg };
-        arg.help_heading(None).display_order(place).hide_env(true).hide_possible_values(true)
+        // Arguments keep their order, before all options.
+        let order = place.map(|place| arg.get_index().unwrap_or(100 + place));
+        let is_hidden = arg.is_hide_set() || order.is_none();
+        summarized(arg).hide(is_hidden).hide_env(true).help_heading(heading).display_order(order)
     };
-    command.mut_args(short).mut_subcommands(shorten)
+    let examples = verb.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
+    verb.mut_args(short)
+        .after_help(format!("{examples}`essaim help {path}` has all options and details."))
+        .mut_subcommands(|action| shorten(action, &path))
 }
 
 /// Lists the commands by groups. Only the long list describes them.
@@ -112,7 +157,7 @@ fn list_verbs(command: &Command, is_long: bool) -> String {
         }
         text.push('\n');
     }
-    if is_long { text } else { text + "\n" }
+    text.trim_end().to_owned()
 }
 
 #[cfg(test)]
@@ -128,5 +173,19 @@ mod tests {
         all.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(grouped, all);
+    }
+
+    #[test]
+    fn each_option_of_a_short_help_exists() {
+        let command = manual(command());
+        for (paths, names) in SHORT {
+            for path in paths {
+                let verb = path.split(' ').try_fold(&command, Command::find_subcommand).unwrap();
+                for name in names.split(' ') {
+                    let is_it = |arg: &Arg| arg.get_long() == Some(name) && !arg.is_hide_set();
+                    assert!(verb.get_arguments().any(is_it), "essaim {path} --{name}");
+                }
+            }
+        }
     }
 }

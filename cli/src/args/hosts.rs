@@ -15,12 +15,11 @@ const HOSTS: &str = "Machines that you can log in to";
 /// Hosts that work for a command.
 #[derive(Debug, Default, Clone, Args)]
 pub struct SshArgs {
-    /// Also use the cores of HOSTS, such as n1,ada@n2, through ssh
+    /// Also use these ssh hosts, such as n1,ada@n2
     ///
-    /// A host is [CORES/][USER@]HOST[:PORT], and `ssh HOST` must log in without a question. Only
-    /// the port of ssh has to be open. essaim copies itself to hosts with the same system and
-    /// processor that lack it. The workers there end with this command. Without a private swarm,
-    /// essaim makes one for the occasion. The option can be repeated.
+    /// A host is [CORES/][USER@]HOST[:PORT], and `ssh HOST` must log in without a question. essaim
+    /// copies itself to hosts with the same system and processor. It ends there with this command,
+    /// unless it keeps a detached job. Without a private swarm, it makes one for the occasion.
     #[arg(long = "sshlogin", short = 'S', alias = "ssh", value_name = "HOSTS")]
     #[arg(value_parser = Login::list, help_heading = HOSTS)]
     pub logins: Vec<Logins>,
@@ -34,7 +33,7 @@ pub struct SshArgs {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Clusters")]
 pub struct ClusterArgs {
-    /// Also lend the cores of HOSTS, such as n1,ada@n2, through ssh
+    /// Also lend these ssh hosts, such as n1,ada@n2
     ///
     /// HOSTS is as for `essaim run -S`. The options for lending that you type apply to the hosts,
     /// too. A host that was lost is taken back when it returns.
@@ -44,11 +43,11 @@ pub struct ClusterArgs {
     /// Read such hosts from FILE, one per line
     #[arg(long = "sshloginfile", alias = "slf", value_name = "FILE", hide_short_help = true)]
     pub login_files: Vec<PathBuf>,
-    /// Submit N workers to Slurm, with the options for sbatch behind `--`
+    /// Lend N machines of Slurm; sbatch's options follow `--`
     ///
-    /// This machine then lends nothing, and the other options apply to the workers. They need to
-    /// see this machine's home folder and command, and to reach its addresses. They are cancelled
-    /// when this command ends, and never submitted again. Their --idle-exit is 10m by default.
+    /// This machine then lends nothing, and the other options apply to those. They need to see this
+    /// machine's home folder and command, and to reach its addresses. Their allocations end with
+    /// this command, and are never submitted again. Their --idle-exit is 10m by default.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]
     pub slurm: Option<u16>,
     /// Exit after TIME, such as 10m, in which no chunk has run here

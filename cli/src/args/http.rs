@@ -10,27 +10,25 @@ use super::values::{http_address, http_host};
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Page and API")]
 pub struct HttpArgs {
-    /// Serve a web page and an HTTP API at IP:PORT [default: a free port on 127.0.0.1]
+    /// Serve a web page and an HTTP API at [IP:]PORT [default: a free port on 127.0.0.1]
     ///
-    /// ADDR can also be only a port on 127.0.0.1. Requests need a secret token. essaim prints the
-    /// address of the page with this token, and `essaim open` opens it.
+    /// Requests need a secret token. essaim prints the address with it, and `essaim open` opens
+    /// that.
     #[arg(id = "http", long, value_name = "ADDR", value_parser = http_address)]
     #[arg(num_args = 0..=1, default_missing_value = "0")]
     pub address: Option<SocketAddr>,
-    /// Also answer browsers that know this machine as HOST:PORT, for example through a tunnel
-    ///
-    /// Without this option, the address in the browser must be an IP address of this machine, or
-    /// localhost, with the same port. The option can be repeated.
+    /// Also answer browsers that know this machine as HOST:PORT, as through a tunnel, and not by
+    /// its IP address or as localhost
     #[arg(long = "http-host", value_name = "HOST", value_parser = http_host)]
     #[arg(hide_short_help = true)]
     pub hosts: Vec<String>,
 }
 
-/// Open the web page of a running node in your browser.
+/// Open the page of the running essaim in your browser.
 ///
-/// `essaim serve`, `essaim join --http` and `essaim run --http` have such a page, and the node of
-/// `essaim exec` has one while this command runs. The command also
-/// prints its address, which contains a secret token.
+/// `essaim serve`, `essaim join --http` and `essaim run --http` have such a page, and running steps
+/// get one while this command runs. The command also prints its address, which contains a secret
+/// token.
 #[derive(Debug, Args)]
 pub struct Open {
     /// Only print the address

@@ -14,12 +14,12 @@ use crate::invite::{Place, Terms};
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Volunteers")]
 pub struct InviteArgs {
-    /// Print a link and a QR code with which volunteers help you
+    /// Print a link and a QR code for volunteers
     ///
-    /// They open it in a browser, or give it to `essaim join`. The link stays the same for all your
-    /// commands, until it ends, or `essaim invite --revoke` ends it. Whoever has it can read the programs
-    /// and the inputs of the jobs with this option. This machine checks a sample of the results, on one
-    /// core even with --cpus 0. The options below imply this one.
+    /// They open it in a browser, or give it to `essaim join`. Whoever has it can read the programs
+    /// and inputs of the jobs with this option. It stays the same until it ends, or `essaim invite
+    /// --revoke`. This machine checks a sample of the results, on one core even with --cpus 0. The
+    /// options below imply this one.
     #[arg(long)]
     pub invite: bool,
     #[command(flatten)]
@@ -39,30 +39,33 @@ const OF_LINK: [(&str, Option<&str>); 7] = [
 
 #[derive(Debug, Clone, Default, Args)]
 struct LinkArgs {
-    /// Tell the volunteers your NAME, such as "Prof. Ada" [default: that of your last link, or of this machine]
+    /// Tell them your NAME, such as "Prof. Ada" [default: that of your last link, or of this
+    /// machine]
     #[arg(long, value_name = "NAME", value_parser = text::<NAME_BYTES>, hide_short_help = true)]
     invite_name: Option<String>,
-    /// Tell the volunteers in TEXT what they work for
+    /// Tell them what they work for
     #[arg(long, value_name = "TEXT", value_parser = text::<ABOUT_BYTES>, hide_short_help = true)]
     invite_about: Option<String>,
     /// End the link after TIME from now, such as 30d [default: 8h]
     #[arg(long, value_name = "TIME", value_parser = lifetime, hide_short_help = true)]
     invite_for: Option<Duration>,
-    /// Trust the holders of the link, as in a class, and check few of their results
+    /// Trust them, as in a class, and check few results
     ///
-    /// A holder who lies can then spoil the output. This lasts until the node ends.
+    /// A volunteer who lies can then spoil the output, until essaim ends.
     #[arg(long, hide_short_help = true)]
     invite_trust: bool,
-    /// Keep the link off BitTorrent's DHT, on which `essaim join LINK` finds you from other networks
+    /// Keep the link off BitTorrent's public DHT
+    ///
+    /// `essaim join LINK` then does not look for you there.
     #[arg(long, hide_short_help = true)]
     invite_local: bool,
-    /// Wait for volunteers at ADDR, which is PORT or IP:PORT [default: a free port]
+    /// Wait for volunteers at [IP:]PORT [default: a free port]
     #[arg(long, value_name = "ADDR", value_parser = place, hide_short_help = true)]
     invite_at: Option<Place>,
-    /// Begin the link with URL, at which a proxy passes requests on, for example with TLS
+    /// Begin the link with the URL of a proxy, as for TLS
     ///
     /// This needs --invite-at, whose IP address is then 127.0.0.1 by default. The proxy must pass
-    /// WebSockets on, and set the header X-Forwarded-For.
+    /// WebSockets on, and set X-Forwarded-For.
     #[arg(long, value_name = "URL", value_parser = url, requires = "invite_at", hide_short_help = true)]
     invite_url: Option<String>,
 }
@@ -90,15 +93,18 @@ impl InviteArgs {
 
 /// Show, change or revoke your link for volunteers, or thank them.
 ///
-/// The command prints your link, and a QR code. A running node begins to serve the link, and makes one if
-/// there is none. Whoever has the link can lend cores to that node's jobs, and read their programs and inputs.
+/// The command prints your link, and a QR code. The running essaim begins to serve the link, and
+/// makes one if there is none. Whoever has the link can work on its jobs, and read their programs
+/// and inputs.
 #[derive(Debug, Args)]
 #[command(mut_args(shown))]
 pub struct Invite {
     /// End the link at once, and send all volunteers away
     #[arg(long, conflicts_with_all = OF_LINK.map(|(id, _)| id))]
     revoke: bool,
-    /// Save a web page to FILE that says who has given how much through your latest link
+    /// Save a page of who has given how much
+    ///
+    /// The page counts the work through your latest link.
     #[arg(long, value_name = "FILE", conflicts_with = "revoke", conflicts_with_all = OF_LINK.map(|(id, _)| id))]
     pub thanks: Option<PathBuf>,
     #[command(flatten)]

@@ -76,8 +76,7 @@ const FOR_TEXT: &[(&[&str], &str)] = &[
 ];
 
 /// Commands that concern this machine's cores, each with a hint for a user who names a job.
-const WITHOUT_JOB: [(&str, &str); 4] = [
-    ("stop", "`essaim cancel JOB` ends a job"),
+const WITHOUT_JOB: [(&str, &str); 3] = [
     ("pause", "a job cannot be paused; after Ctrl-C, `essaim attach JOB` continues it"),
     ("resume", "`essaim attach JOB` continues a job"),
     ("status", "`essaim jobs` and `essaim explain JOB` show the state of a job"),
@@ -197,7 +196,7 @@ pub fn contradiction(command: &Command) -> Option<Diagnostic> {
         Command::Service(ServiceArgs { action: ServiceAction::Install { join, .. }, .. })
             if join.cluster.slurm.is_some() =>
         {
-            let message = "a service would submit workers to Slurm again at each start";
+            let message = "a service would ask Slurm for machines again at each start";
             return Some(Diagnostic::new(message, "run `essaim join --slurm N` yourself"));
         }
         Command::Join(join)
@@ -242,8 +241,8 @@ pub fn contradiction(command: &Command) -> Option<Diagnostic> {
             let Own::Run(run) = bench.own.as_ref()?;
             if !run.machine.ssh.is_empty() {
                 let hint =
-                    "start them with `essaim join --ssh HOSTS`, and use `essaim bench --peers`";
-                return Some(Diagnostic::new("`essaim bench` starts no workers on hosts", hint));
+                    "lend them with `essaim join --ssh HOSTS`, and use `essaim bench --peers`";
+                return Some(Diagnostic::new("`essaim bench` does not log in to hosts", hint));
             }
             if run.machine.native.native {
                 let hint = "time `essaim run --native` with and without other machines";

@@ -51,11 +51,10 @@ pub use self::parsing::parse;
 pub use self::run::{Reduce, Run};
 
 /// Short help of the option `--native` of `essaim join`.
-const JOIN_NATIVE_HELP: &str =
-    "Let everybody with the swarm's key run any program here, not only WebAssembly";
-/// Long help of the option `--native` of `essaim join`.
-const JOIN_NATIVE_LONG_HELP: &str = "Let everybody with the swarm's key run any program here, not only WebAssembly\n\nThe swarm must \
-     be private. The programs are confined, but less safely than WebAssembly: see docs/sandbox.md.";
+const JOIN_NATIVE_HELP: &str = "Let your private swarm run any program here";
+/// Details of the option `--native` of `essaim join`.
+const JOIN_NATIVE_DETAILS: &str = "Everybody with the swarm's key can then run commands here, not only \
+     WebAssembly. They are confined, but less safely: see docs/sandbox.md.";
 /// Heading of the conditions for jobs of other people.
 const GUESTS: &str = "Jobs of other people";
 
@@ -84,8 +83,8 @@ pub enum Command {
     Uninstall(Uninstall),
     /// List your unfinished jobs, and those that ended last
     ///
-    /// If other machines continue a job without you, they are asked how far it is. That takes at
-    /// most two seconds, and does not disturb the job.
+    /// If other machines continue a job without you, they are asked how far it is, which does not
+    /// disturb it. For a detached job on the hosts of -S, essaim logs in there again.
     #[command(aliases = ["ls", "list", "ps"])]
     Jobs,
     Attach(Attach),
@@ -106,11 +105,11 @@ pub enum Command {
     /// once.
     Top,
     Bench(Box<Bench>),
-    /// Print all settings of essaim, and where each value comes from
+    /// Print all settings, and where each value comes from
     ///
     /// A value comes from the command line, the environment, the file essaim.toml, or essaim's
-    /// defaults. The first line of the output contains the path of essaim.toml. The output has the
-    /// format of this file, so you can copy lines from the output to the file.
+    /// defaults. The first line has the path of that file, and you can copy the other lines into
+    /// it.
     Config {
         /// Values of all options, formatted as a settings file.
         #[arg(skip)]
@@ -123,33 +122,35 @@ pub enum Command {
     Serve(Serve),
     Open(Open),
     Invite(Invite),
-    /// Show which jobs use this machine's cores at the moment
+    /// Show which jobs use this machine's cores
     ///
-    /// If the machine lends fewer cores than it could, the command shows the reason. It also shows
-    /// the CPU time that the machine has given, by day, person and program, and your link for volunteers.
-    /// If no node lends cores, it shows only these two, and ends with the exit status 1.
+    /// The command also shows why the machine lends fewer cores than it could, the CPU time that it
+    /// has given, by day, person and program, and your link for volunteers. If essaim is not
+    /// lending here, it shows only the last two, and ends with the exit status 1.
     Status,
-    /// Stop lending this machine's cores until you run `essaim resume`
+    /// Stop lending until `essaim resume`
     ///
-    /// Programs that are running for other machines are suspended until then.
+    /// The running chunks of other people are suspended until then.
     Pause,
-    /// Lend this machine's cores again after `essaim pause`
+    /// Lend again after `essaim pause`
     #[command(alias = "unpause")]
     Resume,
     #[command(name = "stop", alias = "finish")]
     Finish(Finish),
 }
 
-/// Stop lending this machine's cores when the running work is finished
+/// Stop lending when the running chunks are finished
 ///
-/// Running chunks take as long as they need; `essaim status` shows them. Work that has not started
-/// yet is handed back to other machines. `essaim join` or `essaim serve` then exits. Your own jobs on
-/// that node are left as after Ctrl-C.
+/// Running chunks take as long as they need, unless they have a checkpoint; `essaim status` shows
+/// them. The others go to other machines. `essaim join` or `essaim serve` then exits, and leaves
+/// your own jobs as after Ctrl-C.
 #[derive(Debug, Args)]
 pub struct Finish {
-    /// Stop only this job of another person, at once; its name is in `essaim status`
+    /// Move only this job off this machine, at once
+    ///
+    /// JOB is another person's, as `essaim status` names it. `essaim cancel` ends your own.
     pub job: Option<String>,
-    /// End the running chunks at once, so that other machines run them again
+    /// End the running chunks at once; other machines run them again
     #[arg(long)]
     pub now: bool,
 }
@@ -157,9 +158,7 @@ pub struct Finish {
 /// Create a folder with a small Rust program to run and extend.
 #[derive(Debug, Args)]
 pub struct New {
-    /// Name of the new program, and of the folder to create for it
-    ///
-    /// NAME can also be a path. The last part of the path is then the name of the program.
+    /// Name of the program and of its folder, or a path that ends with it
     #[arg(value_name = "NAME")]
     pub path: PathBuf,
 }
@@ -169,10 +168,11 @@ pub struct New {
 /// The command checks the keys, disk, network, sandbox, limits and clock of this machine.
 #[derive(Debug, Args)]
 pub struct Doctor {
-    /// First repair a damaged home folder, such as one with a truncated database
+    /// First repair a damaged home
     ///
     /// Keys, installed programs, and unfinished jobs with their outputs are kept. Nothing is
-    /// deleted: files that cannot be used any more move to the folder `lost` in the home.
+    /// deleted: files that cannot be used any more, such as a truncated database, move to the
+    /// folder `lost` in the home.
     #[arg(long)]
     pub repair: bool,
 }
@@ -187,7 +187,9 @@ pub struct Doctor {
 /// does everything that a running essaim process uses.
 #[derive(Debug, Args)]
 pub struct Clean {
-    /// Delete only the saved outputs of this ended job (the first four digits are enough)
+    /// Delete only the saved outputs of this ended job
+    ///
+    /// The first four digits are enough.
     #[arg(value_name = "JOB")]
     pub job: Option<String>,
     /// Show how much space would be freed, and delete nothing
@@ -195,64 +197,66 @@ pub struct Clean {
     pub dry_run: bool,
 }
 
-/// Install tab completion for your shell, and man pages for essaim.
+/// Install tab completion and man pages.
 ///
 /// The environment variable SHELL selects the shell: bash, zsh or fish. The command prints the path
 /// of each file that it writes.
 #[derive(Debug, Args)]
 pub struct Setup {
-    /// Print the completion script for `bash`, `zsh` or `fish`, or the man page (`man`), to stdout
+    /// Only print the script for `bash`, `zsh`, `fish` or `powershell`, or the page for `man`
     #[arg(long, value_name = "KIND")]
     pub print: Option<shell::Kind>,
 }
 
-/// Lend this machine's processor cores to other machines.
+/// Lend this machine's cores to a swarm, or help through a link.
 ///
 /// The command runs until you press Ctrl-C. Programs of other people run in a sandbox. They cannot
 /// read your files, use the network or start other programs, and their memory and running time are
 /// limited.
 #[derive(Debug, Args)]
-#[command(mut_arg("native", |option| option.help(JOIN_NATIVE_HELP).long_help(JOIN_NATIVE_LONG_HELP)))]
+#[command(mut_arg("native", |option| option.help(JOIN_NATIVE_HELP)
+    .long_help(format!("{JOIN_NATIVE_HELP}\n\n{JOIN_NATIVE_DETAILS}"))))]
 pub struct Join {
     /// Work only for the person who has made this link
     ///
-    /// LINK can be a file with the link. This machine gets only WebAssembly jobs, and ends with the link. Beyond the local network, it finds the person on
-    /// BitTorrent's public DHT, unless you add --no-mdns.
+    /// LINK can be a file with the link. This machine gets only WebAssembly jobs, and the command
+    /// ends with the link. Beyond the local network, it finds the person on BitTorrent's public
+    /// DHT, unless you add --no-mdns.
     #[arg(value_name = "LINK")]
     pub link: Option<String>,
     /// With LINK, tell its author your NAME, and agree to be thanked by it in public
     #[arg(long, value_name = "NAME", value_parser = invite::text::<NAME_BYTES>, requires = "link", hide_short_help = true)]
     pub thank_me_as: Option<String>,
-    /// Lend at most N processor cores [default: all]
+    /// Lend at most N cores [default: all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     #[arg(alias = "cores")]
     pub cpus: Option<u16>,
-    /// Lend cores at any time (`always`), or only while no other program needs them (`idle`)
+    /// Lend `always`, or only cores that are `idle`
     ///
-    /// In both cases, other people's programs run with a low priority (see --nice). With `idle`,
-    /// essaim also stops using a core within a second when another program needs it.
+    /// With `idle`, essaim leaves a core within a second when another program needs it.
     #[arg(long, value_name = "WHEN", default_value = "always")]
     pub when: WhenArg,
-    /// Run other people's programs with the nice value N, from 0 (normal) to 19 (lowest priority)
+    /// Run other people's programs with the nice value N, from 0 to 19
     ///
-    /// With 19, these programs hardly get any time while other programs use all cores. With 0, they
-    /// get an equal share. That suits machines that mainly work for essaim.
+    /// With 19, they hardly get any time while other programs use all cores. With 0, they get an
+    /// equal share.
     #[arg(long, value_name = "N", default_value_t = 19)]
     #[arg(value_parser = clap::value_parser!(u8).range(0..=19))]
     pub nice: u8,
-    /// Lend cores only at certain hours, such as 18:00-08:00 or "mon-fri 19:00-07:00"
+    /// Lend only at hours such as "mon-fri 19:00-07:00"
     ///
-    /// The hours are local time. The option can be repeated. By default, cores are lent at all
-    /// hours.
+    /// The hours are local time, and the days can be left out. The option can be repeated.
     #[arg(long, value_name = "RANGE", value_parser = parsed::<HourRange>)]
     pub hours: Vec<HourRange>,
     /// Lend cores even while this machine runs on battery power
     #[arg(long)]
     pub on_battery: bool,
-    /// Lend at most SIZE of memory, such as 4GiB [default: half of this machine's memory]
+    /// Lend at most SIZE of memory, such as 4GiB [default: half of it]
     #[arg(long, alias = "max-memory", value_name = "SIZE", value_parser = memory)]
     pub memory: Option<u64>,
-    /// Refuse jobs whose limit of CPU time per chunk is higher than TIME [default: no limit]
+    /// Allow each chunk at most TIME of CPU time [default: no limit]
+    ///
+    /// A native job without --timeout gets this limit. Other jobs are refused if theirs is higher.
     #[arg(long, value_name = "TIME", value_parser = chunk_time, help_heading = GUESTS)]
     #[arg(hide_short_help = true)]
     pub max_chunk_time: Option<Duration>,
@@ -266,8 +270,9 @@ pub struct Join {
     pub max_jobs_per_author: u16,
     /// Accept jobs only from PERSON, as `essaim status` shows people
     ///
-    /// This option and --never-authors can be repeated. The digits before the `@` decide, as anybody can choose any name. A person who has never asked this
-    /// machine needs the whole public key, which `essaim run -v` prints.
+    /// This option and --never-authors can be repeated. The digits before the `@` decide, as
+    /// anybody can choose any name. A person who has never asked this machine needs the whole
+    /// public key, which `essaim run -v` prints.
     #[arg(long, value_name = "PERSON", help_heading = GUESTS)]
     pub only_authors: Vec<String>,
     /// Refuse jobs from PERSON, as `essaim status` shows people
@@ -305,10 +310,10 @@ pub struct Join {
 /// continue its unfinished jobs. /api/openapi.json at the same address describes the API.
 #[derive(Debug, Args)]
 pub struct Serve {
-    /// Accept jobs on standard input instead, and write results to standard output
+    /// Accept jobs on standard input instead
     ///
-    /// The Python package `essaim` starts the command in this way. If the other program dies, other
-    /// machines continue its jobs.
+    /// The results go to standard output. The Python package starts the command in this way. If the
+    /// other program dies, other machines continue its jobs.
     #[arg(long)]
     pub stdio: bool,
     #[command(flatten)]
@@ -323,18 +328,17 @@ pub struct Serve {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "This machine")]
 pub struct ThisMachine {
-    /// Use N cores of this machine, or only other machines if N is 0 [default: all cores]
+    /// Use N cores of this machine; 0 uses only others [default: all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=1024))]
     #[arg(alias = "cores")]
     pub cpus: Option<u16>,
-    /// Lend the cores that your own job does not need to other people until the command exits
+    /// Lend the cores that your own job does not need
     #[arg(long)]
     pub lend: bool,
-    /// Extra isolation for programs on this machine: separate processes (`process`) or `none`
+    /// Isolate programs on this machine further, or not
     ///
-    /// In both cases, WebAssembly prevents the programs from reading your files and using the
-    /// network. On Linux, `process` adds a second barrier, which the operating system enforces.
-    /// Native programs, and programs of other people, always run in separate processes.
+    /// WebAssembly alone keeps them from your files and the network. Native programs, and those of
+    /// other people, always get their own processes.
     #[arg(long, value_name = "KIND", default_value = "process", hide_short_help = true)]
     pub sandbox: SandboxArg,
     #[command(flatten)]
@@ -347,71 +351,53 @@ pub struct ThisMachine {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Output")]
 pub struct Out {
-    /// Print outputs as soon as they arrive, instead of in the order of the input
+    /// Print outputs as they arrive, in any order
     #[arg(long)]
     pub unordered: bool,
     /// Print outputs in the order of the input, which is the default
     #[arg(long, short = 'k', overrides_with = "unordered", hide_short_help = true)]
     pub keep_order: bool,
-    /// Begin each line of the output with the value that it belongs to, and a TAB
+    /// Begin each line with its value and a TAB
     ///
-    /// If the input is a range or whole files, the lines begin with the range or the file name, and
-    /// otherwise with the number of the chunk. If two files have one name, all are named with their
-    /// folders. The outputs are not combined into one result, even if the program can do so.
+    /// Without values, that is the range, the file's name, or the chunk's number. The outputs are
+    /// not combined into one result.
     #[arg(long, conflicts_with = "results")]
     pub tag: bool,
-    /// Print one table (CSV), in which each row has the values of a run and then its output
+    /// Print a CSV table of the values and their outputs
     ///
-    /// The program prints one or more rows, whose cells are separated by commas or TABs. The table
-    /// begins with the names from --header, and those from --out-header or `result`. A cell that a
-    /// spreadsheet would take for a formula gets an apostrophe in front.
+    /// The program prints rows whose cells are separated by commas or TABs. The table begins with
+    /// the names from --header, and those from --out-header or `result`. A cell that looks like a
+    /// formula gets an apostrophe in front.
     #[arg(long, conflicts_with_all = ["results", "tag"])]
     pub out_csv: bool,
-    /// Print the first N lines of the outputs only once, because each output repeats this heading
+    /// Print the outputs' heading of N lines only once
     ///
     /// An output that begins with other lines is an error, unless it is empty. In VCF, GFF and SAM,
     /// 1 stands for the whole heading.
     #[arg(long, value_name = "N", value_parser = values::positive, conflicts_with = "results")]
     pub out_header: Option<std::num::NonZeroU64>,
-    /// Write the output to FILE instead of standard output
+    /// Write the output to FILE
     ///
-    /// FILE appears only when the output is complete. Until then, an existing file remains
-    /// unchanged. After `essaim run --halt never`, the output is complete without the failed chunks
-    /// of the input. If all chunks have failed, FILE remains unchanged. `-` is standard output.
-    ///
-    /// No option may replace an input, a data file, the program or another output.
+    /// FILE is replaced only when the output is complete, which with `--halt never` needs one chunk
+    /// that has succeeded. `-` is standard output. No option may replace an input, the program or
+    /// another output.
     #[arg(long = "out", short, value_name = "FILE")]
     pub out: Option<PathBuf>,
-    /// Write the output for each chunk of the input to a separate file in the folder DIR
+    /// Write each chunk's output to a file in DIR
     ///
-    /// The outputs are not combined into one result, even if the program can do so.
-    ///
-    /// The name of each file begins with the number of the chunk, so the files sort in the order of
-    /// the input. If the chunk is a value, a range of integers or a whole file, the name also
-    /// contains the value, the range or the file name, as in `000007-0.25`. If a chunk has failed,
-    /// the name ends with `.err`, and the file contains the error message. The end of what the
-    /// program has written to standard error is in a file whose name ends with `.stderr`. Each file
-    /// appears only when it is complete.
-    ///
-    /// If the job was started with --out-file or --collect, the name is that of a folder with these
-    /// files. What the program has printed is then in a file whose name ends with `.stdout`.
+    /// The names sort in the order of the input, and have the value, range or file name, as in
+    /// `000007-0.25`. Each file appears when it is complete. NAME.err has the error of a failed
+    /// chunk, and NAME.stderr the end of standard error. With --out-file or --collect, NAME is a
+    /// folder, and NAME.stdout has what was printed. Outputs are not combined.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["unordered", "out"])]
     pub results: Option<PathBuf>,
-    /// Write a log to FILE, with one line for each finished chunk of the input
+    /// Write GNU parallel's job log, with a line per chunk
     ///
-    /// The log has the format of GNU parallel's job log. Its columns are Seq, Host, Starttime,
-    /// JobRuntime, Send, Receive, Exitval, Signal and Command.
-    ///
-    /// Seq counts the chunks from 1, like {#}. Host is the identifier of the machine that
-    /// ran the program, with the name of the machine if it has one. JobRuntime is the CPU time in
-    /// seconds; if several outputs arrive together, it is the mean of their CPU times. Starttime is
-    /// the time at which the output arrived, minus JobRuntime. Both columns contain `-` if the time
-    /// is not known. Exitval is the exit status of a failed chunk, and 0 for each status of --ok.
-    /// If the program was stopped, Exitval is -1, and Signal is 6 after a trap, 9 for lack of
-    /// memory, 11 after a stack overflow, and 15 at another limit.
-    ///
-    /// +FILE appends to an existing log, and `-` is standard output. After `essaim attach`, the log
-    /// has one line for each chunk, too.
+    /// +FILE appends, and `-` is standard output. Seq is {#}, and Host the machine. JobRuntime is
+    /// the CPU time in seconds (the mean, for outputs that arrive together), and Starttime the
+    /// arrival minus that; `-` is unknown. Exitval is 0 for each status of --ok. For a stopped
+    /// program, it is -1, and Signal is 6 after a trap, 9 for lack of memory, 11 after a stack
+    /// overflow, and 15 at another limit.
     #[arg(long, alias = "job-log", value_name = "FILE")]
     pub joblog: Option<PathBuf>,
 }
@@ -421,40 +407,38 @@ pub struct Out {
 pub enum WhenArg {
     /// Lend cores at any time
     Always,
-    /// Lend only those cores that no other program needs at the moment
+    /// Lend only cores that no other program needs
     Idle,
 }
 
 /// Isolation of programs, in addition to the WebAssembly sandbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum SandboxArg {
-    /// Run programs in separate processes, with additional restrictions on Linux
+    /// Use separate processes, which Linux confines
     Process,
-    /// Run programs inside essaim's own process, isolated only by WebAssembly
+    /// Use essaim's own process
     None,
 }
 
-/// Continue an interrupted job, and print its complete output.
+/// Get the output of a detached or interrupted job.
 ///
-/// A job can be continued after Ctrl-C, after a crash, and after the disk was full. Work whose
-/// output has already arrived on this machine is not done again. If the job has ended, its output
-/// is printed again, as long as this machine still has it.
+/// A job can be continued after --detach, Ctrl-C, a crash, or a full disk. Chunks whose output has
+/// arrived here do not run again. The output of an ended job is printed again, as long as this
+/// machine has it. For a detached step, the command also brings its files, and ends with its exit
+/// status.
 ///
-/// Otherwise the output goes where `essaim run` was told to write it, with -o, --results, --joblog,
-/// --tag, --unordered, --out-file and --collect, in whatever folder you are now. Options that you
-/// give here replace those: `-o -` prints the output. Jobs of essaim 0.1.0 need them again.
-///
-/// With --key, you can also continue a job that was submitted on another machine. essaim then gets
-/// the job from the machines that have worked on it.
+/// The output goes where `essaim run` was told to write it, with -o, --results, --joblog, --tag,
+/// --unordered, --out-file and --collect, in whatever folder you are now. Options that you give
+/// here replace those: `-o -` prints the output. Jobs of essaim 0.1.0 need them again.
 #[derive(Debug, Args)]
 pub struct Attach {
-    /// Identifier of the job, as printed by `essaim jobs` (the first four digits are enough)
+    /// Job from `essaim jobs`; four digits are enough
     #[arg(value_name = "JOB")]
     pub job: String,
-    /// Secret key file (author.key), copied from the machine that submitted the job
+    /// Author's key, for a job from another machine
     ///
-    /// The key is needed only if the job was not submitted on this machine. On the other machine,
-    /// it is usually in the file ~/.local/share/essaim/1/author.key.
+    /// Copy it from the machine that submitted the job, where it is usually
+    /// ~/.local/share/essaim/1/author.key. It is secret.
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
     #[command(flatten)]
@@ -463,14 +447,14 @@ pub struct Attach {
     pub out: Out,
 }
 
-/// Print the outputs that have already arrived on this machine.
+/// Print the outputs that have already arrived.
 ///
-/// The command does not use the network. `essaim attach` gets the rest of the output. If the
-/// program combines all outputs into one result, nothing is printed until all outputs have arrived.
-/// The output of an ended job is printed again, as long as this machine still has it.
+/// The command does not use the network; `essaim attach` gets the rest. If the program combines all
+/// outputs into one result, nothing is printed until all have arrived. The output of an ended job
+/// is printed again, as long as this machine has it.
 #[derive(Debug, Args)]
 pub struct Results {
-    /// Identifier of the job, as printed by `essaim jobs` (the first four digits are enough)
+    /// Job from `essaim jobs`; four digits are enough
     #[arg(value_name = "JOB")]
     pub job: String,
     #[command(flatten)]
@@ -479,48 +463,45 @@ pub struct Results {
 
 /// Cancel a job on all machines.
 ///
-/// A cancelled job cannot be continued. Your input files remain unchanged. With --key, you can also
-/// cancel a job that was submitted on another machine.
+/// A cancelled job cannot be continued. Your input files remain unchanged.
 #[derive(Debug, Args)]
 pub struct Cancel {
-    /// Identifier of the job, as printed by `essaim jobs` (the first four digits are enough)
+    /// Job from `essaim jobs`; four digits are enough
     #[arg(value_name = "JOB")]
     pub job: String,
-    /// Secret key file (author.key), copied from the machine that submitted the job
+    /// Author's key, for a job from another machine
     ///
-    /// The key is needed only if the job was not submitted on this machine. On the other machine,
-    /// it is usually in the file ~/.local/share/essaim/1/author.key.
+    /// Copy it from the machine that submitted the job, where it is usually
+    /// ~/.local/share/essaim/1/author.key. It is secret.
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
 }
 
 /// Explain why a job is stuck or has failed.
 ///
-/// The command also suggests what you can do about it. Without JOB, the command explains all of
-/// your unfinished jobs. If there are none, it explains the job that finished last. Each
-/// explanation names the machines involved, and quotes their error messages. With --json, each
-/// reason is printed as one line of JSON.
+/// Each explanation names the machines, quotes their errors, and says what you can do. If no job is
+/// unfinished, the command explains the one that ended last. With --json, each reason is one line.
 #[derive(Debug, Args)]
 pub struct Explain {
-    /// Identifier of the job, or at least its first four digits [default: all unfinished jobs]
+    /// Job, or its first four digits; without it, all unfinished jobs
     #[arg(value_name = "JOB")]
     pub job: Option<String>,
-    /// Explain only what happened to chunk number CHUNK of the input, counted from 0
+    /// Explain only this chunk, counted from 0
     #[arg(value_name = "CHUNK")]
     pub chunk: Option<u32>,
 }
 
-/// Print what the running and the failed chunks of a job have written.
+/// Print what a job's running and failed chunks have written.
 ///
 /// The command shows the last 256 KiB of standard output, of standard error and of each file of
 /// --log, from whichever machine runs the chunk. Those of the last 32 failures stay after the job.
 /// Logs are no results: nobody checks them, and a line says if a part is left out.
 #[derive(Debug, Args)]
 pub struct Logs {
-    /// Identifier of the job, or at least its first four digits [default: the latest job]
+    /// Job, or its first four digits; without it, the latest job
     #[arg(value_name = "JOB")]
     pub job: Option<String>,
-    /// Print only the logs of chunk number CHUNK of the input, counted from 0
+    /// Print only the logs of this chunk, counted from 0
     #[arg(value_name = "CHUNK")]
     pub chunk: Option<u32>,
     /// Go on printing new lines until the job or the chunk has ended
@@ -528,30 +509,28 @@ pub struct Logs {
     pub follow: bool,
 }
 
-/// List the machines that lend their processor cores.
+/// List the machines that lend their cores.
 ///
 /// The column TRUST shows how many results of a machine were checked and found right in your jobs
-/// (see `essaim run --trust`). A machine can be banned because of wrong results. It then gets no
-/// work from you for thirty days. Banned machines are listed, too.
+/// (see `essaim run --trust`). After wrong results, a machine can be banned from your jobs for
+/// thirty days. Banned machines are listed, too.
 #[derive(Debug, Args)]
 pub struct Peers {
     /// Search for other machines for at most TIME
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = search_time)]
     pub within: Duration,
 
-    /// Lift the ban on the machine with the identifier PEER, which has returned wrong results
+    /// Lift the ban on a machine that has returned wrong results
     ///
-    /// `essaim peers` prints the identifiers. The first few characters are enough.
-    #[arg(long, value_name = "PEER", value_parser = NonEmptyStringValueParser::new())]
+    /// MACHINE is the beginning of an identifier in the list.
+    #[arg(long, value_name = "MACHINE", value_parser = NonEmptyStringValueParser::new())]
     pub forgive: Option<String>,
-    /// Never check results from the machine with the identifier PEER, because it is your own
-    ///
-    /// `essaim peers` prints the identifiers. The first few characters are enough.
-    #[arg(long, value_name = "PEER", conflicts_with = "forgive")]
+    /// Never check the results of MACHINE, as it is your own
+    #[arg(long, value_name = "MACHINE", conflicts_with = "forgive")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub mine: Option<String>,
-    /// Resume checking results from the machine with the identifier PEER (undoes --mine)
-    #[arg(long, value_name = "PEER", conflicts_with_all = ["forgive", "mine"])]
+    /// Check its results again (undoes --mine)
+    #[arg(long, value_name = "MACHINE", conflicts_with_all = ["forgive", "mine"])]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub not_mine: Option<String>,
 }

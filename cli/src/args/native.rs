@@ -16,30 +16,30 @@ pub const NATIVE: &str = "Native programs (Linux, private swarms)";
 /// Consent of a machine to native programs, and their rights.
 #[derive(Debug, Clone, Args)]
 pub struct NativeArgs {
-    /// Allow jobs with native programs: commands of the system, instead of WebAssembly
+    /// Allow jobs that run commands of the system
     #[arg(long, help_heading = NATIVE)]
     pub native: bool,
-    /// Let native programs read and run the files in PATH on this machine (can be repeated)
+    /// Let native programs read and run the files in PATH on this machine
     ///
-    /// Without it, they read only the system's folders, such as /usr, and the files of their chunk.
-    /// They can never read essaim's keys.
+    /// Otherwise they read only their chunk's files and the system's, such as /usr. They can never
+    /// read essaim's keys.
     #[arg(long, value_name = "PATH", value_parser = whole_path(), help_heading = NATIVE)]
     #[arg(hide_short_help = true)]
     pub allow_read: Vec<PathBuf>,
-    /// Let native programs change the files in PATH, or use the device PATH (can be repeated)
+    /// Let native programs change the files in PATH, or use the device PATH
     #[arg(long, value_name = "PATH", value_parser = whole_path(), help_heading = NATIVE)]
     #[arg(hide_short_help = true)]
     pub allow_write: Vec<PathBuf>,
     /// Let native programs use the network, also the ports of this machine
     #[arg(long, help_heading = NATIVE, hide_short_help = true)]
     pub allow_network: bool,
-    /// Let native programs do all that your user can: read your files and keys, and use the network
+    /// Let native programs read your files and keys, and use the network
     ///
-    /// This is for programs that the confinement hinders, and for kernels without Landlock. The limits
+    /// This is for programs that the confinement hinders, and kernels without Landlock. The limits
     /// on time, memory and disk still hold. If essaim runs as root, the user is `nobody`.
     #[arg(long, help_heading = NATIVE, hide_short_help = true)]
     pub allow_all: bool,
-    /// Keep the files of native programs in DIR, within the limit of --disk [default: /var/tmp]
+    /// Keep native programs' files in DIR, within --disk [default: /var/tmp]
     #[arg(long, value_name = "DIR", env = "ESSAIM_SCRATCH", help_heading = NATIVE)]
     #[arg(hide_short_help = true, hide_env_values = true)]
     pub scratch: Option<PathBuf>,

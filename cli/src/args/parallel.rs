@@ -12,9 +12,9 @@ Usage: essaim parallel [OPTIONS] [COMMAND] [::: VALUES | :::: FILES]...
   find . -name '*.gz' | essaim parallel -S :,n1,n2 'zcat {} | md5sum >{.}.sum'
 
 {} is a value, {.} lacks its extension, {/} its folder, {/.} both; {//} is the
-folder, {1} {2} are the values of several lists, {#} and {%} the job and slot.
-The hosts need only sshd: jobs find your files and software, and their changes
-come home. The exit status counts the failed jobs. Other options are refused.
+folder, {1} {2} are the values of several lists, {#} and {%} number and slot.
+The hosts need only sshd: commands find your files and software, and their
+changes come home. The exit status counts the failed commands.
 
 Machines  -j N  -S HOSTS  --slf FILE  --nonall  --onall  --serve PATH
 Values    -a FILE  -0  -d TEXT  --link  --colsep REGEX  --header :  --shuf  -r
@@ -24,9 +24,10 @@ Output    -k  --tag  --tagstring TEXT  --line-buffer  -u  --results FOLDER  -v
 Watching  --dry-run  --bar  --eta  --progress  --joblog FILE
 Failures  --halt now,fail=1  --retries N  --timeout TIME  --delay TIME
           --resume  --resume-failed
+Long work --detach leaves the commands to other machines, for `essaim attach`
 
 Options such as --swarm stand before the verb.
-docs/parallel.md has all options, and what differs from GNU parallel.
+docs/parallel.md has all options, and what differs. Others are refused.
 ";
 
 /// Run a line of GNU parallel, here and on other machines.

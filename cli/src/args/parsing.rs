@@ -99,6 +99,11 @@ fn needed_verbs(words: &[OsString], settings: &Settings) -> clap::Command {
     })
 }
 
+/// Returns an error whose hint has a line to paste. It has no usage, which would look like further ones.
+fn with_line(kind: ErrorKind, text: &Diagnostic) -> clap::Error {
+    clap::Error::raw(kind, format!("{text}\n"))
+}
+
 /// Returns the help or the message for a command line that was not accepted. Both can name any verb.
 fn refusal(typed: &Words, defaults: &Defaults, error: clap::Error) -> clap::Error {
     let words = &typed.options;
@@ -115,8 +120,15 @@ fn refusal(typed: &Words, defaults: &Defaults, error: clap::Error) -> clap::Erro
         && let Some(hint) = correction::hint(typed)
     {
         let text = Diagnostic::new("the program's own arguments go after `--`", hint);
-        // The usage would look like further lines to paste.
-        return clap::Error::raw(error.kind(), format!("{text}\n"));
+        return with_line(error.kind(), &text);
+    }
+    let named = |kind| error.get(kind).map(ContextValue::to_string);
+    let meant = match named(ContextKind::InvalidSubcommand) {
+        Some(word) => correction::verb::meant(typed, &word),
+        None => correction::step::without_dashes(typed, named(ContextKind::InvalidArg).as_deref()),
+    };
+    if let Some(text) = meant {
+        return with_line(error.kind(), &text);
     }
     let error = mistakes::explain(&mut command, words, typed.lists.is_some(), without_key(error));
     defaults.config.explain(&mut command, error)
@@ -154,6 +166,13 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
     cli.global.swarm_file = swarm_file.filter(|file| file.is_file());
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
     cli.global.is_disk_chosen = is_disk_chosen;
+    // --in and --out take any number of words, and so also a command without `--` before it.
+    if matches!(&cli.command, Command::Exec(exec) if exec.node.is_none())
+        && typed.arguments.is_none()
+        && let Some(text) = correction::step::without_dashes(&typed, None)
+    {
+        return Err(with_line(ErrorKind::MissingRequiredArgument, &text));
+    }
     let Words { options: ref words, lists: parameters, mut arguments } = typed;
     let run = match &mut cli.command {
         Command::Run(run) => Some(run),

@@ -23,7 +23,7 @@ Examples:
   essaim run --per-file oxipng *.png   run an installed program
   essaim install --python              compile the Python package's interpreters")]
 pub struct Install {
-    /// Program to install: a WebAssembly file, or the folder of a Rust program
+    /// WebAssembly file, or folder of a Rust program
     ///
     /// A Rust program is built first.
     #[arg(value_name = "PROGRAM", required_unless_present = "python")]
@@ -36,10 +36,10 @@ pub struct Install {
     /// Replace another program with the same name
     #[arg(long)]
     pub force: bool,
-    /// Compile an interpreter of the Python package now, and not when it is first used
+    /// Compile the Python package's interpreters now
     ///
-    /// Without a value, each one that is installed is compiled. The scientific one takes two to
-    /// four minutes of processor time.
+    /// Otherwise, each is compiled at its first use. The scientific one takes two to four minutes
+    /// of CPU time. Without a value, all that are installed are compiled.
     #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "all")]
     #[arg(value_parser = ["all", "plain", "scientific"])]
     #[arg(conflicts_with_all = ["program", "name", "force"])]

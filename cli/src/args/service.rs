@@ -13,11 +13,12 @@ use super::Join;
 Examples:
   essaim service install --when idle       lend unused cores from now on
   sudo essaim service install --system --swarm lab.swarm
-  essaim service logs --follow             watch the node's messages")]
+  essaim service logs --follow             watch its messages")]
 pub struct ServiceArgs {
-    /// Use the service of the system, which has the account `essaim`, and not your own
+    /// Use the system's service, not your own
     ///
-    /// On Windows, the service then starts at boot, with your own account. macOS has no such service.
+    /// It has the account `essaim`. On Windows, the service then starts at boot, with your own
+    /// account. macOS has no such service.
     #[arg(long, global = true)]
     pub system: bool,
     #[command(subcommand)]
@@ -46,7 +47,7 @@ pub enum ServiceAction {
         #[arg(long, short)]
         follow: bool,
     },
-    /// Stop and remove the service; its home folder stays
+    /// Stop and remove the service; its home stays
     Uninstall,
     /// Run the service that FILE describes; launchd and the Task Scheduler do this
     #[command(hide = true)]

@@ -8,14 +8,14 @@ use essaim_net::pairing::Code;
 
 use super::values::parsed;
 
-/// Create a private swarm, show its key, or remove a machine from it.
+/// Create, show or leave a private swarm, or remove a machine.
 ///
-/// Only machines that have the key of a private swarm can connect to its machines. Others cannot
-/// see its jobs or its members. To use a private swarm, create a key file, copy it to each of your
-/// machines, and name it with --swarm.
+/// Only machines that have the key of a private swarm can connect to it, and see its jobs and
+/// machines. `essaim pair` is the shortest way to one. Otherwise, create a key file, copy it to
+/// each of your machines, and name it with --swarm.
 ///
-/// The key file is a single line of text. You can also send the text through a secure chat, and
-/// save it on the other machine. Everybody who gets the text can join the swarm.
+/// The key file is a single line of text, which you can also send through a secure chat. Everybody
+/// who gets it can join the swarm.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -58,14 +58,16 @@ pub struct Pair {
 /// and addresses of the others, and can look up new addresses of those that use --internet.
 #[derive(Debug, Args)]
 pub struct Remove {
-    /// Name of the machine, or the beginning of its identifier, as `essaim peers` prints them
+    /// Name or identifier, as `essaim peers` prints them
+    ///
+    /// The beginning of an identifier is enough.
     #[arg(value_name = "MACHINE", required_unless_present_any = ["offline", "dry_run"])]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub machines: Vec<String>,
-    /// Remove only the machines that are offline, such as a lost laptop
+    /// Remove the machines that are offline, such as a lost laptop
     #[arg(long, conflicts_with = "machines")]
     pub offline: bool,
-    /// File with the manager's key, copied from the machine that has created the swarm
+    /// Manager's key, from the machine that has created the swarm
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
     /// List the machines that would stay, and change nothing
@@ -78,22 +80,22 @@ pub struct Remove {
 pub enum SwarmAction {
     /// Print a new key for a private swarm
     New {
-        /// Name for the new swarm, visible only to its members
+        /// Name for the new swarm, which only its machines see
         #[arg(value_name = "NAME", value_parser = parsed::<SwarmName>)]
         name: SwarmName,
     },
-    /// Show the current swarm, and a fingerprint of its key that you can compare with others
+    /// Show the current swarm, and a fingerprint of its key
     Show,
     Remove(Remove),
-    /// Replace the key in FILE by a new one, which makes a new swarm of the same name
+    /// Replace the key in a file, which makes a new swarm
     ///
-    /// Copy the file to your other machines, and restart essaim there. Machines with the old key
-    /// can no longer connect to machines with the new key.
+    /// The swarm keeps its name. Copy the file to your other machines, and restart essaim there.
+    /// Machines with the old key can no longer connect to those with the new one.
     Rotate {
         /// File with the present key, which is overwritten with a new key
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
-    /// Leave the private swarm that `essaim pair` has set as the default on this machine
+    /// Leave the private swarm that `essaim pair` has set up
     Leave,
 }

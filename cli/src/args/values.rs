@@ -99,7 +99,7 @@ pub fn parsed<T: FromStr<Err: Hinted>>(text: &str) -> Result<T, String> {
 pub fn upload(text: &str) -> Result<u64, String> {
     match bytes(text).map_err(|error| error.to_string())? {
         0 => Err(hinted(
-            &"without uploads, no peer can work on your jobs",
+            &"without uploads, no other machine can work on your jobs",
             "set a rate such as 100KiB, or leave out --upload",
         )),
         size => Ok(size),

@@ -1,7 +1,10 @@
 //! Correction of `essaim run` with a command of the system that was typed as for a shell or for GNU parallel.
-//! The corrected line is ready to paste. If it has values, it is usually one of `essaim parallel`.
+//! The corrected line is ready to paste. If it has values, it is usually one of `essaim parallel`. `verb` and `step`
+//! correct lines without a verb, and those of `essaim exec`.
 
 mod parallel;
+pub mod step;
+pub mod verb;
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -228,6 +231,11 @@ fn shown(word: &str) -> String {
     }
 }
 
+/// Returns words as a line that is typed in a shell.
+fn pasted<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
+    words.into_iter().map(shown).collect::<Vec<_>>().join(" ")
+}
+
 /// Returns the corrected command line. Returns `None` if the words run no command of the system, if they need no
 /// correction, or if there is none. `has_unused_values` is true if the job has read values, or lines that were meant as
 /// such, and passes none as an argument.
@@ -275,7 +283,7 @@ pub fn line(typed: &Words, has_unused_values: bool) -> Option<String> {
         return None;
     }
     words.extend(if lists.concat().len() > LIST_BYTES { vec![lists[0], "…"] } else { lists });
-    Some(words.into_iter().map(shown).collect::<Vec<_>>().join(" "))
+    Some(pasted(words))
 }
 
 /// Returns a hint with the corrected line for a command line that is refused.
