@@ -2,7 +2,7 @@
 # Hosts of the lab on which the user `ada` can log in. Each has an sshd, a link of 1 Gbit/s, a boot identifier, and its own
 # /home, /tmp and /var/tmp. All see $lab/opt as /opt. The script that reads this one may replace `enter` and `environment`.
 # shellcheck source=tests/cluster/lab.sh
-. "$(dirname "$0")/../tests/cluster/lab.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/../tests/cluster/lab.sh" || exit
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin:$PATH LC_ALL=C
 need sshd:openssh-server ssh:openssh-client
 # shellcheck disable=SC2034

@@ -296,13 +296,24 @@ fn a_chunk_goes_on_from_its_checkpoint_after_a_power_cut_and_after_a_shutdown_wi
 fn a_host_that_has_started_again_finds_the_last_whole_checkpoint() {
     let bench = Bench::new(&["a"]);
     let script = "[ -e state ] && exec cat state; echo whole >state; sleep 4; exec >state; echo half; touch $M/half; sleep 900";
-    let job = bench.detach("a", &["--checkpoint", "state"], script);
+    let trace = format!("trace-of-{}", std::process::id());
+    let job = bench.detach("a", &["--checkpoint", "state"], &format!("touch {trace}; {script}"));
+    let traces = || {
+        let find = format!("find /var/tmp/essaim-native-* -name {trace} 2>/dev/null | wc -l");
+        text(run(Command::new("sh").args(["-c", &find]), b""))
+    };
     until("the second one is half written", || bench.marks.join("half").exists());
     // This is longer than the time between two copies.
     std::thread::sleep(std::time::Duration::from_secs(3));
-    kill(bench.worker("a").unwrap(), "KILL");
+    assert_eq!(traces(), "1\n");
+    // In a power cut, no process cleans up after another.
+    let processes = family(bench.worker("a").unwrap());
+    for signal in ["STOP", "KILL"] {
+        processes.iter().for_each(|id| _ = process::signal(*id, signal));
+    }
     assert_eq!(text(bench.run("attach", &[&job])), "whole\n");
     bench.lab.is_left_clean("a");
+    assert_eq!(traces(), "0\n");
 }
 
 #[test]
@@ -329,6 +340,12 @@ fn a_long_step_outlasts_the_loss_of_its_login_and_ctrl_c_still_ends_it() {
     kill(other.id(), "INT");
     other.wait().unwrap();
     until("the other step has ended", || bench.host_of(&["a"], "# interrupted").is_none());
+}
+
+/// Returns a process with all its descendants.
+fn family(id: u32) -> Vec<u32> {
+    let below = process::children(id).into_iter().flat_map(|(child, _)| family(child));
+    below.chain([id]).collect()
 }
 
 fn kill(process: u32, signal: &str) {

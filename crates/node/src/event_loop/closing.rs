@@ -166,7 +166,8 @@ impl EventLoop {
         self.dormant.delete_overdue(&self.ctx, &self.ends).await;
         // The core counts the author's absence from the restart.
         let is_overdue = |state: &&JobState| {
-            let has_only_short_steps = state.is_open() && !state.long_runs.has_any();
+            let has_only_short_steps =
+                state.is_open() && state.author.is_none() && !state.long_runs.has_any();
             (state.is_restored() || has_only_short_steps)
                 && state.author_heard.elapsed() >= state.keep
         };

@@ -459,7 +459,7 @@ impl EventLoop {
         self.programs.forget_idle(&self.ctx, self.cores.lent().cores);
         self.end_overdue_jobs().await;
         self.ends.record(&self.ctx).await;
-        saving::drop_sealed_checkpoints(&self.ctx);
+        saving::tend_checkpoints(&self.ctx);
         saving::record_all_keepers(&mut self.ctx).await;
     }
 

@@ -117,9 +117,11 @@ pub(super) async fn record_keepers(
     }
 }
 
-/// Deletes the checkpoints of the chunks whose outputs are final.
-pub(super) fn drop_sealed_checkpoints(ctx: &Context) {
-    for state in ctx.jobs.states().filter(|state| state.checkpoints.is_some()) {
+/// Gives the checkpoints of running chunks to new keepers, and deletes those of the chunks whose outputs are final.
+pub(super) fn tend_checkpoints(ctx: &Context) {
+    for state in ctx.jobs.states() {
+        let Some(checkpoints) = &state.checkpoints else { continue };
+        state.member.at_worker().for_each(|chunk| ctx.tasks.spawn(checkpoints.renew(chunk.0)));
         let job = state.location.job;
         let sealed = state.member.sealed().clone();
         let home = ctx.node.home.clone();

@@ -114,8 +114,8 @@ impl Shelf {
 /// Saves of one chunk at this node.
 #[derive(Debug, Default)]
 struct Saves {
-    /// Lock that is held during a save. They take it in the order of their beginnings.
-    turn: tokio::sync::Mutex<()>,
+    /// Peers that have the latest checkpoint. The lock is held during a save, and taken in the order of their beginnings.
+    kept_by: tokio::sync::Mutex<Vec<NodeId>>,
     /// Number of the saves that have begun.
     begun: AtomicU64,
 }
@@ -179,7 +179,7 @@ impl Checkpoints {
         let number = saves.begun.fetch_add(1, Ordering::Relaxed) + 1;
         let this = Arc::clone(self);
         async move {
-            let _turn = saves.turn.lock().await;
+            let mut kept_by = saves.kept_by.lock().await;
             if saves.begun.load(Ordering::Relaxed) != number {
                 return;
             }
@@ -187,12 +187,36 @@ impl Checkpoints {
             let cut = spawn_blocking(move || cut(&store, &file, len)).await;
             match cut.map_err(io::Error::other).and_then(|cut| cut) {
                 Ok(generation) => {
-                    let keepers = this.peers(chunk, KEEPERS);
-                    let sent = keepers.iter().map(|peer| this.send(*peer, chunk, &generation));
-                    let copies = join_all(sent).await.into_iter().flatten().count();
-                    debug!(chunk, number = generation.number, copies, "a checkpoint is kept");
+                    kept_by.clear();
+                    this.spread(chunk, &generation, &mut kept_by).await;
                 }
                 Err(error) => warn!(%error, "a checkpoint is not kept"),
+            }
+        }
+    }
+
+    /// Sends a generation to those of its keepers that it is not `kept_by` yet.
+    async fn spread(&self, chunk: u32, generation: &Generation, kept_by: &mut Vec<NodeId>) {
+        let lacking = self.peers(chunk, KEEPERS).into_iter().filter(|peer| !kept_by.contains(peer));
+        let send = async |peer| self.send(peer, chunk, generation).await.map(|()| peer);
+        let sent = join_all(lacking.map(send).collect::<Vec<_>>()).await;
+        kept_by.extend(sent.into_iter().flatten());
+        debug!(chunk, number = generation.number, copies = kept_by.len(), "a checkpoint is kept");
+    }
+
+    /// Sends the latest checkpoint of a running chunk to the keepers that lack it. They change when a node comes or goes.
+    pub fn renew(self: &Arc<Self>, chunk: u32) -> impl Future<Output = ()> + use<> {
+        let saves = Arc::clone(self.saves.locked().entry(chunk).or_default());
+        let this = Arc::clone(self);
+        async move {
+            let Ok(mut kept_by) = saves.kept_by.try_lock() else { return };
+            if this.peers(chunk, KEEPERS).iter().all(|peer| kept_by.contains(peer)) {
+                return;
+            }
+            let store = this.store(chunk);
+            let all = spawn_blocking(move || store.generations()).await.unwrap_or_default();
+            if let Some(latest) = all.first() {
+                this.spread(chunk, latest, &mut kept_by).await;
             }
         }
     }
@@ -203,7 +227,7 @@ impl Checkpoints {
         if let Some(saves) = saves {
             // The task of the latest save may not have run yet.
             tokio::time::sleep(Duration::from_millis(20)).await;
-            drop(saves.turn.lock().await);
+            drop(saves.kept_by.lock().await);
         }
     }
 

@@ -241,6 +241,8 @@ impl Host {
                     let message = format!("it has no folder for native programs: {error}");
                     Diagnostic::new(message, "name one there with --scratch DIR")
                 })?;
+            // After a power cut, no program may follow that would do this.
+            super::scratch::sweep(&scratch);
             let mut allowance = terms.allowance.resolved()?;
             allowance
                 .read

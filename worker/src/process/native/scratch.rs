@@ -239,7 +239,9 @@ pub(super) fn sweep(scratch: &Path) {
         let is_free = |folder: &Path| File::open(folder).is_ok_and(|file| try_lock(&file).is_ok());
         let is_ours = entry.file_name().to_string_lossy().starts_with(PROCESS_FOLDER);
         let folder = entry.path();
-        if is_ours && is_old(&folder) && is_free(&folder) {
+        // A process takes the lock of its folder before it fills it.
+        let is_filled = || fs::read_dir(&folder).is_ok_and(|mut all| all.next().is_some());
+        if is_ours && (is_filled() || is_old(&folder)) && is_free(&folder) {
             // The next program tries again.
             let _ = remove_all(&folder);
         }
