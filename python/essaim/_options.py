@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -26,9 +27,10 @@ class Options:
 
     Parameters
     ----------
-    timeout : float, default 3600
-        Limit on the processor time of one call, in seconds. In `map`, this name is the time to wait for the results, as in
-        `concurrent.futures`; write ``swarm.options(timeout=10).map(…)`` there.
+    timeout : float, optional
+        Limit on the processor time of one call, in seconds. The default is 3600 in WebAssembly, and none in the native Python.
+        In `map`, this name is the time to wait for the results, as in `concurrent.futures`; write
+        ``swarm.options(timeout=10).map(…)`` there.
     memory : int or str, optional
         Limit on the memory of a call, in bytes or as text such as "2GiB"; in WebAssembly at most 4 GiB. The default is
         512 MiB, 1 GiB for the scientific Python, and 2 GiB for the native one. The interpreter's own memory counts.
@@ -115,8 +117,9 @@ class Options:
         new = dataclasses.replace(new, needs=needs)
         is_relative = all(isinstance(name, str) and not {"", ".", "..", "essaim"} & set(name.split("/")) for name in new.data)
         is_relative = is_relative and all(_system.guest_path(name) == name for name in new.data)
+        is_time = isinstance(new.timeout, (int, float)) and 0 < new.timeout <= _MOST_SECONDS
         for name, is_right, rule in [
-            ("timeout", isinstance(new.timeout, (int, float)) and 0 < new.timeout <= _MOST_SECONDS, "seconds, up to 7 days"),
+            ("timeout", is_time or "timeout" not in changes, "seconds, up to 7 days"),
             ("retries", isinstance(new.retries, int) and 0 <= new.retries < 2**32, "a number from 0 on"),
             ("trust", new.trust in (None, "audit", "quorum", "own"), '"audit", "quorum" or "own"'),
             ("allow_pickle", new.allow_pickle in (None, False, True), "True or False"),
@@ -143,7 +146,7 @@ class Options:
         """Returns the options that concern the node, with the names and the values of `essaim run`."""
         bound = {"wrong-below": f"{100 * self.wrong_below}%"} if self.wrong_below else {}
         return bound | {
-            "timeout": f"{max(1, round(self.timeout * 1_000))}ms",
+            "timeout": f"{max(1, round(self.timeout * 1_000))}ms" if self.timeout < math.inf else None,
             "memory": self.memory,
             "retries": min(int(self.retries), _MOST_RETRIES),
             "trust": self.trust,
@@ -158,10 +161,13 @@ class Options:
                 raise only_native(name)
 
 
+@dataclasses.dataclass(frozen=True)
 class NativeOptions(Options):
     """Options of calls in the user's own interpreter."""
 
     _MOST_GIB = 1 << 16
+
+    timeout: float = math.inf
 
     def of_job(self) -> dict[str, object]:
         machine = {"cores": int(self.cores), "needs": self.needs, "gpus": float(self.gpus)}

@@ -594,6 +594,21 @@ def test_another_machine_runs_the_calls_and_a_new_process_attaches_the_map(run, 
     assert printed == ["(True, 9)"]
 
 
+def test_a_call_has_no_time_limit_but_that_of_the_machine(start, tmp_path):
+    key = tmp_path / "strict.swarm"
+    key.write_bytes(subprocess.check_output([command(), "swarm", "new", "strict"]))
+    key.chmod(0o600)
+    options = ["--swarm", key, "--cpus", "1", "--on-battery", "--nice", "0", "--home", tmp_path / "home"]
+    start(command(), "join", "--native", "--max-chunk-time", "10m", *options)
+    swarm = Swarm(str(key), python="native", cpus=0)
+    try:
+        until(swarm.peers)
+        # The machine refuses a call that asks for an hour.
+        assert swarm.submit(abs, -1).result(timeout=120) == 1
+    finally:
+        swarm.shutdown(cancel_futures=True)
+
+
 @pytest.mark.parametrize("length", [1 << 19, 1 << 20], ids=["job", "step"])
 def test_a_call_that_exceeds_its_timeout_fails_although_a_worker_is_idle(start, tmp_path, length):
     key = tmp_path / "idle.swarm"
