@@ -42,7 +42,7 @@ impl Picture {
         has_pixels.then(|| Picture {
             link,
             name: name.to_owned(),
-            bitmap: base64(&bitmap(preview)),
+            bitmap: data_encoding::BASE64.encode(&bitmap(preview)),
         })
     }
 
@@ -74,20 +74,6 @@ fn bitmap(preview: &Preview) -> Vec<u8> {
     let info = [40, width, height, planes_and_depth, 0, 0, 0, 0, 0, 0];
     let header = file.into_iter().chain(info).flat_map(u32::to_le_bytes);
     b"BM".iter().copied().chain(header).chain(pixels).collect()
-}
-
-/// Encodes bytes in Base64 (RFC 4648).
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::new();
-    for group in bytes.chunks(3) {
-        let bits = group.iter().zip([16, 8, 0]).map(|(byte, shift)| usize::from(*byte) << shift);
-        let bits: usize = bits.sum();
-        let digits = [18, 12, 6, 0].map(|shift| char::from(DIGITS[(bits >> shift) & 63]));
-        text.extend(&digits[..=group.len()]);
-        text.push_str(&"=="[group.len() - 1..]);
-    }
-    text
 }
 
 /// Lists the jobs that volunteers have worked on, with their dates. Jobs of the same name and day stand once.
@@ -164,15 +150,4 @@ pub fn page(
         }
     };
     (!all.is_empty()).then(|| page.into_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn base64_gives_the_test_vectors_of_its_rfc() {
-        let texts = ["", "f", "fo", "foo", "foobar"].map(|text| base64(text.as_bytes()));
-        assert_eq!(texts, ["", "Zg==", "Zm8=", "Zm9v", "Zm9vYmFy"]);
-    }
 }
