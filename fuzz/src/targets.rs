@@ -85,6 +85,7 @@ pub const TARGETS: &[Target] = &[
     target("view_inquiry", view_inquiry, 8_000),
     target("view_answer", view_answer, 8_000),
     target("view_changes", view_changes, 8_000),
+    target("question", question, 8_000),
 ];
 
 /// Runs the fuzz target called `name` on `bytes`.
@@ -177,6 +178,17 @@ fn view_answer(bytes: &[u8]) {
 /// Fuzzes the decoder of the changes that a chunk has made to its view.
 fn view_changes(bytes: &[u8]) {
     wire::<Changes>(bytes, archive::INDEX_BYTES);
+}
+
+/// Fuzzes the decoders of the questions about checkpoints and hosts, and of a host's logs.
+fn question(bytes: &[u8]) {
+    fn survives<T: Serialize + DeserializeOwned>(bytes: &[u8], max: usize) {
+        let Ok(value) = bounded(bytes.len(), || decode::<T>(bytes, max)) else { return };
+        let encoded = encode(&value);
+        assert_eq!(decode::<T>(&encoded, max).map(|again| encode(&again)), Ok(encoded));
+    }
+    survives::<essaim_node::Question>(bytes, INQUIRY_BYTES);
+    survives::<essaim_node::HostLogs>(bytes, ANSWER_BYTES);
 }
 
 /// Fuzzes the decoder of a chunk's output, which can contain files. Whatever their index promises,

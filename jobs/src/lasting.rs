@@ -1,6 +1,8 @@
 //! What a native job needs to outlast its author's command, and the machines that run it. The manifest of such a job needs
 //! the ability [`crate::ability::LASTING`], and has its [`Lasting`] among its environment variables.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::native::{from_digits, to_digits};
@@ -9,6 +11,10 @@ use crate::{Manifest, ability, bounds};
 
 /// Name of the environment variable of a manifest that has its [`Lasting`].
 pub const VARIABLE: &str = "ESSAIM_LASTING";
+/// Age from which a chunk is worth that it outlives a lost login, or the crash of its command.
+pub const LONG: Duration = Duration::from_secs(10);
+/// Time for which the result of such a step waits for its author.
+pub const STEP_KEPT: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum number of the paths of a checkpoint.
 pub const CHECKPOINT_PATHS: usize = 16;
 /// Length of the pieces in which a checkpoint travels, in bytes. A piece that has not changed is not sent again.

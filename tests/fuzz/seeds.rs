@@ -70,8 +70,25 @@ fn of(name: &str) -> Vec<Vec<u8>> {
         "view_inquiry" => super::view_seeds::inquiries(),
         "view_answer" => super::view_seeds::answers(),
         "view_changes" => super::view_seeds::changes(),
+        "question" => questions(),
         _ => panic!("target {name} has no seeds"),
     }
+}
+
+fn questions() -> Vec<Vec<u8>> {
+    use essaim_node::{Ask, HostLogs, LogReader, OfHost, Question};
+    let piece = BlobRef::of(b"piece").id;
+    let generation = essaim_store::checkpoints::Generation { number: 300, pieces: vec![piece; 2] };
+    let asks = [Ask::List, Ask::Get(piece), Ask::Offer(generation), Ask::Put("piece".into())];
+    let reader = LogReader::new(JOB, Some(7));
+    let of_host = [
+        OfHost::Logs(reader.clone()),
+        OfHost::Unreached(Vec::new()),
+        OfHost::Dismiss { author: NODE, ends: Vec::new() },
+    ];
+    let asks = asks.map(|ask| Question::Checkpoint(JOB, 7, ask));
+    let all = asks.into_iter().chain(of_host.map(Question::Host)).map(|question| encode(&question));
+    all.chain([encode(&HostLogs { excerpts: Vec::new(), reader, goes_on: true })]).collect()
 }
 
 fn saved_files() -> Vec<Vec<u8>> {

@@ -26,7 +26,7 @@ const OWN_FAILURE: u8 = 125;
 const SILENCE: Duration = Duration::from_secs(5);
 
 /// Runs a step, unless its paths were `checked` in vain, and returns its exit status. Until its outputs are saved, a
-/// signal ends this process, and the node then ends the step.
+/// signal ends this process, and the node then ends the step. A long one outlives SIGHUP and SIGKILL.
 pub fn step(
     console: Console,
     options: &NodeOptions,

@@ -116,7 +116,7 @@ impl<'a> StepNode<'a> {
             {
                 self.pass_on();
                 return Err(Fail::new(
-                    "no node for the step has started",
+                    "essaim has not started for the step",
                     format!("its messages are in {}", self.path("log")?.display()),
                 ));
             } else if self.started.is_none()
@@ -157,7 +157,7 @@ impl<'a> StepNode<'a> {
             node.spawn()
         };
         let node = spawn().map_err(|error| {
-            Fail::new(format!("cannot start a node: {error}"), "check `ulimit -u`")
+            Fail::new(format!("cannot start essaim for the step: {error}"), "check `ulimit -u`")
         })?;
         self.started = Some((node, lock));
         Ok(())

@@ -101,7 +101,8 @@ impl Listener {
         options: &NodeOptions,
         owner: Owner,
     ) -> Result<Server, Fail> {
-        let node = service.node().ok_or_else(|| Fail::new("essaim has not started", "report it"))?;
+        let node =
+            service.node().ok_or_else(|| Fail::new("essaim has not started", "report it"))?;
         let Listener { socket, address, hosts } = self;
         let guard = Arc::new(Guard::new(address.port(), hosts));
         let monitor =

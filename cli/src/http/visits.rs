@@ -80,7 +80,8 @@ impl Visits {
                 wanted.ip() == page.address.ip()
                     && [0, page.address.port()].contains(&wanted.port())
             };
-            let other = || Fail::new("the running essaim has another page", "`essaim open` opens it");
+            let other =
+                || Fail::new("the running essaim has another page", "`essaim open` opens it");
             let is_wanted = address.is_none_or(fits) && hosts.is_empty();
             return is_wanted.then_some(page).ok_or_else(other);
         }

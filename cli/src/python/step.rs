@@ -46,7 +46,7 @@ pub fn order_of(job: &mut JobRequest) -> StepOrder {
         let value = job.values.get(name).filter(|value| value.is_awaited)?;
         Some((value.name()?, path.clone()))
     });
-    StepOrder { name, step, group, awaited, run: None }
+    StepOrder { name, step, group, awaited, ..StepOrder::default() }
 }
 
 impl PushedStep {

@@ -80,7 +80,7 @@ pub async fn take(name: &str) -> Result<Option<(Home, File)>, Fail> {
             sweep(&folder);
             return Home::open(&folder).map(|home| Some((home, lock))).map_err(with_hint);
         } else if began.elapsed() > START {
-            let message = format!("the worker in {} neither answers nor ends", folder.display());
+            let message = format!("essaim in {} neither answers nor ends", folder.display());
             return Err(Fail::new(message, "end its process"));
         }
         if let Ok(Ok((from, to))) = spawn_blocking(move || enter(&folder)).await {

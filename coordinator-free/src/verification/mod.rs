@@ -7,7 +7,7 @@
 //! the author's own node, which earns a [`Bound`] on the wrong ones. A chunk that the author's own node
 //! has run is settled by that result. A member that is caught loses everything that only it has said.
 //!
-//! The rule, its constants and its limits are explained in `docs/trust.md`.
+//! The rule, its constants and its limits are explained in `docs/internals/verification.md`.
 
 mod auditor;
 mod ballot;

@@ -96,9 +96,11 @@ pub use observing::text_position::TextPosition;
 pub use observing::timeline::{StepRun, Timeline};
 pub use observing::work_report::{WorkReport, WorkShare, WorkerUse, past_work};
 #[doc(hidden)]
-pub use questions::{HostLogs, logs_at};
+pub use questions::{HostLogs, OfHost, Question, logs_at};
 pub use released::Submission;
 pub use running::assets::spec;
+#[doc(hidden)]
+pub use running::checkpoints::Ask;
 pub use segment::Segment;
 pub use submitting::opening::{NOTICES, mounted, saved_progress};
 pub use submitting::submission::{NewJob, SubmitError};
@@ -538,6 +540,15 @@ impl Node {
     pub async fn push_step(&self, step: NewStep) {
         // A node that has ended closes the channels.
         let _ = self.commands.send(Command::Step(Box::new(step))).await;
+    }
+
+    /// Returns the source of the files of a run with `--as-here` that has an unfinished step.
+    #[doc(hidden)]
+    pub async fn files_of(
+        &self,
+        run: essaim_jobs::BlobId,
+    ) -> Option<Arc<essaim_view::source::Source>> {
+        self.ask(Command::Views).await?.source(essaim_view::wire::Subject::Run(run))
     }
 
     /// Returns the latest steps of this node's user.

@@ -147,6 +147,7 @@ pub mod channel {
 /// Requests to end this process.
 pub mod signal {
     pub use crate::common::{GroupSignal, Interrupt};
+    pub use crate::system::last_word::{HAS_LAST_WORD, LastWord};
     pub use crate::system::signal::{Signals, Suspensions, signal_group, survive_long_files};
 }
 

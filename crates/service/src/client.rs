@@ -8,6 +8,7 @@ use std::time::Duration;
 use coordinator_free::io::Notice;
 use essaim_jobs::{decode, encode};
 use essaim_node::{End, Job, NOTICES, NewJob, Progress, Segment, Traffic, mounted};
+use essaim_os::signal::LastWord;
 use essaim_store::{Draft, Outputs};
 use futures::{Stream, StreamExt};
 use serde::de::DeserializeOwned;
@@ -101,11 +102,18 @@ impl RunningStep {
         cores: u16,
     ) -> Result<Option<RunningStep>, Error> {
         let (parcel, _draft) = blocking(|| pack(work))?;
-        let Ok((reply, node)) = exchange(home, &Call::Step(Box::new(parcel), order, cores)).await
+        let Ok((reply, node)) =
+            exchange(home, &Call::Step(Box::new(parcel), Box::new(order), cores)).await
         else {
             return Ok(None);
         };
         Ok(reply_of::<bool>(&reply)?.then_some(RunningStep { node, _draft }))
+    }
+
+    /// Lets the node know if this process gives the step up on purpose. Otherwise, one with a claim goes on.
+    #[must_use]
+    pub fn last_word(&self) -> LastWord {
+        LastWord::promise(self.node.get_ref())
     }
 
     /// Waits for the next message about the step. Returns `None` if the node has ended.

@@ -74,6 +74,7 @@ pub struct Host {
     hosts: Mutex<Vec<Hosts>>,
     /// Open jobs, oldest first, each behind the hash of all that its steps share. The list is locked while one is opened.
     pub open_jobs: Arc<tokio::sync::Mutex<Vec<(BlobId, JobId)>>>,
+    pub orphans: crate::orphans::Orphans,
 }
 
 impl Host {
@@ -111,6 +112,7 @@ impl Host {
             socket: Mutex::default(),
             hosts: Mutex::default(),
             open_jobs: Default::default(),
+            orphans: Default::default(),
         });
         let weak = Arc::downgrade(&host);
         let answer = move |line, client| match weak.upgrade() {

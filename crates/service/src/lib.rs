@@ -11,6 +11,7 @@ pub mod control;
 mod host;
 mod messages;
 mod opened;
+mod orphans;
 pub mod remote;
 pub mod report;
 mod session;
@@ -39,7 +40,7 @@ use crate::report::{Error, Reporter, labels};
 
 pub use self::client::RunningStep;
 pub use self::host::{Guest, check_cores};
-pub use self::messages::{About, Continuing, Lender, StepOrder, StepUpdate};
+pub use self::messages::{About, Claim, Continuing, Lender, StepOrder, StepUpdate};
 pub use self::opened::Opened;
 pub use self::storage::Storage;
 
@@ -400,7 +401,8 @@ impl Service {
         take: impl FnOnce(StepEnd) -> T,
     ) -> Result<T, Error> {
         if let Some(host) = &self.host {
-            let (end, draft) = steps::run(host, work, order, self.cores, news).await?;
+            let step = steps::Checked::new(work, order.step.clone())?;
+            let (end, draft) = step.run(host, order, self.cores, news).await?;
             return Ok(blocking(|| (take(end), draft).0));
         }
         let gone = || Error::from(SubmitError::Gone);

@@ -98,7 +98,7 @@ pub enum Call {
     Work,
     Logs(LogReader),
     /// Runs a step with the given number of cores. [`StepUpdate`]s follow the reply, unless that is false: the node is leaving.
-    Step(Box<Parcel>, StepOrder, u16),
+    Step(Box<Parcel>, Box<StepOrder>, u16),
     Timeline,
     People,
     /// Keeps the node from leaving for lack of work until the connection closes. The reply is false if it is leaving.
@@ -128,6 +128,17 @@ pub struct StepOrder {
     pub awaited: Option<(BlobRef, PathBuf)>,
     /// Identifier under which the home has the journal of a step with `--as-here`.
     pub run: Option<BlobId>,
+    /// With a claim, a long step outlives a client that dies without a last word.
+    pub claim: Option<Claim>,
+}
+
+/// What a client must have in common with one that has died, to take up its step.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Claim {
+    /// Hash of the command line and of the working folder.
+    pub command: BlobId,
+    /// Hash of the variables of a step with `--as-here`.
+    pub surroundings: Option<BlobId>,
 }
 
 /// Message to a client that waits for a step.

@@ -62,7 +62,7 @@ async fn answer(host: Arc<Host>, call: Call, mut client: Connection) -> io::Resu
         call if is_embedded && !matches!(call, Call::Home(_) | Call::Logs(_)) => return Ok(()),
         Call::Open(opening, cores) => (opening, cores),
         Call::Step(parcel, order, cores) => {
-            return super::steps::answer(&host, client, *parcel, order, cores).await;
+            return super::steps::answer(&host, client, *parcel, *order, cores).await;
         }
         Call::Reserve => return super::steps::reserve(&host, client).await,
         call => return send(&mut client, &host.answer(call).await).await,

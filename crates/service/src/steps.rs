@@ -2,26 +2,34 @@
 
 use std::fs::File;
 use std::io;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::time::Duration;
 
 use essaim_base::description::{Description, Purpose};
-use essaim_jobs::step::{ENTRY_BYTES, Entry};
-use essaim_jobs::{BlobId, Halt, JobId, encode};
+use essaim_jobs::lasting::{LONG, STEP_KEPT};
+use essaim_jobs::step::{ENTRY_BYTES, Entry, Step};
+use essaim_jobs::{BlobId, BlobRef, Halt, JobId, encode};
 use essaim_node::{NewJob, NewStep, StepEnd, StepNews, SubmitError};
 use essaim_store::{Draft, Inputs, StoreError};
+use futures::future::{MaybeDone, maybe_done};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
+use tokio::time::{Instant, sleep};
 
 use super::blocking;
 use super::host::Host;
-use super::messages::{Continuing, Parcel, StepOrder, StepUpdate, reply, send, unpack};
+use super::messages::{Claim, Continuing, Parcel, StepOrder, StepUpdate, reply, send, unpack};
 use crate::control::Connection;
+use crate::orphans::Orphan;
 use crate::report::Error;
 
 /// Maximum number of the news of a step that wait for its client.
 const NEWS: usize = 16;
 /// Number of bytes by which the order for a step is longer than its entry, at most.
 const ORDER_BYTES: usize = 64;
+/// Time in which a pipeline that starts again claims its other orphans. The output of the first would look like a change to them.
+const SIBLINGS: Duration = Duration::from_secs(2);
 
 /// Keeps the node for a client that prepares a step, until that closes the connection.
 pub async fn reserve(host: &Host, mut client: Connection) -> io::Result<()> {
@@ -33,7 +41,7 @@ pub async fn reserve(host: &Host, mut client: Connection) -> io::Result<()> {
     }
 }
 
-/// Runs a step until it ends, or its client closes the connection.
+/// Runs a step until it ends, or until nobody wants it any more.
 pub async fn answer(
     host: &Arc<Host>,
     mut client: Connection,
@@ -48,21 +56,100 @@ pub async fn answer(
     let work = blocking(|| unpack(parcel, host.node.home()));
     send(&mut client, &reply(work.as_ref().map(|_| true).map_err(Clone::clone))).await?;
     let Ok(work) = work else { return Ok(()) };
-    let (to, mut news) = mpsc::channel(NEWS);
-    let mut running = std::pin::pin!(run(host, work, order, cores, to));
-    let (end, _draft) = loop {
-        tokio::select! {
-            biased;
-            Some(next) = news.recv() => send(&mut client, &encode(&StepUpdate::News(next))).await?,
-            end = &mut running => break end.map_or_else(|error| (Err(error), None), |(end, draft)| (Ok(end), Some(draft))),
-            _ = client.read_u8() => return Ok(()),
-        }
+    let step = match Checked::new(work, order.step.clone()) {
+        Ok(step) => step,
+        Err(error) => return send(&mut client, &encode(&StepUpdate::Ended(Err(error)))).await,
     };
-    while let Ok(next) = news.try_recv() {
-        send(&mut client, &encode(&StepUpdate::News(next))).await?;
+    let claim = order.claim.map(|claim| (claim.command, step.identity(claim)));
+    match claim.and_then(|(command, work)| host.orphans.claim(command, work)) {
+        Some(Ok(heir)) => match heir.send(client) {
+            Ok(()) => return Ok(()),
+            Err(back) => client = back,
+        },
+        Some(Err(reason)) => tell(&mut client, StepNews::Again(reason)).await,
+        None => {}
     }
+    let (run, folder) = (order.run, step.work.draft.folder().to_owned());
+    let (to, news) = mpsc::channel(NEWS);
+    let end = pin!(maybe_done(step.run(host, order, cores, to)));
+    let mut step = Running { end, news, began: None };
+    let mut files = None;
+    let mut protection = None;
+    while let Err(has_died) = step.follow(&mut client).await {
+        let is_long = step.began.is_some_and(|began| began.elapsed() >= LONG);
+        let Some((command, work)) = claim.filter(|_| has_died && is_long) else { return Ok(()) };
+        if let Some(run) = run {
+            // The node forgets the source at the end of the step.
+            let Some(source) = host.node.files_of(run).await.or(files) else { return Ok(()) };
+            blocking(|| source.accept_names());
+            files = Some(source);
+        }
+        protection = protection.or_else(|| blocking(|| Draft::protect(&folder)));
+        let (heir, arrival) = oneshot::channel();
+        host.orphans.add(Orphan { command, work, files: files.clone(), heir });
+        let heir = tokio::select! {
+            heir = arrival => heir.ok(),
+            () = step.expire() => None,
+            () = host.closed() => None,
+        };
+        let Some(heir) = heir else { return Ok(()) };
+        client = heir;
+        tell(&mut client, StepNews::TakenUp(run)).await;
+        sleep(SIBLINGS).await;
+    }
+    let Some(end) = step.end.take_output() else { return Ok(()) };
+    let (end, _draft) =
+        end.map_or_else(|error| (Err(error), None), |(end, draft)| (Ok(end), Some(draft)));
     send(&mut client, &encode(&StepUpdate::Ended(end))).await?;
     client.read_u8().await.map(drop)
+}
+
+/// Step of a client in another process.
+struct Running<'a, F: Future> {
+    end: Pin<&'a mut MaybeDone<F>>,
+    news: mpsc::Receiver<StepNews>,
+    /// Time at which its first run has begun.
+    began: Option<Instant>,
+}
+
+impl<F: Future<Output = Result<(StepEnd, Draft), Error>>> Running<'_, F> {
+    /// Passes on the news until the step has ended. If the client goes first, fails with true unless it has said a last word.
+    async fn follow(&mut self, client: &mut Connection) -> Result<(), bool> {
+        loop {
+            tokio::select! {
+                biased;
+                Some(next) = self.news.recv() => match next {
+                    StepNews::Begun => _ = self.began.get_or_insert_with(Instant::now),
+                    next => tell(client, next).await,
+                },
+                last_word = client.read_u8() => return Err(last_word.is_err()),
+                () = &mut self.end => break,
+            }
+        }
+        while let Ok(next) = self.news.try_recv() {
+            tell(client, next).await;
+        }
+        Ok(())
+    }
+
+    /// Waits without a client until the step has ended, and its output is not worth keeping any longer.
+    async fn expire(&mut self) {
+        loop {
+            tokio::select! {
+                Some(_) = self.news.recv() => {}
+                () = &mut self.end => break,
+            }
+        }
+        // A step also fails if somebody cancels its job.
+        if matches!(self.end.as_mut().output_mut(), Some(Ok((StepEnd::Output(..), _)))) {
+            sleep(STEP_KEPT).await;
+        }
+    }
+}
+
+/// Sends news to a client. If that is gone, the next read says so.
+async fn tell(client: &mut Connection, news: StepNews) {
+    let _ = send(client, &encode(&StepUpdate::News(news))).await;
 }
 
 /// Returns the error for a step that all machines refuse.
@@ -72,83 +159,105 @@ fn refusal(news: &StepNews) -> Option<Error> {
     Some(Error::new(text.message, text.hint))
 }
 
-/// Runs a step in the open job of its kind. The returned draft has its output.
-pub(super) async fn run(
-    host: &Arc<Host>,
-    mut work: NewJob,
-    StepOrder { name, step, group, awaited, run }: StepOrder,
-    cores: u16,
-    news: mpsc::Sender<StepNews>,
-) -> Result<(StepEnd, Draft), Error> {
-    let (inputs, mut page) = blocking(|| work.draft.inputs()).map_err(StoreError::from)?;
-    let inputs = Arc::new(inputs);
-    let mut blobs = Vec::new();
-    blocking(|| inputs.for_each_chunk(|_| true, |_, own| blobs = own)).map_err(StoreError::from)?;
-    let (input, tree) = page
-        .inputs
-        .pop()
-        .zip(page.trees.pop())
-        .ok_or_else(|| Error::new("the step has no chunk", "report it"))?;
-    let entry = Entry { step, input, tree };
-    if encode(&entry).len() + ORDER_BYTES > ENTRY_BYTES {
-        return Err(Error::new(
-            "the command line of the step is longer than 1 MiB",
-            "put it into a script",
-        )
-        .wrong_use());
+/// Step whose files have been named.
+pub(super) struct Checked {
+    work: NewJob,
+    inputs: Arc<Inputs>,
+    blobs: Vec<BlobRef>,
+    entry: Entry,
+}
+
+impl Checked {
+    pub(super) fn new(mut work: NewJob, step: Step) -> Result<Checked, Error> {
+        let (inputs, mut page) = blocking(|| work.draft.inputs()).map_err(StoreError::from)?;
+        let inputs = Arc::new(inputs);
+        let mut blobs = Vec::new();
+        blocking(|| inputs.for_each_chunk(|_| true, |_, own| blobs = own))
+            .map_err(StoreError::from)?;
+        let (input, tree) = page
+            .inputs
+            .pop()
+            .zip(page.trees.pop())
+            .ok_or_else(|| Error::new("the step has no chunk", "report it"))?;
+        let entry = Entry { step, input, tree };
+        if encode(&entry).len() + ORDER_BYTES > ENTRY_BYTES {
+            return Err(Error::new(
+                "the command line of the step is longer than 1 MiB",
+                "put it into a script",
+            )
+            .wrong_use());
+        }
+        Ok(Checked { work, inputs, blobs, entry })
     }
-    let mut closed = None;
-    loop {
-        let kind = BlobId::of(&encode(&(
-            &work.description,
-            work.program.blob(),
-            work.draft.demands(),
-            (cores, group),
-        )));
-        let job = {
-            let jobs = Arc::clone(&host.open_jobs).lock_owned().await;
-            let latest = jobs.iter().rfind(|(its, _)| *its == kind).map(|(_, job)| *job);
-            match latest.filter(|job| closed != Some(*job)) {
-                Some(job) => job,
-                None => open(host, jobs, kind, &work, &inputs, cores).await?,
-            }
-        };
-        let (end, ended) = oneshot::channel();
-        let (to, heard) = mpsc::channel(NEWS);
-        let inputs = Arc::clone(&inputs);
-        let blobs = blobs.clone();
-        let folder = work.draft.folder().to_owned();
-        let name = name.clone();
-        let entry = entry.clone();
-        let awaited = awaited.clone();
-        host.node
-            .push_step(NewStep {
-                job,
-                name,
-                entry,
-                inputs,
-                blobs,
-                awaited,
-                run,
-                folder,
-                news: to,
-                end,
-            })
-            .await;
-        match follow(host, heard, &news, ended).await {
-            Ok(Some(end)) => return Ok((end, work.draft)),
-            Ok(None) => closed = Some(job),
-            // Workflows name the most threads that a program can use.
-            Err(refusal) => {
-                let peers = host.node.net().find_spare().await;
-                let most = peers.iter().map(|peer| peer.advert.cores).fold(cores, u16::max);
-                let native = work
-                    .description
-                    .native
-                    .as_mut()
-                    .filter(|native| (1..native.cores).contains(&most));
-                native.ok_or(refusal)?.cores = most;
-                let _ = news.send(StepNews::Shrunk(most)).await;
+
+    /// Returns a hash of all that the step gets at its start.
+    fn identity(&self, claim: Claim) -> BlobId {
+        let NewJob { description, program, .. } = &self.work;
+        BlobId::of(&encode(&(description, program.blob(), &self.entry, claim.surroundings)))
+    }
+
+    /// Runs the step in the open job of its kind. The returned draft has its output.
+    pub(super) async fn run(
+        self,
+        host: &Arc<Host>,
+        StepOrder { name, group, awaited, run, .. }: StepOrder,
+        cores: u16,
+        news: mpsc::Sender<StepNews>,
+    ) -> Result<(StepEnd, Draft), Error> {
+        let Checked { mut work, inputs, blobs, entry } = self;
+        let mut closed = None;
+        loop {
+            let kind = BlobId::of(&encode(&(
+                &work.description,
+                work.program.blob(),
+                work.draft.demands(),
+                (cores, group),
+            )));
+            let job = {
+                let jobs = Arc::clone(&host.open_jobs).lock_owned().await;
+                let latest = jobs.iter().rfind(|(its, _)| *its == kind).map(|(_, job)| *job);
+                match latest.filter(|job| closed != Some(*job)) {
+                    Some(job) => job,
+                    None => open(host, jobs, kind, &work, &inputs, cores).await?,
+                }
+            };
+            let (end, ended) = oneshot::channel();
+            let (to, heard) = mpsc::channel(NEWS);
+            let inputs = Arc::clone(&inputs);
+            let blobs = blobs.clone();
+            let folder = work.draft.folder().to_owned();
+            let name = name.clone();
+            let entry = entry.clone();
+            let awaited = awaited.clone();
+            host.node
+                .push_step(NewStep {
+                    job,
+                    name,
+                    entry,
+                    inputs,
+                    blobs,
+                    awaited,
+                    run,
+                    folder,
+                    news: to,
+                    end,
+                })
+                .await;
+            match follow(host, heard, &news, ended).await {
+                Ok(Some(end)) => return Ok((end, work.draft)),
+                Ok(None) => closed = Some(job),
+                // Workflows name the most threads that a program can use.
+                Err(refusal) => {
+                    let peers = host.node.net().find_spare().await;
+                    let most = peers.iter().map(|peer| peer.advert.cores).fold(cores, u16::max);
+                    let native = work
+                        .description
+                        .native
+                        .as_mut()
+                        .filter(|native| (1..native.cores).contains(&most));
+                    native.ok_or(refusal)?.cores = most;
+                    let _ = news.send(StepNews::Shrunk(most)).await;
+                }
             }
         }
     }

@@ -25,6 +25,7 @@ pub mod places;
 pub mod relay;
 pub mod scope;
 mod secrets;
+mod seen;
 pub mod sight;
 pub mod source;
 pub mod survey;

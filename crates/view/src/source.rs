@@ -15,6 +15,7 @@ pub use crate::ahead::Memory;
 use crate::journal::{Log, Record, Run};
 use crate::scope::{Access, Judge};
 use crate::secrets::{START_BYTES, has_secret};
+use crate::seen::Seen;
 use crate::wire::{
     Answer, Content, ENTRIES, Entry, Fact, Facts, INLINE_BYTES, Question, RawPath, Refusal, Use,
 };
@@ -46,6 +47,7 @@ pub struct Source {
     /// Attributes with which each file was given.
     given: Mutex<HashMap<PathBuf, Attributes>>,
     given_log: Log<RawPath>,
+    seen: Mutex<Seen>,
     memory: Arc<Memory>,
     lender: Arc<dyn Lender>,
 }
@@ -82,6 +84,7 @@ impl Source {
             run: RwLock::new(Run::open(home, id)?),
             given: Mutex::default(),
             given_log: Log::given(home, job),
+            seen: Mutex::default(),
             memory,
             lender,
         })
@@ -114,6 +117,18 @@ impl Source {
     /// Opens a file for a chunk on this machine, as it was with some attributes.
     pub fn open_here(&self, path: &Path, attributes: Attributes) -> Result<Arc<File>, Refusal> {
         self.reply(|reply| reply.open(path, attributes))
+    }
+
+    /// Counts the names that the user's folders have now as known to the run. Other steps have saved their outputs there. Blocks.
+    pub fn accept_names(&self) {
+        locked(&self.seen).accept_names();
+    }
+
+    /// Returns a path that may not be any more as the run has seen it. Blocks.
+    pub fn first_change(&self) -> Option<PathBuf> {
+        let given = locked(&self.given).clone();
+        let read = given.into_iter().find(|(path, then)| Attributes::at(path) != Some(*then));
+        read.map(|(path, _)| path).or_else(|| locked(&self.seen).first_change().cloned())
     }
 
     fn run(&self) -> RwLockReadGuard<'_, Run> {
@@ -237,6 +252,9 @@ impl Reply<'_> {
     fn look(&mut self, path: &Path) {
         let folder = path.parent().filter(|_| places::is_plain(path));
         let above = folder.and_then(|folder| self.judge.folder(folder));
+        if above.is_some() && !self.is_common(path) {
+            locked(&self.source.seen).on_look(path);
+        }
         let found = self.judge.entry(path).filter(|(_, access)| *access != Access::Hidden);
         if found.is_none() && above.is_some() && path.symlink_metadata().is_ok() {
             self.withhold(path);
@@ -257,6 +275,9 @@ impl Reply<'_> {
             let is_seen =
                 self.judge.entry(folder).is_some_and(|(_, access)| access != Access::Hidden);
             return Err(if is_seen { self.withhold(folder) } else { Refusal::Withheld });
+        }
+        if self.judge.folder(folder) == Some(Access::Own) {
+            locked(&self.source.seen).on_list(folder);
         }
         let left_out = self.add_listing(folder, ENTRIES)?;
         let home = &self.run.scope.home;

@@ -1,10 +1,14 @@
 //! Nothing ends a long chunk, or forgets finished ones, unless somebody has asked for that.
 
 use std::fs;
-use std::process::Stdio;
+use std::io::{BufRead, BufReader};
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use essaim_test_support::{Worker, process, run, spawn, until};
+use essaim_test_support::{Process, Worker, process, run, spawn, until};
 
+use super::pipeline::Pipeline;
 use super::{author, fails, logged, long_time, open_folder, private, sh, sleepers, with_script};
 
 #[test]
@@ -133,4 +137,85 @@ fn an_owner_stops_one_job_and_another_machine_runs_it_at_once() {
     assert!(job.wait().unwrap().success());
     assert_eq!((sleepers(&time), logged(&folder).len()), (vec![], 2));
     assert!(workers.iter().all(|worker| process::is_running(worker.process())));
+}
+
+/// Starts some steps, and sends each its signal once they are long. Returns the first line of each.
+fn interrupted(steps: impl Iterator<Item = (Command, &'static str)>) -> Vec<String> {
+    let start = |(mut command, signal): (Command, _)| {
+        let mut step = Process(command.stdout(Stdio::piped()).spawn().unwrap());
+        let mut line = String::new();
+        BufReader::new(step.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        (step, signal, line)
+    };
+    let steps = Vec::from_iter(steps.map(start));
+    // A step is long after ten seconds.
+    std::thread::sleep(Duration::from_secs(11));
+    let end = |(mut step, signal, line): (Process, _, _)| {
+        process::signal(step.0.id(), signal);
+        assert!(step.0.wait().unwrap().signal().is_some());
+        line
+    };
+    steps.into_iter().map(end).collect()
+}
+
+#[test]
+fn a_long_step_outlives_the_crash_of_its_command_but_not_its_end_or_an_edit() {
+    let pipeline = Pipeline::new(3);
+    let cases = [("crashed", "KILL", 1), ("edited", "KILL", 2), ("ended", "TERM", 2)];
+    let step = |name: &str| {
+        let script = format!(
+            r#"echo >>"$SIGNS/{name}"; cat {name}.in >{name}; echo began; until [ -e "$SIGNS/go" ]; do sleep 0.05; done"#
+        );
+        pipeline.shell(&["-n", "--in", &format!("{name}.in"), "--out", name], &script)
+    };
+    for (name, ..) in cases {
+        fs::write(pipeline.path(&format!("{name}.in")), "old").unwrap();
+    }
+    interrupted(cases.into_iter().map(|(name, signal, _)| (step(name), signal)));
+    fs::write(pipeline.path("edited.in"), "newer").unwrap();
+    fs::write(pipeline.signs.join("go"), "").unwrap();
+    for (name, _, runs) in cases {
+        let ran = run(&mut step(name), b"").well();
+        assert_eq!(fs::read(pipeline.signs.join(name)).unwrap().len(), runs, "{}", ran.stderr);
+        assert_eq!(pipeline.read(name), pipeline.read(&format!("{name}.in")));
+        assert_eq!(ran.stdout, b"began\n");
+    }
+}
+
+#[test]
+fn a_step_as_here_is_taken_up_only_if_all_that_it_has_seen_is_the_same() {
+    let pipeline = Pipeline::new(5);
+    let cases = [
+        ("same", "cat kept; ls listed; test -e never", "does not start again"),
+        ("read", "cat edited", "edited` has changed"),
+        ("looked", "test -e added", "added` has changed"),
+        ("listed", "ls grown", "grown` has changed"),
+        ("variable", "true", "variables have changed"),
+    ];
+    let step = |name: &str, look: &str| {
+        let script = format!("({look}) >/dev/null; date +%s%N | tee {name}.out; sleep 25");
+        pipeline.shell(&["-n", "--as-here", "--out", &format!("{name}.out")], &script)
+    };
+    let write = |names: &[&str], text| {
+        names.iter().for_each(|name| fs::write(pipeline.path(name), text).unwrap());
+    };
+    fs::create_dir(pipeline.path("listed")).unwrap();
+    fs::create_dir(pipeline.path("grown")).unwrap();
+    write(&["kept", "edited"], "old");
+    let first = interrupted(cases.into_iter().map(|(name, look, _)| (step(name, look), "KILL")));
+    // The node notices the deaths.
+    std::thread::sleep(Duration::from_secs(1));
+    write(&["edited", "added", "grown/new"], "newer");
+    std::thread::scope(|threads| {
+        for ((name, look, message), first) in cases.into_iter().zip(first) {
+            let mut again = step(name, look);
+            again.env(if name == "variable" { "RATE" } else { "TMUX_PANE" }, "7");
+            let path = pipeline.path(&format!("{name}.out"));
+            threads.spawn(move || {
+                let ran = run(&mut again, b"").well();
+                assert!(ran.stderr.contains(message), "{name}: {}", ran.stderr);
+                assert_eq!(fs::read_to_string(path).unwrap() == first, name == "same");
+            });
+        }
+    });
 }

@@ -210,7 +210,7 @@ fn with_power_cuts(mut scenario: Scenario) -> Scenario {
     scenario
 }
 
-/// The cases of `benches/hosts`. With `--nocapture`, it prints the figures that `docs/measurements.md`
+/// The cases of `benches/hosts`. With `--nocapture`, it prints the figures that `docs/internals/benchmarks.md`
 /// sets beside those of the lab.
 #[test]
 fn the_cases_of_the_lab_are_near_their_ideal() {

@@ -66,6 +66,10 @@ pub enum StepNews {
     Made(Preview),
     /// Earlier steps may have wrong outputs.
     Doubt(Diagnostic),
+    /// A run has started its program.
+    Begun,
+    /// The step has outlived an earlier client, whose run with `--as-here` has this identifier.
+    TakenUp(Option<BlobId>),
     /// No machine takes the steps of the job.
     Waiting {
         /// Label of each machine that has told its reason, with that.

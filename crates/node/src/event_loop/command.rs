@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_free::io::Input;
@@ -26,6 +27,7 @@ use crate::questions::OfHost;
 use crate::running::assets::Assets;
 use crate::segment::Segment;
 use crate::spans;
+use crate::views::Views;
 use crate::wire::VerifiedAnnouncement;
 use essaim_jobs::Manifest;
 
@@ -65,6 +67,8 @@ pub enum Command {
     ExpectHosts(StartingHosts),
     /// Asks for the latest steps of this node's user.
     Timeline(oneshot::Sender<Timeline>),
+    /// Asks for the runs of this node's user with `--as-here`.
+    Views(oneshot::Sender<Arc<Views>>),
     /// Offers later jobs to the given peers alone.
     OnlyWith(HashSet<NodeId>),
     /// Ends a job on all its members, using a statement signed by the author. Reports the number of
@@ -137,6 +141,7 @@ impl EventLoop {
             }
             Command::Step(step) => self.steps.push(&mut self.ctx, *step),
             Command::ExpectHosts(hosts) => self.steps.expect_hosts(hosts),
+            Command::Views(reply) => answer(reply, Arc::clone(&self.ctx.node.views)),
             Command::Timeline(reply) => answer(reply, self.steps.timeline(&self.ctx)),
             Command::OnlyWith(peers) => self.announcer.only = Some(peers),
             Command::Revoke(statement, told) => {

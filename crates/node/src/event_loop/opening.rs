@@ -42,7 +42,7 @@ const BATCHES: usize = 8_192;
 /// Longest time for which a silent member is awaited if its chunks have checkpoints.
 const WITH_CHECKPOINTS: Duration = Duration::from_secs(60);
 /// Time for which an open job with long native steps waits for its author, in seconds.
-const STEPS_KEPT: u32 = 24 * 3_600;
+const STEPS_KEPT: u32 = essaim_jobs::lasting::STEP_KEPT.as_secs() as u32;
 
 impl EventLoop {
     /// Starts work on a job submitted by this node's user.

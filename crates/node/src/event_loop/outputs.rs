@@ -86,7 +86,7 @@ fn on_notice(state: &mut JobState, me: NodeId, notice: Notice) {
         Notice::Disagreement { chunk, workers } => {
             // If the job goes on without the chunk, the chunk gets a failure as its output.
             if let Some(worker) = workers.last() {
-                let note = FailureNote::new(FailureKind::Disagreement, "no two peers agree", "");
+                let note = FailureNote::new(FailureKind::Disagreement, "no two machines agree", "");
                 author.outputs.runs().set_fatal(chunk.0, *worker, &note);
             }
             author.evidence.on_disagreement(chunk.0, workers.clone());

@@ -16,9 +16,9 @@ use crate::running::reports::ProgressGauges;
 use crate::running::source::Holders;
 
 /// Error message if this node's announcements on the DHT fail.
-const UNANNOUNCED: &str = "cannot announce this node to the swarm: new peers may not find it";
+const UNANNOUNCED: &str = "cannot announce this machine to the swarm: new machines may not find it";
 /// Advice for the owner of a node that cannot announce itself.
-const HINT: &str = "check the network with `essaim doctor`; the node tries again by itself";
+const HINT: &str = "check the network with `essaim doctor`; essaim tries again by itself";
 
 /// Data for a node's status, such as counters and current problems.
 pub(super) struct StatusBoard {
@@ -220,7 +220,7 @@ mod tests {
         };
         assert_eq!(trouble(true), None);
         let words = trouble(false).expect("a problem");
-        assert!(words.starts_with("cannot announce this node") && words.contains("; hint: "));
+        assert!(words.starts_with("cannot announce this machine") && words.contains("; hint: "));
         assert_eq!(trouble(true), None);
     }
 }

@@ -1,13 +1,10 @@
 //! Age and sleep of the native chunks of one job that run at this node.
 
 use std::collections::{BTreeSet, HashMap};
-use std::time::Duration;
 
 use essaim_jobs::ChunkIndex;
+use essaim_jobs::lasting::LONG;
 use tokio::time::Instant;
-
-/// Age from which a chunk is worth that its worker outlives a lost login.
-const LONG: Duration = Duration::from_secs(10);
 
 /// Runs of a job's native chunks at this node.
 #[derive(Debug, Default)]

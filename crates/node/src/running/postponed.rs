@@ -75,7 +75,8 @@ impl Postponed {
     pub fn take_overdue(&mut self, now: Instant) -> Vec<(ChunkIndex, Leaf)> {
         let overdue = self.waiting.extract_if(.., |_, waiting| waiting.until <= now);
         let failures = overdue.map(|(chunk, Waiting { shortage, .. })| {
-            let message = format!("the worker cannot keep the chunk's input or output: {shortage}");
+            let message =
+                format!("the machine cannot keep the chunk's input or output: {shortage}");
             (chunk, Leaf::Failed(FailureNote::new(FailureKind::DiskFull, message, HINT)))
         });
         failures.collect()

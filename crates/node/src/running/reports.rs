@@ -365,7 +365,7 @@ impl Reporter {
 
 /// Returns the reason why an output was not stored after an error.
 fn unstored(error: &io::Error) -> Unstored {
-    let message = format!("the worker cannot keep the output: {error}");
+    let message = format!("the machine cannot keep the output: {error}");
     let kind = if is_full(error) { FailureKind::DiskFull } else { FailureKind::Worker };
     let failed = || Unstored::Failed(FailureNote::new(kind, message, HINT));
     NoRoom::of(error).map_or_else(failed, Unstored::NoRoom)

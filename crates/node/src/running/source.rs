@@ -160,7 +160,7 @@ impl BlobSource {
     /// # Errors
     /// Returns an error if no holder sends the blob.
     pub async fn fetch_now(&self, name: BlobRef) -> Result<Bytes, String> {
-        let mut reason = "no peer is connected".to_owned();
+        let mut reason = "no other machine is connected".to_owned();
         for node in self.holders.borrow().clone().of(&name.id) {
             match self.net.fetch(node, name).await {
                 Ok(bytes) => return Ok(bytes),
@@ -223,7 +223,7 @@ impl BlobSource {
                 return Ok((blob, Some(held)));
             }
             let holders = self.holders.borrow().clone();
-            let mut reason = "no peer that has it is connected".to_owned();
+            let mut reason = "no machine that has it is connected".to_owned();
             for node in holders.of(&name.id) {
                 match self.of(node, name).await? {
                     Ok(blob) => return Ok((blob, None)),
@@ -362,8 +362,8 @@ impl BlobSource {
                     ));
                 }
                 Err(error) => {
-                    let reason =
-                        error.map_or("no peer sends a piece".into(), |error| error.to_string());
+                    let reason = error
+                        .map_or("no machine sends a part of it".into(), |error| error.to_string());
                     return Err(BlobError::Missing(format!("cannot fetch a blob: {reason}")));
                 }
             }

@@ -6,6 +6,7 @@ pub mod channel;
 pub mod confine;
 pub mod error;
 pub mod file;
+pub mod last_word;
 pub mod machine;
 pub mod memory;
 pub mod names;

@@ -37,6 +37,12 @@ impl Trace {
         Ok(Trace { home: Home::open(folder, id)?, reporter, brought: 0, is_detached: true })
     }
 
+    /// Continues the run `id` of a command that has died, instead of this one.
+    pub(crate) fn take_up(&mut self, folder: &Path, id: BlobId) -> Result<(), Error> {
+        std::mem::replace(&mut self.home, Home::open(folder, id)?).forget();
+        Ok(())
+    }
+
     /// Returns the identifier by which the node knows the run.
     #[must_use]
     pub fn id(&self) -> BlobId {

@@ -14,10 +14,11 @@ use std::time::SystemTime;
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
 use essaim_jobs::step::{Step, WORDS};
-use essaim_jobs::{Diagnostic, FailureKind, FailureNote, printable_line};
+use essaim_jobs::{BlobId, Diagnostic, FailureKind, FailureNote, encode, printable_line};
 use essaim_node::{NewJob, StepEnd, StepNews};
+use essaim_os::signal::HAS_LAST_WORD;
 use essaim_service::report::{Error, Event, Observer, Reporter};
-use essaim_service::{RunningStep, Service, StepOrder, StepUpdate, Storage};
+use essaim_service::{Claim, RunningStep, Service, StepOrder, StepUpdate, Storage};
 use essaim_store::{Draft, SealedOutput};
 use essaim_view::survey::Survey;
 
@@ -219,12 +220,20 @@ impl Exec {
         // Reading standard input and packing the software can take any time.
         let Some(reservation) = service.reserve().await else { return Ok(None) };
         let (work, has_read) = self.job(&service.home(), stdin)?;
-        let begin = |survey| Trace::begin(service.home().dir(), &survey, self.reporter.clone());
-        let trace = self.survey()?.map(begin).transpose()?;
+        let survey = self.survey()?;
+        let begin = |survey| Trace::begin(service.home().dir(), survey, self.reporter.clone());
+        let mut trace = survey.as_ref().map(begin).transpose()?;
         let step = self.step();
+        let folder = std::env::current_dir().unwrap_or_default();
+        let command =
+            (folder.as_os_str(), &self.choices.program.as_os_str(), &self.landing.name, &step);
+        let claim = Claim {
+            command: BlobId::of(&encode(&command)),
+            surroundings: survey.as_ref().map(Survey::surroundings),
+        };
         let gone = || {
             self.error(Error::new(
-                "your node has ended",
+                "your running essaim has ended",
                 "unless it has said why, run the command again",
             ))
         };
@@ -232,11 +241,13 @@ impl Exec {
             name: self.landing.name.clone(),
             step,
             run: trace.as_ref().map(Trace::id),
+            claim: HAS_LAST_WORD.then_some(claim),
             ..StepOrder::default()
         };
         let Some(mut running) = service.step(work, order).await? else {
             return if has_read { Err(gone()) } else { Ok(None) };
         };
+        let last_word = running.last_word();
         drop(reservation);
         let mut streams = Streams::new(&self.reporter)?;
         let mut waited = 0;
@@ -259,7 +270,18 @@ impl Exec {
                 StepUpdate::News(StepNews::Joining(text)) => {
                     self.reporter.warn(&text, "still-joining");
                 }
-                StepUpdate::News(StepNews::Made(_)) => {}
+                StepUpdate::News(StepNews::Made(_) | StepNews::Begun) => {}
+                StepUpdate::News(StepNews::TakenUp(run)) => {
+                    if let Some((trace, run)) = trace.as_mut().zip(run) {
+                        trace.take_up(service.home().dir(), run)?;
+                    }
+                    let message = format!(
+                        "step {} has gone on since its command has died, and does not start again",
+                        self.landing.name
+                    );
+                    let hint = "what it prints comes at its end; Ctrl-C ends it";
+                    self.reporter.warn(&Diagnostic::new(message, hint), "taken-up");
+                }
                 StepUpdate::News(StepNews::Doubt(text)) => self.reporter.warn(&text, "doubt"),
                 StepUpdate::News(StepNews::Waiting { reasons, is_first, .. }) => {
                     waited += 1;
@@ -271,6 +293,7 @@ impl Exec {
                 StepUpdate::Ended(end) => break end.map_err(|error| self.error(error))?,
             }
         };
+        last_word.withdraw();
         match end {
             StepEnd::Output(_, file) => {
                 let output = SealedOutput::of_step(file.path.as_ref())

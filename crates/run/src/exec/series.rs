@@ -205,8 +205,12 @@ impl Series {
             run: Some(shared.borrow().trace.id()),
             ..StepOrder::default()
         };
-        let gone =
-            || Error::new("your node has ended", "unless it has said why, run the command again");
+        let gone = || {
+            Error::new(
+                "your running essaim has ended",
+                "unless it has said why, run the command again",
+            )
+        };
         let Ok(Some(mut running)) = service.step(work, order).await else {
             return Ok(SeriesEnd::Unplaced(gone()));
         };

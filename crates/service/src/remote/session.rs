@@ -175,13 +175,12 @@ impl Sessions {
                 End::Failed(Error::new(message, hint))
             }
             (Err(error), Stage::Order) => {
-                let message = format!("its worker does not start: {}", reason(error.to_string()));
-                let hint =
-                    "the options and settings for a worker must suit that host and its essaim";
+                let message = format!("essaim does not start there: {}", reason(error.to_string()));
+                let hint = "the options and settings that are passed on must suit that host and its essaim";
                 End::Failed(Error::new(message, hint))
             }
             (Err(error), Stage::Connection) => {
-                let message = format!("its worker does not connect: {error}");
+                let message = format!("essaim there does not connect: {error}");
                 End::Unreached(Error::new(message, "the host or this machine may be overloaded"))
             }
         }
@@ -271,7 +270,7 @@ impl Sessions {
         on_joined(peer);
         tokio::select! {
             _ = pump => Ok(Ok(())),
-            () = self.net.hold(&end) => Ok(Err(Error::new("its worker no longer answers", ""))),
+            () = self.net.hold(&end) => Ok(Err(Error::new("essaim there no longer answers", ""))),
         }
     }
 

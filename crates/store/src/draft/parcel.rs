@@ -69,6 +69,20 @@ impl Draft {
         Ok(Draft { files, contents, ..draft })
     }
 
+    /// Keeps the draft in a folder from being swept while the returned file is open, although its client has died.
+    #[doc(hidden)]
+    pub fn protect(folder: &Path) -> Option<File> {
+        let pages = File::open(folder.join(PAGES)).ok()?;
+        // The system may release the client's lock a moment after it has closed its connection.
+        for _ in 0..100 {
+            if try_lock(&pages).is_ok() {
+                break;
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Some(pages)
+    }
+
     /// Deletes the drafts of clients that have died.
     #[doc(hidden)]
     pub fn sweep(home: &Home) {

@@ -118,6 +118,16 @@ impl Survey {
         Ok(run)
     }
 
+    /// Returns a hash of all that a run gets beside its files. It is the same in another terminal.
+    pub fn surroundings(&self) -> BlobId {
+        let mut variables = variables::of(self, &self.folder);
+        variables.retain(|(name, _)| !variables::is_of_terminal(name.0.as_encoded_bytes()));
+        variables.sort_by(|(one, _), (other, _)| one.0.cmp(&other.0));
+        let paths = [&self.served, &self.software]
+            .map(|paths| Vec::from_iter(paths.iter().map(|path| path.as_os_str())));
+        BlobId::of(&encode(&(variables, umask(), &self.words, paths)))
+    }
+
     /// Returns a key that commands have in common if they are likely to need the same software.
     fn kind(&self) -> BlobId {
         let script =

@@ -27,6 +27,37 @@ const LOCAL: [&str; 13] = [
 ];
 /// Beginnings of the names of such variables.
 const LOCAL_FAMILIES: [&str; 6] = ["SSH_", "DBUS_", "XDG_SESSION", "SLURM_", "ESSAIM_", "GPG_"];
+/// Beginnings of the names of the variables that differ between two terminals of a user.
+const OF_TERMINAL: [&str; 18] = [
+    "ALACRITTY_",
+    "COLORTERM",
+    "COLUMNS",
+    "GNOME_TERMINAL_",
+    "ITERM_",
+    "KITTY_",
+    "KONSOLE_",
+    "LINES",
+    "MAKE_TERM",
+    "MOTD_SHOWN",
+    "SHELL_SESSION",
+    "SHLVL",
+    "STY",
+    "TERM",
+    "TMUX",
+    "VSCODE_",
+    "WINDOW",
+    "WT_",
+];
+
+/// True if a variable only describes a terminal, or the shell in it.
+pub(super) fn is_of_terminal(name: &[u8]) -> bool {
+    let is_of_family = |start: &&str| match name.strip_prefix(start.as_bytes()) {
+        Some([] | [b'_', ..] | b"ID" | b"OUT" | b"ERR") => true,
+        Some(_) => start.ends_with('_'),
+        None => false,
+    };
+    name == b"_" || OF_TERMINAL.iter().any(is_of_family)
+}
 
 /// Returns the variables of a run in a working folder, without the secret ones.
 pub(super) fn of(

@@ -80,7 +80,7 @@ mod tests {
         pauses
     }
 
-    /// The figures are those of `docs/internet.md`.
+    /// The figures are those of `docs/internals/details-of-commands.md`.
     #[test]
     fn a_node_that_finds_nothing_asks_ever_less_often() {
         for (members, first_hour, longest) in

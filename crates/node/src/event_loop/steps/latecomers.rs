@@ -25,7 +25,7 @@ impl Latecomers {
             return Vec::new();
         }
         let hosts = self.hosts.iter().flat_map(|starting| starting());
-        let mut all: Vec<_> = hosts.map(|host| format!("{host}: starting its worker")).collect();
+        let mut all: Vec<_> = hosts.map(|host| format!("{host}: starting essaim")).collect();
         for (peer, notice) in state.author.iter().flat_map(|author| author.evidence.notices()) {
             if peer != ctx.node.me && notice.cause == Cause::Preparing {
                 all.push(format!("{}: {}", ctx.node.net.names().label(&peer), notice.text.message));

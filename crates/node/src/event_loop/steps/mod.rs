@@ -208,6 +208,7 @@ impl Steps {
             run.shown.started = Some(ctx.node.now().as_secs_f64());
             self.is_changed = true;
             self.placer.on_start(id, from);
+            self.steps.get(&id).inspect(|step| _ = step.order.news.try_send(StepNews::Begun));
         }
         if let Some(step) = self.steps.get(&id)
             && !pieces.0.is_empty()
@@ -413,7 +414,7 @@ impl Steps {
         trouble: Option<&str>,
     ) -> Option<StepsTally> {
         let mut tally = self.jobs.remove(&job)?.tally;
-        let message = trouble.unwrap_or("its job was cancelled, or your node has ended");
+        let message = trouble.unwrap_or("its job was cancelled, or your running essaim has ended");
         let note = FailureNote::new(FailureKind::Worker, message, "run the command again");
         for id in self.of(job).map(|(id, _)| *id).collect::<Vec<_>>() {
             tally.cancelled.push(id.chunk.0);
