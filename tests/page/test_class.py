@@ -52,7 +52,7 @@ def test_one_link_serves_three_commands_and_a_reloaded_page_goes_on(world, scree
     job.communicate()
     finish(9)
     until(lambda: shown("#accepted") > before)
-    expect(page.locator("#number")).to_have_text("as #1")
+    expect(page.locator("#number")).to_have_text("as volunteer #1")
 
 
 def test_the_short_address_leads_to_the_link_until_somebody_guesses(world):

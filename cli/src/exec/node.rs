@@ -198,7 +198,7 @@ impl<'a> StepNode<'a> {
         if let Some(new) =
             self.path("log").ok().and_then(|log| take(log).ok()).filter(|new| !new.is_empty())
         {
-            print_message(String::from_utf8_lossy(&new).trim_end());
+            String::from_utf8_lossy(&new).lines().for_each(print_message);
         }
     }
 }

@@ -141,11 +141,11 @@ pub fn page(
                             tr { th scope="row" { small { "#" (giver.number) } " " bdi { (giver.name) } } (cells(&[giver])) }
                         }
                         @if !others.is_empty() {
-                            tr { th scope="row" { i { (count(others.len() as u64, "volunteer")) " not named here" } } (cells(&others)) }
+                            tr { th scope="row" { i { (count(others.len() as u64, "volunteer")) " who did not ask to be named" } } (cells(&others)) }
                         }
                     }
                 } }
-                small { "Only accepted results count, each with the time that it takes on the author's machine. Made with essaim." }
+                small { "The accepted results of all these jobs count, each with the time that the asking machine needs for it. Made with essaim." }
             } }
         }
     };

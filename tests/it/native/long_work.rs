@@ -9,7 +9,9 @@ use std::time::Duration;
 use essaim_test_support::{Process, Worker, process, run, spawn, until};
 
 use super::pipeline::Pipeline;
-use super::{author, fails, logged, long_time, open_folder, private, sh, sleepers, with_script};
+use super::{
+    author, fails, logged, long_time, open_folder, private, sh, sleepers, sleeping, with_script,
+};
 
 #[test]
 fn stop_waits_for_a_running_chunk_and_says_so_unless_it_is_told_to_hurry() {
@@ -87,7 +89,7 @@ fn an_owners_time_limit_caps_a_job_without_one() {
     assert_eq!(job("0").well().stdout, b"0\n");
     let mut command = author(&world, &[&strict]);
     let (mut long, events) =
-        spawn(with_script(command.arg("--json"), "sleep 900", &["a"]).stdout(Stdio::null()));
+        spawn(with_script(&mut command, "sleep 900", &["a"]).stdout(Stdio::null()));
     let failure =
         events.iter().find(|event| event.to_string().contains("runs each chunk for at most 1 s"));
     assert!(failure.is_some());
@@ -192,8 +194,10 @@ fn a_step_as_here_is_taken_up_only_if_all_that_it_has_seen_is_the_same() {
         ("listed", "ls grown", "grown` has changed"),
         ("variable", "true", "variables have changed"),
     ];
+    let time = long_time(23);
     let step = |name: &str, look: &str| {
-        let script = format!("({look}) >/dev/null; date +%s%N | tee {name}.out; sleep 25");
+        let script =
+            format!("({look}) >/dev/null; date +%s%N | tee {name}.out; sleep {time}; true");
         pipeline.shell(&["-n", "--as-here", "--out", &format!("{name}.out")], &script)
     };
     let write = |names: &[&str], text| {
@@ -207,15 +211,20 @@ fn a_step_as_here_is_taken_up_only_if_all_that_it_has_seen_is_the_same() {
     std::thread::sleep(Duration::from_secs(1));
     write(&["edited", "added", "grown/new"], "newer");
     std::thread::scope(|threads| {
+        let mut all = Vec::new();
         for ((name, look, message), first) in cases.into_iter().zip(first) {
             let mut again = step(name, look);
             again.env(if name == "variable" { "RATE" } else { "TMUX_PANE" }, "7");
             let path = pipeline.path(&format!("{name}.out"));
-            threads.spawn(move || {
+            all.push(threads.spawn(move || {
                 let ran = run(&mut again, b"").well();
                 assert!(ran.stderr.contains(message), "{name}: {}", ran.stderr);
                 assert_eq!(fs::read_to_string(path).unwrap() == first, name == "same");
-            });
+            }));
         }
+        until("all steps have ended", || {
+            sleeping(&time).for_each(|sleeper| _ = process::signal(sleeper, "KILL"));
+            all.iter().all(|thread| thread.is_finished())
+        });
     });
 }

@@ -62,12 +62,20 @@ fn long_time(test: u32) -> String {
     format!("{}.{}", 1_000 + test, std::process::id())
 }
 
+/// Returns the processes that run `sleep TIME`.
+fn sleeping(time: &str) -> impl Iterator<Item = u32> {
+    let is_sleeper = move |id: &u32| {
+        let words = fs::read(format!("/proc/{id}/cmdline")).unwrap_or_default();
+        words == format!("sleep\0{time}\0").as_bytes()
+    };
+    let all = fs::read_dir("/proc").unwrap().flatten();
+    all.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(is_sleeper)
+}
+
 /// Returns the state of each process that runs `sleep TIME`. `T` is stopped.
 fn sleepers(time: &str) -> Vec<char> {
-    let state = |entry: fs::DirEntry| {
-        let words = fs::read(entry.path().join("cmdline")).ok()?;
-        (words == format!("sleep\0{time}\0").as_bytes()).then_some(())?;
-        fs::read_to_string(entry.path().join("stat")).ok()?.rsplit(") ").next()?.chars().next()
+    let state = |id| {
+        fs::read_to_string(format!("/proc/{id}/stat")).ok()?.rsplit(") ").next()?.chars().next()
     };
-    fs::read_dir("/proc").unwrap().flatten().filter_map(state).collect()
+    sleeping(time).filter_map(state).collect()
 }

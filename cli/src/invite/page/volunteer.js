@@ -134,8 +134,8 @@ function show() {
   write("run-label", `${chunksWord(crew.given.chunks)} computed`);
   write("accepted", number(standing.chunks));
   write("accepted-label", `${chunksWord(standing.chunks)} accepted`);
-  write("others", crew.given.chunks > standing.chunks ? "others await a check, or came second" : "");
-  write("number", standing.number ? `as #${standing.number}` : "");
+  write("others", crew.given.chunks > standing.chunks ? "the rest await a check, or were not first" : "");
+  write("number", standing.number ? `as volunteer #${standing.number}` : "");
   write("time", `in ${time} of computing`);
   write("switch", connection ? "Stop" : "Start");
   write("problem", problem());
