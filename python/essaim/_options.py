@@ -145,8 +145,10 @@ class Options:
     def of_job(self) -> dict[str, object]:
         """Returns the options that concern the node, with the names and the values of `essaim run`."""
         bound = {"wrong-below": f"{100 * self.wrong_below}%"} if self.wrong_below else {}
-        return bound | {
-            "timeout": f"{max(1, round(self.timeout * 1_000))}ms" if self.timeout < math.inf else None,
+        limit = {"timeout": f"{max(1, round(self.timeout * 1_000))}ms"} if self.timeout < math.inf else {}
+        return {
+            **bound,
+            **limit,
             "memory": self.memory,
             "retries": min(int(self.retries), _MOST_RETRIES),
             "trust": self.trust,

@@ -13,7 +13,7 @@ const EXCUSES: [&str; 3] = ["essaim", "login", "compute"];
 
 /// Returns the files of a folder of the repository that have an extension.
 fn files(folder: &str, extension: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(Path::new("..").join(folder)).unwrap();
+    let entries = fs::read_dir(essaim_test_support::root().join(folder)).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
     let found: Vec<_> = paths.filter(|path| path.extension() == Some(extension.as_ref())).collect();
     assert!(!found.is_empty(), "{folder} has no *.{extension}");

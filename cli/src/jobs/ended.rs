@@ -61,7 +61,7 @@ pub fn remedy(cause: Cause, command: Option<&str>) -> String {
             format!("with --cache, `{}`", in_this_folder(command))
         }
         Some(command) => format!("`{}`", in_this_folder(command)),
-        None => "the same `essaim run` command".to_owned(),
+        None => "the same command".to_owned(),
     };
     let effect = match cause {
         Cause::Done => {

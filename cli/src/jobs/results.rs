@@ -1,6 +1,7 @@
 //! `essaim results`: prints the part of a job's output that is stored on this machine.
 
 use essaim_jobs::JobId;
+use essaim_node::Cause;
 use essaim_run::{OutputOptions, stored};
 use essaim_service::Storage;
 use tokio::task::block_in_place;
@@ -45,7 +46,11 @@ pub async fn print_ended(
     let is_unfolded =
         failed_fold(outcome).is_some() && output.can_fold() && outcome.sealed < outcome.chunks;
     let job = JobId::parse(&outcome.job).map(|job| home.job(job)).transpose()?.flatten();
-    let gone = if is_unfolded { "" } else { "; its outputs are not on this machine" };
+    let gone = match outcome.cause() {
+        _ if is_unfolded => "",
+        Cause::Done => "; its outputs were printed or saved then, and essaim keeps no copy here",
+        _ => "; its outputs are not on this machine",
+    };
     let job = match job {
         Some(job) if !is_unfolded => job,
         _ => {

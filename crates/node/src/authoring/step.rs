@@ -88,9 +88,10 @@ impl StepNews {
         let lines = reasons
             .iter()
             .map(|(machine, notice)| format!("\n  {machine}: {}", notice.text.message));
-        let hint = reasons
-            .first()
-            .map_or("`essaim peers` lists who is there", |(_, notice)| &notice.text.hint);
+        let hint = reasons.first().map_or(
+            "hosts may still be starting; `essaim peers` lists who is there",
+            |(_, notice)| &notice.text.hint,
+        );
         Diagnostic::new(format!("{message}{}", lines.collect::<String>()), hint)
     }
 }

@@ -105,7 +105,7 @@ impl Home {
         );
         let hint = match other {
             Some(other) => format!(
-                "the chunk's version is {}; let only one command change a file",
+                "the chunk's version is {}: keep the one that you want, and let only one command change a file",
                 spelled(other, folder)
             ),
             None => "nothing was removed either; let only one command change a file".to_owned(),
