@@ -1,4 +1,4 @@
-//! What a native job needs to outlast its author's command, and the machines that run it. The manifest of such a job needs
+//! Needs of a native job that is to outlast its author's command, and the machines that run it. The manifest of such a job needs
 //! the ability [`crate::ability::LASTING`], and has its [`Lasting`] among its environment variables.
 
 use std::time::Duration;

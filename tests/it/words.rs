@@ -2,7 +2,7 @@
 //! machine, and a part of a job is a chunk.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Words of the code that users do not meet, in the singular.
 const INTERNAL: [&str; 9] =

@@ -132,7 +132,7 @@ pub struct StepOrder {
     pub claim: Option<Claim>,
 }
 
-/// What a client must have in common with one that has died, to take up its step.
+/// Hashes that a client must have in common with one that has died, to take up its step.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Claim {
     /// Hash of the command line and of the working folder.

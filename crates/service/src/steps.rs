@@ -69,7 +69,8 @@ pub async fn answer(
         Some(Err(reason)) => tell(&mut client, StepNews::Again(reason)).await,
         None => {}
     }
-    let (run, folder) = (order.run, step.work.draft.folder().to_owned());
+    let run = order.run;
+    let folder = step.work.draft.folder().to_owned();
     let (to, news) = mpsc::channel(NEWS);
     let end = pin!(maybe_done(step.run(host, order, cores, to)));
     let mut step = Running { end, news, began: None };
@@ -77,7 +78,7 @@ pub async fn answer(
     let mut protection = None;
     while let Err(has_died) = step.follow(&mut client).await {
         let is_long = step.began.is_some_and(|began| began.elapsed() >= LONG);
-        let Some((command, work)) = claim.filter(|_| has_died && is_long) else { return Ok(()) };
+        let (true, Some((command, work))) = (has_died && is_long, claim) else { return Ok(()) };
         if let Some(run) = run {
             // The node forgets the source at the end of the step.
             let Some(source) = host.node.files_of(run).await.or(files) else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! What a run has learnt about the user's folders without reading a file. Its result may depend on that, too.
+//! Facts about the user's folders that a run has learnt without reading a file. Its result may depend on them, too.
 
 use std::collections::HashMap;
 use std::fs;
