@@ -114,7 +114,8 @@ def test_the_projector_draws_the_picture_and_thanks_name_only_those_who_agree(wo
         assert node.link.split("/")[-2] not in file.read_text()
         screen.origins.append(file.as_uri())
         page.goto(file.as_uri())
-        expect(page.get_by_role("rowheader")).to_have_text(f"#1 {MARKUP}" if agrees else "1 volunteer who did not ask to be named")
+        unnamed = "1 volunteer who did not ask to be named"
+        expect(page.get_by_role("rowheader")).to_have_text(f"#1 {MARKUP}" if agrees else unnamed)
         screen.audit()
     screen.open(node.server, "projector")
     screen.button(MARKUP).click()
