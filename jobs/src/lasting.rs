@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::native::{from_digits, to_digits};
+use crate::bounds;
+use crate::native::to_digits;
 use crate::step::Step;
-use crate::{Manifest, ability, bounds};
 
 /// Name of the environment variable of a manifest that has its [`Lasting`].
 pub const VARIABLE: &str = "ESSAIM_LASTING";
@@ -37,17 +37,6 @@ pub struct Lasting {
 }
 
 impl Lasting {
-    /// Returns the needs in a manifest, or `None` if they are malformed.
-    #[must_use]
-    pub fn of(manifest: &Manifest) -> Option<Lasting> {
-        if !manifest.needs().contains(&ability::LASTING) {
-            return Some(Lasting::default());
-        }
-        let (_, value) =
-            manifest.variables().iter().rfind(|(name, _)| name.as_str() == VARIABLE)?;
-        from_digits(value.as_str()).filter(|_| manifest.is_native())
-    }
-
     /// Returns the name and the value of the environment variable, unless the needs are the default.
     #[must_use]
     pub fn variable(&self) -> Option<(String, String)> {

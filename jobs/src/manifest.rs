@@ -10,6 +10,7 @@ use crate::bounds::{self, TooLong};
 use crate::chunk::Page;
 use crate::extras::{self, Extras};
 use crate::id::{AuthorId, BlobRef, JobId};
+use crate::lasting::{self, Lasting};
 pub use crate::names::{Arg, Name, check_names};
 use crate::native::{self, Native};
 use crate::options::JobOptions;
@@ -251,7 +252,7 @@ impl Manifest {
         let fits = [
             ("native program", !is_native || self.native().is_some()),
             ("extras", Extras::of(self).is_some()),
-            ("needs of long work", crate::lasting::Lasting::of(self).is_some()),
+            ("needs of long work", Lasting::of(self).is_some()),
             ("number of chunks", self.chunks > 0 && pages <= bounds::PAGES),
             ("first chunk's number", self.first_chunk.checked_add(self.chunks).is_some()),
             ("number of pages", self.pages.len() == pages),
@@ -284,6 +285,19 @@ impl Extras {
         let extras: Extras = native::from_digits(value.as_str())?;
         let is_plain = |folder: &String| check_names([folder.as_str()].into_iter()).is_ok();
         extras.software.iter().all(is_plain).then_some(extras)
+    }
+}
+
+impl Lasting {
+    /// Returns the needs in a manifest, or `None` if they are malformed.
+    #[must_use]
+    pub fn of(manifest: &Manifest) -> Option<Lasting> {
+        if !manifest.needs().contains(&ability::LASTING) {
+            return Some(Lasting::default());
+        }
+        let (_, value) =
+            manifest.variables().iter().rfind(|(name, _)| name.as_str() == lasting::VARIABLE)?;
+        native::from_digits(value.as_str()).filter(|_| manifest.is_native())
     }
 }
 

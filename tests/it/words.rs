@@ -65,7 +65,7 @@ fn the_recorded_messages_have_no_internal_words() {
 #[test]
 fn the_manual_has_no_internal_words() {
     let mut pages = files("docs", "md");
-    pages.push("../README.md".into());
+    pages.push(essaim_test_support::root().join("README.md"));
     check(&pages, |text| {
         let prose: String = text.split("```").step_by(2).collect();
         let lines: Vec<_> = prose.lines().filter(|line| !line.starts_with("    ")).collect();

@@ -13,10 +13,10 @@ use essaim_run::{ErrorKind, Exec};
 
 use crate::args;
 use crate::console::Console;
-use crate::detached::Leaver;
 use crate::fail::Fail;
 use crate::interrupts::Interrupts;
 use crate::node::NodeOptions;
+use crate::run::Leaver;
 
 pub use self::node::{StepNode, serve};
 

@@ -9,9 +9,9 @@ use super::records::Stream;
 use super::remote::Remote;
 use crate::args::{Cli, Command};
 use crate::console::Console;
-use crate::detached::Leaver;
 use crate::fail::Fail;
 use crate::interrupts::Interrupts;
+use crate::run::Leaver;
 
 /// Returns an option that needs this process while the commands run.
 fn needs_this_process(options: &Options) -> Option<&'static str> {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use essaim_base::private_files;
+use essaim_base::saved::whole;
 use essaim_jobs::BlobId;
 use essaim_jobs::bounds::KEEP_SECONDS;
 use essaim_os::file::try_lock;
@@ -94,7 +95,7 @@ pub async fn take(name: &str) -> Result<Option<(Home, File)>, Fail> {
 
 /// Connects to the worker in a folder, and waits until it begins to answer.
 fn enter(folder: &Path) -> io::Result<(BufReader<TcpStream>, TcpStream)> {
-    let text = fs::read_to_string(folder.join(ENTRANCE))?;
+    let text = whole::text(folder.join(ENTRANCE)).ok_or(io::ErrorKind::NotFound)?;
     let (port, password) = text.split_once(' ').ok_or(io::ErrorKind::InvalidData)?;
     let port: u16 = port.parse().map_err(io::Error::other)?;
     let mut socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;

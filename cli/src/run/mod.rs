@@ -2,6 +2,7 @@
 
 mod commands;
 mod earlier;
+mod leaver;
 mod lints;
 mod progress;
 
@@ -14,10 +15,10 @@ use essaim_service::remote::Login;
 use essaim_service::{Service, Storage};
 use serde_json::json;
 
+pub use self::leaver::Leaver;
 use self::progress::ProgressView;
 use crate::args::correction::{self, Words};
 use crate::console::{Console, print};
-use crate::detached::Leaver;
 use crate::fail::Fail;
 use crate::interrupts::{Interrupt, Interrupts, while_building};
 use crate::invite::{self, Terms};

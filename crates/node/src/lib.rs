@@ -96,11 +96,9 @@ pub use observing::text_position::TextPosition;
 pub use observing::timeline::{StepRun, Timeline};
 pub use observing::work_report::{WorkReport, WorkShare, WorkerUse, past_work};
 #[doc(hidden)]
-pub use questions::{HostLogs, OfHost, Question, logs_at};
+pub use questions::{Ask, HostLogs, OfHost, Question, logs_at};
 pub use released::Submission;
 pub use running::assets::spec;
-#[doc(hidden)]
-pub use running::checkpoints::Ask;
 pub use segment::Segment;
 pub use submitting::opening::{NOTICES, mounted, saved_progress};
 pub use submitting::submission::{NewJob, SubmitError};

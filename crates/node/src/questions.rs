@@ -1,25 +1,23 @@
 //! Questions between the nodes of a private swarm that concern long work. They share their streams with the questions about
 //! the files of a run.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use coordinator_free::message::Close;
-use essaim_jobs::{JobId, NodeId, Signed, bounds, decode, encode};
+use essaim_jobs::lasting::PIECE_BYTES;
+use essaim_jobs::{BlobId, JobId, NodeId, Signed, bounds, decode, encode};
 use essaim_net as net;
-use essaim_view::wire::{ANSWER_BYTES, INQUIRY_BYTES};
+use essaim_store::checkpoints::Generation;
+use essaim_view::wire::ANSWER_BYTES;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{mpsc, oneshot};
 
-use crate::event_loop::Command;
 use crate::log_book::{Excerpt, LogReader, RUNS};
-use crate::running::checkpoints::{Ask, Shelf};
-use crate::views::Views;
 use crate::wire::{FELLOWS, Fellow};
 
 /// First byte of a [`Question`]. No question about files begins with it.
-const MARK: u8 = 0x7f;
+pub const MARK: u8 = 0x7f;
 /// Maximum number of the ends of jobs in a dismissal.
 pub const ENDS: usize = 64;
 /// Time in which a host must send its logs.
@@ -34,6 +32,21 @@ pub enum Question {
     Hello,
     /// Concerns a worker that has been started by ssh. Other nodes give no answer.
     Host(OfHost),
+}
+
+/// Question about the checkpoints of a chunk.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Ask {
+    /// Asks for its generations.
+    List,
+    /// Asks for a piece.
+    Get(BlobId),
+    /// Offers a generation. The answer lists the pieces that the peer lacks, unless it refuses.
+    Offer(Generation),
+    /// Brings a piece of the offered generation. The answer is true if it is stored.
+    Put(#[serde(deserialize_with = "bounds::blob::<_, { PIECE_BYTES as usize }>")] Bytes),
+    /// Completes the offered generation. The answer is true if it is stored.
+    Commit,
 }
 
 /// Question to the worker on a host.
@@ -78,27 +91,4 @@ pub async fn ask<T: DeserializeOwned>(
 /// Asks the worker on a host for the logs of a job whose author is absent.
 pub async fn logs_at(net: &net::Handle, host: NodeId, reader: LogReader) -> Option<HostLogs> {
     ask(net, host, &Question::Host(OfHost::Logs(reader)), LOGS).await
-}
-
-/// Answers all questions of peers from now on.
-pub fn answer(
-    net: &net::Handle,
-    views: Arc<Views>,
-    shelf: Arc<Shelf>,
-    commands: mpsc::WeakSender<Command>,
-) {
-    let of_host = move |question| {
-        let (reply, answer) = oneshot::channel();
-        commands.upgrade()?.blocking_send(Command::Asked(question, reply)).ok()?;
-        answer.blocking_recv().ok()
-    };
-    net.answer_questions(Arc::new(move |bytes| {
-        let Some(question) = bytes.strip_prefix(&[MARK]) else { return views.answer_peer(bytes) };
-        match decode(question, INQUIRY_BYTES) {
-            Ok(Question::Checkpoint(job, chunk, question)) => shelf.answer(job, chunk, question),
-            Ok(Question::Hello) => encode(&true),
-            Ok(Question::Host(question)) => of_host(question).unwrap_or_default(),
-            Err(_) => Vec::new(),
-        }
-    }));
 }

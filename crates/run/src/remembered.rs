@@ -12,7 +12,6 @@ use essaim_service::report::Reporter;
 use essaim_store::{ChunkSizeKey, JobFiles, SavedJob, StoredChunkSize};
 use serde::{Deserialize, Serialize};
 
-use crate::exec::Landing;
 use crate::options::{OutputOptions, is_dash};
 use crate::used_files::{Purpose, UsedFiles};
 
@@ -37,8 +36,8 @@ pub struct Remembered {
     data_inodes: HashSet<u64>,
     /// Chunk size that the command has chosen, with the key of the work.
     pub size: Option<(ChunkSizeKey, StoredChunkSize)>,
-    /// Places of the files of a job whose chunks are steps.
-    pub landing: Option<Landing>,
+    /// Places of the files of a job whose chunks are steps, as a `Landing`.
+    pub landing: serde_json::Value,
 }
 
 impl Remembered {

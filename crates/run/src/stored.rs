@@ -151,7 +151,8 @@ fn step_reader(
             "attach it where it was started",
         )
     };
-    let landing = Remembered::of(job).landing.ok_or_else(unknown)?;
+    let landing: crate::exec::Landing =
+        serde_json::from_value(Remembered::of(job).landing).map_err(|_| unknown())?;
     let open = |run| Trace::open(service.home().dir(), run, reporter.clone());
     let trace = as_here.and_then(|job| job.run).map(open).transpose()?;
     Ok(Some(landing.reader(trace, reporter.clone(), failure)))

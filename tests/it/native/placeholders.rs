@@ -182,7 +182,8 @@ impl Case<'_> {
 fn a_generated_placeholder_in_any_option_is_replaced_or_refused() {
     let mut options = rows();
     options.extend(BESIDE_TABLE.map(String::from));
-    options.retain(|option| !PATTERNS.contains(&option.as_str()));
+    // Only a second run of a chunk shows its checkpoint. `worker/wasi/src/arguments.rs` tests its path.
+    options.retain(|option| !PATTERNS.contains(&option.as_str()) && option != "checkpoint");
     let mut faults = 0;
     for seed in seeds(2) {
         let world = private();

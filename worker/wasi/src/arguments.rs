@@ -157,4 +157,14 @@ mod tests {
         assert_eq!(named.argv, ["bees/queen.jpg"]);
         assert_eq!(named.out_files, ["/queen.png"]);
     }
+
+    #[test]
+    fn each_chunk_has_a_checkpoint_of_its_own() {
+        let checkpoint = vec!["{.}-{#}.state".to_owned()];
+        let lasting = Lasting { checkpoint, ..Lasting::default() };
+        let job = ProgramSpec { lasting, values: 1, ..ProgramSpec::default() };
+        let chunk = Chunk::new(0, 6, Bytes::from_static(b"a/b.c"));
+        let own = with_values(&job, Role::Map, &chunk).unwrap();
+        assert_eq!(own.lasting.checkpoint, ["a/b-7.state"]);
+    }
 }

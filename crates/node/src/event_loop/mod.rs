@@ -27,6 +27,7 @@
 mod absent_author;
 mod accounts;
 mod announcer;
+mod answering;
 mod closing;
 mod command;
 mod context;
@@ -105,7 +106,7 @@ use crate::tabs::port::{TabEvent, TabPort};
 use crate::tuning::TUNING;
 use crate::views::Views;
 use crate::wire::Ownership;
-use crate::{explanations, questions, spans};
+use crate::{explanations, spans};
 
 pub use command::Command;
 
@@ -227,7 +228,7 @@ impl EventLoop {
         let views = Views::new(home.to_owned(), Arc::clone(&blobs));
         essaim_store::checkpoints::sweep_checkpoints(home);
         let shelf = Arc::new(Shelf::new(home.to_owned(), config.disk_bytes));
-        questions::answer(&net, Arc::clone(&views), Arc::clone(&shelf), parts.commands);
+        answering::begin(&net, Arc::clone(&views), Arc::clone(&shelf), parts.commands);
         let ctx = Context {
             tasks: BackgroundTasks::new(alarm.clone(), input_budgets),
             node: LocalNode {

@@ -25,7 +25,7 @@ use tokio::task::spawn_blocking;
 use tracing::{debug, warn};
 
 use super::source::{Holders, rank};
-use crate::questions::{Question, ask};
+use crate::questions::{Ask, Question, ask};
 
 /// Number of the members beside the author's node that get each checkpoint.
 const KEEPERS: usize = 2;
@@ -34,21 +34,6 @@ const ASKED: usize = 32;
 /// Time in which a peer must answer about its checkpoints, and about a piece.
 const ANSWER: Duration = Duration::from_secs(5);
 const PIECE_ANSWER: Duration = Duration::from_secs(60);
-
-/// Question about the checkpoints of a chunk.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Ask {
-    /// Asks for its generations.
-    List,
-    /// Asks for a piece.
-    Get(BlobId),
-    /// Offers a generation. The answer lists the pieces that the peer lacks, unless it refuses.
-    Offer(Generation),
-    /// Brings a piece of the offered generation. The answer is true if it is stored.
-    Put(#[serde(deserialize_with = "bounds::blob::<_, { PIECE_BYTES as usize }>")] Bytes),
-    /// Completes the offered generation. The answer is true if it is stored.
-    Commit,
-}
 
 /// Generations that a peer has of a chunk.
 #[derive(Default, Serialize, Deserialize)]

@@ -65,7 +65,7 @@ impl Exec {
             .anchored()
             .map_err(|error| Error::of(&error, "change to a folder that exists"))?;
         let mut notes = Remembered::default();
-        notes.landing = Some(landing);
+        notes.landing = serde_json::to_value(landing).unwrap_or_default();
         work.draft.set_notes(notes.encode());
         let step = Some(Step { argv: Vec::new(), ..step });
         let lasting =

@@ -15,7 +15,7 @@ use essaim_os::process::shell_status;
 use essaim_wasi::{Chunk, ProgramSpec};
 
 use self::packing::{Item, list, pack, unpack};
-use super::ending::TERMINATED;
+use super::TERMINATED;
 use crate::error::{Failure, bounded};
 use crate::message::Report;
 use crate::process::child::Message;

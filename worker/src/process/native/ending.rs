@@ -13,17 +13,16 @@ use essaim_os::native::{send_file, was_terminated};
 use essaim_os::process::{describe_end, shell_status};
 use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec};
 
-use super::advice;
 use super::host::Place;
 use super::watch::Streams;
+use super::{TERMINATED, advice};
 use crate::error::{Failure, bounded};
 use crate::message::Report;
 use crate::process::child::Message;
 use crate::process::frame;
 
-/// Exit statuses by which a shell reports a program that it cannot start, and one ended by SIGTERM.
+/// Exit status by which a shell reports a program that it cannot start.
 const NOT_STARTED: i32 = 126;
-pub(super) const TERMINATED: i32 = 143;
 /// Exit statuses for SIGKILL and SIGTERM. With these, a step counts as failed, and may run elsewhere.
 const BY_THE_SYSTEM: [i32; 2] = [137, TERMINATED];
 /// Time in which SIGTERM reaches this process, if it has ended a program and is meant for all.
@@ -71,11 +70,6 @@ pub(super) fn failure(
     let hint = bounded(hint.unwrap_or_default());
     let code = shell_status(status);
     Failure::Native { message, hint, code, stderr }
-}
-
-/// Returns the failure of a chunk whose processes have all got SIGTERM.
-pub(super) fn terminated() -> Failure {
-    Failure::Internal { message: "its processes have got SIGTERM".to_owned() }
 }
 
 /// Returns the failure of a program that has left a process which still wrote the file `path`.

@@ -21,6 +21,8 @@ mod software;
 pub(super) mod viewing;
 mod watch;
 
+use crate::error::Failure;
+
 pub use common::has_common_data;
 pub use essaim_wasi::Layer;
 pub use gpus::Gpu;
@@ -28,3 +30,11 @@ pub(super) use host::Held;
 pub use host::{Allowance, Host, Terms, folder_to_allow, in_path, in_path_of, no_view, path_among};
 pub use layers::remove_layers;
 pub use scratch::is_executable;
+
+/// Exit status by which a shell reports a program that SIGTERM has ended.
+const TERMINATED: i32 = 143;
+
+/// Returns the failure of a chunk whose processes have all got SIGTERM.
+fn terminated() -> Failure {
+    Failure::Internal { message: "its processes have got SIGTERM".to_owned() }
+}

@@ -24,12 +24,12 @@ use essaim_wasi::{
 
 use super::checkpoint::Saver;
 use super::command::{Commands, has_value_argument, user_name, with_slot};
-use super::ending::{self, Delivery, add_bytes, is_void, terminated};
+use super::ending::{self, Delivery, add_bytes, is_void};
 use super::host::Order;
 use super::scratch::{self, Scratch};
 use super::site::Site;
 use super::watch::{self, Streams, Watch};
-use super::{advice, as_here, losses, outputs};
+use super::{advice, as_here, losses, outputs, terminated};
 use crate::error::{Failure, bounded};
 use crate::message::{Report, Request};
 use crate::meter::Spent;

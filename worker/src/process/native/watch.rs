@@ -14,7 +14,7 @@ use essaim_os::native::{Running, reaped_cpu, usage};
 use essaim_wasi::{Collector, Input, Tail};
 
 use super::checkpoint::{Saver, Turn};
-use super::{ending, scratch};
+use super::{scratch, terminated};
 use crate::error::{Failure, bounded};
 use crate::message::{LOG_EVERY, Report};
 
@@ -176,7 +176,7 @@ impl Watch<'_> {
             let is_idle = printed + stderr_len == 0;
             let turn = self.saver.as_mut().map(|saver| saver.tend(ended));
             match turn {
-                Some(Turn::Over) => return Err(ending::terminated()),
+                Some(Turn::Over) => return Err(terminated()),
                 Some(Turn::Remark(text)) => self.remark(streams, &text),
                 Some(Turn::GoOn) | None => {}
             }

@@ -31,7 +31,7 @@ use super::super::ending::{self, Delivery, add_bytes};
 use super::super::host::no_view;
 use super::super::site::Site;
 use super::super::watch::{self, Streams, Watch};
-use super::super::{advice, scratch};
+use super::super::{advice, scratch, terminated};
 use super::root::{DRIVER, Prepared};
 use crate::error::{Failure, bounded};
 use crate::message::Report;
@@ -114,7 +114,7 @@ impl Visit<'_> {
         let mut result = self.run(&mut logs);
         system::end_descendants();
         if ending::is_void(&result) {
-            result = Err(ending::terminated());
+            result = Err(terminated());
         }
         let (pieces, is_first) = logs.finish(result.is_ok() && self.job.lasting.step.is_none());
         let spent = Spent {
