@@ -258,7 +258,7 @@ mkdir -p state; exec 3>>state/trace; n=$(cut -d- -f2 state/n 2>/dev/null); n=${n
 echo from $n >>$M/log
 save() { n=$((n + 1)); echo $n >&3; echo saved-$n >state/n; }
 trap 'save; exit 1' TERM
-until [ -e $M/end ]; do sleep 0.3; [ -e $M/$((n + 1)) ] && save; done
+until [ -e $M/end ] && [ $n = 4 ]; do sleep 0.3; [ -e $M/$((n + 1)) ] && save; done
 cat state/trace # counter
 "#;
 

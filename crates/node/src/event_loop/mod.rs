@@ -297,7 +297,7 @@ impl EventLoop {
         // Each node passes announcements on, as no node is connected to all others.
         self.ctx.node.net.subscribe(Topic::Jobs).await;
         self.cores.advertise(&self.ctx, &self.status).await;
-        self.restore().await;
+        on_heap(|| self.restore()).await;
         let mut announce = timer(TUNING.announce_every);
         let mut reported: Option<Instant> = None;
         let mut record = timer(TUNING.record_every);
@@ -339,7 +339,7 @@ impl EventLoop {
                 }
                 event = self.ctx.tasks.next() => self.on_task_event(event).await,
                 command = commands.recv() => match command {
-                    Some(command) => self.on_command(command).await,
+                    Some(command) => on_heap(|| self.on_command(command)).await,
                     None => return,
                 },
                 changed = self.cores.changed(&self.ctx.node.pool), if cpus > 0 => match changed {
@@ -364,7 +364,7 @@ impl EventLoop {
                 () = sleep_until(wake) => {}
             }
             if self.ctx.jobs.len() > MAX_JOBS {
-                self.catch_up(&mut events, &mut commands).await;
+                on_heap(|| self.catch_up(&mut events, &mut commands)).await;
             }
             self.ctx.jobs.tick(self.ctx.node.now());
             self.carry_out_all().await;
@@ -390,7 +390,7 @@ impl EventLoop {
                 if has_interrupted
                     || jobs.filter(|job| parting::interrupt(&mut self.ctx, *job)).count() == 0
                 {
-                    return self.stop().await;
+                    return on_heap(|| self.stop()).await;
                 }
                 has_interrupted = true;
                 self.carry_out_all().await;
@@ -502,13 +502,13 @@ impl EventLoop {
     /// and would otherwise take a turn after each event.
     async fn catch_up(&mut self, events: &mut Events, commands: &mut mpsc::Receiver<Command>) {
         for _ in 0..WAITING {
-            self.carry_out_all().await;
+            on_heap(|| self.carry_out_all()).await;
             if let Some(event) = self.ctx.tasks.try_next() {
-                self.on_task_event(event).await;
+                on_heap(|| self.on_task_event(event)).await;
             } else if let Ok(command) = commands.try_recv() {
-                self.on_command(command).await;
+                on_heap(|| self.on_command(command)).await;
             } else if let Some(event) = events.try_recv() {
-                self.on_event(event).await;
+                on_heap(|| self.on_event(event)).await;
             } else {
                 return;
             }
@@ -592,4 +592,9 @@ impl EventLoop {
         }
         None
     }
+}
+
+/// Makes a large future in a frame of its own. Without optimisation, each one would take its size of its caller's stack.
+fn on_heap<F: Future>(make: impl FnOnce() -> F) -> std::pin::Pin<Box<F>> {
+    Box::pin(make())
 }
