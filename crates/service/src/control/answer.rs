@@ -8,7 +8,7 @@ use essaim_node::{LendingLimit, Node, Progress};
 use super::{JobSummary, LendingRequest, Request, Response};
 
 /// Maximum time to wait for a request such as `essaim pause` to take effect.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Pauses or resumes the node of this process, and waits for its status to change.
 pub async fn apply(node: &Node, request: LendingRequest) {
