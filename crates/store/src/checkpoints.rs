@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use essaim_base::private_files;
+use essaim_base::saved::whole;
 use essaim_jobs::lasting::{PIECE_BYTES, PIECES};
 use essaim_jobs::{BlobId, JobId, bounds, decode, encode};
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,9 @@ pub const GENERATIONS: usize = 2;
 const LIST: &str = "list";
 /// Maximum length of that list, in bytes.
 pub const LIST_BYTES: usize = GENERATIONS * (32 * PIECES + 64);
+
+/// Maximum length of the list, in bytes: the hashes of each generation, and a few numbers.
+const LIST_BYTES: u64 = (GENERATIONS * (PIECES + 1) * size_of::<BlobId>()) as u64;
 
 /// One checkpoint of a chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +56,7 @@ impl ChunkCheckpoints {
 
     /// Returns the generations, the furthest first.
     pub fn generations(&self) -> Vec<Generation> {
-        let list = fs::read(self.0.join(LIST)).unwrap_or_default();
+        let list = whole::read(self.0.join(LIST), LIST_BYTES).unwrap_or_default();
         decode(&list, LIST_BYTES).unwrap_or_default()
     }
 
@@ -64,7 +68,7 @@ impl ChunkCheckpoints {
     /// Returns a piece, unless it is missing or damaged. A damaged one is deleted.
     pub fn piece(&self, piece: &BlobId) -> Option<Vec<u8>> {
         let path = self.0.join(piece.to_string());
-        let bytes = fs::read(&path).ok()?;
+        let bytes = whole::read(&path, PIECE_BYTES).ok()?;
         if BlobId::of(&bytes) == *piece {
             return Some(bytes);
         }

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use essaim_base::private_files;
+use essaim_base::saved::whole;
 use essaim_jobs::{JobId, NodeId, decode, encode};
 
 use super::checked_file;
@@ -46,5 +47,5 @@ pub fn write_hosts(home: &Path, job: JobId, content: &[u8]) -> io::Result<()> {
 
 /// Returns what [`write_hosts`] has recorded, unless the job has no hosts.
 pub fn read_hosts(home: &Path, job: JobId) -> Option<Vec<u8>> {
-    std::fs::read(job_dir(home, job).join(HOSTS)).ok()
+    whole::read(job_dir(home, job).join(HOSTS), whole::SHORT_BYTES).ok()
 }
