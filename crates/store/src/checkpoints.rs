@@ -21,9 +21,6 @@ const LIST: &str = "list";
 /// Maximum length of that list, in bytes.
 pub const LIST_BYTES: usize = GENERATIONS * (32 * PIECES + 64);
 
-/// Maximum length of the list, in bytes: the hashes of each generation, and a few numbers.
-const LIST_BYTES: u64 = (GENERATIONS * (PIECES + 1) * size_of::<BlobId>()) as u64;
-
 /// One checkpoint of a chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Generation {
@@ -56,7 +53,7 @@ impl ChunkCheckpoints {
 
     /// Returns the generations, the furthest first.
     pub fn generations(&self) -> Vec<Generation> {
-        let list = whole::read(self.0.join(LIST), LIST_BYTES).unwrap_or_default();
+        let list = whole::read(self.0.join(LIST), LIST_BYTES as u64).unwrap_or_default();
         decode(&list, LIST_BYTES).unwrap_or_default()
     }
 

@@ -24,7 +24,7 @@ impl Signals {
     /// Waits for the next event.
     pub async fn next(&mut self) -> Interrupt {
         let Some((ctrl_c, ctrl_break, close, shutdown)) = &mut self.0 else {
-            return std::future::pending::<()>().await;
+            return std::future::pending().await;
         };
         tokio::select! {
             _ = ctrl_c.recv() => Interrupt::CtrlC,
