@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::native::{from_digits, to_digits};
+use crate::native::to_digits;
 use crate::{BlobId, Manifest, ability, bounds};
 
 /// Name of the environment variable of a manifest that has its [`AsHere`].
@@ -36,9 +36,7 @@ impl AsHere {
         if !manifest.is_native() || !manifest.needs().contains(&ability::VIEW) {
             return None;
         }
-        let (_, value) =
-            manifest.variables().iter().rfind(|(name, _)| name.as_str() == VARIABLE)?;
-        from_digits(value.as_str())
+        manifest.facts_in(VARIABLE)
     }
 
     /// Returns the name and the value of the environment variable.

@@ -3,6 +3,7 @@
 
 pub(crate) mod version_2;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::ability;
@@ -199,6 +200,12 @@ impl Manifest {
         Native::parse(value.as_str())
     }
 
+    /// Decodes the facts that are stored in an environment variable. Returns `None` if they are missing or malformed.
+    pub(crate) fn facts_in<T: DeserializeOwned>(&self, variable: &str) -> Option<T> {
+        let (_, digits) = self.variables().iter().rfind(|(name, _)| name.as_str() == variable)?;
+        native::from_digits(digits.as_str())
+    }
+
     fn listed_needs(&self) -> Option<&str> {
         let (name, value) = self.env.first()?;
         (self.version == VERSION_WITH_NEEDS && name.as_str() == NEEDS).then(|| value.as_str())
@@ -280,9 +287,7 @@ impl Extras {
         if !manifest.needs().contains(&ability::EXTRAS) {
             return Some(Extras::default());
         }
-        let (_, value) =
-            manifest.variables().iter().rfind(|(name, _)| name.as_str() == extras::VARIABLE)?;
-        let extras: Extras = native::from_digits(value.as_str())?;
+        let extras: Extras = manifest.facts_in(extras::VARIABLE)?;
         let is_plain = |folder: &String| check_names([folder.as_str()].into_iter()).is_ok();
         extras.software.iter().all(is_plain).then_some(extras)
     }
@@ -295,9 +300,7 @@ impl Lasting {
         if !manifest.needs().contains(&ability::LASTING) {
             return Some(Lasting::default());
         }
-        let (_, value) =
-            manifest.variables().iter().rfind(|(name, _)| name.as_str() == lasting::VARIABLE)?;
-        native::from_digits(value.as_str()).filter(|_| manifest.is_native())
+        manifest.facts_in(lasting::VARIABLE).filter(|_| manifest.is_native())
     }
 }
 
