@@ -4,7 +4,6 @@ use std::fs::File;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::time::Duration;
 
 use essaim_base::description::{Description, Purpose};
 use essaim_jobs::lasting::{LONG, STEP_KEPT};
@@ -21,15 +20,13 @@ use super::blocking;
 use super::host::Host;
 use super::messages::{Claim, Continuing, Parcel, StepOrder, StepUpdate, reply, send, unpack};
 use crate::control::Connection;
-use crate::orphans::Orphan;
+use crate::orphans::{Guardian, Identity, SIBLINGS};
 use crate::report::Error;
 
 /// Maximum number of the news of a step that wait for its client.
 const NEWS: usize = 16;
 /// Number of bytes by which the order for a step is longer than its entry, at most.
 const ORDER_BYTES: usize = 64;
-/// Time in which a pipeline that starts again claims its other orphans. The output of the first would look like a change to them.
-const SIBLINGS: Duration = Duration::from_secs(2);
 
 /// Keeps the node for a client that prepares a step, until that closes the connection.
 pub async fn reserve(host: &Host, mut client: Connection) -> io::Result<()> {
@@ -60,8 +57,8 @@ pub async fn answer(
         Ok(step) => step,
         Err(error) => return send(&mut client, &encode(&StepUpdate::Ended(Err(error)))).await,
     };
-    let claim = order.claim.map(|claim| (claim.command, step.identity(claim)));
-    match claim.and_then(|(command, work)| host.orphans.claim(command, work)) {
+    let identity = order.claim.map(|claim| step.identity(claim));
+    match identity.and_then(|identity| host.orphans.claim(identity)) {
         Some(Ok(heir)) => match heir.send(client) {
             Ok(()) => return Ok(()),
             Err(back) => client = back,
@@ -69,25 +66,18 @@ pub async fn answer(
         Some(Err(reason)) => tell(&mut client, StepNews::Again(reason)).await,
         None => {}
     }
-    let run = order.run;
-    let folder = step.work.draft.folder().to_owned();
+    let (run, folder) = (order.run, step.work.draft.folder());
+    let mut guardian = identity.map(|identity| Guardian::new(identity, run, folder));
     let (to, news) = mpsc::channel(NEWS);
     let end = pin!(maybe_done(step.run(host, order, cores, to)));
     let mut step = Running { end, news, began: None };
-    let mut files = None;
-    let mut protection = None;
-    while let Err(has_died) = step.follow(&mut client).await {
-        let is_long = step.began.is_some_and(|began| began.elapsed() >= LONG);
-        let (true, Some((command, work))) = (has_died && is_long, claim) else { return Ok(()) };
-        if let Some(run) = run {
-            // The node forgets the source at the end of the step.
-            let Some(source) = host.node.files_of(run).await.or(files) else { return Ok(()) };
-            blocking(|| source.accept_names());
-            files = Some(source);
-        }
-        protection = protection.or_else(|| blocking(|| Draft::protect(&folder)));
-        let (heir, arrival) = oneshot::channel();
-        host.orphans.add(Orphan { command, work, files: files.clone(), heir });
+    loop {
+        let guardian = match (step.follow(&mut client).await, &mut guardian) {
+            (Turn::StepEnded, _) => break,
+            (Turn::ClientDied, Some(guardian)) if step.is_long() => guardian,
+            _ => return Ok(()),
+        };
+        let Some(arrival) = guardian.offer(&host.orphans, &host.node).await else { return Ok(()) };
         let heir = tokio::select! {
             heir = arrival => heir.ok(),
             () = step.expire() => None,
@@ -105,6 +95,14 @@ pub async fn answer(
     client.read_u8().await.map(drop)
 }
 
+/// Event that ends the wait of a client.
+enum Turn {
+    StepEnded,
+    /// The client has said a last word, as at Ctrl-C.
+    ClientLeft,
+    ClientDied,
+}
+
 /// Step of a client in another process.
 struct Running<'a, F: Future> {
     end: Pin<&'a mut MaybeDone<F>>,
@@ -114,8 +112,12 @@ struct Running<'a, F: Future> {
 }
 
 impl<F: Future<Output = Result<(StepEnd, Draft), Error>>> Running<'_, F> {
-    /// Passes on the news until the step has ended. If the client goes first, fails with true unless it has said a last word.
-    async fn follow(&mut self, client: &mut Connection) -> Result<(), bool> {
+    fn is_long(&self) -> bool {
+        self.began.is_some_and(|began| began.elapsed() >= LONG)
+    }
+
+    /// Passes on the news until the step has ended, or its client is gone.
+    async fn follow(&mut self, client: &mut Connection) -> Turn {
         loop {
             tokio::select! {
                 biased;
@@ -123,14 +125,16 @@ impl<F: Future<Output = Result<(StepEnd, Draft), Error>>> Running<'_, F> {
                     StepNews::Begun => _ = self.began.get_or_insert_with(Instant::now),
                     next => tell(client, next).await,
                 },
-                last_word = client.read_u8() => return Err(last_word.is_err()),
+                last_word = client.read_u8() => {
+                    return if last_word.is_ok() { Turn::ClientLeft } else { Turn::ClientDied };
+                }
                 () = &mut self.end => break,
             }
         }
         while let Ok(next) = self.news.try_recv() {
             tell(client, next).await;
         }
-        Ok(())
+        Turn::StepEnded
     }
 
     /// Waits without a client until the step has ended, and its output is not worth keeping any longer.
@@ -191,10 +195,10 @@ impl Checked {
         Ok(Checked { work, inputs, blobs, entry })
     }
 
-    /// Returns a hash of all that the step gets at its start.
-    fn identity(&self, claim: Claim) -> BlobId {
+    fn identity(&self, claim: Claim) -> Identity {
         let NewJob { description, program, .. } = &self.work;
-        BlobId::of(&encode(&(description, program.blob(), &self.entry, claim.surroundings)))
+        let work = encode(&(description, program.blob(), &self.entry, claim.surroundings));
+        Identity { command: claim.command, work: BlobId::of(&work) }
     }
 
     /// Runs the step in the open job of its kind. The returned draft has its output.

@@ -198,7 +198,7 @@ fn a_step_as_here_is_taken_up_only_if_all_that_it_has_seen_is_the_same() {
     let step = |name: &str, look: &str| {
         let script =
             format!("({look}) >/dev/null; date +%s%N | tee {name}.out; sleep {time}; true");
-        pipeline.shell(&["-n", "--as-here", "--out", &format!("{name}.out")], &script)
+        pipeline.shell(&["-n", "-v", "--as-here", "--out", &format!("{name}.out")], &script)
     };
     let write = |names: &[&str], text| {
         names.iter().for_each(|name| fs::write(pipeline.path(name), text).unwrap());
@@ -207,8 +207,12 @@ fn a_step_as_here_is_taken_up_only_if_all_that_it_has_seen_is_the_same() {
     fs::create_dir(pipeline.path("grown")).unwrap();
     write(&["kept", "edited"], "old");
     let first = interrupted(cases.into_iter().map(|(name, look, _)| (step(name, look), "KILL")));
-    // The node notices the deaths.
-    std::thread::sleep(Duration::from_secs(1));
+    until("the node has noticed the deaths", || {
+        let files = fs::read_dir(pipeline.home()).unwrap().map(|file| file.unwrap().path());
+        let logs = files.filter(|path| path.extension().is_some_and(|ending| ending == "log"));
+        let log = String::from_iter(logs.map(|path| fs::read_to_string(path).unwrap()));
+        log.matches("its own has died").count() == cases.len()
+    });
     write(&["edited", "added", "grown/new"], "newer");
     std::thread::scope(|threads| {
         let mut all = Vec::new();
