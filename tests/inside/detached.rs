@@ -219,6 +219,20 @@ fn parallel_leaves_its_commands_as_one_job_and_refuses_what_needs_its_process() 
 }
 
 #[test]
+fn a_conflict_fails_one_detached_command_and_the_files_of_the_others_arrive() {
+    let bench = Bench::new(&["a"]);
+    let mut command = bench.lab.verb("--quiet");
+    command.args(["parallel", "--detach", "-S", "a", "sleep 1; echo theirs >{}"]);
+    let job = text(run(command.args([":::", "x", "y", "z"]).current_dir(&bench.project), b""));
+    fs::write(bench.project.join("y"), "mine\n").unwrap();
+    let ran = bench.run("attach", &[job.trim()]);
+    assert_eq!(ran.status, 1, "{}", ran.stderr);
+    assert!(ran.stderr.contains("command 2: y changed here"), "{}", ran.stderr);
+    let files = ["x", "y", "y.essaim-conflict-1", "z"].map(|name| bench.file(name));
+    assert_eq!(files, ["theirs\n", "mine\n", "theirs\n", "theirs\n"]);
+}
+
+#[test]
 fn nothing_is_left_of_a_job_that_is_cancelled_or_has_expired() {
     let bench = Bench::new(&["a", "b"]);
     let job = bench.detach("a,b", &["--checkpoint", "state"], "echo saved-1 >state; sleep 900.921");

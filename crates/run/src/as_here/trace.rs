@@ -58,6 +58,16 @@ impl Trace {
         self.home.bring(self.brought, output, only).map_err(OutputError::of_step)
     }
 
+    /// Passes over a step without an output, so that the later ones have the same numbers for every command.
+    pub(crate) fn skip(&mut self) {
+        self.brought += 1;
+    }
+
+    /// True if all changes of the latest step are on the disk, at least as the other version of a conflict.
+    pub(crate) fn has_saved_latest(&self) -> bool {
+        self.home.has_brought(self.brought)
+    }
+
     /// Lets the run have the paths among the words of a further step.
     pub(crate) fn name<'a>(&mut self, words: impl Iterator<Item = &'a str>) -> Result<(), Error> {
         self.home.name(words)

@@ -107,12 +107,21 @@ impl Landing {
                     let output = outputs.wait(chunk).ok_or(OutputError::JobEnded)?;
                     // The follower reports a step without an exit status.
                     if outputs.given_up().contains(chunk) {
+                        trace.iter_mut().for_each(Trace::skip);
                         continue;
                     }
-                    let status =
+                    let mut status =
                         Streams::new(&reporter).map_err(OutputError::Refused)?.finish(&output)?;
-                    let saved = self.save(&output, status, trace.as_mut(), &reporter);
-                    saved.map_err(|error| OutputError::Refused(self.error(error)))?;
+                    if let Err(error) = self.save(&output, status, trace.as_mut(), &reporter) {
+                        if !self.is_series || !trace.as_ref().is_some_and(Trace::has_saved_latest) {
+                            return Err(OutputError::Refused(self.error(error)));
+                        }
+                        // A conflict fails only its own command, as without `--detach`.
+                        let (message, hint) = error.parts();
+                        let message = format!("command {}: {message}", chunk + 1);
+                        reporter.warn(&Diagnostic::new(message, hint), "conflict");
+                        status = status.max(1);
+                    }
                     statuses.extend((status != 0).then_some(status));
                 }
             }

@@ -69,6 +69,10 @@ impl Home {
         Ok(Home::new(folder, id, run))
     }
 
+    pub fn has_brought(&self, chunk: u32) -> bool {
+        self.run.settled.contains(&chunk)
+    }
+
     /// Makes the changes of the chunk with a number, unless an earlier command has. With `only`, makes none but those at
     /// and below these paths.
     pub fn bring(
@@ -77,7 +81,7 @@ impl Home {
         output: &SealedOutput,
         only: Option<&[PathBuf]>,
     ) -> Result<(), OutputError> {
-        if self.run.settled.contains(&chunk) {
+        if self.has_brought(chunk) {
             return Ok(());
         }
         let (changes, files) = changes_in(output).map_err(|error| unreadable(&error))?;
