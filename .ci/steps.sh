@@ -136,6 +136,12 @@ run_steps() {
         running=("${left[@]}")
     done
     wait
+    # A reader may see only the end of the output.
+    for name in "${steps[@]}"; do
+        if grep -qs ' FAILED$' "$logs/$name.result"; then
+            printf '\n== %s has failed, and ends with:\n%s\n' "$name" "$(tail -n 40 "$logs/$name.log")"
+        fi
+    done
     printf '\n%-14s %8s %8s  %s\n' step start seconds result
     for name in "${steps[@]}"; do
         if [ -n "${is_chosen[$name]-}" ]; then

@@ -89,6 +89,7 @@ fn a_failure_stops_only_the_steps_that_need_it_and_fails_the_run() {
     assert_eq!((ran.status, table), (1, expected.map(String::from).into()), "{ran:?}");
     let printed = String::from_utf8_lossy(&ran.stdout);
     assert!(!printed.contains("goes on") && !printed.contains("needy runs"), "{printed}");
+    assert_eq!(printed.matches("has failed, and ends with:").count(), 1, "{printed}");
 }
 
 #[test]
