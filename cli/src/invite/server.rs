@@ -11,7 +11,7 @@ use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_
 use axum::extract::{Path, Query, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use essaim_base::locking::Locking;
@@ -48,8 +48,8 @@ const POLICY: (&str, &str) = (
     "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self'; img-src 'self'; \
      connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
 );
-/// Answer to a request without the secret.
-const UNKNOWN: &str = "This link is mistyped, or has ended. Check it, or scan its QR code.\n";
+/// Answer to a request without the secret. It can load no other file.
+const UNKNOWN: Html<&str> = Html(include_str!("page/unknown.html"));
 /// Size of the buffer for reading from a WebSocket, in bytes.
 const BUFFER_BYTES: usize = 16 << 10;
 /// Time for which the server tries to tell a tab why its connection ends.
