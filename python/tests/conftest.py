@@ -207,13 +207,18 @@ def forever(_=None):
         pass
 
 
-@pytest.fixture(scope="module")
-def key(_folders, tmp_path_factory):
-    """Key file of a private swarm."""
-    path = tmp_path_factory.mktemp("key") / "lab.swarm"
+def new_key(folder):
+    """Writes the key file of a new private swarm, and returns its path."""
+    path = folder / "lab.swarm"
     path.write_bytes(subprocess.check_output([command(), "swarm", "new", "lab"]))
     path.chmod(0o600)
     return str(path)
+
+
+@pytest.fixture(scope="module")
+def key(_folders, tmp_path_factory):
+    """Key file of a private swarm."""
+    return new_key(tmp_path_factory.mktemp("key"))
 
 
 @pytest.fixture(scope="module")

@@ -23,7 +23,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from conftest import linux, until, write
+from conftest import linux, new_key, until, write
 
 import essaim
 from essaim import BadResult, CallFailed, CannotSend, DifferenceWarning, Swarm
@@ -594,38 +594,35 @@ def test_another_machine_runs_the_calls_and_a_new_process_attaches_the_map(run, 
     assert printed == ["(True, 9)"]
 
 
-def test_a_call_has_no_time_limit_but_that_of_the_machine(start, tmp_path):
-    key = tmp_path / "strict.swarm"
-    key.write_bytes(subprocess.check_output([command(), "swarm", "new", "strict"]))
-    key.chmod(0o600)
-    options = ["--swarm", key, "--cpus", "1", "--on-battery", "--nice", "0", "--home", tmp_path / "home"]
-    start(command(), "join", "--native", "--max-chunk-time", "10m", *options)
-    swarm = Swarm(str(key), python="native", cpus=0)
-    try:
+@pytest.fixture
+def with_worker(start, tmp_path, request):
+    """Returns a new swarm that has `cpus` cores here, and one other machine with the given options of `essaim join`."""
+
+    def with_worker(*options, cpus):
+        key = new_key(tmp_path)
+        usual = ["--swarm", key, "--cpus", "1", "--on-battery", "--nice", "0", "--home", tmp_path / "home"]
+        start(command(), "join", "--native", *usual, *options)
+        swarm = Swarm(key, python="native", cpus=cpus)
+        request.addfinalizer(lambda: swarm.shutdown(cancel_futures=True))
         until(swarm.peers)
-        # The machine refuses a call that asks for an hour.
-        assert swarm.submit(abs, -1).result(timeout=120) == 1
-    finally:
-        swarm.shutdown(cancel_futures=True)
+        return swarm
+
+    return with_worker
+
+
+def test_a_call_has_no_time_limit_but_that_of_the_machine(with_worker):
+    # The machine refuses a call that asks for an hour.
+    assert with_worker("--max-chunk-time", "10m", cpus=0).submit(abs, -1).result(timeout=120) == 1
 
 
 @pytest.mark.parametrize("length", [1 << 19, 1 << 20], ids=["job", "step"])
-def test_a_call_that_exceeds_its_timeout_fails_although_a_worker_is_idle(start, tmp_path, length):
-    key = tmp_path / "idle.swarm"
-    key.write_bytes(subprocess.check_output([command(), "swarm", "new", "idle"]))
-    key.chmod(0o600)
-    options = ["--swarm", key, "--cpus", "1", "--on-battery", "--nice", "0", "--home", tmp_path / "home"]
-    start(command(), "join", "--native", "--tag", "idle", *options)
-    swarm = Swarm(str(key), python="native", cpus=1)
-    try:
-        until(swarm.peers)
-        assert swarm.options(needs=["idle"]).submit(lambda: 1).result() == 1
-        # The retry cannot start before the worker has fetched this argument.
-        argument = os.urandom(length)
-        error = swarm.options(timeout=2).submit(lambda _: signal.pause(), argument).exception()
-        assert type(error) is CallFailed and "timeout=" in str(error)
-    finally:
-        swarm.shutdown(cancel_futures=True)
+def test_a_call_that_exceeds_its_timeout_fails_although_a_worker_is_idle(with_worker, length):
+    swarm = with_worker("--tag", "idle", cpus=1)
+    assert swarm.options(needs=["idle"]).submit(lambda: 1).result() == 1
+    # The retry cannot start before the worker has fetched this argument.
+    argument = os.urandom(length)
+    error = swarm.options(timeout=2).submit(lambda _: signal.pause(), argument).exception()
+    assert type(error) is CallFailed and "timeout=" in str(error)
 
 
 def test_in_a_public_swarm_only_this_machine_works(capsys):
