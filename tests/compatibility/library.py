@@ -108,7 +108,7 @@ class Library:
         yield from (f"{name} has only {', '.join(all)}" for name, all in parts.items() if name not in open_types)
 
     def hidden_names(self):
-        """Yields the paths of the items and methods that have `#[doc(hidden)]`."""
+        """Yields the paths of the items, methods and fields that have `#[doc(hidden)]`."""
         for crate in ["essaim", *SHARED, *INNER]:
             doc = json.loads((self.docs / f"{crate}.json").read_text())
             paths = {int(id): "::".join(about["path"]) for id, about in doc["paths"].items()}
@@ -116,14 +116,17 @@ class Library:
                 if (block := item["inner"].get("impl")) and (owner := block["for"].get("resolved_path")):
                     names = {id: doc["index"][str(id)]["name"] for id in block["items"]}
                     paths |= {id: f"{paths.get(owner['id'])}::{name}" for id, name in names.items()}
+                if isinstance(kind := item["inner"].get("struct", {}).get("kind"), dict) and "plain" in kind:
+                    names = {id: doc["index"][str(id)]["name"] for id in kind["plain"]["fields"]}
+                    paths |= {id: f"{paths.get(item['id'])}::{name}" for id, name in names.items()}
             for item in doc["index"].values():
                 if item["id"] in paths and "doc(hidden)" in str(item["attrs"]):
                     yield self.unalias(paths[item["id"]])
 
     def promises(self):
-        """Returns the facts that a release of this library would promise: those that are about no hidden name."""
-        hidden = set(self.hidden_names())
-        return {fact for fact in self.facts() if not ((item := re.match(ITEM, fact)) and item[2] in hidden)}
+        """Returns the facts that a release of this library would promise: those that are about no hidden name, or its parts."""
+        hidden = tuple(f"{name}::" for name in self.hidden_names())
+        return {fact for fact in self.facts() if not ((item := re.match(ITEM, fact)) and f"{item[2]}::".startswith(hidden))}
 
     def additions(self, released):
         """Returns the facts about `essaim` that are in none of the records `released`."""
