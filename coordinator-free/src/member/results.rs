@@ -352,8 +352,8 @@ impl Member {
         } else {
             author.verification.seal_sample(chunk);
         }
-        if !provers.is_empty() {
-            // The chunk does not fail everywhere.
+        if !provers.is_empty() && self.ctx.config.tuning.is_reproducible {
+            // The chunk does not fail everywhere. A native program may fail on one machine alone.
             author.verification.strike_all(&mut self.ctx, chunk, &sure, provers);
         }
         author.seals.add(&chunks);

@@ -240,6 +240,25 @@ fn a_failure_at_one_machine_is_retried_at_another_and_counts_against_nobody() {
 }
 
 #[test]
+fn a_machine_is_not_called_wrong_if_its_failed_commands_succeed_at_the_author() {
+    let world = private();
+    let folder = open_folder(&world, "shared");
+    let allowed = ["--allow-write", folder.to_str().unwrap()];
+    let peer = worker(&world, &allowed);
+    // Only the peer can write the log, and there each command fails. The author waits for three of them.
+    let script = format!(
+        "cd {}; echo >>log && exit 3; until [ $(stat -c %s log) -ge 3 ]; do sleep 0.1; done; echo $1",
+        folder.display()
+    );
+    let values = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    let mut command = author(&world, &[]);
+    command.args(["--peer", &peer.address]);
+    let ran = run(with_script(&mut command, &script, &values), b"");
+    assert!(ran.stderr.contains("retried") && !ran.stderr.contains("banned"), "{}", ran.stderr);
+    assert_eq!(text(ran), values.join("\n") + "\n");
+}
+
+#[test]
 fn a_killed_worker_and_an_interrupted_author_lose_nothing() {
     let world = private();
     let folder = open_folder(&world, "shared");
