@@ -71,12 +71,13 @@ def command() -> str:
     return found
 
 
-def failure(event: dict, is_native: bool = False) -> SwarmError:
-    """Converts the event `failure` or `error` into an exception."""
+def failure(event: dict, is_native: bool = False, is_here: bool = False) -> SwarmError:
+    """Converts the event `failure` or `error` into an exception. `is_here` is true for calls with `as_here`."""
     if event["event"] == "error":
         return SwarmError(event["message"], event["hint"])
     ended = "the call has ended its interpreter, for example by `os._exit` or by deep recursion in C"
-    hint = (_NATIVE_HINTS if is_native else _HINTS).get(event["limit"], ended)
+    # As here, the end of an interpreter has no hint, and the other failures have a fitting one.
+    hint = (_NATIVE_HINTS if is_native else _HINTS).get(event["limit"], is_here and event.get("hint") or ended)
     return CallFailed(f"on {event['peer']}: {event['message']}", hint, event["limit"], event["peer"])
 
 

@@ -441,7 +441,7 @@ class Dispatcher:
         elif count > 1:
             calls.retried += batch.split(_PARTS)
         else:
-            calls.deliver(batch, failure(event, self._is_native), event["peer"])
+            calls.deliver(batch, failure(event, self._is_native, calls.settings.served is not None), event["peer"])
         if job.is_attached:
             self._fill_gaps(calls)
 

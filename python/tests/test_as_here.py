@@ -122,6 +122,22 @@ def test_a_call_does_not_overwrite_a_file_that_has_changed_here(here):
 
 
 @with_view
+def test_a_call_whose_file_changes_before_it_is_read_says_what_to_do(here):
+    def read_late():
+        os.stat("log")
+        subprocess.run(["sleep", "1"])
+        return text_of("log")
+
+    Path("log").write_text("")
+    future, deadline = here.submit(read_late), time.monotonic() + 60
+    while not future.done() and time.monotonic() < deadline:
+        with open("log", "a") as log:
+            log.write("line\n")
+        time.sleep(0.01)
+    assert isinstance(error := future.exception(), CallFailed) and "a file of their own" in error.hint
+
+
+@with_view
 def test_a_call_that_ends_its_interpreter_fails_alone_and_changes_nothing(here):
     def make(number):
         Path(str(number)).touch()

@@ -82,7 +82,8 @@ impl Viewing {
         let message = bounded(&fault);
         let hint = match fault {
             Fault::Refused(_, Refusal::Changed) => {
-                "run the command again, and leave its files alone meanwhile"
+                "run it again, and leave its files alone meanwhile; steps or calls that run at once \
+                 should each write a file of their own"
             }
             Fault::Refused(_, Refusal::Unreadable) => "check this file, and its disk",
             Fault::Refused(_, Refusal::TooMany) => "let it read fewer files, or smaller folders",
