@@ -348,8 +348,8 @@ pub fn plants() -> Vec<Plant> {
             what: "members that reported a failure are blamed although the chunk's output is unchecked",
             edits: &[Edit {
                 file: "coordinator-free/src/member/results.rs",
-                old: "if !provers.is_empty() {",
-                new: "if !matches!(notice, Notice::GivenUp { .. }) {",
+                old: "if !provers.is_empty() &&",
+                new: "if !matches!(notice, Notice::GivenUp { .. }) &&",
             }],
             sim: SIM,
         },
