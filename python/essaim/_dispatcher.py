@@ -39,6 +39,8 @@ _BATCH_SECONDS = 10
 _NATIVE_BATCH_SECONDS = 60
 # Number of parts into which a failed batch is split.
 _PARTS = 8
+# Number of times that a call runs again as here after a mishap, as when another call has appended to a file that it fetches.
+_MISHAPS = 3
 # Length of the input from which on a batch is split, and from which on a job is full, in bytes.
 _BATCH_BYTES, _JOB_BYTES = 16 << 20, 128 << 20
 # Length that a file of `essaim.file` counts for. A batch should have fewer than a tree has blobs.
@@ -409,6 +411,7 @@ class Dispatcher:
 
     def _end_batch(self, job: _Job, batch: Batch, event: dict) -> None:
         calls, count = batch.calls, len(batch.numbers)
+        is_here = calls.settings.served is not None
         calls.running -= 1
         # A label gains the name of the machine when the node learns it.
         peer, own = (label.partition("@")[0] for label in [event["peer"], self.node["peer"]])
@@ -440,8 +443,10 @@ class Dispatcher:
             self._maps[calls].errors.append((batch.numbers, failure(event, self._is_native)))
         elif count > 1:
             calls.retried += batch.split(_PARTS)
+        elif is_here and event.get("hint") and not event["limit"] and batch.mishaps < _MISHAPS:
+            calls.retried.append(batch._replace(mishaps=batch.mishaps + 1))
         else:
-            calls.deliver(batch, failure(event, self._is_native, calls.settings.served is not None), event["peer"])
+            calls.deliver(batch, failure(event, self._is_native, is_here), event["peer"])
         if job.is_attached:
             self._fill_gaps(calls)
 

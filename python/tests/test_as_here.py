@@ -11,7 +11,7 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 import pytest
-from conftest import linux, write
+from conftest import linux, until, write
 
 import essaim
 from essaim import CallFailed, DifferenceWarning, Swarm, SwarmError
@@ -135,6 +135,27 @@ def test_a_call_whose_file_changes_before_it_is_read_says_what_to_do(here):
             log.write("line\n")
         time.sleep(0.01)
     assert isinstance(error := future.exception(), CallFailed) and "a file of their own" in error.hint
+
+
+@with_view
+def test_a_call_runs_again_if_another_one_has_appended_to_its_log_just_before_it(here):
+    pause = ["sleep", f"900.{os.getpid()}"]
+
+    def append_late():
+        os.stat("log")
+        subprocess.run(pause)
+        with open("log", "a") as log:
+            log.write("mine\n")
+
+    def finds(command):
+        return subprocess.run([command, "--full", "--exact", " ".join(pause)], capture_output=True).returncode == 0
+
+    Path("log").write_text("first\n")
+    future = here.submit(append_late)
+    until(lambda: finds("pgrep"))
+    Path("log").write_text("first\nother\n")
+    until(lambda: not finds("pkill") and future.done())
+    assert (future.exception(), text_of("log")) == (None, "first\nother\nmine\n")
 
 
 @with_view
