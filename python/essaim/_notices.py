@@ -208,4 +208,7 @@ class Notices:
                 hint = _SEND_OR_FETCH
             if self._is_native and kind != "maybe-listed":
                 hint += "; or let calls use your files as they do here, with Swarm(as_here=True)"
-            self._per_folder[group] += self.differs(f"{text.format(repr(name))}\n  hint: {hint}")
+            text = text.format(repr(name))
+            if self._per_folder[group] == _PER_FOLDER - 1 and f"{text}\n  hint: {hint}" not in self._told:
+                text += "; no further files of this folder are reported"
+            self._per_folder[group] += self.differs(f"{text}\n  hint: {hint}")

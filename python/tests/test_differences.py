@@ -113,6 +113,12 @@ def test_a_reading_of_the_clock_is_reported_once(swarm, function):
     assert len(seen) == 1
 
 
+def test_the_last_warning_about_a_folder_says_that_no_more_follow(swarm):
+    with pytest.warns(DifferenceWarning, match="does not reach") as seen:
+        list(swarm.map(lambda n: open(f"/tmp/lost-{n}", "w").close(), range(30)))
+    assert ["no further" in str(one.message) for one in seen] == [False] * 9 + [True]
+
+
 def test_only_the_call_that_reads_the_clock_fails_if_that_is_an_error(swarm):
     years = swarm.map(lambda seconds: time.gmtime(seconds).tm_year, [0, None, 0], chunksize=3, return_exceptions=True)
     assert [year if year == 1970 else type(year) for year in years] == [1970, DifferenceWarning, 1970]
