@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
+use essaim_jobs::{BlobId, encode};
 use essaim_test_support::{Ran, process, run, script, spawn, until};
 
 use crate::hosts::{Lab, SSH};
@@ -75,7 +76,9 @@ impl Bench {
             fs::read(format!("/proc/{id}/cmdline"))
                 .is_ok_and(|words| words.ends_with(b"\0remote-worker\0"))
         };
-        self.lab.processes(host).into_iter().filter(is_worker).min()
+        // Later logins have the same command line.
+        let all = self.lab.processes(host).into_iter().filter(is_worker);
+        all.filter_map(|id| Some((process::start_time(id)?, id))).min().map(|(_, id)| id)
     }
 
     /// Returns that of `hosts` whose worker runs a command with a word.
@@ -88,13 +91,17 @@ impl Bench {
         hosts.iter().copied().find(|host| self.worker(host).is_some_and(|worker| has(worker, word)))
     }
 
-    /// True if a host has a checkpoint with some text.
+    /// True if a host has a whole checkpoint with some text. A piece counts once the list beside it names it.
     fn has_checkpoint(&self, host: &str, content: &str) -> bool {
         let mut search = Command::new("grep");
-        search.args(["-rqs", content]);
+        search.args(["-rls", content, "/dev/null"]);
         let homes = fs::read_dir(self.lab.path(host).join("tmp")).unwrap().flatten();
-        let folders: Vec<_> = homes.map(|home| home.path().join("checkpoints")).collect();
-        !folders.is_empty() && search.args(folders).status().unwrap().success()
+        let found = search.args(homes.map(|home| home.path().join("checkpoints"))).output();
+        String::from_utf8(found.unwrap().stdout).unwrap().lines().map(PathBuf::from).any(|piece| {
+            let hash = encode(&BlobId::of(&fs::read(&piece).unwrap_or_default()));
+            let list = fs::read(piece.with_file_name("list")).unwrap_or_default();
+            list.windows(hash.len()).any(|bytes| bytes == hash)
+        })
     }
 }
 
@@ -291,14 +298,14 @@ fn a_chunk_goes_on_from_its_checkpoint_after_a_power_cut_and_after_a_shutdown_wi
         kill(bench.worker(host).unwrap(), name);
     };
     signal("KILL");
-    until("another host goes on", || bench.log() == ["from 0", "from 2"]);
+    until("another host goes on", || bench.log().len() > 1);
+    assert_eq!(bench.log(), ["from 0", "from 2"]);
     // The program has to set its trap first.
     bench.mark("3");
     until("it has saved again", || hosts.iter().any(|host| bench.has_checkpoint(host, "saved-3")));
     signal("TERM");
-    until("the third host goes on with what was saved last", || {
-        bench.log() == ["from 0", "from 2", "from 4"]
-    });
+    until("the third host goes on", || bench.log().len() > 2);
+    assert_eq!(bench.log(), ["from 0", "from 2", "from 4"]);
     bench.mark("end");
     let ran = bench.run("attach", &[&job]);
     assert!(ran.stderr.contains("starts again with its checkpoint"), "{}", ran.stderr);

@@ -45,6 +45,12 @@ pub fn parent(process: u32) -> Option<u32> {
     stat(&process.to_string()).get(1)?.parse().ok()
 }
 
+/// Returns the time at which a process has started, in ticks since the machine has. Identifiers wrap around, and tell no age.
+#[must_use]
+pub fn start_time(process: u32) -> Option<u64> {
+    stat(&process.to_string()).get(19)?.parse().ok()
+}
+
 /// Returns the CPU time that a thread has used, in seconds; 0 if it does not exist.
 #[must_use]
 pub fn thread_cpu_seconds(thread: u32) -> f64 {
