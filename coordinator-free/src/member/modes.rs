@@ -52,7 +52,9 @@ impl Member {
                 let mut fellows = ctx.peers.iter().filter(|(node, _)| ctx.is_fellow(node));
                 let have_reported =
                     fellows.all(|(_, peer)| !peer.alive() || peer.reported_at >= since);
-                let is_over = have_reported || ctx.now >= since + tuning.silence.end;
+                // Members that have joined since the last heartbeat are unknown here. Without copies, they are waited for.
+                let is_over = have_reported && tuning.duplicators > 0
+                    || ctx.now >= since + tuning.silence.end;
                 if is_over { Mode::Gossiping } else { ctx.mode }
             }
             Mode::Gossiping => Mode::Gossiping,

@@ -102,3 +102,18 @@ fn an_author_that_hears_nobody_gives_nobody_up() {
         assert_eq!(runs.len(), 1, "{seed}: {runs:?}");
     }
 }
+
+#[test]
+fn no_chunk_runs_twice_if_the_author_goes_before_its_members_know_each_other() {
+    for seed in 0..60 {
+        let chunks = 1 + seed as usize % 3;
+        let mut scenario = job(3, chunks, 100);
+        // The members join 200 ms apart, so the first hears of the others only by the next heartbeat.
+        scenario.faults[1..].iter_mut().for_each(|(at, _)| *at *= 20);
+        let gone = Duration::from_millis(1_000 + 30 * seed);
+        scenario.fault(gone, Fault::Crash { node: 0, disk: true });
+        scenario.fault(secs(600), Fault::Join(0));
+        let runs = run(seed, scenario).diary.runs;
+        assert_eq!(runs.len(), chunks, "{seed}: {runs:?}");
+    }
+}
