@@ -66,7 +66,8 @@ pub async fn answer(
         Some(Err(reason)) => tell(&mut client, StepNews::Again(reason)).await,
         None => {}
     }
-    let (run, folder) = (order.run, step.work.draft.folder());
+    let run = order.run;
+    let folder = step.work.draft.folder();
     let mut guardian = identity.map(|identity| Guardian::new(identity, run, folder));
     let (to, news) = mpsc::channel(NEWS);
     let end = pin!(maybe_done(step.run(host, order, cores, to)));
