@@ -402,7 +402,8 @@ class Dispatcher:
 
     def _foresee(self, job: _Job, event: dict) -> None:
         """Takes the ends of a step's output that is on its way, so that a call that needs it can start."""
-        ((calls, _, items, _),) = job.batches.values()
+        (batch,) = job.batches.values()
+        calls, items = batch.calls, batch.items
         if calls.settings.served is None and len(items) == 1 and not (calls.outputs or items[0].native):
             job.awaited.append(file := self._values.adopt(event["path"], event["blob"], awaited=event["bytes"]))
             head, tail = event["data"][: event["head"]], event["data"][event["head"] :]

@@ -240,9 +240,13 @@ def run(key, tmp_path):
             swarm = functools.partial(essaim.Swarm, {key!r}, python="native", cpus=1)
         """
         (tmp_path / "main.py").write_text(textwrap.dedent(head) + textwrap.dedent(text))
-        done = subprocess.run([python, tmp_path / "main.py"], capture_output=True, text=True, cwd=tmp_path)
-        assert done.returncode == 0, done.stderr
-        return done.stdout.splitlines()
+        # A program that fails may leave a process behind, which would keep a pipe open.
+        with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as errors:
+            done = subprocess.run([python, tmp_path / "main.py"], stdout=out, stderr=errors, cwd=tmp_path)
+            out.seek(0)
+            errors.seek(0)
+            assert done.returncode == 0, errors.read()
+            return out.read().splitlines()
 
     return run
 
