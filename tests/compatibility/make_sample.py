@@ -2,7 +2,7 @@
 
     python3 make_sample.py RELEASE ESSAIM CHECKOUT
 
-ESSAIM is the release's command, and CHECKOUT its source (see `build-release`). If the release has a Python package, this
+ESSAIM is the release's command, and CHECKOUT its source. If the release has a Python package, this
 Python needs its dependencies, and the package its interpreter. The keys in the archive protect nothing.
 
 The archive has the user's data and settings, a program that was built with the release's guest kit, and `expected.json` with

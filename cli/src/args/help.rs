@@ -30,7 +30,7 @@ const SHORT: [(&[&str], &str); 6] = [
     (&["join"], "cpus memory when hours native ssh slurm http swarm peer internet"),
     (&["service install"], "system cpus memory when hours native http swarm peer internet"),
 ];
-/// Options in `essaim --help`. `tests/compatibility/surface.py` finds these nowhere else.
+/// Options in `essaim --help`.
 const OVERVIEW: [&str; 5] = ["home", "json", "swarm", "no-mdns", "unconfined"];
 /// Options of `essaim` itself in the short help of the other commands.
 const SHARED: [&str; 4] = ["swarm", "peer", "internet", "json"];
