@@ -4,18 +4,13 @@ use std::collections::VecDeque;
 
 use essaim_base::blob::Blob;
 
-use super::hosts::Host;
 use super::options::{Options, Word};
 use super::records::Stream;
-use super::shell::Dialect;
 use super::template::{Facts, Template};
 use crate::fail::Fail;
 
 /// Length that a command with as many values as fit stays below, in bytes. Linux takes twice as much in one argument.
 const LINE_BYTES: usize = 64_000;
-/// Script that runs each of its arguments in the user's shell, and fails if one does.
-const EACH: &[u8] =
-    br#"failed=0; for job; do "${SHELL:-sh}" -c "$job" || failed=1; done; exit $failed"#;
 
 /// Run of the command.
 #[derive(Clone, Debug, Default)]
@@ -27,8 +22,18 @@ pub struct Job {
     pub columns: usize,
     /// Standard input, in parts.
     pub input: Vec<Blob>,
-    /// With `--onall`, the name of a host, and the command that runs all jobs there.
-    pub visit: Option<(String, Word)>,
+    /// With `--onall`, the login that runs all jobs on one host.
+    pub visit: Option<Visit>,
+}
+
+/// Login on a host.
+#[derive(Clone, Debug)]
+pub struct Visit {
+    pub host: String,
+    /// Commands that run there, as the user sees them.
+    pub command: Word,
+    /// Line for the shell of this machine.
+    pub line: Word,
 }
 
 /// Divider of records into jobs.
@@ -103,39 +108,4 @@ pub fn of_records(
     Box::new(
         std::iter::from_fn(move || batches.next().transpose()).map(move |records| records.map(job)),
     )
-}
-
-/// Returns one job per host, which logs in there, and runs all `jobs` one after the other.
-pub fn on_all(hosts: &[Host], jobs: &[Job], command: &Template, dialect: Dialect) -> Vec<Job> {
-    let quoted = |dialect: Dialect, words: &[&[u8]]| {
-        let mut line = Vec::new();
-        for word in words {
-            dialect.quote(word, &mut line);
-            line.push(b' ');
-        }
-        line
-    };
-    let total = jobs.len() as u64;
-    let filled = |(number, job): (u64, &Job)| {
-        command.fill(Facts { values: &job.values, number, slot: 1, total, slots: 1 })
-    };
-    let commands: Vec<Word> = (1..).zip(jobs).map(filled).collect();
-    let script = match &commands[..] {
-        [one] => one.clone(),
-        all => {
-            let words =
-                [&b"sh"[..], b"-c", EACH, b"sh"].into_iter().chain(all.iter().map(Vec::as_slice));
-            quoted(Dialect::Posix, &words.collect::<Vec<_>>())
-        }
-    };
-    let visit = |host: &Host| {
-        let Some(login) = &host.login else { return script.clone() };
-        let arguments = login.arguments();
-        let words = [&b"ssh"[..]].into_iter().chain(arguments.iter().map(String::as_bytes));
-        quoted(dialect, &words.chain([&script[..]]).collect::<Vec<_>>())
-    };
-    hosts
-        .iter()
-        .map(|host| Job { visit: Some((host.name.clone(), visit(host))), ..Job::default() })
-        .collect()
 }

@@ -152,7 +152,7 @@ impl Local<'_> {
         };
         let printing = async { tokio::try_join!(out, errors).map_err(unprinted) };
         let (ending, ..) = tokio::try_join!(waiting, feeding, printing)?;
-        let host = attempt.job.visit.as_ref().map_or(":", |(host, _)| host).to_owned();
+        let host = attempt.job.visit.as_ref().map_or(":", |visit| &visit.host).to_owned();
         Ok(Outcome { ending, host })
     }
 }

@@ -1,7 +1,7 @@
 //! `essaim parallel`: takes a command line of GNU parallel, and runs its jobs here and on other machines.
 //!
 //! `options` reads the line, and `plan` makes jobs of its `records` or `blocks`. `schedule` gives each job to `local`,
-//! which starts a shell, or to `remote`, which makes a step of it.
+//! which starts a shell, or to `remote`, which makes a step of it. With `--onall`, each job is a `visit` to a host.
 
 mod amounts;
 mod attempt;
@@ -24,6 +24,7 @@ mod results;
 mod schedule;
 mod shell;
 mod template;
+mod visit;
 
 use std::collections::VecDeque;
 use std::env;

@@ -126,6 +126,13 @@ pub struct Options {
     pub login_files: Vec<PathBuf>,
     pub is_on_all: bool,
     pub has_no_values: bool,
+    /// Lists of the variables that `--env` names.
+    pub variables: Vec<Word>,
+    pub base_files: Vec<Word>,
+    /// True if an option names files that travel with each job.
+    transfers: bool,
+    pub cleans_up: bool,
+    pub filters_hosts: bool,
     /// True if all jobs are left to other machines.
     pub detaches: bool,
     /// Options for the steps on other machines, as words of `essaim exec`.
@@ -260,12 +267,17 @@ const ROWS: &[(&str, Effect)] = &[
     ("serve", Value(TEXT, |all, word| filled(word).map(|name| all.of_steps.push([b"--serve=", &name[..]].concat())))),
     ("with", Value(TEXT, |all, word| filled(word).map(|name| all.of_steps.push([b"--with=", &name[..]].concat())))),
 
-    // Files, variables and functions travel by themselves, and a host that is down gets no jobs.
-    ("trc return tf transferfile bf basefile env", Value(ANY, |_, _| Some(()))),
-    ("transfer cleanup filterhosts M controlmaster willcite nonotice gnu", Switch(|_| ())),
+    // Without --onall, files, variables and functions travel by themselves, and a host that is down gets no jobs.
+    ("env", Value(TEXT, |all, word| filled(word).map(|names| all.variables.push(names)))),
+    ("bf basefile", Value(TEXT, |all, word| filled(word).map(|name| all.base_files.push(name)))),
+    ("trc return tf transferfile", Value(TEXT, |all, word| filled(word).map(|_| all.transfers = true))),
+    ("transfer", Switch(|all| all.transfers = true)),
+    ("cleanup", Switch(|all| all.cleans_up = true)),
+    ("filterhosts", Switch(|all| all.filters_hosts = true)),
+    ("M controlmaster willcite nonotice gnu", Switch(|_| ())),
 ];
 
-fn shown(word: &[u8]) -> String {
+pub fn shown(word: &[u8]) -> String {
     printable_line(&String::from_utf8_lossy(word))
 }
 
@@ -410,6 +422,16 @@ impl Options {
             (self.prints_wrappers && (self.is_pipe_part || has_hosts), "-vv with --pipepart or -S"),
             (self.is_on_all && !has_hosts, "--onall or --nonall without -S"),
             (self.is_on_all && self.results.is_some(), "--onall or --nonall with --results"),
+            (
+                self.is_on_all && self.transfers,
+                "--onall or --nonall with --transfer, --transferfile, --return or --trc",
+            ),
+            (self.is_on_all && !self.of_steps.is_empty(), "--onall or --nonall with --serve or --with"),
+            (
+                self.is_on_all && self.tag.as_ref().is_some_and(|tag| !tag.is_empty()),
+                "--onall or --nonall with --tagstring",
+            ),
+            (self.has_no_values && !self.sources.is_empty(), "--nonall with values"),
         ];
         match mistakes.into_iter().find(|(is_made, _)| *is_made) {
             Some((_, mistake)) => {

@@ -12,6 +12,7 @@ use super::records::{self, Stream};
 use super::results::Results;
 use super::shell::Shell;
 use super::template::{Facts, Quoting, Spellings, Template};
+use super::visit::Visits;
 use crate::fail::Fail;
 
 /// All that the jobs of a command line have in common.
@@ -131,7 +132,8 @@ impl Plan {
             if options.keeps_order {
                 hosts.sort_by(|one, other| one.name.cmp(&other.name));
             }
-            all = jobs::on_all(&hosts, &all, command, self.shell.dialect);
+            let visits = Visits { options, shell: &self.shell, command, folder: self.folder.as_ref() };
+            all = visits.to(&hosts, &all)?;
         }
         self.total = Some(all.len() as u64);
         Ok(Box::new(all.into_iter().map(Ok)))
@@ -145,9 +147,11 @@ impl Plan {
 
     /// Returns the command of a job, as the user sees it, and as the shell gets it.
     pub fn commands(&self, job: &Job, slot: usize) -> (Word, Word) {
+        if let Some(visit) = &job.visit {
+            return (visit.command.clone(), visit.line.clone());
+        }
         let facts = self.facts(job, slot);
-        let command =
-            job.visit.as_ref().map_or_else(|| self.command.fill(facts), |(_, visit)| visit.clone());
+        let command = self.command.fill(facts);
         let Some(folder) = &self.folder else { return (command.clone(), command) };
         let mut quoted = Vec::new();
         let folder = folder.fill(facts);
@@ -164,7 +168,7 @@ impl Plan {
         Some(
             job.visit
                 .as_ref()
-                .map_or_else(|| tag.fill(self.facts(job, slot)), |(host, _)| host.clone().into()),
+                .map_or_else(|| tag.fill(self.facts(job, slot)), |visit| visit.host.clone().into()),
         )
     }
 }

@@ -154,6 +154,73 @@ fn nonall_and_onall_run_in_the_hosts_own_shells() {
 }
 
 #[test]
+fn nonall_and_onall_run_in_the_folder_of_wd() {
+    let Some(Lab(desk)) = &Lab::new("n1,n2,n1") else { return };
+    desk.0.file("n1/thesis", "mine");
+    desk.0.file("n2/thesis", "mine");
+    fs::create_dir(desk.path("n1/old runs")).unwrap();
+    desk.0.file("n1/old runs/junk", "");
+    desk.run("parallel --nonall --wd 'old runs' 'rm -rf *; echo once >>made'").well();
+    for host in ["n1", "n2"] {
+        assert!(desk.path(host).join("thesis").exists());
+        assert_eq!(fs::read(desk.path(host).join("old runs/made")).unwrap(), b"once\n");
+    }
+    assert!(!desk.path("n1/old runs/junk").exists() && !desk.path("work/old runs").exists());
+
+    let ran = desk.run("parallel -k --onall --wd '~/x/{}' 'echo ${PWD#$HOME} $PARALLEL_SEQ #' ::: a b");
+    assert_eq!(ran.well().stdout, b"/x/a 1\n/x/b 2\n".repeat(2));
+    let ran = desk.run("cd site; HOME=${PWD%/*} parallel --nonall --wd . 'echo ${PWD#$HOME}'");
+    assert_eq!(ran.well().stdout, b"/site\n/site\n");
+    assert_eq!(desk.run("parallel --nonall --wd thesis 'rm -rf *'").status, 2);
+    assert!(desk.path("n1/thesis").exists());
+}
+
+#[test]
+fn nonall_sends_the_variables_and_functions_of_env_in_no_command_line() {
+    let Some(Lab(desk)) = &Lab::new("n1") else { return };
+    let line = r#"export WHO_TOKEN=$'it\'s\n$(kept)'; greet() { echo "$1 $WHO_TOKEN"; }; export -f greet
+        parallel --nonall --env WHO_TOKEN,greet 'greet hello; ! grep -a "(k[e]pt)" /proc/$PPID/cmdline'"#;
+    assert_eq!(desk.run(line).well().stdout, b"hello it's\n$(kept)\n");
+}
+
+#[test]
+fn nonall_copies_base_files_and_cleans_up_only_its_own_copies() {
+    let Some(Lab(desk)) = &Lab::new("n1") else { return };
+    let ran = desk.run(
+        "echo 'cat site/* 1' >go; chmod +x go; parallel --nonall --wd w --bf go --bf site/ --bf logs/./1 ./go",
+    );
+    assert_eq!(ran.well().stdout, b"one\ntwo\nx\n");
+    let ran = desk.run("parallel --nonall --cleanup --bf 'b c.html' --bf $PWD/a.html 'cat b*.html'");
+    assert_eq!(ran.well().stdout, b"FOO two\n");
+    assert!(!desk.path("n1/b c.html").exists() && desk.path("work/a.html").exists());
+}
+
+#[test]
+fn nonall_and_onall_refuse_what_they_cannot_obey() {
+    let Some(Lab(desk)) = &Lab::new("n1") else { return };
+    for (words, name) in [
+        ("--nonall --return out", "--return"),
+        ("--nonall --transfer", "--transfer"),
+        ("--nonall --serve site", "--serve"),
+        ("--nonall --tagstring x", "--tagstring"),
+        ("--nonall -a n", "--nonall with values"),
+        ("--nonall --env UNSET", "UNSET"),
+        ("--nonall --env _", "--env _"),
+        ("--nonall --wd {}", "--wd"),
+        ("--nonall --bf missing", "missing"),
+        ("--nonall --bf ../work/n", "/./"),
+        ("--nonall --bf site --cleanup", "--cleanup"),
+        ("--onall -a n --retries 2", "--retries"),
+        ("--onall -a n --halt now,fail=1", "--halt"),
+    ] {
+        fails(&desk.run(&format!("parallel {words} touch made")), &[name, "hint: "]);
+        assert!(!desk.path("n1/made").exists(), "{words}");
+    }
+    assert_eq!(desk.run("parallel --nonall -S down echo up").status, 1);
+    assert_eq!(desk.run("parallel --nonall -S down --filter-hosts echo up").well().stdout, b"up\n");
+}
+
+#[test]
 fn the_private_swarm_helps_a_long_run_and_gets_no_secret() {
     if fs::File::options().write(true).open("/dev/fuse").is_err() {
         return cannot_run("with /dev/fuse");
