@@ -23,6 +23,7 @@ mod remote;
 mod results;
 mod schedule;
 mod shell;
+mod table;
 mod template;
 mod visit;
 

@@ -76,6 +76,8 @@ pub struct Options {
     pub skips_empty: bool,
     pub skips_first: bool,
     pub shuffles: bool,
+    /// True if lists and names in braces are taken as GNU parallel takes them, however doubtful.
+    pub is_verbatim: bool,
 
     /// Maximum number of the records of a job.
     pub max_records: Option<usize>,
@@ -207,6 +209,7 @@ const ROWS: &[(&str, Effect)] = &[
     ("E", Value(ANY, |all, word| set(&mut all.end_of_input, Some(word.to_vec())))),
     ("r norunifempty", Switch(|all| all.skips_empty = true)),
     ("skipfirstline", Switch(|all| all.skips_first = true)),
+    ("verbatim", Switch(|all| all.is_verbatim = true)),
     ("shuf", Switch(|all| all.shuffles = true)),
 
     ("n maxargs", Value(NUMBER, |all, word| set(&mut all.max_records, count(word)))),
@@ -426,7 +429,10 @@ impl Options {
                 self.is_on_all && self.transfers,
                 "--onall or --nonall with --transfer, --transferfile, --return or --trc",
             ),
-            (self.is_on_all && !self.of_steps.is_empty(), "--onall or --nonall with --serve or --with"),
+            (
+                self.is_on_all && !self.of_steps.is_empty(),
+                "--onall or --nonall with --serve or --with",
+            ),
             (
                 self.is_on_all && self.tag.as_ref().is_some_and(|tag| !tag.is_empty()),
                 "--onall or --nonall with --tagstring",

@@ -55,7 +55,9 @@ impl Plan {
             true => records::read(&options)?,
             false => (Vec::new(), Box::new(std::iter::once(Ok(Vec::new()))) as Stream<_>),
         };
-        let spellings = Spellings { names: names.clone(), ..options.spellings.clone() };
+        let checks_names = !names.is_empty() && !options.is_verbatim;
+        let spellings =
+            Spellings { names: names.clone(), checks_names, ..options.spellings.clone() };
         let command = Template::new(&options.command, &spellings, quoting, repeats)?
             .into_command(!has_values);
         let text = |word: &Word| match word.is_empty() {
@@ -88,7 +90,12 @@ impl Plan {
             command,
         };
         let jobs = plan.jobs(records, hosts)?;
-        Ok((plan, Box::new((1..).zip(jobs).map(|(number, job)| Ok(Job { number, ..job? })))))
+        let jobs = Box::new((1..).zip(jobs).map(|(number, job)| Ok(Job { number, ..job? })));
+        let jobs = match &plan.results {
+            Some(results) => results.replacing_all(jobs, &plan.options)?,
+            None => jobs,
+        };
+        Ok((plan, jobs))
     }
 
     /// Returns the jobs without their numbers. Counts them if that is needed.
@@ -132,7 +139,8 @@ impl Plan {
             if options.keeps_order {
                 hosts.sort_by(|one, other| one.name.cmp(&other.name));
             }
-            let visits = Visits { options, shell: &self.shell, command, folder: self.folder.as_ref() };
+            let visits =
+                Visits { options, shell: &self.shell, command, folder: self.folder.as_ref() };
             all = visits.to(&hosts, &all)?;
         }
         self.total = Some(all.len() as u64);

@@ -4,8 +4,12 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::Path;
 
+use essaim_base::saved::table::is_total;
+use essaim_base::saved::text::MARK;
+
 use super::edits::pattern;
 use super::options::{Options, Origin, Source, Word};
+use super::table::{Table, filled};
 use crate::fail::{Fail, cannot};
 
 /// Maximum length of a value, in bytes. No system takes a command of this length.
@@ -38,6 +42,31 @@ fn read_value(from: &mut dyn BufRead, delimiter: &[u8]) -> io::Result<Option<Wor
     Ok(Some(value).filter(|value| !value.is_empty()))
 }
 
+/// Reader of the lines of a saved list, which can have the mark and the line ends of Windows.
+#[derive(Default)]
+struct SavedLines {
+    /// True if the first line ends with `\r\n`. `None` before that line.
+    has_returns: Option<bool>,
+}
+
+impl SavedLines {
+    /// Returns a line without what an editor has added. `read` has its `\n`, unless it is the last.
+    fn plain<'a>(&mut self, read: &'a [u8]) -> Result<&'a [u8], Fail> {
+        if self.has_returns.is_none()
+            && !read.ends_with(b"\n")
+            && read.trim_ascii_end().contains(&b'\r')
+        {
+            let hint = "add -d '\\r'; --verbatim takes the list for one value";
+            return Err(Fail::new("the lines of a list end with carriage returns", hint));
+        }
+        let has_returns = *self.has_returns.get_or_insert(read.ends_with(b"\r\n"));
+        let line = read.strip_prefix(MARK).unwrap_or(read);
+        let line = line.strip_suffix(b"\n").unwrap_or(line);
+        let returns = line.iter().rev().take_while(|byte| has_returns && **byte == b'\r').count();
+        Ok(&line[..line.len() - returns])
+    }
+}
+
 /// Returns the values of one list.
 fn values(source: &Source, options: &Options) -> Result<Stream<Word>, Fail> {
     let delimiter = options.delimiter.clone().unwrap_or(b"\n".into());
@@ -52,18 +81,23 @@ fn values(source: &Source, options: &Options) -> Result<Stream<Word>, Fail> {
     let mut from = BufReader::new(from);
     let end = options.end_of_input.clone();
     let joins_lines = options.max_lines.is_some();
+    let is_saved = matches!(source.origin, Origin::File(_)) && options.delimiter.is_none();
+    let mut saved = (is_saved && !options.is_verbatim).then(SavedLines::default);
     let mut next = move || {
         let mut value: Option<Word> = None;
         while let Some(line) =
             read_value(&mut from, &delimiter).map_err(|error| unread(&path, &error))?
         {
-            let line = line.strip_suffix(&delimiter[..]).unwrap_or(&line);
+            let line = match &mut saved {
+                Some(saved) => saved.plain(&line)?,
+                None => line.strip_suffix(&delimiter[..]).unwrap_or(&line),
+            };
             if end.as_deref() == Some(line) {
                 break;
             } else if line.contains(&0) {
                 return Err(Fail::new(
                     "a value has a zero byte",
-                    "if such bytes separate the values, add -0",
+                    "if such bytes separate the values, add -0; `iconv -f utf-16 -t utf-8` converts UTF-16",
                 ));
             }
             value.get_or_insert_default().extend(line);
@@ -121,6 +155,60 @@ fn combinations(mut groups: Vec<Stream<Vec<Word>>>) -> Result<Stream<Vec<Word>>,
     Ok(all)
 }
 
+/// Reads the heading of a list, which `--header N` puts into line `N`. Returns its names, and the rows below it.
+/// Those of a file are checked, and empty ones are left out, unless the file `is_linked` to another list.
+fn below_heading(
+    list: Stream<Word>,
+    source: &Source,
+    options: &Options,
+    is_linked: bool,
+    columns: impl Fn(&Word) -> Vec<Word> + Clone + Send + 'static,
+) -> Result<(Vec<Word>, Stream<Word>), Fail> {
+    let path = match &source.origin {
+        Origin::File(path) if !options.is_verbatim => path,
+        _ => {
+            let mut list = list;
+            return Ok((list.next().transpose()?.iter().flat_map(columns).collect(), list));
+        }
+    };
+    let split = columns.clone();
+    let is_empty =
+        move |row: &Result<Word, Fail>| row.as_ref().is_ok_and(|row| filled(&split(row)) == 0);
+    let mut rows = (1..)
+        .zip(list)
+        .skip(options.header.unwrap_or(1) - 1)
+        .filter(move |(_, row)| is_linked || !is_empty(row))
+        .peekable();
+    let heading = rows.next().map(|(_, row)| row).transpose()?;
+    let names: Vec<Word> = heading.iter().flat_map(&columns).collect();
+    let name =
+        if path == Path::new("-") { "standard input".into() } else { path.to_string_lossy() };
+    let table = Table { name: name.into_owned(), names: names.clone() };
+    // A row of a pipe runs when it arrives, so only one that looks like a sum waits for the next.
+    let checked = std::iter::from_fn(move || {
+        let (line, row) = rows.next()?;
+        Some(row.and_then(|row| {
+            let cells = columns(&row);
+            if filled(&cells) == 0 {
+                let message =
+                    format!("{}, line {line} is empty, and linked to another list", table.name);
+                return Err(Fail::new(
+                    message,
+                    "delete the line; --verbatim runs each line as it is",
+                ));
+            }
+            let is_sum = is_total(&cells) && rows.peek().is_none();
+            table.check(line, &cells, is_sum).map(|()| row)
+        }))
+    });
+    if !path.is_file() {
+        return Ok((names, Box::new(checked)));
+    }
+    // No job starts before all rows of a file are checked.
+    let all: Vec<Word> = checked.collect::<Result<_, _>>()?;
+    Ok((names, Box::new(all.into_iter().map(Ok))))
+}
+
 /// Returns the names in the header, and the records.
 ///
 /// # Errors
@@ -147,7 +235,11 @@ pub fn read(options: &Options) -> Result<(Vec<Word>, Stream<Vec<Word>>), Fail> {
             list.next().transpose()?;
         }
         if options.header.is_some() {
-            names.extend(list.next().transpose()?.iter().flat_map(&columns));
+            let has_partner = sources.iter().skip(index).take(2).any(|near| near.is_linked);
+            let is_linked = sources.len() > 1 && (options.links || has_partner);
+            let own;
+            (own, list) = below_heading(list, source, options, is_linked, columns.clone())?;
+            names.extend(own);
         }
         match groups.last_mut().filter(|_| source.is_linked || options.links) {
             Some(group) => group.push(list),

@@ -1,19 +1,21 @@
 //! Files of `--results`, which take the place of a job's output.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use essaim_os::file::rename;
 
 use super::jobs::Job;
-use super::options::{Word, path};
+use super::options::{Options, Origin, Source, Word, path};
 use super::printer::Printer;
+use super::records::Stream;
 use super::template::{Facts, Template};
 use crate::fail::{Fail, cannot};
 
 /// Rule for the paths of the files.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Results {
     pub template: Template,
     /// Names of the values, from a header.
@@ -30,7 +32,70 @@ fn as_name(value: &[u8]) -> Word {
     if value == b".." { b"\\..".to_vec() } else { value.iter().flat_map(escaped).collect() }
 }
 
+/// Adds the standard outputs of the jobs whose files are in a folder, or below it.
+fn add_saved(folder: &Path, all: &mut BTreeSet<PathBuf>) {
+    if folder.join("seq").is_file() {
+        all.extend(Some(folder.join("stdout")).filter(|out| out.is_file()));
+    }
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            add_saved(&entry.path(), all);
+        }
+    }
+}
+
+/// Facts for a path that has no placeholders.
+const NO_FACTS: Facts<'static> = Facts { values: &[], number: 0, slot: 0, total: 0, slots: 0 };
+
 impl Results {
+    /// Returns the standard outputs that earlier runs have saved in the folder.
+    fn earlier(&self) -> BTreeSet<PathBuf> {
+        let mut all = BTreeSet::new();
+        let folder = path(&self.template.fill(NO_FACTS));
+        let mut columns = BTreeSet::from([b"1".to_vec()]);
+        columns.extend(self.names.iter().map(|name| as_name(name)).filter(|name| !name.is_empty()));
+        columns.iter().for_each(|column| add_saved(&folder.join(path(column)), &mut all));
+        all
+    }
+
+    /// Returns the same jobs, which end with an error if the folder has results that none of them replaces.
+    ///
+    /// # Errors
+    /// Returns that error at once if the input has a known end.
+    pub fn replacing_all(
+        &self,
+        mut jobs: Stream<Job>,
+        options: &Options,
+    ) -> Result<Stream<Job>, Fail> {
+        if options.resumes || options.is_dry_run || self.template.has_placeholder() {
+            return Ok(jobs);
+        }
+        let mut earlier = self.earlier();
+        if earlier.is_empty() {
+            return Ok(jobs);
+        }
+        let results = self.clone();
+        let checked = std::iter::from_fn(move || {
+            let Some(job) = jobs.next() else {
+                let other = std::mem::take(&mut earlier).pop_first()?;
+                let message =
+                    format!("among the results is one of an earlier run: {}", other.display());
+                let hint = "delete those results, or name a new folder; --resume adds to them";
+                return Some(Err(Fail::new(message, hint)));
+            };
+            Some(job.inspect(|job| _ = earlier.remove(&results.paths(job, NO_FACTS)[0])))
+        });
+        let is_finite = |source: &Source| match &source.origin {
+            Origin::Words(_) => true,
+            Origin::File(path) => path.is_file(),
+        };
+        if options.is_pipe || options.sources.is_empty() || !options.sources.iter().all(is_finite) {
+            return Ok(Box::new(checked));
+        }
+        let all: Vec<Job> = checked.collect::<Result<_, _>>()?;
+        Ok(Box::new(all.into_iter().map(Ok)))
+    }
+
     /// Returns the paths for a job's standard output, its standard error, and its number.
     fn paths(&self, job: &Job, facts: Facts<'_>) -> [PathBuf; 3] {
         let mut start = self.template.fill(facts);

@@ -33,6 +33,8 @@ pub struct Spellings {
     pub has_plus: bool,
     /// Names of the values, from a header.
     pub names: Vec<Vec<u8>>,
+    /// True if a name in braces must be that of exactly one value.
+    pub checks_names: bool,
 }
 
 fn refusal(placeholder: &[u8], hint: &str) -> Fail {
@@ -91,6 +93,35 @@ impl Spellings {
             },
         };
         Ok(Some((piece, end + 1)))
+    }
+
+    /// Checks the name in braces at the beginning of a text, if there is one. `is_text` is true if it is no placeholder.
+    fn check_name(&self, text: &[u8], is_text: bool) -> Result<(), Fail> {
+        let Some(inner) = text.strip_prefix(b"{").filter(|_| self.checks_names) else {
+            return Ok(());
+        };
+        let Some(end) = inner.iter().position(|byte| *byte == b'}') else { return Ok(()) };
+        let braces = String::from_utf8_lossy(&text[..end + 2]);
+        let word = String::from_utf8_lossy(&inner[..end]);
+        let is_word = word.starts_with(char::is_alphabetic)
+            && word.chars().all(|letter| letter.is_alphanumeric() || " _-.()%/".contains(letter))
+            && !word.contains("..");
+        let name = word.trim_end_matches(['.', '/']).as_bytes();
+        let problem = match self.names.iter().filter(|known| *known == name).count() {
+            0 if is_text && is_word => "no column has",
+            2.. if !name.is_empty() => "several columns have",
+            _ => return Ok(()),
+        };
+        let names = self.names.iter().map(|name| format!("{{{}}}", String::from_utf8_lossy(name)));
+        let names = names.collect::<Vec<_>>().join(" ");
+        let hint = format!(
+            "the names are {names}; --colsep names their separator, --header N their line, and \
+             --verbatim accepts the braces"
+        );
+        Err(Fail::new(
+            printable_line(&format!("{problem} the name in `{braces}`")),
+            printable_line(&hint),
+        ))
     }
 
     /// Reads any placeholder at the beginning of a text. Returns it with its length.
@@ -171,7 +202,12 @@ impl Template {
             let mut group = Vec::from_iter(word.is_empty().then(|| Piece::Text(Vec::new())));
             let mut rest = &word[..];
             while let Some(&byte) = rest.first() {
-                let (piece, len) = spellings.read(rest)?.unwrap_or((Piece::Text(vec![byte]), 1));
+                let found = spellings.read(rest)?;
+                // The braces of `${HOME}` are the shell's, and those of `%{url}` a program's.
+                if !matches!(word[..word.len() - rest.len()], [.., b'$' | b'%' | b'\\']) {
+                    spellings.check_name(rest, found.is_none())?;
+                }
+                let (piece, len) = found.unwrap_or((Piece::Text(vec![byte]), 1));
                 rest = &rest[len..];
                 match (group.last_mut(), piece) {
                     (_, space @ Piece::Text(_)) if byte.is_ascii_whitespace() => {

@@ -86,8 +86,12 @@ impl BaseFile {
         let there = path(&word[mark.map_or(0, |at| at + 3)..]);
         let there: PathBuf = there.components().filter(|part| *part != Component::CurDir).collect();
         let (Some(name), false) = (there.file_name(), there.iter().any(|part| part == "..")) else {
-            let hint = "write `/./` before the part of the path that the hosts get, as in .././data";
-            return Err(Fail::new(format!("--basefile {} has no place on a host", shown(word)), hint));
+            let hint =
+                "write `/./` before the part of the path that the hosts get, as in .././data";
+            return Err(Fail::new(
+                format!("--basefile {} has no place on a host", shown(word)),
+                hint,
+            ));
         };
         if is_folder && cleans_up {
             let message = format!("--cleanup removes no folder, such as {}", shown(word));
@@ -138,7 +142,11 @@ fn copies(files: &[BaseFile], turns: &[Turn]) -> [Word; 2] {
         let above = place(target.parent().unwrap_or(&target));
         // A host that shares this machine's disk finds the original there, which has to stay.
         let is_old = format!("essaim_old{number}").into_bytes();
-        add_line(&mut copying, "@=; { [ -e @ ] || [ -L @ ]; } && @=1", &[&is_old, &to, &to, &is_old]);
+        add_line(
+            &mut copying,
+            "@=; { [ -e @ ] || [ -L @ ]; } && @=1",
+            &[&is_old, &to, &to, &is_old],
+        );
         let copy = "cmp -s @ @ 2>/dev/null || { mkdir -p @ && cp -pRf @ @; } || exit 255";
         add_line(&mut copying, copy, &[&from, &to, &above, &from, &above]);
         add_line(&mut removing, r#"[ "${@}" ] || rm -f @"#, &[&is_old, &to]);
@@ -163,7 +171,10 @@ fn shell_with(names: &[Word]) -> Result<Word, Fail> {
         let [variable, function] = [name, &function].map(setting);
         if variable.is_none() && function.is_none() {
             let message = format!("--env names `{}`, which is not set", shown(name));
-            return Err(Fail::new(message, "export it first; a function of bash needs `export -f`"));
+            return Err(Fail::new(
+                message,
+                "export it first; a function of bash needs `export -f`",
+            ));
         }
         exports.extend(variable.iter().flat_map(|it| [b"export ", &it[..], b"; "].concat()));
         functions.extend(function.iter().flat_map(|it| [&it[..], b" "].concat()));
@@ -273,7 +284,8 @@ impl Visits<'_> {
     /// Returns the line for the user's shell that makes a host run a script of `len` bytes from standard input.
     fn login(&self, host: &Host, len: usize) -> Word {
         // dd leaves the archive behind the script unread.
-        let reader = format!(r#"sh -c 'eval "$(dd bs=1 count={len} 2>/dev/null || echo exit 255)"'"#);
+        let reader =
+            format!(r#"sh -c 'eval "$(dd bs=1 count={len} 2>/dev/null || echo exit 255)"'"#);
         let Some(login) = &host.login else { return reader.into() };
         let ssh = |command: &str| {
             let mut line = b"ssh".to_vec();

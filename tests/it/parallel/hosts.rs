@@ -167,7 +167,8 @@ fn nonall_and_onall_run_in_the_folder_of_wd() {
     }
     assert!(!desk.path("n1/old runs/junk").exists() && !desk.path("work/old runs").exists());
 
-    let ran = desk.run("parallel -k --onall --wd '~/x/{}' 'echo ${PWD#$HOME} $PARALLEL_SEQ #' ::: a b");
+    let ran =
+        desk.run("parallel -k --onall --wd '~/x/{}' 'echo ${PWD#$HOME} $PARALLEL_SEQ #' ::: a b");
     assert_eq!(ran.well().stdout, b"/x/a 1\n/x/b 2\n".repeat(2));
     let ran = desk.run("cd site; HOME=${PWD%/*} parallel --nonall --wd . 'echo ${PWD#$HOME}'");
     assert_eq!(ran.well().stdout, b"/site\n/site\n");
@@ -190,7 +191,8 @@ fn nonall_copies_base_files_and_cleans_up_only_its_own_copies() {
         "echo 'cat site/* 1' >go; chmod +x go; parallel --nonall --wd w --bf go --bf site/ --bf logs/./1 ./go",
     );
     assert_eq!(ran.well().stdout, b"one\ntwo\nx\n");
-    let ran = desk.run("parallel --nonall --cleanup --bf 'b c.html' --bf $PWD/a.html 'cat b*.html'");
+    let ran =
+        desk.run("parallel --nonall --cleanup --bf 'b c.html' --bf $PWD/a.html 'cat b*.html'");
     assert_eq!(ran.well().stdout, b"FOO two\n");
     assert!(!desk.path("n1/b c.html").exists() && desk.path("work/a.html").exists());
 }

@@ -3,6 +3,7 @@
 mod generated;
 mod hosts;
 mod signals;
+mod tables;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

@@ -12,6 +12,8 @@ const SEPARATORS: [u8; 4] = *b"\t,;|";
 const SAMPLE_ROWS: usize = 200;
 /// Maximum number of cells in a row: that of a spreadsheet.
 pub const MAX_CELLS: usize = 1 << 14;
+/// First cells of a row that sums up the others, in lower case.
+const TOTALS: [&str; 7] = ["total", "totals", "grand total", "sum", "subtotal", "summe", "gesamt"];
 
 /// Row of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,6 +151,18 @@ impl Iterator for Rows<'_> {
 pub fn is_number(cell: &[u8]) -> bool {
     let text = String::from_utf8_lossy(trim(cell)).replace(',', ".");
     cell.iter().any(u8::is_ascii_digit) && text.parse::<f64>().is_ok()
+}
+
+/// True if a cell is a number with a comma, which most programs misread.
+pub fn has_decimal_comma(cell: &[u8]) -> bool {
+    cell.contains(&b',') && is_number(cell)
+}
+
+/// True if a row is labelled as the sum of the others.
+pub fn is_total(cells: &[Vec<u8>]) -> bool {
+    let label = cells.iter().map(|cell| trim(cell)).find(|cell| !cell.is_empty());
+    let label = String::from_utf8_lossy(label.unwrap_or_default()).to_lowercase();
+    TOTALS.contains(&label.trim_end_matches(':'))
 }
 
 /// True if the first of some rows has no number, although a column has only numbers below it. The
