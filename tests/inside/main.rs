@@ -31,6 +31,8 @@ mod speed;
 mod ssh;
 mod stranger;
 mod strangers;
+#[cfg(linux)]
+mod stuck;
 mod upgrades;
 
 #[cfg(linux)]

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, printable_line};
@@ -80,6 +80,7 @@ impl std::fmt::Display for Fault {
 /// Files of one run, as a worker gets at them.
 pub struct View {
     link: Arc<dyn Link>,
+    /// Knowledge of the latest chunk. Only threads that need the same answer wait for its lock.
     current: Mutex<Option<Arc<Sight>>>,
     /// Missed paths of which the author has been told.
     missed: Mutex<HashSet<RawPath>>,
@@ -98,11 +99,13 @@ impl View {
 
     /// Tells the author of the paths that a chunk has missed, unless an earlier one has, and waits until it knows.
     pub fn report_missed(&self, Paths(mut paths): Paths) {
-        let mut told = locked(&self.missed);
-        paths.retain(|path| told.len() < 16 * MISSED && told.insert(path.clone()));
+        let told = locked(&self.missed);
+        paths.retain(|path| told.len() < 16 * MISSED && !told.contains(path));
+        drop(told);
         if !paths.is_empty() {
             // If the author is gone, so is the run.
-            let _ = self.link.ask(Question::Missed(Paths(paths)));
+            let _ = self.link.ask(Question::Missed(Paths(paths.clone())));
+            locked(&self.missed).extend(paths);
         }
     }
 
@@ -130,8 +133,22 @@ pub enum Body {
     Packed(Arc<File>, u64),
 }
 
-/// Place for a body. Its lock is held while that is fetched.
-type Slot = Arc<Mutex<Option<Arc<Body>>>>;
+impl Body {
+    /// True if the node's cache cannot free the space of this content while it exists.
+    fn holds_space(&self) -> bool {
+        matches!(self, Body::Cached(Opened { held: Some(_), .. }))
+    }
+}
+
+/// Place for a body. Its lock is held while that is fetched, and only threads that need the same body wait for it.
+type Slot = Arc<Mutex<Fetched>>;
+
+#[derive(Debug, Default)]
+struct Fetched {
+    body: Weak<Body>,
+    /// The same body, unless it holds space. Such a one lasts only while a [`Window`] has it.
+    _kept: Option<Arc<Body>>,
+}
 
 #[derive(Debug, Default)]
 struct Folder {
@@ -267,12 +284,17 @@ impl Sight {
     /// Tells the author what the chunks so far have used, unless it has sent all that ahead.
     pub fn report_use(&self) {
         let mut known = locked(&self.known);
-        if std::mem::take(&mut known.has_news) && self.link.here().is_none() {
-            let mut room = INQUIRY_BYTES - 1_024;
-            let fits = |(path, _): &&(RawPath, Use)| {
-                room.checked_sub(path.0.len() + 4).map(|left| room = left).is_some()
-            };
-            self.link.tell(Question::Used(known.used.iter().take_while(fits).cloned().collect()));
+        if !std::mem::take(&mut known.has_news) {
+            return;
+        }
+        let mut room = INQUIRY_BYTES - 1_024;
+        let fits = |(path, _): &&(RawPath, Use)| {
+            room.checked_sub(path.0.len() + 4).map(|left| room = left).is_some()
+        };
+        let used = known.used.iter().take_while(fits).cloned().collect();
+        drop(known);
+        if self.link.here().is_none() {
+            self.link.tell(Question::Used(used));
         }
     }
 
@@ -324,8 +346,8 @@ impl Sight {
         known.open.push_back((path_buf, Arc::clone(&slot)));
         drop(known);
         let mut slot = locked(&slot);
-        if let Some(body) = &*slot {
-            return Ok(Arc::clone(body));
+        if let Some(body) = slot.body.upgrade() {
+            return Ok(body);
         }
         let body = match self.link.here() {
             Some(source) => {
@@ -334,7 +356,10 @@ impl Sight {
             }
             None => self.link.packed(path).map_or_else(|| self.fetch(path, attributes), Ok)?,
         };
-        Ok(Arc::clone(slot.insert(Arc::new(body))))
+        let body = Arc::new(body);
+        let kept = (!body.holds_space()).then(|| Arc::clone(&body));
+        *slot = Fetched { body: Arc::downgrade(&body), _kept: kept };
+        Ok(body)
     }
 
     fn fetch(&self, path: &Path, attributes: Attributes) -> Result<Body, Fault> {
@@ -386,11 +411,12 @@ impl Sight {
         Ok(body)
     }
 
-    fn read(&self, path: &Path, at: u64, len: u32) -> Result<Vec<u8>, Fault> {
+    fn read(&self, reader: &Window, path: &Path, at: u64, len: u32) -> Result<Vec<u8>, Fault> {
         let refused = |refusal| Fault::Refused(path.to_owned(), refusal);
         let entry = locked(&self.known).entry(path).flatten();
         let attributes = entry.ok_or_else(|| refused(Refusal::Withheld))?.attributes;
         let body = self.body(path, attributes)?;
+        reader.hold(&body);
         let at = at.min(attributes.len);
         let len = (attributes.len - at).min(len.into()) as usize;
         let (file, at) = match &*body {
@@ -417,11 +443,29 @@ impl Sight {
 pub struct Window {
     pub sight: Arc<Sight>,
     fault: Mutex<Option<Fault>>,
+    /// Bodies that hold space, of the latest files of the running chunk, oldest first.
+    held: Mutex<VecDeque<Arc<Body>>>,
 }
 
 impl Window {
     pub fn new(sight: Arc<Sight>) -> Window {
-        Window { sight, fault: Mutex::default() }
+        Window { sight, fault: Mutex::default(), held: Mutex::default() }
+    }
+
+    /// Keeps a body on the disk for the running chunk.
+    fn hold(&self, body: &Arc<Body>) {
+        let mut held = locked(&self.held);
+        if body.holds_space() && !held.iter().rev().any(|other| Arc::ptr_eq(other, body)) {
+            if held.len() == OPEN_FILES {
+                held.pop_front();
+            }
+            held.push_back(Arc::clone(body));
+        }
+    }
+
+    /// Lets the node's cache drop the files that have been read through this window, if their space is needed.
+    pub fn release(&self) {
+        locked(&self.held).clear();
     }
 
     /// Returns the first fault, if there was one. A program may ignore the error that it has got.
@@ -457,6 +501,6 @@ impl Viewed for Window {
     }
 
     fn read(&self, file: &Path, at: u64, len: u32) -> io::Result<Vec<u8>> {
-        self.noted(self.sight.read(file, at, len))
+        self.noted(self.sight.read(self, file, at, len))
     }
 }

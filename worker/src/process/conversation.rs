@@ -190,11 +190,13 @@ pub(super) struct Sorted {
     pub(super) ended: Vec<(u64, u64)>,
 }
 
-/// Updates the state of a sandbox process after one of its reports.
+/// Updates the state of a sandbox process, which has used the CPU time `cpu`, after one of its reports. The queue is locked
+/// meanwhile, so nothing here may wait.
 pub(super) fn sort(
     state: &mut WorkerState,
     process: &mut Process,
     mut report: Report,
+    cpu: Duration,
     sorted: &mut Sorted,
 ) -> io::Result<()> {
     let ticket = match report {
@@ -223,7 +225,7 @@ pub(super) fn sort(
             let copying = Duration::from_secs(bytes / COPY_RATE);
             let grace = if spec.native.is_some() { NATIVE_GRACE + copying } else { Duration::ZERO };
             let limit = Duration::from_millis(spec.limits.millis) + grace;
-            let base = process.clock.read().saturating_sub(START_REPORT_DELAY);
+            let base = cpu.saturating_sub(START_REPORT_DELAY);
             process.started = Some(StartedChunk { ticket, base, limit });
             state.started = Some(ticket);
             if state.abandoned.contains(&ticket) {

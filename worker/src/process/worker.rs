@@ -178,10 +178,10 @@ fn begin_batch(
     process: &mut Process,
     batch: Batch,
 ) -> io::Result<()> {
-    send(process, batch)?;
     let started = now_under_way(&shared.queue().workers[worker], process);
+    // The node makes room on its disk before the program can write.
     shared.report(started.into_iter().collect());
-    Ok(())
+    send(process, batch)
 }
 
 /// Receives the reports of a sandbox process until the process has no unfinished chunk left.
@@ -220,13 +220,21 @@ fn receive(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> io::Re
 /// Forwards the reports of a sandbox process to the node, and sends the process more chunks.
 /// Returns true if the process has chunks.
 ///
-/// Chunks are sent before reports are passed on, so that the process does not wait.
+/// Chunks of WebAssembly are sent before reports are passed on, so that the process does not wait. A native one begins with
+/// [`begin_batch`].
 fn handle_reports(
     shared: &Shared,
     worker: usize,
     process: &mut Process,
     reports: Vec<Report>,
 ) -> io::Result<bool> {
+    let follows_program = |report: &Report| {
+        matches!(report, Report::File { .. } | Report::Finished { .. } | Report::Failed { .. })
+    };
+    // Both this and the clock can wait for the node's runtime, so the queue is locked after them.
+    if reports.iter().any(follows_program) {
+        process.viewing.stop_reading();
+    }
     let mut sorted = Sorted::default();
     let cpu = process.clock.read();
     let mut queue = shared.queue();
@@ -234,9 +242,10 @@ fn handle_reports(
     let state = &mut queue.workers[worker];
     for report in reports {
         state.note_log(&report);
-        sort(state, process, report, &mut sorted)?;
+        sort(state, process, report, cpu, &mut sorted)?;
     }
     let left = state.window.len() as u64;
+    let is_native = state.child.as_ref().is_some_and(|child| child.is_native);
     let Sorted { mut told, back, recall, has_grown, ended } = sorted;
     if has_grown {
         queue.book(worker);
@@ -249,7 +258,7 @@ fn handle_reports(
     }
     let short = process.started.is_none() && (1..SHORT_MICROS).contains(&process.micros);
     let has_room = left == 0 || short && left * process.micros < SHORT_MICROS;
-    let given = if has_room && !process.needs_restart {
+    let given = if has_room && !process.needs_restart && !is_native {
         let more = shared.take_more(worker, process.service, process.since, process.micros);
         more.map_or(Ok(()), |batch| send(process, batch))
     } else {

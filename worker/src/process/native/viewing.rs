@@ -68,6 +68,14 @@ impl Viewing {
         self.view.iter().for_each(|view| view.report_missed(paths.clone()));
     }
 
+    /// Gives up the files that the ended program of a chunk has read, and tells the author of them. Waits for the author.
+    pub(in crate::process) fn stop_reading(&self) {
+        if let Some(window) = &self.window {
+            window.release();
+            window.sight.report_use();
+        }
+    }
+
     /// Ends a chunk. Returns its failure if it has lacked a file, whatever the program has made of that.
     pub(in crate::process) fn end(&mut self) -> Option<Failure> {
         self.view = None;
@@ -76,9 +84,7 @@ impl Viewing {
                 message: format!("it cannot get its files: {refusal}"),
             });
         }
-        let window = self.window.as_ref()?;
-        window.sight.report_use();
-        let fault = window.fault()?;
+        let fault = self.window.as_ref()?.fault()?;
         let message = bounded(&fault);
         let hint = match fault {
             Fault::Refused(_, Refusal::Changed) => {
