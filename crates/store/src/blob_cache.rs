@@ -25,7 +25,7 @@ use essaim_os::file::{bytes_on_disk, free_bytes};
 
 use super::disk_budget::{DiskBudget, fits};
 use super::hashes::touch;
-use super::layout::unless_missing;
+use super::layout::{BLOBS, unless_missing};
 use super::partial_blob::{self, PartialBlob};
 
 pub(super) use own::NewBlob;
@@ -47,7 +47,10 @@ pub struct BlobCache {
     stored_bytes: AtomicU64,
     /// Size of the blobs that could be evicted at the latest look at them, in bytes.
     idle_bytes: AtomicU64,
+    /// The lock is held while files are listed and deleted, so only threads that may block take it.
     state: Mutex<State>,
+    /// Heavy blobs in use. The node's event loop reads this list.
+    heavy_in_use: Mutex<Vec<Weak<CachedBlob>>>,
     /// Lock of the thread that copies a file out of an output.
     extracting: Mutex<()>,
 }
@@ -139,6 +142,15 @@ impl State {
     }
 }
 
+/// Free space that an eviction is to reach, in bytes.
+#[derive(Clone, Copy)]
+enum Wanted {
+    /// Less is of no use, so no blob goes for it if the idle ones cannot free this much.
+    All(u64),
+    /// Any part of it helps.
+    UpTo(u64),
+}
+
 /// A cached blob that is not in use.
 struct Idle {
     stem: String,
@@ -164,8 +176,31 @@ impl BlobCache {
             stored_bytes: AtomicU64::new(u64::MAX / 2),
             idle_bytes: AtomicU64::new(0),
             state: Mutex::default(),
+            heavy_in_use: Mutex::default(),
             extracting: Mutex::default(),
         })
+    }
+
+    /// Opens the cache of the home folder `home`, without a budget.
+    ///
+    /// # Errors
+    /// Returns the errors of [`BlobCache::new`].
+    pub fn in_home(home: &Path) -> io::Result<BlobCache> {
+        BlobCache::new(&home.join(BLOBS), u64::MAX)
+    }
+
+    /// True if this is the cache of a node in a private swarm.
+    #[must_use]
+    pub fn is_private(&self) -> bool {
+        self.budget.private.is_some()
+    }
+
+    /// Evicts blobs until the disk has `wanted` free bytes, or until all that are left are in use. Blocks.
+    ///
+    /// # Errors
+    /// Returns the system's error.
+    pub fn give_way(&self, wanted: u64) -> io::Result<()> {
+        self.evict(&mut self.state.locked(), None, Wanted::UpTo(wanted))
     }
 
     /// Returns the maximum total size of all data of other people, in bytes.
@@ -243,7 +278,7 @@ impl BlobCache {
         let missing = if name.len < HEAVY_BYTES { 0 } else { name.len - stored };
         let is_short = missing > 0 && missing > self.free_bytes();
         if is_short || state.unchecked == 0 {
-            self.evict(&mut state, payer, if is_short { missing } else { 0 })?;
+            self.evict(&mut state, payer, Wanted::All(if is_short { missing } else { 0 }))?;
         }
         state.unchecked = state.unchecked.saturating_sub(1);
         if is_short { fits(missing, self.free_bytes()).map(|()| cached) } else { Ok(cached) }
@@ -262,6 +297,11 @@ impl BlobCache {
         blob.occupy(Arc::<Space>::downgrade(&space));
         let cached = Arc::new(CachedBlob { blob, space });
         state.in_use.insert(name, Arc::downgrade(&cached));
+        if name.len >= HEAVY_BYTES {
+            let mut heavy = self.heavy_in_use.locked();
+            heavy.retain(|other| other.strong_count() > 0);
+            heavy.push(Arc::downgrade(&cached));
+        }
         state.payers.extend(payer.map(|payer| (PartialBlob::stem(&name), payer)));
         Ok(cached)
     }
@@ -319,7 +359,9 @@ impl BlobCache {
         private_files::write(&self.path(name, OWNERS), latest.as_flattened())
     }
 
-    fn free_bytes(&self) -> u64 {
+    /// Returns the free space of the cache's disk, in bytes.
+    #[must_use]
+    pub fn free_bytes(&self) -> u64 {
         free_bytes(&self.dir).unwrap_or(u64::MAX)
     }
 
@@ -365,7 +407,7 @@ impl BlobCache {
         let wanted = Some(bytes.saturating_add(bytes.min(HEAVY_BYTES)))
             .filter(|wanted| *wanted > self.free_bytes());
         if is_over || wanted.is_some() {
-            self.evict(&mut self.state.locked(), payer, wanted.unwrap_or(0))?;
+            self.evict(&mut self.state.locked(), payer, Wanted::All(wanted.unwrap_or(0)))?;
         }
         Ok(())
     }
@@ -393,9 +435,9 @@ impl BlobCache {
 
     /// Removes the least recently used blobs from the cache until all data fit the budget. An
     /// author that has more than half of the budget loses blobs of its own first, so that one
-    /// author cannot evict the blobs of all others. The disk is to have `wanted` free bytes, if
-    /// that is possible. Also removes the files of blobs of which nothing has arrived.
-    fn evict(&self, state: &mut State, payer: Option<AuthorId>, wanted: u64) -> io::Result<()> {
+    /// author cannot evict the blobs of all others. The disk is to have the `wanted` free space.
+    /// Also removes the files of blobs of which nothing has arrived.
+    fn evict(&self, state: &mut State, payer: Option<AuthorId>, wanted: Wanted) -> io::Result<()> {
         state.open.retain(|_, blob| blob.strong_count() > 0);
         state.in_use.retain(|_, cached| cached.strong_count() > 0);
         let in_use: HashSet<String> = state.in_use.keys().map(PartialBlob::stem).collect();
@@ -405,9 +447,12 @@ impl BlobCache {
         empty.iter().try_for_each(|idle| state.remove(idle))?;
         idle.sort_by_key(|idle| std::cmp::Reverse(idle.used));
         let mut bytes: u64 = idle.iter().map(|idle| idle.bytes).sum();
-        let short = if wanted == 0 { 0 } else { wanted.saturating_sub(self.free_bytes()) };
-        let most = self.max_bytes().saturating_sub(self.budget.used());
-        let most = most.min(bytes.checked_sub(short).unwrap_or(bytes));
+        let short = |wanted: u64| wanted.saturating_sub(self.free_bytes());
+        let may_stay = match wanted {
+            Wanted::All(wanted) => bytes.checked_sub(short(wanted)).unwrap_or(bytes),
+            Wanted::UpTo(wanted) => bytes.saturating_sub(short(wanted)),
+        };
+        let most = self.max_bytes().saturating_sub(self.budget.used()).min(may_stay);
         let is_own = |idle: &Idle| payer.is_some() && idle.payer == payer;
         let in_use_by_payer = payer.map_or(0, |payer| self.budget.used_by(payer));
         while bytes > most {
@@ -492,10 +537,8 @@ impl BlobCache {
     /// total length.
     #[doc(hidden)]
     pub fn arriving(&self, payer: Option<AuthorId>) -> (u64, u64) {
-        let all: Vec<_> = self.state.locked().in_use.values().filter_map(Weak::upgrade).collect();
-        let heavy = all
-            .iter()
-            .filter(|cached| cached.space.payer == payer && cached.name().len >= HEAVY_BYTES);
+        let all: Vec<_> = self.heavy_in_use.locked().iter().filter_map(Weak::upgrade).collect();
+        let heavy = all.iter().filter(|cached| cached.space.payer == payer);
         PartialBlob::progress(heavy.map(|cached| &*cached.blob))
     }
 }

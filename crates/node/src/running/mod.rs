@@ -10,6 +10,7 @@ pub mod long_runs;
 pub mod postponed;
 pub mod prefetch;
 pub mod reports;
+mod room;
 pub mod source;
 pub mod table;
 pub mod view_link;

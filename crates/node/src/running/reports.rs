@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use bytes::Bytes;
 use essaim_base::blob::Blob;
@@ -19,14 +20,13 @@ use tracing::warn;
 
 use super::input_watch::InputWatch;
 use super::prefetch::{of_ticket, ticket};
+use super::room::Room;
 use crate::tuning::TUNING;
 
 /// Maximum number of queued report batches from the worker pool. When the queue is full, the pool's
 /// threads wait for the event loop.
 const WAITING: usize = 4_096;
 
-/// Maximum number of attempts to store an output while the disk is full.
-const ROOM_TRIES: u32 = 60;
 /// Advice for the owner of a machine whose disk is full.
 const HINT: &str = "make room on its disk, or choose another with --home DIR";
 
@@ -116,6 +116,7 @@ impl QuotaOwners {
 /// Receiver of the worker pool's reports.
 pub struct Reporter {
     blobs: Arc<Blobs>,
+    room: Option<Room>,
     quota_owners: QuotaOwners,
     /// Files of this node's user that running chunks read.
     pub input_watch: InputWatch,
@@ -144,8 +145,9 @@ impl Reporter {
         let (trouble, watching) = watch::channel(None);
         let coming = Mutex::default();
         let input_watch = InputWatch::default();
+        let room = Room::of(blobs.cache());
         (
-            Reporter { blobs, quota_owners, input_watch, coming, gauges, trouble, sender },
+            Reporter { blobs, room, quota_owners, input_watch, coming, gauges, trouble, sender },
             receiver,
             watching,
         )
@@ -194,6 +196,7 @@ impl Reporter {
                     done.push(PoolEvent::Refused { program, error });
                 }
                 Report::Started { ticket } => {
+                    self.room.iter().for_each(Room::make);
                     let (number, chunk) = of_ticket(ticket);
                     done.push(PoolEvent::Started { number, chunk });
                 }
@@ -327,7 +330,7 @@ impl Reporter {
         self.write_with_retries(|| output.add(part)).map(|()| output)
     }
 
-    /// Writes to disk, and retries for up to 30 s while the disk is full. Without the pause, a node
+    /// Writes to disk, and retries for a few seconds while the disk is full. Without the pause, a node
     /// with a full disk would fail one chunk after the other; with it, other members take over the
     /// chunks that the node holds. If only the author's share is used up, returns at once, because
     /// other authors need the thread.
@@ -335,7 +338,7 @@ impl Reporter {
         &self,
         mut write: impl FnMut() -> io::Result<T>,
     ) -> Result<T, Unstored> {
-        let mut tries = 0;
+        let began = Instant::now();
         loop {
             let error = match write() {
                 Ok(done) => {
@@ -347,13 +350,13 @@ impl Reporter {
             if NoRoom::of(&error).is_some() {
                 return Err(unstored(&error));
             }
-            tries += 1;
             let trouble = Diagnostic::new(format!("cannot keep an output: {error}"), HINT);
             self.trouble.send_replace(Some(trouble));
-            if !is_full(&error) || tries == ROOM_TRIES || self.sender.is_closed() {
+            let is_overdue = began.elapsed() >= TUNING.disk_patience;
+            if !is_full(&error) || is_overdue || self.sender.is_closed() {
                 return Err(unstored(&error));
             }
-            warn!(%error, tries, "no disk space for an output");
+            warn!(%error, "no disk space for an output");
             std::thread::sleep(TUNING.disk_pause);
         }
     }

@@ -16,6 +16,7 @@ use essaim_worker::{Held, Input, Stretch};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
+use super::room::RESERVE_BYTES;
 use super::source::BlobSource;
 use crate::tuning::TUNING;
 use crate::views::Views;
@@ -185,6 +186,9 @@ impl Link for ViewLink {
                 Input::File(Stretch::of(essaim_worker::Handle::new(Arc::clone(file)), name.len))
             }
         };
-        self.runtime.spawn_blocking(move || host.keep_software(name, &content));
+        // This copy does not give way to the files of chunks.
+        if self.source.blobs.cache().free_bytes() >= RESERVE_BYTES.saturating_add(name.len) {
+            self.runtime.spawn_blocking(move || host.keep_software(name, &content));
+        }
     }
 }
