@@ -15,7 +15,7 @@ use essaim_base::private_files;
 use essaim_jobs::{BlobId, encode};
 use essaim_net::SwarmName;
 use essaim_os::file::try_lock;
-use essaim_os::process::{apart_from_terminal, this_executable};
+use essaim_os::process::{apart_from_terminal, close_inherited, this_executable};
 use essaim_service::Service;
 use essaim_service::remote::Login;
 use essaim_store::Home;
@@ -209,6 +209,8 @@ impl<'a> StepNode<'a> {
 /// Returns an error if the node cannot start, or if it has neither cores nor hosts that work.
 pub async fn serve(console: Console, options: &NodeOptions, args: &Exec) -> Result<(), Fail> {
     let StepNode { options, machine, hosts, label, .. } = StepNode::of(console, options, args)?;
+    // This node outlives the step that has started it. Its options may have named such a file.
+    close_inherited();
     let home = options.open_home()?;
     let is_alone = hosts.is_empty() && !options.swarm.is_private() && options.native.is_some();
     let options = &NodeOptions { label: Some(label), ..options.for_jobs(&home, &hosts)? };

@@ -13,6 +13,7 @@ use std::time::Duration;
 use essaim_net::SwarmName;
 use essaim_node::sandbox::Kind;
 use essaim_node::{Node, runs_here};
+use essaim_os::process::close_inherited;
 use essaim_service::Service;
 use essaim_service::remote::{ARGUMENT, NamedOrder, Order, PROBE, PROBE_LASTING, tether};
 use futures::future::LocalBoxFuture;
@@ -84,6 +85,7 @@ pub async fn work(
     join: &Join,
     started: Started,
 ) -> Result<(), Fail> {
+    close_inherited();
     join.native.check_paths()?;
     let ended = || Fail::new("the connection has ended", "");
     let (home, _lock) = place::take(&started.name).await?.ok_or_else(ended)?;

@@ -155,9 +155,10 @@ pub mod signal {
 pub mod process {
     pub use crate::common::{Death, Resource};
     pub use crate::system::process::{
-        CPU_TIME_STEP, ancestors, apart_from_terminal, bare_command, begin_bare, close_window,
-        cpu_time, death, describe_end, has_cpu_time, is_single_threaded, limit, raise_file_limit,
-        set_suspended, shell_status, this_executable, thread_cpu_nanos, with_main_stack,
+        CPU_TIME_STEP, ancestors, apart_from_terminal, bare_command, begin_bare, close_inherited,
+        close_window, cpu_time, death, describe_end, has_cpu_time, is_single_threaded,
+        kill_lock_holder, limit, raise_file_limit, set_suspended, shell_status, this_executable,
+        thread_cpu_nanos, with_main_stack,
     };
 }
 

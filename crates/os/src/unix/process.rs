@@ -63,26 +63,43 @@ pub fn close_window() {}
 
 /// Completes the start of a process of [`bare_command`], and sets its name in `ps` and `top`. Must be
 /// called by the first thread, before it opens a file.
-#[allow(unsafe_code, reason = "nothing in this process owns the files that it closes")]
 pub fn begin_bare(name: &CStr) {
-    // macOS has no call that creates a pipe and keeps it from children at once. So this process may
-    // have inherited those that another thread has made for another child.
-    let open = cfg!(not(linux)).then(|| std::fs::read_dir("/dev/fd").ok()).flatten();
+    close_inherited();
+    // Linux takes the name from the path of the executable, not from the command line.
+    #[cfg(linux)]
+    let _ = rustix::thread::set_name(name);
+    let _ = name;
+}
+
+/// Closes the files that this process has inherited, except its three standard streams. Whoever waits for the end of a pipe, as
+/// make does, would otherwise wait for this process.
+#[allow(unsafe_code, reason = "nothing in this process owns the files that it closes")]
+pub fn close_inherited() {
+    let open = std::fs::read_dir(if cfg!(linux) { "/proc/self/fd" } else { "/dev/fd" });
     let open = open.into_iter().flatten().flatten();
     let open: Vec<i32> =
         open.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
     for file in open.into_iter().filter(|file| *file > libc::STDERR_FILENO) {
-        // SAFETY: the files of the system's libraries have the flag that inherited ones lack.
+        // SAFETY: the files of Rust and of the system's libraries have the flag that inherited ones lack.
         unsafe {
             if libc::fcntl(file, libc::F_GETFD) == 0 {
                 libc::close(file);
             }
         }
     }
-    // Linux takes the name from the path of the executable, not from the command line.
-    #[cfg(linux)]
-    let _ = rustix::thread::set_name(name);
-    let _ = name;
+}
+
+/// Kills the process `holder`, if it has the lock of a file or folder. Returns true in this case. Only Linux tells.
+pub fn kill_lock_holder(path: &Path, holder: u32) -> bool {
+    // The list of locks may name a process for a file with the same number on another disk.
+    let has_open = |real: PathBuf| {
+        let mut open = std::fs::read_dir(format!("/proc/{holder}/fd")).into_iter().flatten();
+        open.any(|link| link.and_then(|link| link.path().read_link()).is_ok_and(|to| to == real))
+    };
+    super::file::lock_holder(path) == Some(holder)
+        && path.canonicalize().is_ok_and(has_open)
+        && Pid::from_raw(holder.cast_signed())
+            .is_some_and(|holder| system::kill_process(holder, Signal::KILL).is_ok())
 }
 
 /// True if this process has only one thread, or if the system does not tell.

@@ -54,16 +54,20 @@ pub fn this_executable() -> io::Result<PathBuf> {
     std::env::current_exe()
 }
 
-/// Returns a command whose process inherits no console, no working folder and no open files, and of
-/// the environment only the place of the system's libraries.
-pub fn bare_command(program: &Path, _name: &str) -> Command {
-    // A child would inherit these handles even if it gets other streams.
+/// Keeps the standard streams of this process from the children that get other ones.
+fn keep_streams() {
     for handle in
         [io::stdin().as_raw_handle(), io::stdout().as_raw_handle(), io::stderr().as_raw_handle()]
     {
         // SAFETY: the call changes only a flag of the handle, and refuses an invalid one.
         unsafe { SetHandleInformation(handle, HANDLE_FLAG_INHERIT, 0) };
     }
+}
+
+/// Returns a command whose process inherits no console, no working folder and no open files, and of
+/// the environment only the place of the system's libraries.
+pub fn bare_command(program: &Path, _name: &str) -> Command {
+    keep_streams();
     let mut command = Command::new(program);
     command.env_clear().creation_flags(DETACHED_PROCESS);
     if let Some(system) = std::env::var_os("SystemRoot") {
@@ -75,6 +79,7 @@ pub fn bare_command(program: &Path, _name: &str) -> Command {
 
 /// Keeps the events of the console, such as Ctrl-C, from the process of `command`.
 pub fn apart_from_terminal(command: &mut Command) {
+    keep_streams();
     command.creation_flags(CREATE_NEW_PROCESS_GROUP | CREATE_NO_WINDOW);
 }
 
@@ -91,6 +96,14 @@ pub fn close_window() {
 
 /// Does nothing: a process has the name of its executable.
 pub fn begin_bare(_name: &CStr) {}
+
+/// Does nothing: a process that is [apart from the terminal](apart_from_terminal) gets no streams of its parent.
+pub fn close_inherited() {}
+
+/// Returns false: Windows does not tell which process has locked a file.
+pub fn kill_lock_holder(_path: &Path, _holder: u32) -> bool {
+    false
+}
 
 /// Returns true: Windows starts threads in every process, and confinement binds all of them.
 pub fn is_single_threaded() -> bool {
