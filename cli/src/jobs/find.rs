@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::JobId;
 use essaim_service::control::JobSummary;
+use essaim_service::vacating::vacate;
 use essaim_service::{Service, Storage};
 use essaim_store::{Home, JobFiles, SavedJob};
 use serde_json::json;
@@ -102,6 +103,10 @@ impl From<Unavailable> for Fail {
 pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Access, JobFiles), Unavailable> {
     let JobRecord { summary: JobSummary { job: id, followed, .. }, home, .. } =
         unfinished(options, prefix).await?;
+    // A node for steps has neither the swarm nor the hosts of the job.
+    if !followed {
+        vacate(&home).await;
+    }
     let connect = async || Ok(Service::connect(&home).await);
     let access = match reach(&home, Home::open, connect).await? {
         Reached::Free(home) => Access::Free(home),

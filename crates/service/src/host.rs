@@ -164,7 +164,10 @@ impl Host {
                 reply(Ok((people, node.engagement().borrow().clone())))
             }
             Call::Traffic => reply(Ok(net.counters().read())),
-            Call::GiveWay => reply(Ok(self.finish_unless_reserved())),
+            Call::GiveWay => {
+                let has_jobs = lock(&self.jobs).values().any(|held| !held.cancel.is_closed());
+                reply(Ok(!has_jobs && self.finish_unless_reserved()))
+            }
             Call::StopJob(job) => reply(node.stop_job(job).await.map_err(Error::from)),
             Call::Hurry => {
                 self.stage.send_if_modified(|stage| {

@@ -17,6 +17,7 @@ pub mod report;
 mod session;
 mod steps;
 mod storage;
+pub mod vacating;
 
 use std::path::Path;
 use std::sync::Arc;

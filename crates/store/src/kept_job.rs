@@ -87,6 +87,11 @@ impl KeptJob {
         }
     }
 
+    /// Returns the number of the jobs in a home folder, including those that this version cannot read.
+    pub fn count(home: &Path) -> usize {
+        fs::read_dir(home.join(KEPT)).into_iter().flatten().count()
+    }
+
     /// Returns the jobs that earlier processes have kept in a home folder, each with its header.
     /// Deletes those without an intact header. Reads no log.
     pub fn all(home: &Path, cache: &Arc<BlobCache>) -> Vec<(KeptJob, Vec<u8>)> {
