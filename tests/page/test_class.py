@@ -125,6 +125,29 @@ def test_the_projector_draws_the_picture_and_thanks_name_only_those_who_agree(wo
     guest.assert_clean()
 
 
+def test_the_thanks_follow_a_choice_that_is_made_after_stop(world, screen):
+    node, page = Inviter(world, "--cpus", "0"), screen.page
+    screen.tolerate("ERR_INTERNET_DISCONNECTED")
+    node.lend(screen, "Zoe", is_named=True)
+    output(node.start(GUESTS / "slow.wat", ":::", *range(40)))
+    expect(page.locator("#accepted")).not_to_have_text("0")
+    screen.button("Stop").click()
+
+    def thanks():
+        output(node.command("invite", "--thanks", file := world.folder / "thanks.html"))
+        return file.read_text()
+
+    assert "Zoe" in thanks()
+    for agrees in [False, True]:
+        page.get_by_role("checkbox").set_checked(agrees)
+        until(lambda: ("Zoe" in thanks()) == agrees)
+    page.context.set_offline(True)
+    page.get_by_role("checkbox").uncheck()
+    expect(page.get_by_role("alert")).to_contain_text("does not know that you want no thanks")
+    page.context.set_offline(False)
+    until(lambda: "Zoe" not in thanks())
+
+
 def test_the_page_of_a_job_shows_a_table_or_an_image_and_names_its_download(server, screen):
     Image.new("RGB", (1, 1), (1, 2, 3)).save(image := io.BytesIO(), "png")
     for content, ending in [(f'a,b\r\n"x,""y""",{MARKUP}\r\n'.encode(), ".csv"), (image.getvalue(), ".png")]:

@@ -12,7 +12,7 @@ use axum::extract::{Path, Query, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{Html, IntoResponse, Redirect, Response};
-use axum::routing::get;
+use axum::routing::{get, put};
 use axum::{Extension, Json, Router};
 use essaim_base::locking::Locking;
 use essaim_jobs::{AuthorId, BlobId, printable_line};
@@ -116,6 +116,7 @@ pub(super) fn router(
     let routes = web::files("/{secret}", FILES)
         .route("/{secret}", get(with_slash))
         .route("/{secret}/about", get(about))
+        .route("/{secret}/consent", put(consent))
         .route("/{secret}/files/{name}", get(file))
         .route("/{secret}/picture", get(picture))
         .route("/{secret}/socket", get(socket))
@@ -168,6 +169,23 @@ async fn about(State(host): Shared, Query(asker): Query<Asker>) -> Json<Value> {
     Json(
         json!({ "name": name, "key": key, "about": about, "jobs": jobs, "job": job, "seconds": seconds }),
     )
+}
+
+/// Choice of a tab's volunteer about the page of thanks.
+#[derive(Deserialize)]
+struct Consent {
+    /// Secret of the tab, as in its [`TabHello`].
+    key: String,
+    is_named: bool,
+}
+
+/// Notes if a volunteer may be named, also one whose tab has stopped working.
+async fn consent(State(host): Shared, Query(consent): Query<Consent>) -> StatusCode {
+    let tab = Reception::id_of_browser(&consent.key);
+    match host.reception.port.set_named(tab, consent.is_named).await {
+        true => StatusCode::NO_CONTENT,
+        false => StatusCode::SERVICE_UNAVAILABLE,
+    }
 }
 
 /// Part of a picture that a tab lacks.

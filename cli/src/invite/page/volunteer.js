@@ -40,7 +40,7 @@ function device() {
 
 /**
  * Returns what this tab has saved before a reload. A browser may forbid the storage.
- * @returns {{ key?: string, name?: string, isNamed?: boolean, cores?: string, isOn?: boolean, given?: Crew["given"],
+ * @returns {{ key?: string, name?: string, isNamed?: boolean, isUntold?: boolean, cores?: string, isOn?: boolean, given?: Crew["given"],
  *   standing?: { chunks: number, number: number } }}
  */
 function recall() {
@@ -54,7 +54,7 @@ function recall() {
 function remember() {
   const form = { name: element("name").value, isNamed: element("named").checked, cores: element("cores").value };
   try {
-    sessionStorage.setItem(location.pathname, JSON.stringify({ ...form, key, standing, given: crew.given, isOn: Boolean(connection) }));
+    sessionStorage.setItem(location.pathname, JSON.stringify({ ...form, isUntold, key, standing, given: crew.given, isOn: Boolean(connection) }));
   } catch {
     // After a reload, this tab is a new volunteer.
   }
@@ -72,6 +72,10 @@ let standing = saved.standing ?? { chunks: 0, number: 0 };
 /** Reason for which the node has sent this tab away, or an empty text. */
 let farewell = "";
 let isReachable = true;
+/** True while the node may not know the latest choice about the page of thanks. */
+let isUntold = saved.isUntold ?? false;
+/** Latest attempt to tell it. Each waits for the one before, so that the choices arrive in their order. */
+let telling = Promise.resolve();
 /** Time at which the link ends, by this device's clock. */
 let endsAt = Infinity;
 /** Names of the jobs that are open to the link, as one text. It is undefined before the first answer. @type {string | undefined} */
@@ -100,8 +104,31 @@ function stop(reason) {
   show();
 }
 
+/** Connects anew with the present settings, unless the tab is stopped. */
+function restart() {
+  if (!connection) return;
+  stop("");
+  start();
+}
+
+/** Tells the node if the name may appear on the page of thanks, unless it knows. That counts also after Stop. */
+function tellConsent() {
+  telling = telling.then(async () => {
+    if (!isUntold) return;
+    const isNamed = element("named").checked;
+    const address = `consent?${new URLSearchParams({ key, is_named: String(isNamed) })}`;
+    const response = await fetch(address, { method: "PUT", keepalive: true, signal: AbortSignal.timeout?.(10 * ASK_MS) })
+      .catch(() => undefined);
+    if (response?.ok && isNamed === element("named").checked) isUntold = false;
+  });
+}
+
 function problem() {
   if (typeof WebAssembly === "undefined") return "This browser cannot run WebAssembly. Try another one.";
+  if (isUntold && !element("named").checked && standing.chunks > 0 && (!isReachable || farewell === "ended")) {
+    const advice = farewell === "ended" ? "This invitation has ended, so tell" : "Keep this page open until it is back, or tell";
+    return `The inviting machine does not know that you want no thanks by name. ${advice} the person who has invited you.`;
+  }
   if (farewell) return FAREWELLS[farewell] ?? FAREWELLS.misbehaved;
   if (!isReachable && !connection?.isOpen) {
     const advice = connection ? "Keep this page open" : "Press Start, and keep this page open";
@@ -164,6 +191,7 @@ async function ask() {
     jobs = [...new Set(about.jobs)].map((name) => `“${name}”`).join(", ");
     endsAt = Date.now() + 1000 * about.seconds;
     connection?.retry();
+    tellConsent();
     write("host", about.name || location.hostname);
     write("key", about.key);
     write("about", about.about);
@@ -182,10 +210,11 @@ element("named").checked = saved.isNamed ?? false;
 element("sleep").hidden = Boolean(MEANS);
 crew.given = saved.given ?? crew.given;
 element("cores").oninput = show;
-element("cores").onchange = element("named").onchange = () => {
-  if (!connection) return;
-  stop("");
-  start();
+element("cores").onchange = restart;
+element("named").onchange = () => {
+  isUntold = true;
+  tellConsent();
+  restart();
 };
 element("form").onsubmit = (event) => {
   event.preventDefault();

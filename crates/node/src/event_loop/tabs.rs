@@ -149,6 +149,10 @@ impl Tabs {
             }
             TabEvent::Hello(..) => {}
             TabEvent::Trust => self.roster.is_trusted = true,
+            TabEvent::Named(tab, is_named, done) => {
+                self.roster.set_named(tab, is_named);
+                let _ = done.send(());
+            }
             TabEvent::Givers(to) => _ = to.send(self.roster.givers()),
             TabEvent::Store(blob, to) => {
                 let jobs = self.chosen.keys().filter_map(|number| ctx.jobs.numbered(*number));

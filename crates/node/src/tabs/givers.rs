@@ -120,6 +120,13 @@ impl Givers {
         })
     }
 
+    /// Notes if the volunteer of a tab agrees to be named, unless the tab has no entry.
+    pub(super) fn set_named(&mut self, tab: NodeId, is_named: bool) {
+        if let Some((giver, _)) = self.all.get_mut(&tab.to_string()) {
+            giver.is_named = is_named;
+        }
+    }
+
     /// Replaces the entry of a tab.
     pub(super) fn put(&mut self, tab: NodeId, entry: (Giver, Standing)) {
         self.all.insert(tab.to_string(), entry);

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use essaim_jobs::{BlobId, Diagnostic, encode};
+use essaim_jobs::{BlobId, Diagnostic, NodeId, encode};
 use essaim_store::Blobs;
 use essaim_worker::{Chunk, Input};
 use futures::{Sink, SinkExt, Stream, StreamExt, stream};
@@ -29,6 +29,8 @@ pub enum TabEvent {
     Link(Option<(u64, Givers)>, oneshot::Sender<()>),
     /// The user trusts the holders of the valid link.
     Trust,
+    /// The volunteer of a tab agrees to be named, or does not.
+    Named(NodeId, bool, oneshot::Sender<()>),
     /// Request for the record of the latest link.
     Givers(oneshot::Sender<Givers>),
     /// Request for the node's store, which is dropped unless tabs may have this blob.
@@ -84,6 +86,11 @@ impl TabPort {
     /// Admits tabs with the link that has the number `link`, or none. All present tabs are sent away.
     pub async fn set_link(&self, link: Option<u64>) {
         self.ask(|done| TabEvent::Link(link.map(|link| (link, Givers::default())), done)).await;
+    }
+
+    /// Notes if the volunteer of a tab agrees to be named. Returns false if the node has ended.
+    pub async fn set_named(&self, tab: NodeId, is_named: bool) -> bool {
+        self.ask(|done| TabEvent::Named(tab, is_named, done)).await.is_some()
     }
 
     /// Sends a request to the event loop. A node that has ended gives no answer.

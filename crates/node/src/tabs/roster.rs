@@ -306,6 +306,14 @@ impl Roster {
         self.givers = givers;
     }
 
+    /// Notes if the volunteer of a tab agrees to be named. The tab need not be connected.
+    pub fn set_named(&mut self, id: NodeId, is_named: bool) {
+        for tab in self.tabs.values_mut().filter(|tab| tab.id == id) {
+            tab.hello.is_named = is_named;
+        }
+        self.givers.set_named(id, is_named);
+    }
+
     /// Returns the record of the latest link.
     pub fn givers(&mut self) -> Givers {
         let tabs = self.tabs.values().filter(|tab| tab.link == self.link);
