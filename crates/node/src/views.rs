@@ -37,6 +37,8 @@ struct Run {
     id: BlobId,
     /// First job of the run.
     job: JobId,
+    /// True if the run consists of steps, each of which sees the files as they are at its start.
+    has_steps: bool,
     /// Source of the run's files, once a worker has asked, unless its journal is lost.
     source: OnceLock<Option<Arc<Source>>>,
     /// Number of the missed paths that workers have reported.
@@ -87,8 +89,15 @@ impl Views {
     /// Lets workers ask about the run `id`, to which a job belongs, or one of its steps.
     pub fn serve(self: &Arc<Views>, id: BlobId, job: JobId, step: Option<ChunkIndex>) -> Served {
         let mut runs = self.runs.locked();
-        let new =
-            || Arc::new(Run { id, job, source: OnceLock::new(), missed: AtomicUsize::new(0) });
+        let new = || {
+            Arc::new(Run {
+                id,
+                job,
+                has_steps: step.is_some(),
+                source: OnceLock::new(),
+                missed: AtomicUsize::new(0),
+            })
+        };
         let run = runs.get(&Subject::Run(id)).map_or_else(new, |(run, _)| Arc::clone(run));
         let of_step = step.map(|step| Subject::Step(job, step));
         let subjects: Vec<Subject> = of_step.into_iter().chain([Subject::Run(id)]).collect();
@@ -107,8 +116,9 @@ impl Views {
         let run = self.run(subject)?;
         let shelf = || Arc::new(Shelf(Arc::clone(&self.blobs)));
         let open = || {
-            Source::open(&self.home, run.id, run.job, Arc::clone(&self.memory), shelf())
-                .map(Arc::new)
+            let source =
+                Source::open(&self.home, run.id, run.job, Arc::clone(&self.memory), shelf())?;
+            Some(Arc::new(if run.has_steps { source } else { source.keeping_versions(run.id) }))
         };
         run.source.get_or_init(open).clone()
     }

@@ -16,6 +16,7 @@ use essaim_service::report::format::{chunk, counts};
 use essaim_service::report::{Error, Reporter};
 use essaim_service::{Service, Storage, blocking};
 use essaim_store::{Inputs, JobFiles, Outputs};
+use essaim_view::source::first_edit;
 use essaim_worker::{Program, StopFlag};
 use serde_json::json;
 
@@ -98,6 +99,7 @@ impl Attaching {
     ) -> Result<Run, Error> {
         let Attaching { output, is_new, to, reporter, failure } = self;
         let as_here = AsHere::of(&files.row().manifest.body);
+        check_unedited(service.home().dir(), &files, as_here.as_ref())?;
         let of_steps = step_reader(service, &files, is_new, &reporter, failure)?;
         let to =
             to.with_files_of(files.row())?.bringing_home(service.home().dir(), as_here.as_ref())?;
@@ -128,6 +130,24 @@ impl Attaching {
         let followed = Followed::new(job, jobs, of_steps.or(Some(writer)), reporter);
         Ok(Followed { began, folds, divider, ..followed }.spawn(service))
     }
+}
+
+/// Checks that the remaining chunks of a job would get the same files of this machine as the finished ones.
+fn check_unedited(home: &Path, job: &JobFiles, as_here: Option<&AsHere>) -> Result<(), Error> {
+    let run = as_here.and_then(|job| job.run);
+    let Some(file) = run.and_then(|run| blocking(|| first_edit(home, run))) else { return Ok(()) };
+    let chunks = u64::from(job.row().manifest.body.chunks);
+    if job.open().is_ok_and(|(_, outputs)| outputs.sealed().len() == chunks) {
+        return Ok(());
+    }
+    let id = job.id().short();
+    let file = essaim_jobs::printable_line(&file.to_string_lossy());
+    let message = format!("job {id} cannot go on: {file} has changed since the job read it");
+    let hint = format!(
+        "run the job's command again, to get all results with the new version; `essaim results {id}` \
+         prints those of the old one"
+    );
+    Err(Error::new(message, hint))
 }
 
 /// Returns the reader for a job whose chunks are steps, if it is one. The user must not have named `other_places`.

@@ -47,6 +47,8 @@ pub struct Source {
     /// Attributes with which each file was given.
     given: Mutex<HashMap<PathBuf, Attributes>>,
     given_log: Log<RawPath>,
+    /// Copy of `given` on the disk, if the run is to get the same files after an interruption.
+    versions: Option<Log<Version>>,
     seen: Mutex<Seen>,
     memory: Arc<Memory>,
     lender: Arc<dyn Lender>,
@@ -58,14 +60,32 @@ impl std::fmt::Debug for Source {
     }
 }
 
+/// File or link, with the attributes with which a run has got it.
+type Version = (RawPath, Attributes);
+
+fn versions(home: &Path, run: BlobId) -> Log<Version> {
+    Log::named(home, &format!("{run}.versions"))
+}
+
+/// Returns a file that a job of the run `id` has got, and that has changed since, other than by the job's own chunks.
+/// Further chunks would get another version.
+pub fn first_edit(home: &Path, id: BlobId) -> Option<PathBuf> {
+    let returned = Run::open(home, id)?.returned;
+    // A missing file has no other version, and a chunk may have removed it.
+    let is_edited = |(path, then): &Version| {
+        !returned.contains(&**path) && Attributes::at(path).is_some_and(|now| now != *then)
+    };
+    versions(home, id).news().into_iter().find(is_edited).map(|(path, _)| path.into())
+}
+
 /// Work on one question.
 struct Reply<'a> {
     source: &'a Source,
     run: &'a Run,
     judge: Judge<'a>,
     facts: Vec<Fact>,
-    /// Files that the run has not been given before.
-    given: Vec<RawPath>,
+    /// Files and links that the run has not been given before.
+    given: Vec<Version>,
     /// Path that exists, and that the run does not get.
     withheld: Option<PathBuf>,
 }
@@ -84,10 +104,19 @@ impl Source {
             run: RwLock::new(Run::open(home, id)?),
             given: Mutex::default(),
             given_log: Log::given(home, job),
+            versions: None,
             seen: Mutex::default(),
             memory,
             lender,
         })
+    }
+
+    /// Lets the run `id` get only those versions of files that it has got before, also from an earlier process.
+    #[must_use]
+    pub fn keeping_versions(self, id: BlobId) -> Source {
+        let mut log = versions(&self.home, id);
+        let given = log.news().into_iter().map(|(path, then)| (path.into(), then)).collect();
+        Source { given: Mutex::new(given), versions: Some(log), ..self }
     }
 
     /// Answers a question of a worker.
@@ -148,9 +177,15 @@ impl Source {
                 given: Vec::new(),
                 withheld: None,
             };
-            let result = work(&mut reply);
+            let mut result = work(&mut reply);
+            if self.versions.as_ref().is_some_and(|log| log.append(&reply.given).is_err()) {
+                let mut given = locked(&self.given);
+                reply.given.drain(..).for_each(|(path, _)| _ = given.remove(&*path));
+                result = Err(Refusal::Unreadable);
+            }
+            let files = reply.given.into_iter().filter(|(_, found)| found.form == Form::File);
             // On a full disk, only `essaim explain` lacks something.
-            let _ = self.given_log.append(&reply.given);
+            let _ = self.given_log.append(&files.map(|(path, _)| path).collect::<Vec<_>>());
             (result, reply.withheld.filter(|path| !run.withheld.contains(path)))
         };
         if let (Ok(done), None) = attempt() {
@@ -249,6 +284,15 @@ impl Reply<'_> {
         self.source.memory.set_trace(&self.source.home, self.run.kind, common.cloned().collect());
     }
 
+    /// Returns the entry at a path. A link of the user's counts as given: it decides which file the run reads.
+    fn entry(&mut self, path: &Path, found: Attributes) -> Option<Entry> {
+        if found.form == Form::Link && self.source.versions.is_some() && !self.is_common(path) {
+            // The first version stays noted.
+            let _ = self.give(path, found);
+        }
+        entry_at(path, found)
+    }
+
     fn look(&mut self, path: &Path) {
         let folder = path.parent().filter(|_| places::is_plain(path));
         let above = folder.and_then(|folder| self.judge.folder(folder));
@@ -259,8 +303,8 @@ impl Reply<'_> {
         if found.is_none() && above.is_some() && path.symlink_metadata().is_ok() {
             self.withhold(path);
         }
-        self.facts
-            .push(Fact::Entry(path.into(), found.and_then(|(found, _)| entry_at(path, found))));
+        let entry = found.and_then(|(found, _)| self.entry(path, found));
+        self.facts.push(Fact::Entry(path.into(), entry));
         // The user's own folders change, and a run rarely needs much of them.
         if let Some(folder) = folder.filter(|folder| self.is_common(folder))
             && above.is_some_and(Access::can_read)
@@ -308,7 +352,8 @@ impl Reply<'_> {
             let is_seen = |found: &Attributes| {
                 self.run.scope.access(&path, found.form, found.mode, above) != Access::Hidden
             };
-            match Attributes::of(&about).filter(is_seen).and_then(|found| entry_at(&path, found)) {
+            match Attributes::of(&about).filter(is_seen).and_then(|found| self.entry(&path, found))
+            {
                 Some(entry) => entries.push(((&one.file_name()).into(), entry)),
                 None => left_out.push(path),
             }
@@ -352,7 +397,7 @@ impl Reply<'_> {
             None if given.len() >= FILES => Err(Refusal::TooMany),
             None => {
                 given.insert(path.to_owned(), attributes);
-                self.given.push(path.into());
+                self.given.push((path.into(), attributes));
                 Ok(())
             }
         }

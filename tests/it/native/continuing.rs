@@ -1,8 +1,9 @@
 //! Tests of native jobs that continue earlier ones, or take their results.
 
 use std::fs;
+use std::process::{Command, Stdio};
 
-use essaim_test_support::run;
+use essaim_test_support::{Process, cannot_run, process, run, until};
 
 use super::{fails, logged, open_folder, private, sh, text};
 
@@ -52,6 +53,52 @@ fn the_same_command_continues_a_job_that_its_time_limit_has_stopped() {
         ("a\nb\n".to_owned(), before + 1),
         "that job is complete"
     );
+}
+
+#[test]
+fn a_job_goes_on_only_with_the_files_that_it_has_read() {
+    if fs::File::options().write(true).open("/dev/fuse").is_err() {
+        return cannot_run("with /dev/fuse");
+    }
+    for edit in ["echo 'echo new $1' >1.sh", "ln -sf 2.sh model.sh", "true"] {
+        let world = private();
+        let folder = open_folder(&world, "project");
+        let shell = |line: &str| {
+            run(Command::new("sh").args(["-ec", line]).current_dir(&folder), b"").well();
+        };
+        let essaim = |verb: &str| {
+            let mut command = world.at(&world.dir.path().join("home"), verb);
+            command.current_dir(&folder).args(["--cpus", "1"]);
+            command
+        };
+        shell(
+            "echo 'cat $1 >$1.seen; rm $1; [ $1 = a -o -e go ] || sleep 900; echo old $1' >1.sh
+            echo 'echo new $1' >2.sh; ln -s 1.sh model.sh; echo 1 >a; echo 2 >b",
+        );
+        let words =
+            ["--json", "--native", "--as-here", "sh", "--", "model.sh", "{}", ":::", "a", "b"];
+        let mut first = essaim("run");
+        first
+            .args(words)
+            .stdout(Stdio::null())
+            .stderr(fs::File::create(world.dir.path().join("said")).unwrap());
+        let mut first = Process(first.spawn().unwrap());
+        until("the first chunk has come home", || !folder.join("a").exists());
+        process::signal(first.0.id(), "INT");
+        assert_eq!(first.0.wait().unwrap().code(), Some(130));
+        let said = fs::read_to_string(world.dir.path().join("said")).unwrap();
+        let job = &said.split_once(r#""job":""#).unwrap().1[..12];
+
+        shell(&format!("{edit}; touch go"));
+        let attached = run(essaim("attach").arg(job), b"");
+        match edit {
+            "true" => assert_eq!(text(attached), "old a\nold b\n"),
+            _ => {
+                fails(&attached, &[".sh has changed since the job read it", "essaim results"]);
+                assert_eq!(text(run(essaim("run").args(words), b"")), "new a\nnew b\n");
+            }
+        }
+    }
 }
 
 #[test]
