@@ -344,7 +344,9 @@ fn a_run_resumes_a_saved_job_that_is_the_same() {
     child.kill().unwrap();
     child.wait().unwrap();
     let stood = author.jobs()[0]["job"].clone();
+    fs::remove_file(author.path("results/000002-c")).unwrap();
     let other = run(&mut command("1", &["a", "b", "x"]), b"").well();
+    fs::remove_file(author.path("results/000002-x")).unwrap();
     assert_eq!(other.event("resumed")["again"], false, "a job with another input was resumed");
     let inode = || essaim_os::file::identify(&author.path("results/000001-b")).unwrap().0;
     let before = inode();
@@ -354,11 +356,7 @@ fn a_run_resumes_a_saved_job_that_is_the_same() {
         (&resumed["again"], &resumed["job"], &resumed["sealed"]),
         (&true.into(), &stood, &3.into())
     );
-    assert_eq!(
-        files(&author.path("results")).len(),
-        6,
-        "five outputs, and the output x of the other job"
-    );
+    assert_eq!(files(&author.path("results")).len(), 5);
     assert_eq!(inode(), before, "an unchanged output was written again");
     let chunks: Vec<String> =
         log(&author.path("log")).into_iter().map(|line| line[0].clone()).collect();

@@ -164,6 +164,7 @@ fn other_files_and_devices_are_written() {
         ("a\n", 2)
     );
     // The names of the results differ from those of the inputs.
+    fs::remove_file(work.folder.join("results/000003")).unwrap();
     work.run("run", "--results results --per-file echo.wat results/000000-in").well();
     assert_eq!(work.read("results/000000-000000-in"), "an older result\n\n");
     assert_eq!(work.run("run", "-o - echo.wat ::: a").well().stdout, b"a\n");

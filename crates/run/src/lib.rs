@@ -17,6 +17,7 @@ mod cutting;
 mod data;
 mod delays;
 mod divide;
+mod earlier_results;
 mod exec;
 mod extras;
 mod failures;

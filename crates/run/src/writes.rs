@@ -23,6 +23,7 @@ use super::output::{
     check_destination, check_folder, check_place, is_common, no_destination, result_names,
 };
 use super::remembered::Remembered;
+use crate::earlier_results::Earlier;
 use crate::options::{OutputOptions, RunOptions, is_dash};
 use crate::used_files::{Purpose, UsedFiles, check_names, full_path};
 
@@ -207,13 +208,27 @@ impl Writes<'_> {
             path.map_or(Ok(()), |path| used.add_written(path, purpose))?;
         }
         let numbered = folder.as_deref().filter(|folder| used.has_numbered_in(folder));
+        let earlier = folder.as_deref().map(|folder| Earlier::in_folder(folder, &used));
+        let mut earlier = earlier.filter(|earlier| !earlier.is_empty());
+        let needs_chunks = numbered.is_some() || earlier.is_some() || !self.out_files.is_empty();
+        let mut chunks = chunks.take_while(|_| needs_chunks).peekable();
+        let first = chunks.peek().map(|chunk| chunk.number);
         let mut paths = Paths::default();
-        for chunk in chunks.take_while(|_| numbered.is_some() || !self.out_files.is_empty()) {
+        for chunk in chunks {
             if let Some(folder) = numbered {
                 let names = result_names(chunk.number, chunk.name.as_deref());
                 names.iter().try_for_each(|name| used.check(&folder.join(name)))?;
             }
+            if let Some(earlier) = &mut earlier {
+                // The names of the chunks of a text are checked when their outputs arrive.
+                let names =
+                    chunk.name.as_deref().map(|name| result_names(chunk.number, Some(name)));
+                earlier.replace(chunk.number, names.as_ref())?;
+            }
             paths.add(self, &used, &chunk)?;
+        }
+        if let Some((earlier, first)) = earlier.zip(first) {
+            earlier.check_none_from(first)?;
         }
         paths.check_nesting()?;
         check_destination(self.output, self.continues_log)?;

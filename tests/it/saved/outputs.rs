@@ -59,12 +59,34 @@ fn no_input_hides_another_file_from_the_program() {
 }
 
 #[test]
-fn files_of_an_earlier_run_among_the_results_are_named() {
+fn the_results_of_two_runs_are_not_mixed() {
     let person = Person::new();
+    let all = person.0.dir.path().join("all");
+    let names = || std::fs::read_dir(&all).unwrap().count();
+    let refused = |line: &str, file: &str| {
+        let words = [&format!("{file} is no result of this run")[..], "--results"];
+        essaim_test_support::refused(&mut person.command(line), 1, &words);
+    };
     person.prints("--results all @echo ::: a b");
-    person.save("all/README", "");
-    let said = person.told("--results all @echo ::: a").1;
-    assert!(said.contains(&format!("has not written: all{S}000001-b\n")), "{said}");
+    person.save("all/20240101-notes", "");
+    refused("--results all @args ::: a", "000001-b");
+    refused("--results all @args ::: b a", "000000-a");
+    refused("--results all --block 1 @args 0..2", "-a");
+    assert_eq!((names(), std::fs::read(all.join("000000-a")).unwrap()), (3, b"a\n".to_vec()));
+    person.prints("--results all @args ::: a b c");
+    assert_eq!((names(), std::fs::read(all.join("000000-a")).unwrap()), (4, b"args\na".to_vec()));
+
+    person.save("text", "1\n2\n");
+    person.prints("--results lines --lines 1 @echo text");
+    refused("--results lines --lines 2 @echo text", "000001");
+    person.prints("--results files --collect / @scribe ::: new");
+    person.save("files/000000-new/old", "");
+    refused("--results files --collect / @scribe ::: new", "old");
+}
+
+#[test]
+fn other_files_in_a_collected_folder_are_named() {
+    let person = Person::new();
     person.prints("--collect some/{#}=/ @scribe ::: old");
     person.prints("--collect some/{#}=/ @scribe ::: old");
     person.is_warned(

@@ -6,6 +6,8 @@
 //! the job has output files, the name is that of a folder with them, and what the program has
 //! printed is in a file with the extension `.stdout`. The outputs of a divided chunk's parts have their
 //! numbers as extensions: `000007.0001`.
+//!
+//! Results of an earlier run are replaced if they have the same names. Any others are an error, and stay.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -22,20 +24,26 @@ use super::files::ChunkFiles;
 use super::labels::Labels;
 use super::sink::new_beside;
 use super::{OutputError, unreadable};
+use crate::earlier_results::{DIGITS, Earlier, mixed};
 
 /// Maximum length of the chunk label in a file name, in bytes. File systems allow 255 bytes for the
 /// whole name.
 const MAX_LABEL_BYTES: usize = 200;
-/// Minimum number of digits of the chunk's number in a file name.
-const DIGITS: usize = 6;
 
 /// Folder with a separate file for each chunk's output.
 pub struct Folder {
     dir: PathBuf,
     files: ChunkFiles,
     labels: Labels,
-    /// Paths with the number of a chunk that were in the folder, and belong to no chunk so far.
-    earlier: BTreeSet<PathBuf>,
+    earlier: Earlier,
+}
+
+/// Returns a file below the folder of a chunk that is none of its `own`.
+fn other_file(folder: &Path, own: &BTreeSet<PathBuf>) -> Option<PathBuf> {
+    fs::read_dir(folder).ok()?.flatten().find_map(|entry| match entry.file_type() {
+        Ok(kind) if kind.is_dir() => other_file(&entry.path(), own),
+        _ => Some(entry.path()).filter(|path| !own.contains(path)),
+    })
 }
 
 impl Folder {
@@ -54,20 +62,13 @@ impl Folder {
     /// Returns an error if the folder cannot be created.
     pub fn open(dir: &Path, files: ChunkFiles) -> Result<Folder, Error> {
         fs::create_dir_all(dir).map_err(|error| refused(dir, &error))?;
-        let is_numbered = |entry: &fs::DirEntry| {
-            let name = entry.file_name();
-            name.as_encoded_bytes().iter().take_while(|byte| byte.is_ascii_digit()).count()
-                >= DIGITS
-        };
-        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-        let earlier = entries.filter(is_numbered).map(|entry| entry.path()).collect();
+        let earlier = Earlier::in_folder(dir, &files.used);
         Ok(Folder { dir: dir.to_owned(), files, labels: Labels::default(), earlier })
     }
 
     /// Notes the results of earlier runs that remain, after all chunks have been written.
     pub fn finish(self) {
-        let is_result = |path: &&PathBuf| self.files.used.check(path).is_ok();
-        self.files.remarks.add_earlier(self.earlier.iter().filter(is_result));
+        self.files.remarks.add_earlier(self.earlier.remaining(0));
     }
 
     /// Writes the output of a chunk to the folder. Files with the same content stay as they are.
@@ -80,11 +81,8 @@ impl Folder {
         let label = self.labels.of(segment).short_name(chunk);
         let files = &self.files;
         let names = result_names(segment.number(chunk), label.as_deref());
-        let paths = names.map(|name| self.dir.join(name));
-        for path in &paths {
-            self.earlier.remove(path);
-        }
-        let [plain, stdout, stderr, message] = paths;
+        self.earlier.replace(segment.number(chunk), Some(&names)).map_err(OutputError::Refused)?;
+        let [plain, stdout, stderr, message] = names.map(|name| self.dir.join(name));
         let has_files = !segment.manifest.out_files.is_empty();
         let output = if has_files { &stdout } else { &plain };
         if let Some(failure) = sealed.failure() {
@@ -99,7 +97,6 @@ impl Folder {
             let digits = parts.len().to_string().len().max(4);
             for (number, part) in (1..).zip(parts) {
                 let path = plain.with_added_extension(format!("{number:0digits$}"));
-                self.earlier.remove(&path);
                 files.write(&path, &part.printed().map_err(|e| unreadable(&e))?)?;
             }
             return files.remove(output).and_then(|()| files.remove(&stderr));
@@ -110,7 +107,14 @@ impl Folder {
             // An earlier job without output files may have left a file with the name of the folder.
             files.remove(&plain)?;
             let (written, tree) = written.as_ref().map_err(unreadable)?;
+            let entries = tree.entries.iter().map(|entry| entry.path.as_str());
+            let own = written.files.iter().map(|(path, _)| path.as_str()).chain(entries);
+            if let Some(other) = other_file(&plain, &own.map(|path| plain.join(path)).collect()) {
+                return Err(OutputError::Refused(mixed(&other)));
+            }
             files.write_tree(&plain, "", &written.files, tree, std::time::SystemTime::now())?;
+        } else {
+            files.remove(&stdout)?;
         }
         files.remove(&message)?;
         // An empty file would say nothing beside the others.
