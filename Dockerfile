@@ -1,4 +1,5 @@
 # Image of a worker. `packaging/build` comes first; docs/machines.md shows how to run the image.
+# It lends only if ESSAIM_SWARM has the key of a private swarm, or with ESSAIM_PUBLIC=1 to everybody.
 #
 #   docker build -t essaim .
 FROM debian:12-slim

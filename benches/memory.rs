@@ -34,6 +34,7 @@ fn main() {
         let variables = ["XDG_RUNTIME_DIR", "XDG_DATA_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME"];
         command.envs(variables.map(|name| (name, world.path()))).args([
             verb,
+            "--public",
             "--no-mdns",
             "--json",
         ]);

@@ -53,7 +53,7 @@ impl<'a> Nodes<'a> {
         }
         for host in lab.hosts.iter().chain(&lab.twin) {
             let mut run = host.command(essaim());
-            run.args(["run", "--no-mdns", "--swarm", &host.name, "--home"]);
+            run.args(["run", "--home"]);
             run.arg(host.folder.join("warm")).arg(&job.words[0]).arg("0..1").args(&job.words[2..]);
             assert!(run.status().unwrap().success(), "see {}", host.log().display());
         }
@@ -82,7 +82,7 @@ impl<'a> Nodes<'a> {
     /// multicast DNS.
     fn node(&self, host: &Host, verb: &str) -> Command {
         let mut node = host.command(essaim());
-        node.args([verb, "--name", &host.name, "--swarm"]).arg(&self.name);
+        node.args([verb, "--name", &host.name, "--public", "--swarm"]).arg(&self.name);
         node.args(["--cpus", if host.share > 0.0 { "1" } else { "0" }]);
         if let Some(first) = self.lab.workers().first()
             && !self.lab.net.delay.is_zero()
@@ -97,7 +97,8 @@ impl<'a> Nodes<'a> {
     fn run_alone(&self, host: &Host) -> Result<(Instant, f64), String> {
         let mut run = host.command(essaim());
         let log = host.folder.join("joblog");
-        run.args(["run", "--no-mdns", "--no-cache", "--cpus", "1", "--swarm"]).arg(&self.name);
+        run.args(["run", "--no-mdns", "--no-cache", "--cpus", "1", "--public", "--swarm"])
+            .arg(&self.name);
         run.arg("--joblog").arg(&log).args(self.options);
         follow(run.args(&self.job.words), drop)?;
         Ok((Instant::now(), rows(&log).iter().map(|(_, _, runtime)| runtime).sum()))

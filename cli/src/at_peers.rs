@@ -16,10 +16,12 @@ use crate::node::NodeOptions;
 
 /// Describes a network that asks peers, and serves nothing.
 pub fn network(options: &NodeOptions) -> Config {
+    let options = options.confined();
     Config {
         seed: [0; 32],
         name: None,
         swarm: options.swarm.clone(),
+        is_offline: options.is_offline(),
         listen: options.listen.clone(),
         peers: options.peers.clone(),
         mdns: options.mdns,
@@ -34,7 +36,8 @@ pub fn network(options: &NodeOptions) -> Config {
     }
 }
 
-/// Asks the peers how far `jobs` are, and the `hosts` to which they were left. Without a network, no peer answers.
+/// Asks the peers how far `jobs` are, and the `hosts` to which they were left. Without a network, no peer answers,
+/// and without company, none is asked.
 pub async fn ask(
     console: Console,
     options: &NodeOptions,
@@ -45,7 +48,9 @@ pub async fn ask(
     let of_hosts = hosts.and_then(|hosts| hosts.node_options(options).ok());
     let log_in = async |net: &Handle| hosts?.visit(console, net).await.ok();
     let network = network(of_hosts.as_ref().unwrap_or(options));
-    if let Err(error) = survey_after(network, purpose, jobs, log_in).await {
+    if !network.is_offline
+        && let Err(error) = survey_after(network, purpose, jobs, log_in).await
+    {
         tracing::warn!(%error, "the peers cannot be asked about jobs");
     }
 }
@@ -84,6 +89,11 @@ pub async fn kept_results(
     let here = saved.sealed().ok()?;
     let missing = u64::from(manifest.chunks).saturating_sub(here.len());
     if missing == 0 {
+        return None;
+    } else if options.is_offline() {
+        let message =
+            "other machines may have results of this job, but are not asked: the rest runs here";
+        console.warn(&Diagnostic::new(message, "add --public to fetch them"), "not-asked");
         return None;
     }
     let hosts = JobHosts::of(home.dir(), saved.id());

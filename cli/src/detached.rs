@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::console::Console;
 use crate::fail::{Fail, with_hint};
 use crate::native;
-use crate::node::NodeOptions;
+use crate::node::{Company, NodeOptions};
 
 /// Option that lets a worker keep as many jobs of one author as it can have at all.
 const MANY_JOBS: &str = "--max-jobs-per-author=64";
@@ -62,7 +62,7 @@ impl JobHosts {
         if swarm.id() == options.swarm.id() {
             return Ok(options.clone());
         }
-        Ok(NodeOptions { swarm, mdns: false, internet: None, ..options.clone() })
+        Ok(NodeOptions { swarm, company: Company::Hosts, ..options.clone() })
     }
 
     fn ssh(&self) -> Result<Ssh, Fail> {

@@ -14,7 +14,7 @@ use crate::fail::{Fail, with_hint};
 use crate::http::Listener;
 use crate::invite::volunteer::Held;
 use crate::join_messages;
-use crate::node::{self, NodeOptions};
+use crate::node::{self, Company, NodeOptions};
 use crate::resident::{Resident, Until};
 use crate::slurm::{Allocation, Submitted};
 
@@ -62,7 +62,8 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
     let has_workers = !hosts.is_empty() || slurm.is_some();
     let file =
         (has_workers && !options.swarm.is_private()).then(|| Home::occasion_file(home.dir()));
-    let options = &if has_workers { options.private(&home)? } else { options.clone() };
+    let options =
+        &if has_workers { options.private(&home, Company::Swarm)? } else { options.clone() };
     let mut resident = Resident::start(console, options, home, Kind::Process, terms).await?;
     if let Some(file) = file {
         let file = std::path::absolute(&file).unwrap_or(file).display().to_string();
@@ -103,6 +104,13 @@ async fn help(
     link: Held,
 ) -> Result<(), Fail> {
     check_public().map_err(with_hint)?;
+    let mut options = options.clone();
+    if options.internet.is_none()
+        && let Some(dht) = options.gate().internet
+        && crate::invite::may_search(console, link).await?
+    {
+        options.internet = Some(dht);
+    }
     let (terms, until) = terms(console, join).await;
     let listener = Listener::bind_if_wanted(&join.http).await?;
     let home = options.open_home()?;

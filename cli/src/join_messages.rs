@@ -100,10 +100,10 @@ async fn report_absence(console: Console, options: &NodeOptions, node: &Node) {
     let mut engagement = node.engagement();
     let mut searchable = node.net().searchable();
     let is_on_dht = options.internet.is_some();
-    let place = if is_on_dht {
-        "at its address, in this network, and on BitTorrent's public DHT"
-    } else {
-        "at its address"
+    let place = match (is_on_dht, options.mdns) {
+        (true, _) => "at its address, in this network, and on BitTorrent's public DHT",
+        (false, true) => "at its address, and in this network",
+        (false, false) => "at its address",
     };
     console.report(
         format!("essaim: looking for the author of the link {place}"),
@@ -112,8 +112,11 @@ async fn report_absence(console: Console, options: &NodeOptions, node: &Node) {
     );
     let warn = async {
         sleep(SEARCH).await;
-        let hint = "the link works while its author runs a command with --invite, unless it is mistyped or has ended; \
-                    from another network, the search can take five minutes";
+        let far = if is_on_dht { "the search can take five minutes" } else { "add --internet" };
+        let hint = format!(
+            "the link works while its author runs a command with --invite, unless it is mistyped or has ended; \
+             from another network, {far}"
+        );
         console.warn(
             &Diagnostic::new("the author does not answer yet, and the search goes on", hint),
             "lonely",

@@ -7,6 +7,7 @@ mod at_peers;
 mod bench;
 mod clean;
 mod command_line;
+mod company;
 mod config;
 mod console;
 mod detached;
@@ -106,8 +107,11 @@ fn command() -> ExitCode {
         }
     };
     let console = global.console();
-    let options = global.node_options();
     console.start_log();
+    let options = match company::settle(console, &global, &command) {
+        Ok(options) => options,
+        Err(fail) => return console.report_error(&fail),
+    };
     if global.unconfined {
         essaim_node::sandbox::allow_unconfined();
     }
@@ -195,7 +199,11 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
         Command::Invite(ref args) if let Some(file) = &args.thanks => {
             invite::thank(console, &options.homes()?, file).await
         }
-        Command::Invite(args) => invite::invite(console, &options.homes()?, args.terms()).await,
+        Command::Invite(args) => {
+            let is_agreed = options.internet.is_some();
+            let terms = args.terms().map(|terms| invite::Terms { is_agreed, ..terms });
+            invite::invite(console, &options.homes()?, terms).await
+        }
         Command::New(args) => new::new(console, &args.path),
         Command::Install(install) => programs::install(console, options, &install).await,
         Command::Programs(_) => programs::list(console, options),
@@ -232,7 +240,8 @@ async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) ->
     let is_live = run.line_buffer;
     let mut options = options.clone();
     if repeated.is_some() {
-        (run.machine.cpus, run.machine.ssh, options.swarm, options.peers) = Default::default();
+        (run.machine.cpus, run.machine.ssh) = Default::default();
+        options = options.alone();
     }
     let listener = Listener::bind_if_wanted(&run.http).await?;
     let mut server = None;

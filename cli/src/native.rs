@@ -148,7 +148,7 @@ pub fn report_consent(console: Console, node: &Node) {
     }
 }
 
-/// Checks a native job that stays on this machine, because the swarm is public.
+/// Checks a native job that stays on this machine, because there is no private swarm.
 ///
 /// # Errors
 /// Returns an error if this machine cannot run the job, either.
@@ -167,10 +167,11 @@ pub fn check_alone(
     Err(Fail::new(message, format!("{}; {PAIR}", hint.replace(" there", " here"))))
 }
 
-/// Tells the user that a native job stays on this machine, because the swarm is public.
+/// Tells the user that a native job stays on this machine, because there is no private swarm.
 pub fn report_alone(console: Console) {
-    let message =
-        format!("essaim: a native program uses no public swarm, so it runs only here; {PAIR}");
+    let message = format!(
+        "essaim: a native program runs only on your own machines, and so only here; {PAIR}"
+    );
     console.report(message, "native-alone", json!({}));
 }
 

@@ -4,17 +4,19 @@ use std::io;
 use std::path::{Path, PathBuf, absolute};
 
 use essaim_base::machine::{Memory, all_cpus, half_memory, loopback_place};
-use essaim_jobs::Diagnostic;
+use essaim_jobs::{Diagnostic, JobId};
 use essaim_net::{
     Handle, Internet, KeyFolder, MachineName, Multiaddr, PeerAddr, SwarmName, Unreached,
     is_on_loopback, shared_address, swarm_of_link,
 };
-use essaim_node::{Config, GateConfig, Node, Terms, Volunteering, Whose, outdated_key, sandbox};
+use essaim_node::{
+    Config, GateConfig, Node, SurveyedJob, Terms, Volunteering, Whose, outdated_key, sandbox,
+};
 use essaim_os::process::this_executable;
 use essaim_run::Settings;
 use essaim_service::remote::{Login, Ssh};
 use essaim_service::{About, Service, Storage};
-use essaim_store::{Home, SavedJob, is_full};
+use essaim_store::{Home, JobFiles, SavedJob, is_full};
 use essaim_worker::native::Terms as NativeTerms;
 use serde_json::json;
 
@@ -30,6 +32,23 @@ const OCCASION: &str = "occasion";
 /// Beginning of each [label](NodeOptions::label).
 pub const LABEL: &str = "steps-";
 
+/// Ways to other machines, for the hint of an error that comes from having none.
+pub const WAYS: &str =
+    "add --public to work with strangers, or run `essaim pair` for your own machines";
+/// Word in [`NodeOptions::network`] of a node without company.
+const OFFLINE: &str = "offline";
+
+/// Machines that the user has allowed a node to meet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Company {
+    /// The node opens no port, and sends no packet. A link for volunteers has ports of its own.
+    Nobody,
+    /// The node meets the workers that it starts, which get its key. It searches for nobody.
+    Hosts,
+    /// The node searches for the machines of its swarm.
+    Swarm,
+}
+
 /// Options for the node started by a command.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
@@ -37,8 +56,10 @@ pub struct NodeOptions {
     pub home: Option<PathBuf>,
     /// Name of this machine; `None` selects the default for the swarm.
     pub name: Option<MachineName>,
-    /// Name of the swarm that the node joins.
+    /// Swarm of the node's jobs. Without company, it is only the swarm in which they can be continued.
     pub swarm: SwarmName,
+    /// Machines that the node may meet. `peers`, `mdns` and `internet` apply to a swarm, and to a link.
+    pub company: Company,
     /// Addresses to listen on; if empty, the node uses free ports on all interfaces.
     pub listen: Vec<Multiaddr>,
     /// Addresses of peers to connect to at startup.
@@ -49,7 +70,7 @@ pub struct NodeOptions {
     pub mdns: bool,
     /// Search for peers all over the internet; `None` if the node does not search there.
     pub internet: Option<Internet>,
-    /// Way into BitTorrent's DHT. A link uses it without `--internet`, too.
+    /// Way into BitTorrent's DHT. A link uses it after a yes, too.
     pub dht: Internet,
     /// Folder that the other machines of a private swarm see, too.
     pub shared_files: Option<PathBuf>,
@@ -119,8 +140,33 @@ impl NodeOptions {
         NodeOptions { native, ..self.clone() }
     }
 
-    /// Returns the ways in which the author and the holders of a link find each other. A node that searches its own
-    /// network also searches the internet for that.
+    /// True if the user has named no other machine: no swarm, and no host.
+    pub fn is_offline(&self) -> bool {
+        self.company == Company::Nobody
+    }
+
+    /// Returns the options for a node without company, whatever swarm the user has.
+    pub fn alone(&self) -> NodeOptions {
+        let swarm = SwarmName::default();
+        NodeOptions { swarm, company: Company::Nobody, shared_files: None, ..self.clone() }
+    }
+
+    /// Returns the options without the ways to find peers that the node's company rules out.
+    pub fn confined(&self) -> NodeOptions {
+        match self.company {
+            Company::Swarm => self.clone(),
+            _ => NodeOptions { peers: Vec::new(), mdns: false, internet: None, ..self.clone() },
+        }
+    }
+
+    /// Returns the swarm as a message names it.
+    pub fn swarm_in_words(&self) -> String {
+        let kind = if self.swarm.is_private() { "private" } else { "public" };
+        format!("the {kind} swarm `{}`", self.swarm)
+    }
+
+    /// Returns the ways in which the author and the holders of a link can find each other. The DHT is among them
+    /// if the node searches its own network, but it needs the user's consent.
     pub fn gate(&self) -> GateConfig {
         let searches =
             self.mdns && (self.listen.is_empty() || !self.listen.iter().all(is_on_loopback));
@@ -129,7 +175,7 @@ impl NodeOptions {
     }
 
     /// Returns the options for a node in `home` that works for the author of a link. That person and the other holders
-    /// are strangers, although their swarm has a key.
+    /// are strangers, although their swarm has a key. The node searches the DHT only if `internet` says so.
     pub fn for_link(&self, home: &Path, link: Held, public_name: Option<String>) -> NodeOptions {
         let name = self.name.clone().or_else(|| "volunteer".parse().ok());
         let volunteering = Volunteering {
@@ -143,8 +189,8 @@ impl NodeOptions {
         NodeOptions {
             name,
             swarm: swarm_of_link(&link.secret.to_be_bytes()),
+            company: Company::Swarm,
             peers: if self.are_peers_typed { self.peers.clone() } else { Vec::new() },
-            internet: self.gate().internet,
             shared_files: None,
             disk_bytes: Some(
                 self.disk_bytes.unwrap_or_else(|| essaim_store::usual_budget(home, false)),
@@ -161,20 +207,22 @@ impl NodeOptions {
     /// # Errors
     /// Returns the errors of [`NodeOptions::private`].
     pub fn for_jobs(&self, home: &Home, hosts: &[Login]) -> Result<NodeOptions, Fail> {
-        if hosts.is_empty() && self.native.is_none() {
-            Ok(self.clone())
+        if !hosts.is_empty() {
+            self.private(home, Company::Hosts)
+        } else if self.native.is_some() {
+            self.private(home, Company::Nobody)
         } else {
-            self.private(home)
+            Ok(self.clone())
         }
     }
 
-    /// Returns the options for a node in `home` that needs a private swarm. A public one is
-    /// replaced by one for the occasion. That stays the same while the home has unfinished jobs in
-    /// it.
+    /// Returns the options for a node in `home` that needs a private swarm. If the user has none, it
+    /// gets one for the occasion, with `company`. That stays the same while the home has unfinished
+    /// jobs in it.
     ///
     /// # Errors
     /// Returns an error if the key cannot be saved.
-    pub fn private(&self, home: &Home) -> Result<NodeOptions, Fail> {
+    pub fn private(&self, home: &Home, company: Company) -> Result<NodeOptions, Fail> {
         if self.swarm.is_private() {
             return Ok(self.clone());
         }
@@ -186,7 +234,7 @@ impl NodeOptions {
         let name = OCCASION.parse::<SwarmName>().unwrap_or_default();
         let swarm = swarm.unwrap_or_else(|| name.with_new_key());
         swarm.write(&file).map_err(|error| unwritable(&file, &error))?;
-        Ok(NodeOptions { swarm, ..self.clone() })
+        Ok(NodeOptions { swarm, company, ..self.clone() })
     }
 
     /// Returns a swarm of the kind that a command with `hosts` uses, for the defaults of its jobs.
@@ -195,26 +243,34 @@ impl NodeOptions {
         if is_kept { self.swarm.clone() } else { self.swarm.with_new_key() }
     }
 
-    /// Returns the options for a node that continues a job in `home` with the swarm `id`, which may
-    /// have been made for the occasion.
-    pub fn of_job(&self, home: &Home, id: [u8; 32]) -> NodeOptions {
-        let swarm =
-            SwarmName::read(&Home::occasion_file(home.dir())).ok().filter(|swarm| swarm.id() == id);
-        NodeOptions { swarm: swarm.unwrap_or_else(|| self.swarm.clone()), ..self.clone() }
+    /// Returns the options for a node that continues a job in `home`, perhaps on `hosts`. The job's
+    /// swarm may have been made for the occasion.
+    pub fn of_job(&self, home: &Home, job: &JobFiles, hosts: &[Login]) -> NodeOptions {
+        let id = job.row().manifest.body.swarm;
+        let occasion = SwarmName::read(&Home::occasion_file(home.dir())).ok();
+        let Some(swarm) = occasion.filter(|swarm| swarm.id() == id && id != self.swarm.id()) else {
+            return self.clone();
+        };
+        let has_hosts = !hosts.is_empty() || is_at_peers(home.dir(), job.id());
+        let company = if has_hosts { Company::Hosts } else { Company::Nobody };
+        NodeOptions { swarm, company, ..self.clone() }
     }
 
     /// Describes how the node finds and serves peers. A command can use a running node that has all
     /// of its words: that node may know more peers and addresses, but has no other limits.
     pub fn network(&self) -> Vec<String> {
-        let mut words = vec![format!("mdns {}", self.mdns), format!("upload {:?}", self.upload)];
+        let NodeOptions { mdns, peers, .. } = self.confined();
+        // A node with company would give the job to others, and one without would find nobody.
+        let search = if self.is_offline() { OFFLINE.to_owned() } else { format!("mdns {mdns}") };
+        let mut words = vec![search, format!("upload {:?}", self.upload)];
         // In a public swarm, strangers on the internet would get the job.
-        if self.internet.is_some() || !self.swarm.is_private() {
+        if self.internet.is_some() || !self.swarm.is_private() && !self.is_offline() {
             words.push(format!("internet {:?}", self.internet));
         }
         let shared = self.shared_files.iter().map(|dir| format!("shared {:?}", absolute(dir).ok()));
         words.extend(shared.chain(self.name.iter().map(|name| format!("name {name}"))));
         words.extend(self.listen.iter().map(|address| format!("listen {address}")));
-        words.extend(self.peers.iter().map(|peer| format!("peer {peer}")));
+        words.extend(peers.iter().map(|peer| format!("peer {peer}")));
         let real = |terms: &NativeTerms| {
             terms.allowance.resolved().unwrap_or_else(|_| terms.allowance.clone())
         };
@@ -239,7 +295,8 @@ impl NodeOptions {
     ) -> Option<Service> {
         let found = self.search(machine, memory_bytes).await;
         let mut unfit = found.as_ref().err().into_iter().flatten();
-        if let Some(About { cpus, .. }) = unfit.find(|about| about.invites && !about.lends) {
+        let is_missed = |about: &&About| about.invites && (!about.lends || self.is_offline());
+        if let Some(About { cpus, .. }) = unfit.find(is_missed) {
             let message = "the volunteers of your running essaim do not work for this command, whose \
                            options make it run by itself";
             let hint =
@@ -300,6 +357,19 @@ impl NodeOptions {
         invite::start(console, &service, self.gate(), self.internet.is_some());
         report_unreached(console, node.net());
         Ok(service)
+    }
+
+    /// Checks that there are peers to ask for a job that is not stored on this machine.
+    ///
+    /// # Errors
+    /// Returns an error if the user has named no swarm.
+    pub fn check_can_seek(&self, job: &str) -> Result<(), Fail> {
+        if !self.is_offline() {
+            return Ok(());
+        }
+        let hint = "`essaim jobs` lists the jobs of this user; for a job from another machine, name \
+                    its swarm with --public or --swarm FILE";
+        Err(Fail::new(format!("there is no job {job} on this machine"), hint))
     }
 
     /// Checks that the peers named on the command line have addresses. Peers in the settings file
@@ -372,14 +442,16 @@ impl NodeOptions {
             let native = NativeTerms { secrets, disk_bytes, ..native };
             sandbox = sandbox::with_native(sandbox, native, &home);
         }
+        let NodeOptions { peers, mdns, internet, .. } = self.confined();
         let config = Config {
             home,
             name: self.name.clone(),
             swarm: self.swarm.clone(),
+            is_offline: self.is_offline(),
             listen: self.listen.clone(),
-            peers: self.peers.clone(),
-            mdns: self.mdns,
-            internet: self.internet.clone(),
+            peers,
+            mdns,
+            internet,
             local_dir: loopback_place(),
             shared_files: self.shared_files.clone(),
             upload: self.upload,
@@ -420,6 +492,22 @@ pub async fn add_hosts(
     ssh.options = options;
     ssh.command = this_executable().ok();
     service.add_hosts(ssh, console.reporter()).await
+}
+
+/// True if other machines may keep results of an unfinished job in a home.
+pub fn is_at_peers(home: &Path, job: JobId) -> bool {
+    SurveyedJob::new(home.to_owned(), job, 0).keepers().next().is_some()
+}
+
+/// Returns the error for work that needs another machine, when the user has named none. `lack` says what is missing.
+pub fn nobody(lack: &str) -> Fail {
+    let message = format!("{lack}: you have named no other machine");
+    Fail::new(message, format!("name ssh hosts with -S, or {WAYS}")).wrong_use()
+}
+
+/// Returns the error for `--cpus 0`, when the user has named no other machine.
+pub fn no_cores() -> Fail {
+    nobody("nobody would work with --cpus 0")
 }
 
 /// Returns the label of a node, if a step has started it.

@@ -60,7 +60,7 @@ pub async fn pair(
     }
     // The key may be saved although the other machine has not confirmed it.
     if let Ok(default) = SwarmName::read(&file) {
-        swarm_change::report_default(console, options, &default).await;
+        swarm_change::report_default(console, options, Some(&default)).await;
     }
     paired.map(drop)
 }

@@ -19,7 +19,7 @@ use super::console::{Console, print, print_text};
 use super::fail::{Fail, with_hint};
 use super::format::{coarse_duration, count, size};
 use super::invite::{self, Wish};
-use super::node::{NodeOptions, report_unreached};
+use super::node::{NodeOptions, WAYS, report_unreached};
 use super::peer_label::{label_of, learn_from_net, peer_label, peer_name};
 use super::{at_peers, homes};
 
@@ -132,7 +132,7 @@ pub struct Lenders {
 
 /// Searches for peers that lend cores until no new ones appear, for the time `within` at most.
 pub async fn find_lenders(net: &Handle, homes: &[PathBuf], within: Duration) -> Lenders {
-    let until = Instant::now() + within;
+    let until = Instant::now() + if net.is_offline() { Duration::ZERO } else { within };
     let mut found = BTreeMap::new();
     let mut own = BTreeMap::new();
     let mut here = HashSet::new();
@@ -158,6 +158,9 @@ pub async fn find_lenders(net: &Handle, homes: &[PathBuf], within: Duration) -> 
 
 /// Returns the error for a swarm in which no peer lends cores.
 pub fn no_lenders(options: &NodeOptions, connected: usize) -> Fail {
+    if options.is_offline() {
+        return Fail::new("this machine is in no swarm", WAYS);
+    }
     let message = format!(
         "no other machine of the swarm `{}` lends cores ({} connected)",
         options.swarm, connected
@@ -167,8 +170,8 @@ pub fn no_lenders(options: &NodeOptions, connected: usize) -> Fail {
             "run `essaim join --internet` on another machine, and search longer: --within 1m"
         }
         None => {
-            "run `essaim join` on another machine or in another terminal, or name a machine \
-                 with --peer ADDR"
+            "run `essaim join` on another machine or in another terminal, in the same swarm, or name a \
+             machine with --peer ADDR"
         }
     };
     Fail::new(message, hint)

@@ -30,7 +30,12 @@ fn manager(options: &NodeOptions, remove: &Remove) -> Result<Keypair, Fail> {
     if !swarm.is_private() {
         let hint = "name a private swarm with --swarm FILE; `essaim join --never-authors` refuses \
                     a person's jobs";
-        return Err(Fail::new(format!("everybody can join the public swarm `{swarm}`"), hint));
+        let message = if options.is_offline() {
+            "this machine is in no swarm".to_owned()
+        } else {
+            format!("everybody can join the public swarm `{swarm}`")
+        };
+        return Err(Fail::new(message, hint));
     }
     let file = remove.key.clone().or_else(|| options.keys().manager_file(swarm)).ok_or_else(|| {
         let hint = "run this on the machine that has created the swarm, or give --key FILE; a swarm \

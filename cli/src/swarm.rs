@@ -33,7 +33,7 @@ pub async fn manage(
         SwarmAction::Remove(remove) => return removal::remove(console, options, remove).await,
         SwarmAction::Leave => {
             leave(console)?;
-            swarm_change::report_default(console, options, &SwarmName::default()).await;
+            swarm_change::report_default(console, options, None).await;
             return Ok(());
         }
     };
@@ -58,6 +58,11 @@ fn print_key(new: SwarmName) -> Result<SwarmName, Fail> {
 
 /// Prints the name of a swarm, and the fingerprint of its key.
 fn show(console: Console, options: &NodeOptions) -> Result<(), Fail> {
+    if options.is_offline() {
+        let fields = json!({ "swarm": null, "private": false, "fingerprint": null });
+        return console
+            .print(fields, "no swarm: jobs stay on this machine, and on the hosts of -S");
+    }
     let swarm = &options.keys().latest(&options.swarm);
     if options.keys().is_outdated(swarm) {
         console.warn(&essaim_node::outdated_key(), "outdated-key");
@@ -111,8 +116,7 @@ fn leave(console: Console) -> Result<(), Fail> {
         }
         _ => cannot("delete", &file, error, "delete the file yourself"),
     })?;
-    let message =
-        "essaim: the default is the public swarm again, for commands that start from now on";
+    let message = "essaim: this machine is in no swarm, for commands that start from now on";
     console.report(message, "left-swarm", json!({}));
     Ok(())
 }

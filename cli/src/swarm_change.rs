@@ -29,7 +29,7 @@ struct Running {
     home: PathBuf,
     /// Identifier of the node, and the name that it has given itself. `None` without an answer.
     peer: Option<(String, String)>,
-    /// Name of the node's swarm, if it is known.
+    /// Name of the node's swarm, if it is known. It is empty if the node is offline.
     swarm: Option<String>,
     /// Identifier of the node's swarm. Nodes of earlier releases do not tell it.
     swarm_id: Option<[u8; 32]>,
@@ -37,19 +37,28 @@ struct Running {
     can_finish: bool,
 }
 
-/// Reports what does not follow the new default swarm `default`: running nodes, and settings.
-pub async fn report_default(console: Console, options: &NodeOptions, default: &SwarmName) {
-    for node in running(options).await.iter().filter(|node| !node.is_in(default)) {
-        node.report(console, default);
+/// Reports what does not follow the new default swarm, which may be none: running nodes, and settings.
+pub async fn report_default(console: Console, options: &NodeOptions, default: Option<&SwarmName>) {
+    let public = SwarmName::default();
+    // Without a default, the nodes in the public swarm are there by an option, or are offline.
+    let unremarkable = default.unwrap_or(&public);
+    for node in running(options).await.iter().filter(|node| !node.is_in(unremarkable)) {
+        node.report(console, unremarkable);
     }
     // A command without options shows what the settings select.
     let selected = args::parse(["essaim", "status"].map(Into::into));
-    if let Some(other) = selected.ok().map(|cli| cli.global.swarm).filter(|swarm| swarm != default)
-    {
-        let message =
-            format!("your settings select the swarm `{other}` instead of the default `{default}`");
-        let hint =
-            "unset ESSAIM_SWARM, and delete `swarm` from the file that `essaim config` names";
+    let selected = selected.ok().map(|cli| cli.global.node_options());
+    // A bare name hides the default, too.
+    let is_named = |other: &NodeOptions| !other.is_offline() || other.swarm != public;
+    if let Some(other) = selected.filter(|other| is_named(other) && Some(&other.swarm) != default) {
+        let instead = default.map(|swarm| format!(" instead of the default `{swarm}`"));
+        let message = format!(
+            "your settings select the swarm `{}`{}",
+            other.swarm,
+            instead.unwrap_or_default()
+        );
+        let hint = "unset ESSAIM_SWARM and ESSAIM_PUBLIC, and delete `swarm` and `public` from the \
+                    file that `essaim config` names";
         console.warn(&Diagnostic::new(message, hint), "other-swarm");
     }
 }
@@ -112,6 +121,7 @@ impl Running {
         let home = self.home.to_string_lossy();
         let label = self.peer.as_ref().map(|(peer, name)| label_of(peer, name) + " ");
         let swarm = match &self.swarm {
+            Some(swarm) if swarm.is_empty() => "no swarm".to_owned(),
             Some(swarm) if swarm != new.as_str() => format!("the swarm `{swarm}`"),
             Some(swarm) if self.swarm_id.is_some() => format!("another swarm called `{swarm}`"),
             _ => "the swarm with which it has started".to_owned(),

@@ -6,8 +6,9 @@
 //! cargo run --example sweep -- 1000
 //! ```
 //!
-//! The sweep runs on this machine, and on every machine of the swarm that runs `essaim join`. Its
-//! program is examples/montecarlo, which is built first.
+//! The sweep runs on this machine, and on every paired one that runs `essaim join`; with
+//! ESSAIM_PUBLIC=1, on those that run `essaim join --public`. Its program is examples/montecarlo,
+//! which is built first.
 #![allow(clippy::print_stdout, reason = "printing is the purpose of the program")]
 
 use std::process::ExitCode;

@@ -6,8 +6,9 @@
         for square in swarm.map(lambda x: x * x, range(1_000)):
             print(square)
 
-Each machine that runs ``essaim join`` helps. It needs neither Python nor your packages: the interpreter is WebAssembly, and
-travels with the job. On machines of your own, ``Swarm(python="native")`` sends your own interpreter and packages instead.
+Each paired machine that runs ``essaim join`` helps; with ``Swarm(public=True)``, each that runs ``essaim join --public``.
+It needs neither Python nor your packages: the interpreter is WebAssembly, and travels with the job. On machines of your own,
+``Swarm(python="native")`` sends your own interpreter and packages instead.
 """
 
 from . import _imported, _joblib_hook

@@ -19,6 +19,7 @@ _SPELLINGS = {
     "--needs": "needs=[…]",
     "--no-cache": "cache=False",
     "--peer": "Swarm(peers=[…])",
+    "--public": "Swarm(public=True)",
     "--swarm": "Swarm(swarm=…)",
     "--timeout": "swarm.options(timeout=…)",
     "--trust own": 'trust="own"',

@@ -11,7 +11,6 @@ import contextlib
 import hashlib
 import json
 import pickle
-import secrets
 import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -33,7 +32,7 @@ from ._wasm import PAGE_BYTES
 # Data files with the image, and with the packages that are sent as files.
 _IMAGE, _PACKAGES = "essaim/image", "essaim/packages.zip"
 # Options of a node that meets no peers, and prints only errors.
-ALONE = ("--listen=127.0.0.1:0", "--no-mdns", "--quiet")
+ALONE = ("--offline", "--quiet")
 # Total length of the cached images from which on the least recently used ones are deleted, in bytes.
 _CACHE_BYTES = 2 << 30
 
@@ -149,7 +148,7 @@ class Images:
         options = {"invoke": entry, "memory": self._memory, "timeout": "1h", "retries": 0, "trust": "own", "no-cache": True}
         job = JobRequest("python", str(self.program), data, options)
         with tempfile.TemporaryDirectory(dir=_files.folder("objects"), ignore_cleanup_errors=True) as home:
-            alone = ["--home", home, "--swarm", secrets.token_hex(8), *ALONE]
+            alone = ["--home", home, *ALONE]
             try:
                 output = memoryview(Connection.run_once(alone, job, [*parts, sections.trailer(parts)]))
             except CallFailed as error:

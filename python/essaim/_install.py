@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import importlib.util
-import secrets
 import sys
 import tempfile
 from typing import Any
@@ -21,7 +20,7 @@ def main(wanted: str) -> None:
     try:
         for name in names:
             with tempfile.TemporaryDirectory(dir=_files.folder("objects"), ignore_cleanup_errors=True) as home:
-                Swarm(secrets.token_hex(8), python=name, home=home, node_options=ALONE).shutdown()
+                Swarm(python=name, home=home, node_options=ALONE).shutdown()
             tell(f"the {name} Python is ready")
     except SwarmError as error:
         tell(str(error))

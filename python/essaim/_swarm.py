@@ -100,7 +100,11 @@ class Swarm(Executor):
     Parameters
     ----------
     swarm : str or path-like, optional
-        Name of the swarm, or key file of a private swarm. The default is that of the command `essaim`.
+        Key file of a private swarm, or with `public` the name of a swarm. The default is that of the command `essaim`: after
+        ``essaim pair`` your own machines, and else none, so that calls stay on this machine and on the hosts of `ssh`.
+    public : bool, default False
+        If true, strangers take part, as with ``--public``: all in this network who run ``essaim join --public``. Without it,
+        only ``ESSAIM_PUBLIC=1`` or your settings let them.
     python : {"plain", "scientific", "native"}, default "plain"
         Interpreter: CPython 3.13 with the standard library, or CPython 3.15 with numpy, pandas, scipy, scikit-learn and
         more. The latter needs the extra ``scientific`` of this package. Both are WebAssembly. With "native", a copy of this
@@ -152,6 +156,7 @@ class Swarm(Executor):
         self,
         swarm: str | os.PathLike | None = None,
         *,
+        public: bool = False,
         python: Literal["plain", "scientific", "native"] = "plain",
         cpus: int | None = None,
         peers: Iterable[str] = (),
@@ -179,6 +184,8 @@ class Swarm(Executor):
             raise TypeError(
                 f"the first argument is the name of a swarm\n  hint: for a number of cores, write Swarm(cpus={swarm})"
             )
+        if not isinstance(public, bool):
+            raise ValueError(f"the option `public` must be True or False, and not {public!r:.200}")
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
         ssh, is_native = options.pop("ssh", ()), python == "native"
@@ -197,6 +204,7 @@ class Swarm(Executor):
         preload = [name for name in preload if known.way(name) is not Way.BY_VALUE]
         arguments += [f"--peer={peer}" for peer in _names(peers)] + _names(node_options)
         arguments += [f"--sshlogin={host}" for host in _names(ssh)]
+        arguments += ["--public"] * public
         arguments += [f"--{name}={value}" for name, value in [("swarm", swarm), ("cpus", cpus)] if value is not None]
         session = Session(arguments, home and os.fspath(home), packer)
         try:
@@ -361,7 +369,8 @@ class Swarm(Executor):
     def __repr__(self) -> str:
         node = self._session.dispatcher.node
         state = "shut down" if self._session.is_shut_down else f"{self._session.interpreter.name} Python"
-        return f"<essaim.Swarm {node['swarm']!r} as {node['peer']}, {state}>"
+        place = "on this machine" if node["offline"] else repr(node["swarm"])
+        return f"<essaim.Swarm {place} as {node['peer']}, {state}>"
 
     def _repr_html_(self) -> str:
         node = self._session.dispatcher.node

@@ -121,7 +121,7 @@ def test_matplotlib_draws_as_it_does_here(scientific):
 
 
 def test_matplotlib_draws_with_the_fonts_that_the_initializer_has_opened(scientific):
-    with Swarm(secrets.token_hex(8), python="scientific", initializer=draw) as swarm:
+    with Swarm(secrets.token_hex(8), public=True, python="scientific", initializer=draw) as swarm:
         assert (swarm.submit(draw).result() == scientific.submit(draw).result()).all()
 
 

@@ -19,7 +19,7 @@ if not all(map(importlib.util.find_spec, ["matplotlib", "numba", "pandas", "PIL"
 
 @pytest.fixture(scope="module")
 def native(_folders):
-    with Swarm(secrets.token_hex(8), python="native", cpus=2) as swarm:
+    with Swarm(secrets.token_hex(8), public=True, python="native", cpus=2) as swarm:
         yield swarm
         swarm.shutdown(cancel_futures=True)
 

@@ -27,7 +27,7 @@ def test_the_example_of_the_readme_prints_its_sums(tmp_path):
     (tmp_path / "bin" / "ssh").write_text(SSH)
     (tmp_path / "bin" / "ssh").chmod(0o755)
     environment = os.environ | {"PATH": f"{tmp_path / 'bin'}:{os.environ['PATH']}"}
-    del environment["ESSAIM_SWARM"]
+    del environment["ESSAIM_SWARM"], environment["ESSAIM_PUBLIC"]
 
     done = subprocess.run([sys.executable, "main.py"], capture_output=True, text=True, cwd=tmp_path, env=environment)
     assert done.stdout == "[285, 332833500, 333332833333500000]\n", done.stderr

@@ -1,5 +1,6 @@
 //! Configuration of a node embedded in a host program. All settings have defaults.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use essaim_base::machine::{all_cpus, half_memory, loopback_place};
@@ -13,14 +14,17 @@ use super::Error;
 
 /// Default maximum disk space for large blobs from other nodes, in bytes.
 const DISK_BYTES: u64 = 10 << 30;
+/// Values that switch `ESSAIM_PUBLIC` on, as for the command.
+const YES: [&str; 6] = ["1", "true", "t", "yes", "y", "on"];
 
 /// Configuration of a node embedded in a host program. The defaults are those of the command
-/// `essaim`, except that the cores work only for the program's own jobs.
+/// `essaim`, except that the cores work only for the program's own jobs. Without a private swarm
+/// or [`Config::public`], the node opens no port, and its jobs stay on this machine.
 ///
 /// ```
 /// use essaim::swarm::Config;
 ///
-/// let config = Config { swarm: "lab".parse()?, cpus: 2, ..Config::default() };
+/// let config = Config { swarm: "lab".parse()?, public: true, cpus: 2, ..Config::default() };
 /// # Ok::<(), essaim::swarm::Error>(())
 /// ```
 #[derive(Clone, Debug)]
@@ -34,6 +38,10 @@ pub struct Config {
     /// Name of the swarm that the node joins. Nodes of different swarms never connect.
     /// [`SwarmName::open`] reads the key file of a private swarm.
     pub swarm: SwarmName,
+    /// True if the node works with strangers: with all who know the name in [`Config::swarm`].
+    /// They can read its programs and inputs. A swarm with a key is private in any case, and so is
+    /// the default one after `essaim pair`.
+    pub public: bool,
     /// Addresses of the peers that the node dials at startup.
     pub peers: Vec<PeerAddr>,
     /// Network addresses on which the node listens. [`parse_listen`](essaim_net::parse_listen)
@@ -67,7 +75,7 @@ pub struct Config {
 
 impl Default for Config {
     /// Returns the default configuration. The node joins the user's own private swarm if `essaim
-    /// pair` has set one, and otherwise the swarm `public`. It uses all cores and half of the
+    /// pair` has set one, and otherwise works alone. It uses all cores and half of the
     /// memory, for its own jobs only.
     fn default() -> Config {
         Config {
@@ -75,6 +83,7 @@ impl Default for Config {
             name: None,
             // `Config::start` reports a key file that cannot be read.
             swarm: own_swarm().unwrap_or_default(),
+            public: false,
             peers: Vec::new(),
             listen: Vec::new(),
             mdns: true,
@@ -99,15 +108,45 @@ fn own_swarm() -> Result<SwarmName, AddrError> {
 impl Config {
     /// Returns the default configuration, with overrides from environment variables. `ESSAIM_HOME`
     /// sets the home folder and `ESSAIM_SWARM` the swarm, by its name or its key file.
+    /// `ESSAIM_PUBLIC=1` or `ESSAIM_SWARM=public` sets [`Config::public`].
     ///
     /// # Errors
     /// Returns [`Error::Address`] if `ESSAIM_SWARM` is neither a valid swarm name nor a key file.
     pub fn from_env() -> Result<Config, Error> {
-        let swarm = std::env::var_os("ESSAIM_SWARM").filter(|name| !name.is_empty());
-        let swarm = swarm.map_or_else(own_swarm, |name| SwarmName::open(&name))?;
-        let home =
-            std::env::var_os("ESSAIM_HOME").filter(|home| !home.is_empty()).map(PathBuf::from);
-        Ok(Config { home, swarm, ..Config::default() })
+        let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+        let named = variable("ESSAIM_SWARM").map(SwarmName::open).transpose()?;
+        let is_yes = |word: OsString| YES.iter().any(|yes| word.eq_ignore_ascii_case(yes));
+        let public =
+            variable("ESSAIM_PUBLIC").is_some_and(is_yes) || named == Some(SwarmName::default());
+        let swarm = match named {
+            Some(swarm) => swarm,
+            None if public => SwarmName::default(),
+            None => own_swarm()?,
+        };
+        let home = variable("ESSAIM_HOME").map(PathBuf::from);
+        Ok(Config { home, swarm, public, ..Config::default() })
+    }
+
+    /// True if the user has named nobody to work with.
+    ///
+    /// # Errors
+    /// Returns an error if another setting has a meaning only among strangers then.
+    fn is_offline(&self) -> Result<bool, Error> {
+        if self.public || self.swarm.is_private() {
+            return Ok(false);
+        }
+        let message = if self.swarm != SwarmName::default() {
+            format!("`{}` is no key, but the name of a swarm that anybody can enter", self.swarm)
+        } else if !self.peers.is_empty() || self.internet.is_some() {
+            "other machines can be reached only in a swarm".to_owned()
+        } else {
+            // The user may be paired, with a key file that cannot be read.
+            own_swarm()?;
+            return Ok(true);
+        };
+        let hint = "for your own machines, read a key file with `SwarmName::open`; for anybody's, set \
+                    `Config::public`, or ESSAIM_PUBLIC=1 with `Config::from_env`";
+        Err(essaim_run::Error::new(message, hint).into())
     }
 
     /// Returns the kind of sandbox in which programs run. `is_ready` is true if [`sandbox::init`]
@@ -133,10 +172,7 @@ impl Config {
     /// the node cannot start.
     pub(super) async fn start(self) -> Result<Node, Error> {
         let kind = self.kind(sandbox::is_ready())?;
-        if self.swarm == SwarmName::default() {
-            // The user may not mean this swarm at all.
-            own_swarm()?;
-        }
+        let is_offline = self.is_offline()?;
         let home = self
             .home
             .as_deref()
@@ -148,6 +184,7 @@ impl Config {
             home,
             name: self.name,
             swarm: self.swarm,
+            is_offline,
             listen: self.listen,
             peers: self.peers,
             mdns: self.mdns,

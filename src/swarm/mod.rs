@@ -26,7 +26,8 @@
 //!
 //! # Where chunks run
 //! By default, the cores of this process work only for its own jobs, together with the cores that
-//! other machines of the swarm lend. The chunks that run here do so on threads of this process,
+//! other machines of the swarm lend. There is no swarm until the user has paired this machine, or
+//! [`Config`] has a key or is [public](Config::public). The chunks that run here do so on threads of this process,
 //! contained by WebAssembly. That is sufficient for a program that the host program's author
 //! trusts. If [`sandbox::init`](essaim_node::sandbox::init) is called in the first line of `main`, chunks
 //! run in sandbox processes instead, which can open no file, reach no network and start no process.
@@ -169,7 +170,7 @@ impl Swarm {
     }
 
     /// Joins a swarm like [`Swarm::join`], and starts a worker on each of `hosts` by ssh, as `essaim
-    /// run -S` does. If the swarm of `config` is public, a private one is made for the occasion.
+    /// run -S` does. Without a private swarm, one is made for the occasion, and searches for nobody.
     ///
     /// A host is `[CORES/][USER@]HOST[:PORT]`. If it lacks essaim, it gets a copy of the command
     /// `essaim` in this machine's `PATH`. A host that fails is logged as a warning (`tracing`). The
@@ -191,7 +192,8 @@ impl Swarm {
             .map(|folder| folder.join("essaim"))
             .find(|path| path.is_file());
         if !config.swarm.is_private() {
-            config.swarm = config.swarm.with_new_key();
+            let swarm = config.swarm.with_new_key();
+            config = Config { swarm, peers: Vec::new(), mdns: false, internet: None, ..config };
         }
         let swarm = Swarm::join(config).await?;
         let mut ssh = Ssh::default();

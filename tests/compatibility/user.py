@@ -38,6 +38,7 @@ class User(contextlib.ExitStack):
             self.env[f"XDG_{name.upper()}"] = str(self.folder / name.split("_")[0])
         (self.folder / "runtime").mkdir(mode=0o700)
         self.env["ESSAIM_SWARM"] = "sample"
+        self.env["ESSAIM_PUBLIC"] = "1"
 
     def command(self, *words):
         return [self.essaim, "--json", "--no-mdns", "--listen", "/ip4/127.0.0.1/tcp/0", *words]

@@ -34,6 +34,7 @@ async fn programs_run_in_processes_of_this_executable() {
     let config = |whose, sandbox| Config {
         home: Some(dir.path().join("home")),
         swarm: format!("host-{}", std::process::id()).parse().unwrap(),
+        public: true,
         listen: parse_listen("127.0.0.1:0").unwrap(),
         mdns: false,
         cpus: 1,

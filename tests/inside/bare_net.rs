@@ -17,6 +17,7 @@ pub fn bare_net(swarm: &str, seed: u8, known: &[&str]) -> Config {
         seed: [seed; 32],
         name: None,
         swarm: swarm.parse().unwrap(),
+        is_offline: false,
         listen: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
         peers: known.iter().map(|known| known.parse().unwrap()).collect(),
         mdns: false,

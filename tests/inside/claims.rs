@@ -42,6 +42,7 @@ impl Lender {
             home: Home::open(&dir.join("lender")).unwrap(),
             name: None,
             swarm: world.swarm().parse().unwrap(),
+            is_offline: false,
             listen: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
             peers: Vec::new(),
             mdns: false,

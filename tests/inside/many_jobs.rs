@@ -20,6 +20,7 @@ async fn a_new_worker_ends_all_waiting_jobs() {
     let config = Config {
         home: Some(world.dir.path().join("author")),
         swarm: world.swarm().parse().unwrap(),
+        public: true,
         listen: parse_listen("/ip4/127.0.0.1/tcp/0").unwrap(),
         mdns: false,
         cpus: 0,

@@ -1,4 +1,4 @@
-//! Tests of the question before a link appears on BitTorrent's DHT. A link on loopback never does,
+//! Tests of the questions before a link is announced or searched on BitTorrent's DHT. A link on loopback never does,
 //! so each test has a network namespace with another address. A silent socket stands in for the DHT.
 
 use std::fs::{self, File};
@@ -6,11 +6,11 @@ use std::io::Write;
 use std::net::UdpSocket;
 use std::process::{Command, Stdio};
 
-use essaim_test_support::{Process, World, cannot_run, guest, in_shell, run, until};
+use essaim_test_support::{Process, Worker, World, cannot_run, guest, in_shell, run, until};
 
 use crate::terminal::on_terminal;
 
-const QUESTION: &str = "Announce this link? [y/N]";
+const QUESTION: &str = "? [y/N]";
 /// Words of the message about a link that is announced.
 const ANNOUNCED: &str = "they find you on BitTorrent";
 /// Variable that is set in the namespace.
@@ -33,7 +33,7 @@ fn in_namespace(test: impl FnOnce(&Author)) {
     if std::env::var_os(INSIDE).is_some() {
         let dht = UdpSocket::bind("127.0.0.1:0").unwrap();
         dht.set_nonblocking(true).unwrap();
-        test(&Author { dht, world: World::new("announcing") });
+        test(&Author { dht, world: World::new("announcing").in_swarm("") });
     } else if unshare().arg("true").status().is_ok_and(|status| status.success()) {
         let mut again = unshare();
         again.arg(std::env::current_exe().unwrap());
@@ -115,18 +115,50 @@ fn a_person_is_asked_once_per_link() {
 }
 
 #[test]
-fn scripts_and_options_need_no_question() {
+fn no_answer_is_a_no() {
     in_namespace(|author| {
         assert!(!announces_unasked(&author.job(&["--invite-local"])));
         for command in [
-            author.job(&["--internet"]),
             author.job(&["--json"]),
             in_shell("\"$@\" </dev/null", &author.job(&[])),
             in_shell("\"$@\" 2>&1 | cat", &author.job(&[])),
             in_shell("set -m; \"$@\" & wait $!", &author.job(&[])),
         ] {
             author.revoke();
-            assert!(announces_unasked(&command), "{command:?}");
+            assert!(!announces_unasked(&command), "{command:?}");
         }
+        assert!(!author.has_reached_dht());
+        assert!(announces_unasked(&author.job(&["--internet"])));
+    });
+}
+
+#[test]
+fn a_link_that_was_announced_unasked_is_not_announced_again() {
+    in_namespace(|author| {
+        assert!(!announces_unasked(&author.job(&["--json"])));
+        let file = author.world.dir.path().join("data/essaim/1/people/link.json");
+        let saved = fs::read_to_string(&file).unwrap();
+        assert!(saved.contains(r#""is_agreed":false"#), "{saved}");
+        fs::write(&file, saved.replace(r#""is_agreed":false"#, r#""was_announced":true"#)).unwrap();
+        assert!(!announces_unasked(&author.job(&["--json"])));
+    });
+}
+
+#[test]
+fn a_volunteer_searches_the_dht_only_after_a_yes() {
+    in_namespace(|author| {
+        let join = || {
+            let mut join = author.verb("join");
+            join.arg(format!("http://10.9.0.1:9/{:032x}/", 7));
+            join
+        };
+        let mut script = Worker::start(join());
+        assert_eq!(script.event("searching")["is_on_dht"], false);
+        _ = script.event("lonely");
+        script.interrupt();
+        let mut person = author.answer(&join(), "y\n");
+        until("the link is searched", || author.has_reached_dht());
+        person.stdin.as_mut().unwrap().write_all(b"\x03").unwrap();
+        person.wait().unwrap();
     });
 }

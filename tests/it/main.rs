@@ -19,6 +19,7 @@ mod checks;
 mod clean;
 #[cfg(linux)]
 mod cluster;
+mod company;
 mod compiled;
 mod config;
 mod continued;

@@ -38,16 +38,16 @@ fn machines() -> [World; 2] {
 #[test]
 fn pairing_names_the_running_nodes_and_its_hint_moves_them() {
     let [here, there] = machines();
-    let join = || {
+    let join = |options: &[&str]| {
         let mut join = there.bare("join");
-        join.arg("--no-mdns");
+        join.arg("--no-mdns").args(options);
         Worker::start(join)
     };
-    let worker = join();
+    let worker = join(&["--public"]);
     // This job waits for a worker, in a home that no other command names.
     let mut waiting = here.author("run");
     let (_author, events) =
-        spawn(waiting.args(["--cpus", "0"]).arg(guest("echo")).args([":::", "a"]));
+        spawn(waiting.args(["--public", "--cpus", "0"]).arg(guest("echo")).args([":::", "a"]));
     submitted(&events);
 
     let (given, taken) = pair(&here, &mut there.bare("pair"));
@@ -61,7 +61,7 @@ fn pairing_names_the_running_nodes_and_its_hint_moves_them() {
     assert!(named["hint"].as_str().unwrap().contains(&format!("`essaim stop --home {home}`")));
     run(there.bare("finish").args(["--home", home]), b"").well();
     worker.ends();
-    let mut worker = join();
+    let mut worker = join(&[]);
     assert_eq!(worker.joined["private"], true);
     assert_eq!(staying_peers(there.bare("swarm").arg("leave")), [json!(worker.peer)]);
 

@@ -44,7 +44,7 @@ struct Machine {
 
 impl Machine {
     fn new() -> Machine {
-        let world = World::new("readme");
+        let world = World::new("readme").in_swarm("");
         let folder = world.dir.path().join("work");
         fs::create_dir(&folder).unwrap();
         let machine = Machine { world, folder };

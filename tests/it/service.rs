@@ -117,8 +117,8 @@ fn nothing_is_installed_after_a_wrong_use_or_without_systemd() {
         command.args(words.split(' '));
         command
     };
-    refused(&mut service("install"), 1, &["Failed to connect to bus"]);
-    refused(&mut service("install --system"), 2, &["needs its swarm by name", "--swarm public"]);
+    refused(&mut service("install --public"), 1, &["Failed to connect to bus"]);
+    refused(&mut service("install --system"), 2, &["needs its swarm by name", "--public"]);
     refused(&mut service("install --slurm 2"), 2, &["again at each start"]);
     refused(&mut service("install --sshloginfile missing"), 2, &["cannot read hosts"]);
     refused(&mut service("install --ssh n1"), 2, &["needs a private swarm"]);

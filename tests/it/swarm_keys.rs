@@ -85,7 +85,7 @@ fn a_damaged_default_key_stops_every_command_except_leaving_its_swarm() {
     let refused = run(world.bare("swarm").arg("show"), b"");
     assert!(refused.status != 0 && refused.stderr.contains("default.swarm"), "{}", refused.stderr);
     run(world.bare("swarm").arg("leave"), b"").well();
-    assert!(run(world.bare("swarm").arg("show"), b"").well().stdout.starts_with(b"public"));
+    assert!(run(world.bare("swarm").arg("show"), b"").well().stdout.starts_with(b"no swarm"));
 }
 
 #[test]
@@ -113,5 +113,5 @@ fn paired_machines_share_a_private_swarm_by_default() {
     assert!(again.status == 1 && again.stderr.contains("essaim swarm leave"), "{}", again.stderr);
     run(there.bare("swarm").arg("leave"), b"").well();
     let shown = run(there.bare("swarm").arg("show"), b"").well().stdout;
-    assert!(shown.starts_with(b"public"), "{}", String::from_utf8_lossy(&shown));
+    assert!(shown.starts_with(b"no swarm"), "{}", String::from_utf8_lossy(&shown));
 }

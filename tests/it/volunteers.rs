@@ -124,7 +124,7 @@ fn a_volunteer_keeps_its_limits_and_ends_with_the_time_of_the_link() {
 
 #[test]
 fn a_lonely_node_names_the_next_step() {
-    let world = stranger();
+    let world = World::new("lonely");
     let lonely = Worker::start(world.alone("join")).event("lonely");
     assert!(
         lonely["hint"]

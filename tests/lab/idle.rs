@@ -34,7 +34,15 @@ fn only_the_load_of_a_nodes_own_processors_counts() {
     };
     advance(true);
     let mut join = machine.essaim(dir.path(), "join");
-    join.args(["--when", "idle", "--on-battery", "--no-mdns", "--listen", "127.0.0.1:0"]);
+    join.args([
+        "--public",
+        "--when",
+        "idle",
+        "--on-battery",
+        "--no-mdns",
+        "--listen",
+        "127.0.0.1:0",
+    ]);
     let inner = format!(r#"mount --bind "$STAT" /proc/stat && exec taskset -c {own} "$@""#);
     let mut join = in_shell(&format!(r#"exec unshare --mount sh -c '{inner}' sh "$@""#), &join);
     join.env("STAT", dir.path().join("stat"));

@@ -11,8 +11,8 @@
 //! - `volunteers` lets a machine follow the link of an author.
 //! - `costs` measures what a relay and idle nodes cost.
 //!
-//! In networks of a few machines, `routers` asks mocks of routers to forward ports, and
-//! `neighbours` joins local networks. `idle` runs a node on one processor of a simulated host.
+//! In networks of a few machines, `silence` counts packets, `routers` asks mocks of routers to forward
+//! ports, and `neighbours` joins local networks. `idle` runs a node on one processor of a simulated host.
 //!
 //! In the other network (`links`), each peer has a limited rate in both directions. `pairing` pairs
 //! two machines by a short code, while an eavesdropper records all packets. The other tests measure
@@ -41,6 +41,7 @@ mod pairing;
 mod pairs;
 mod plain;
 mod routers;
+mod silence;
 mod strangers;
 mod swarm;
 mod torrent;

@@ -117,6 +117,7 @@ impl Namespace {
             .env("XDG_CACHE_HOME", own.join("cache"))
             .env_remove("ESSAIM_HOME")
             .env_remove("ESSAIM_SWARM")
+            .env_remove("ESSAIM_PUBLIC")
             .env("NO_COLOR", "1")
             .env("TZ", "UTC")
             .stdin(Stdio::null());

@@ -53,7 +53,7 @@ impl Networks {
     fn essaim(&self, machine: usize, verb: &str, swarm: &str) -> Command {
         let own = self.dir.path().join(machine.to_string());
         let mut command = self.machines[machine].essaim(&own, verb);
-        command.args(["--swarm", swarm]);
+        command.args(["--public", "--swarm", swarm]);
         command
     }
 

@@ -62,7 +62,7 @@ pub fn run(links: &Links, file: &Path, folder: &Path) -> Run {
 
 fn essaim(links: &Links, peer: usize, folder: &Path, verb: &str) -> Command {
     let mut command = machine(links, peer, folder, verb);
-    command.args(["--swarm", "lab", "--no-mdns"]);
+    command.args(["--public", "--swarm", "lab", "--no-mdns"]);
     command.arg("--listen").arg(format!("/ip4/{}/tcp/{PORT}", links.address(peer)));
     command
 }

@@ -39,15 +39,24 @@ fn forward(quirk: Quirk) {
         MockRouter::start(quirk, ROUTER, searches)
     });
     let dir = tempfile::tempdir().unwrap();
-    let mut join = home.essaim(dir.path(), "join");
-    join.args(["--listen", "4001"]).env("ESSAIM_TEST_TIMERS", "Nat.forward_after=1s");
-    let mut node = Worker::start(join);
+    let join = |own: &str, port: &str| {
+        let mut join = home.essaim(&dir.path().join(own), "join");
+        join.args(["--public", "--listen", port]).env("ESSAIM_TEST_TIMERS", "Nat.forward_after=1s");
+        join
+    };
+    // This node would ask first. Its ports must not be among those that are forwarded.
+    let _unasked = Worker::start(join("unasked", "4002"));
+    let mut asked = join("asked", "4001");
+    asked.args(["--internet", "--internet-bootstrap", &format!("{ROUTER}:6881")]);
+    let mut node = Worker::start(asked);
 
     until("the router forwards two ports", || router.mapped().len() == 2);
     let mapped = router.mapped();
     assert!(mapped.iter().all(|port| port.to.to_string() == "192.168.1.2:4001"), "{mapped:?}");
     until("the node names the port of the router", || {
-        let status = run(home.essaim(dir.path(), "status").arg("--json"), b"").well().values();
+        let status = run(home.essaim(&dir.path().join("asked"), "status").arg("--json"), b"")
+            .well()
+            .values();
         let names = [
             format!("{OUTER_IP}:{}", mapped[0].outer),
             format!("/ip4/{OUTER_IP}/udp/{}/", mapped[1].outer),

@@ -56,7 +56,7 @@ impl Swarm {
     pub fn node(&self, machine: &Machine, verb: &str) -> Command {
         let number = self.nodes.fetch_add(1, Ordering::Relaxed);
         let mut node = machine.namespace.essaim(&self.folder().join(format!("node{number}")), verb);
-        node.args(["--swarm", &self.name]);
+        node.args(["--public", "--swarm", &self.name]);
         for address in machine.listens() {
             node.args(["--listen", &address]);
         }

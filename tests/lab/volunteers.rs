@@ -28,20 +28,30 @@ fn a_volunteer_works_for_one_author_wherever_both_move_until_the_link_is_revoked
     let [mut author, mut helper] = [(), ()].map(|()| internet.home(Nat::PortRestricted));
     let mut first_link = None;
     for value in ["first", "moved"] {
-        let (_node, events) =
-            spawn(essaim(&author, "ada", "serve").args(["--json", "--cpus", "0", "--invite"]));
+        let (_node, events) = spawn(essaim(&author, "ada", "serve").args([
+            "--json",
+            "--cpus",
+            "0",
+            "--invite",
+            "--internet",
+        ]));
         let invited = wait_for(&events, "invited");
         assert_eq!(invited["is_on_dht"], true, "the message names the table");
         let mut join = essaim(&helper, "zoe", "join");
-        join.arg(first_link.get_or_insert(invited["url"].clone()).as_str().unwrap())
-            .args(["--nice", "0"]);
+        join.arg(first_link.get_or_insert(invited["url"].clone()).as_str().unwrap()).args([
+            "--nice",
+            "0",
+            "--internet",
+        ]);
         let begun = Instant::now();
         let worker = Worker::start(join);
         let person = worker.event("asked")["person"].clone();
         eprintln!("{value}: the author is found after {}", seconds(begun.elapsed()));
 
         let mut other = essaim(&helper, "eve", "run");
-        other.args(["--cpus", "0", "--wall", "3s", "--peer", &worker.address]).arg(guest("echo"));
+        other
+            .args(["--public", "--cpus", "0", "--wall", "3s", "--peer", &worker.address])
+            .arg(guest("echo"));
         assert_eq!(run(other.args([":::", value]), b"").stdout, b"");
         let mut own = essaim(&author, "ada", "run");
         own.args(["--cpus", "0"]).arg(guest("slow")).args([":::", value]);

@@ -96,7 +96,7 @@ class World:
 
     def where(self, home):
         """Returns the options that keep a node in this swarm, and on this machine."""
-        return ["--home", str(home), "--swarm", self.swarm, "--no-mdns", "--listen", "127.0.0.1:0"]
+        return ["--home", str(home), "--public", "--swarm", self.swarm, "--no-mdns", "--listen", "127.0.0.1:0"]
 
     def start(self, verb, options):
         home = self.folder / f"home{len(self.processes)}"

@@ -45,7 +45,7 @@ class Servers:
         environment |= {"XDG_RUNTIME_DIR": home, "XDG_DATA_HOME": home, "XDG_CACHE_HOME": home}
         environment.pop("ESSAIM_HOME", None)
         environment.pop("ESSAIM_SWARM", None)
-        swarm = ["--swarm", "bench", "--listen", "127.0.0.1:0"]
+        swarm = ["--public", "--swarm", "bench", "--listen", "127.0.0.1:0"]
         plan["essaim"] = [self.essaim(), "run", *swarm, "--no-cache"]
         return swarm
 

@@ -20,7 +20,7 @@ use super::{Global, Join, Out, Reduce, Run, SandboxArg, ThisMachine, WhenArg, de
 use crate::command_line::command_line;
 use crate::console::Console;
 use crate::fail::Fail;
-use crate::node::{self, Machine, NodeOptions};
+use crate::node::{self, Company, Machine, NodeOptions};
 
 impl Global {
     /// Returns the settings for a command's messages.
@@ -31,10 +31,13 @@ impl Global {
     /// Returns the options for starting a node.
     pub fn node_options(&self) -> NodeOptions {
         let dht = Internet { bootstrap: self.internet_bootstrap.clone(), ..Internet::default() };
+        let is_enough = |swarm: &SwarmName| swarm.is_private() || *swarm == SwarmName::default();
+        let has_swarm = self.public || self.swarm.as_ref().is_some_and(is_enough);
         NodeOptions {
             home: self.home.clone(),
             name: self.machine_name.clone(),
-            swarm: self.swarm.clone(),
+            swarm: self.swarm.clone().unwrap_or_default(),
+            company: if has_swarm { Company::Swarm } else { Company::Nobody },
             listen: self.listen.concat(),
             peers: self.peers.clone(),
             are_peers_typed: self.are_peers_typed,

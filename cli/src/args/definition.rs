@@ -16,7 +16,7 @@ Examples:
   essaim parallel -S n1,n2 gzip ::: *.log    run a one-liner on your ssh hosts
   essaim exec -S n1,n2 --as-here -- make     run one command on the best host
   essaim pair                                connect two of your machines
-  essaim join                                lend this machine's cores
+  essaim join                                lend this machine's cores to them
   essaim serve --invite                      let volunteers help, by a link
 
 `essaim run -h` summarizes a command, and `essaim help run` has all details.

@@ -22,17 +22,28 @@ pub struct Global {
     /// `essaim jobs` look into all homes, or with this option only into DIR.
     #[arg(long, global = true, value_name = "DIR", env = "ESSAIM_HOME")]
     pub home: Option<PathBuf>,
-    /// Use this swarm: a name or a key file
+    /// Use this swarm: a key file, or a name with --public
     ///
-    /// Only machines in the same swarm work together. Everybody who knows the name of a public
-    /// swarm can join it. A private swarm is open only to machines that have its key (see `essaim
-    /// swarm`).
+    /// Only machines in the same swarm work together. A private swarm is open only to machines that
+    /// have its key (see `essaim swarm`). The default is that of `essaim pair`. Without any swarm,
+    /// jobs stay on this machine and on the hosts of -S.
     ///
     /// NAME can also be the text in the key file, but other users of this machine can then read it
     /// in the list of processes.
     #[arg(long, global = true, value_name = "NAME", env = "ESSAIM_SWARM", hide_env_values = true)]
-    #[arg(default_value = "public", value_parser = values::swarm(), help_heading = NETWORK)]
-    pub swarm: SwarmName,
+    #[arg(value_parser = values::swarm(), help_heading = NETWORK)]
+    pub swarm: Option<SwarmName>,
+    /// Work with strangers: all nearby who say --public, too
+    ///
+    /// They can read your programs and inputs, and `essaim join` runs theirs in a sandbox. `--swarm
+    /// public` says the same. With --swarm NAME, only those who know the name meet. A swarm with a
+    /// key stays private.
+    #[arg(long, global = true, env = "ESSAIM_PUBLIC", hide_env_values = true)]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new(), help_heading = NETWORK)]
+    pub public: bool,
+    /// True if `swarm` was given on the command line or in the environment.
+    #[arg(skip)]
+    pub is_swarm_typed: bool,
     /// Call this machine NAME [default: its host name, in a private swarm]
     ///
     /// Messages and lists show it beside the identifier, as in 1a2b3c4d@lab-3. Everybody can choose
@@ -58,13 +69,17 @@ pub struct Global {
     /// Find machines on BitTorrent's public DHT
     ///
     /// Machines all over the internet meet there without an address. All of them need this option,
-    /// and the same swarm.
+    /// and the same swarm or link.
     ///
     /// Other people can see that you take part. Everybody who knows the name of a public swarm, or
     /// the key of a private one, can look up the IP addresses of its machines. Some computers of
-    /// the DHT see your IP address, and your provider may think that you use BitTorrent.
+    /// the DHT see your IP address, and your provider may think that you use BitTorrent. Your
+    /// router is asked to forward ports (UPnP), unless you add --no-mdns.
     #[arg(long, global = true, help_heading = NETWORK)]
     pub internet: bool,
+    /// True if `internet` was given on the command line.
+    #[arg(skip)]
+    pub is_internet_typed: bool,
     /// Enter BitTorrent's DHT at HOST:PORT [default: well-known computers]
     ///
     /// This is for --internet and links, in networks that have a DHT of their own. The option can

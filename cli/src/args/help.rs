@@ -23,17 +23,17 @@ const ONLINE: [&str; 11] = [
 ];
 /// Options in the short help of the commands that have too many for one screen, in their order.
 const SHORT: [(&[&str], &str); 6] = [
-    (&["run", "bench run"], "sshlogin native as-here per-file out cpus timeout detach"),
+    (&["run", "bench run"], "sshlogin native as-here per-file out cpus timeout detach public"),
     (&["exec"], "in out as-here sshlogin cores gpus memory no-stdin detach checkpoint"),
-    (&["attach"], "out results joblog tag unordered cpus sshlogin key swarm peer"),
+    (&["attach"], "out results joblog tag unordered cpus sshlogin key swarm public"),
     (&["bench"], "list peers on html"),
-    (&["join"], "cpus memory when hours native ssh slurm http swarm peer internet"),
-    (&["service install"], "system cpus memory when hours native http swarm peer internet"),
+    (&["join"], "cpus memory when hours native ssh slurm http swarm public internet"),
+    (&["service install"], "system cpus memory when hours native http swarm public internet"),
 ];
 /// Options in `essaim --help`.
-const OVERVIEW: [&str; 5] = ["home", "json", "swarm", "no-mdns", "unconfined"];
+const OVERVIEW: [&str; 6] = ["home", "json", "swarm", "public", "no-mdns", "unconfined"];
 /// Options of `essaim` itself in the short help of the other commands.
-const SHARED: [&str; 4] = ["swarm", "peer", "internet", "json"];
+const SHARED: [&str; 5] = ["swarm", "public", "peer", "internet", "json"];
 
 /// Prepares the definition of the command line for man pages and completions. Commands that do not
 /// use the network hide its options.
@@ -49,7 +49,7 @@ pub fn manual(mut command: Command) -> Command {
                 _ => hide(action, &is_of_network),
             }),
         "swarm" => hide(verb, &|arg| {
-            is_of_network(arg) && !["swarm", "peers"].contains(&arg.get_id().as_str())
+            is_of_network(arg) && !["swarm", "public", "peers"].contains(&arg.get_id().as_str())
         }),
         _ => hide(verb, &is_of_network),
     })

@@ -54,9 +54,9 @@ struct LinkArgs {
     /// A volunteer who lies can then spoil the output, until essaim ends.
     #[arg(long, hide_short_help = true)]
     invite_trust: bool,
-    /// Keep the link off BitTorrent's public DHT
+    /// Keep the link off BitTorrent's public DHT, without a question
     ///
-    /// `essaim join LINK` then does not look for you there.
+    /// It is announced there only if you agree on a terminal, or with --internet.
     #[arg(long, hide_short_help = true)]
     invite_local: bool,
     /// Wait for volunteers at [IP:]PORT [default: a free port]
@@ -79,6 +79,7 @@ impl LinkArgs {
             name: self.invite_name.clone(),
             about: self.invite_about.clone(),
             is_local: self.invite_local,
+            is_agreed: false,
             is_trusted: self.invite_trust,
         }
     }

@@ -210,9 +210,9 @@ pub struct Setup {
 
 /// Lend this machine's cores to a swarm, or help through a link.
 ///
-/// The command runs until you press Ctrl-C. Programs of other people run in a sandbox. They cannot
-/// read your files, use the network or start other programs, and their memory and running time are
-/// limited.
+/// The command runs until you press Ctrl-C. It lends to your own machines after `essaim pair`, and to
+/// everybody with --public. Programs of other people run in a sandbox. They cannot read your files,
+/// use the network or start other programs, and their memory and running time are limited.
 #[derive(Debug, Args)]
 #[command(mut_arg("native", |option| option.help(JOIN_NATIVE_HELP)
     .long_help(format!("{JOIN_NATIVE_HELP}\n\n{JOIN_NATIVE_DETAILS}"))))]
@@ -221,7 +221,7 @@ pub struct Join {
     ///
     /// LINK can be a file with the link. This machine gets only WebAssembly jobs, and the command
     /// ends with the link. Beyond the local network, it finds the person on BitTorrent's public
-    /// DHT, unless you add --no-mdns.
+    /// DHT, if you agree when asked, or add --internet.
     #[arg(value_name = "LINK")]
     pub link: Option<String>,
     /// With LINK, tell its author your NAME, and agree to be thanked by it in public
@@ -316,6 +316,9 @@ pub struct Serve {
     /// other program dies, other machines continue its jobs.
     #[arg(long)]
     pub stdio: bool,
+    /// Use no swarm, whatever the settings are. The Python package prepares its interpreters so.
+    #[arg(long, hide = true)]
+    pub offline: bool,
     #[command(flatten)]
     pub http: HttpArgs,
     #[command(flatten)]

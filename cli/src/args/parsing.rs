@@ -155,6 +155,9 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
     let is_join = matches!(matches.subcommand_name(), Some("join" | "service"));
     let of_join = if is_join { Typed::of(&command, &matches) } else { Typed::default() };
     let peers_from = matches.value_source("peers");
+    let internet_from = matches.value_source("internet");
+    let is_swarm_typed =
+        matches.value_source("swarm").is_some_and(|source| source != ValueSource::DefaultValue);
     let is_disk_chosen = matches.value_source("disk") != Some(ValueSource::DefaultValue)
         || defaults.config.has(None, "disk");
     let swarm_file =
@@ -164,6 +167,12 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
         command: Command::from_arg_matches_mut(&mut matches)?,
     };
     cli.global.swarm_file = swarm_file.filter(|file| file.is_file());
+    // Like `--swarm public`, the option comes before the swarm of `essaim pair`.
+    if cli.global.public && !is_swarm_typed && !defaults.config.has(None, "swarm") {
+        cli.global.swarm = None;
+    }
+    cli.global.is_swarm_typed = is_swarm_typed;
+    cli.global.is_internet_typed = internet_from == Some(ValueSource::CommandLine);
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
     cli.global.is_disk_chosen = is_disk_chosen;
     // --in and --out take any number of words, and so also a command without `--` before it.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use essaim_bench::{Answer, Observation, Swarm};
 use essaim_jobs::Diagnostic;
-use essaim_net::{self as net, parse_listen};
+use essaim_net::{self as net, SwarmName, parse_listen};
 use essaim_node::Node;
 use essaim_run::{InputOptions, RunOptions};
 use essaim_service::Service;
@@ -21,7 +21,7 @@ use tokio::process::{Child, Command};
 
 use super::observe::observe;
 use crate::fail::{Fail, with_hint};
-use crate::node::NodeOptions;
+use crate::node::{Company, NodeOptions};
 
 /// Timeout for starting a worker process. The same timeout applies to connecting the workers to the
 /// node that submits jobs.
@@ -44,16 +44,13 @@ impl LocalSwarm {
     /// Returns an error if the node does not start or its folder cannot be created.
     pub async fn start(options: &NodeOptions) -> Result<LocalSwarm, Fail> {
         let (dir, home) = scratch_home()?;
-        let swarm = format!("bench-{}", std::process::id());
         let mut options = options.clone();
-        options.swarm =
-            swarm.parse().map_err(|error| Fail::new(error, "please report the error"))?;
+        // Other users of this machine can connect to loopback, too.
+        options.swarm = "bench".parse::<SwarmName>().map_err(with_hint)?.with_new_key();
+        options.company = Company::Hosts;
         options.listen = parse_listen("127.0.0.1:0").map_err(with_hint)?;
-        options.peers = Vec::new();
-        options.mdns = false;
         options.upload = None;
         options.shared_files = None;
-        options.internet = None;
         let author = options.start_idle(home).await?;
         let service = Service::start(author.clone(), &options.swarm, None)?;
         Ok(LocalSwarm { options, author, service, workers: Vec::new(), dir })
@@ -72,8 +69,8 @@ impl LocalSwarm {
         // The native threads have this priority, too.
         command.args(["--nice", "0"]);
         // No other machine can connect.
-        command.args(["--unconfined", "--listen", "127.0.0.1:0"]);
-        command.arg("--swarm").arg(self.options.swarm.to_string());
+        command.args(["--listen", "127.0.0.1:0"]);
+        command.env("ESSAIM_SWARM", self.options.swarm.key_text().unwrap_or_default());
         command.arg("--home").arg(self.dir.path().join(format!("worker{}", self.workers.len())));
         for address in self.author.net().addresses() {
             command.arg("--peer").arg(address.to_string());

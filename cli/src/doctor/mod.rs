@@ -98,7 +98,9 @@ pub async fn doctor(console: Console, options: &NodeOptions, repair: bool) -> Re
     print(machine::checks(&dir).await);
     print(tokio::task::block_in_place(|| vec![sandbox::check(&dir)]));
     print(network::checks(console, options, &dir).await);
-    print(barrier::check(options.mdns).into_iter().collect());
+    if !options.is_offline() {
+        print(barrier::check(options.mdns).into_iter().collect());
+    }
     print(vec![clock.check()]);
     if bad > 0 {
         let keep = if bad == 1 { "keeps" } else { "keep" };

@@ -35,6 +35,11 @@ const OUTSIDE_HINT: &str = "name the same reachable machine with --peer ADDR on 
 /// Checks the network by starting a temporary node that searches for peers. Its home is in the
 /// folder `home`.
 pub async fn checks(console: Console, options: &NodeOptions, home: &Path) -> Vec<Check> {
+    if options.is_offline() {
+        let message = "none is opened, as this machine is in no swarm; with --public, or after \
+                       `essaim pair`, the network is checked";
+        return vec![Check::ok("ports", message)];
+    }
     let home = match tempfile::tempdir_in(home) {
         Ok(home) => home,
         Err(error) => {

@@ -122,8 +122,8 @@ pub fn hint(found: &Finding, job: &str) -> String {
     }
     let hint = match found.cause {
         Cause::NoPeers => {
-            "run `essaim join` on another machine to lend its cores, and name that machine here \
-             with --peer ADDR; with --cpus N, or after `essaim resume`, this machine works too; \
+            "run `essaim join` on another machine, in the same swarm (both with --public, or after \
+             `essaim pair`), and name that machine here with --peer ADDR; with --cpus N, or after `essaim resume`, this machine works too; \
              `essaim doctor` checks this machine's network"
         }
         Cause::Preparing => {

@@ -1,4 +1,5 @@
-//! Question before a link first appears on BitTorrent's DHT. The saved link remembers the answer.
+//! Questions before a link is announced or searched on BitTorrent's DHT. No answer is a no. The author's saved link
+//! remembers the answer.
 
 use std::path::Path;
 
@@ -7,6 +8,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::link::{ANSWER_TIMEOUT, Terms};
+use super::volunteer::Held;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::interrupts::unless_stopped;
@@ -18,28 +20,45 @@ pub const REQUEST: &str = "needs-consent";
 const EXPLANATION: &str = "essaim: computers in other networks can find your link if it is announced on BitTorrent's \
     public DHT. Strangers there then see your IP address, your router is asked to open a port, and some networks forbid \
     BitTorrent. Volunteers in this network need none of that.";
+const TO_VOLUNTEER: &str = "essaim: the author of the link does not answer at its address. In another network, it can be \
+    found on BitTorrent's public DHT. Strangers there then see your IP address, your router is asked to open a port, and \
+    some networks forbid BitTorrent.";
 
 /// Returns the conditions with which the node in `home` is to serve its link. A person at a terminal
-/// can keep the link local.
+/// can agree to the DHT, or keep the link local.
 ///
 /// # Errors
 /// Returns an error if a signal comes before the answer.
 pub async fn agreed(console: Console, home: &Path, mut terms: Terms) -> Result<Terms, Fail> {
-    if console.is_json() || terms.is_local || !terminal::can_ask() {
+    if terms.is_local || !can_ask(console) {
         return Ok(terms);
     }
     let request = json!({ "invite": { REQUEST: terms } });
     let answer = timeout(ANSWER_TIMEOUT, control::exchange(home, &request)).await;
     let is_needed: Option<Result<bool, Fail>> =
         answer.ok().and_then(Result::ok).map(|(answer, _)| answer);
-    // A node of an earlier version cannot tell, and would announce the link.
     if is_needed.and_then(Result::ok).unwrap_or(true) {
-        terminal::print_prose(EXPLANATION);
-        let question = async {
-            let answer = tokio::task::spawn_blocking(|| terminal::confirm("Announce this link?"));
-            Ok(answer.await.unwrap_or(false))
-        };
-        terms.is_local = !unless_stopped(question).await?;
+        terms.is_agreed = ask(EXPLANATION, "Announce this link?").await?;
+        terms.is_local = !terms.is_agreed;
     }
     Ok(terms)
+}
+
+/// True if a volunteer agrees to look for the author of a link on the DHT. A person at a terminal is asked, unless the
+/// author answers at the link's address.
+///
+/// # Errors
+/// Returns an error if a signal comes before the answer.
+pub async fn may_search(console: Console, link: Held) -> Result<bool, Fail> {
+    Ok(can_ask(console) && !link.is_near().await && ask(TO_VOLUNTEER, "Search there?").await?)
+}
+
+fn can_ask(console: Console) -> bool {
+    !console.is_json() && terminal::can_ask()
+}
+
+async fn ask(explanation: &str, question: &'static str) -> Result<bool, Fail> {
+    terminal::print_prose(explanation);
+    let answer = tokio::task::spawn_blocking(|| terminal::confirm(question));
+    unless_stopped(async { Ok(answer.await.unwrap_or(false)) }).await
 }

@@ -8,9 +8,7 @@ use std::time::Duration;
 
 use essaim_base::private_files;
 use essaim_jobs::{Diagnostic, Keypair, Signed};
-use essaim_net::{
-    self as net, AddrPart, Internet, MachineName, Multiaddr, PeerAddr, shared_address,
-};
+use essaim_net::{self as net, AddrPart, Internet, MachineName, Multiaddr};
 use essaim_node::{Gate, GateConfig, Givers, Node, Reception, TabPort};
 use essaim_service::{Service, blocking, control};
 use essaim_store::PeopleFiles;
@@ -141,7 +139,7 @@ impl Inviter {
         self.answer(wish).await.map(|invitation| json!(invitation))
     }
 
-    /// True if `terms` would put the link on BitTorrent's DHT for the first time, and no option has asked for that.
+    /// True if only the user's consent keeps a link with `terms` off BitTorrent's DHT.
     fn needs_consent(&self, terms: &Terms) -> bool {
         let Some(author) = self.author.as_ref().map(Keypair::public) else { return false };
         let saved = || {
@@ -156,7 +154,7 @@ impl Inviter {
         record.apply(terms);
         let chosen = record.at.and_then(|(ip, _)| ip).filter(|ip| !ip.is_unspecified());
         record.address.set_ip(chosen.unwrap_or_else(|| self.own_ip()));
-        self.is_for_dht(&record) && !record.was_announced && !self.is_dht_wanted
+        !self.is_for_dht(&record) && self.is_for_dht(&Record { is_agreed: true, ..record })
     }
 
     /// True if the gate of a link announces itself on BitTorrent's DHT.
@@ -321,7 +319,6 @@ impl Inviter {
         let router = server::router(Arc::clone(&reception), window, &record, closed.clone());
         let server = (closing, tokio::spawn(connections::serve(socket, router, closed)));
         let gate = self.open_gate(&reception, &record).await;
-        record.was_announced |= self.is_for_dht(&record);
         Ok(Open { record, lock, reception, gate, server, saved, showcase, is_trusted: false })
     }
 
@@ -339,12 +336,9 @@ impl Inviter {
         Ok(())
     }
 
-    /// Returns the address by which other machines most likely reach this node.
+    /// Returns the address by which other machines most likely reach this one.
     fn own_ip(&self) -> IpAddr {
-        let Some(PeerAddr::Host(ip, _)) = shared_address(&self.net.addresses()) else {
-            return Ipv4Addr::LOCALHOST.into();
-        };
-        ip.parse().unwrap_or(Ipv4Addr::LOCALHOST.into())
+        self.net.shared_ip().unwrap_or(Ipv4Addr::LOCALHOST.into())
     }
 
     /// Opens the port of a link, and notes its address. Unless the place `is_given`, another one will do.
@@ -384,9 +378,11 @@ impl Inviter {
             return (ip, GateConfig { mdns: false, internet: None, ..self.gate });
         }
         let is_chosen = record.at.is_some_and(|(chosen, _)| chosen == Some(ip));
+        let internet =
+            self.gate.internet.clone().filter(|_| record.is_agreed || self.is_dht_wanted);
         (
             if is_chosen || ip.is_ipv6() { ip } else { Ipv4Addr::UNSPECIFIED.into() },
-            self.gate.clone(),
+            GateConfig { internet, ..self.gate },
         )
     }
 

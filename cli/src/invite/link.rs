@@ -28,6 +28,8 @@ pub struct Terms {
     pub about: Option<String>,
     /// True if the link stays away from BitTorrent's DHT and from the router.
     pub is_local: bool,
+    /// True if the user agrees that the link is announced on BitTorrent's DHT, and that the router forwards its port.
+    pub is_agreed: bool,
     /// True if the node believes the holders. Unlike the other conditions, this is not saved with the link.
     pub is_trusted: bool,
 }

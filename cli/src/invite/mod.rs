@@ -27,6 +27,7 @@ use crate::console::Console;
 use crate::fail::{Fail, cannot};
 use crate::format::count;
 
+pub use self::consent::may_search;
 pub use self::inviter::start;
 pub use self::link::{Invitation, Link, Place, Terms, Wish};
 pub use self::notices::{report, report_work, time_left};

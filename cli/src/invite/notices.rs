@@ -27,9 +27,7 @@ pub fn report(console: Console, link: &Link) {
         console.warn(&Diagnostic::new("only this machine can open the link", hint), "local-link");
     }
     let reach = match link.is_on_dht {
-        true => {
-            ", anywhere: they find you on BitTorrent's public DHT, unless you add --invite-local"
-        }
+        true => ", anywhere: they find you on BitTorrent's public DHT",
         false => "",
     };
     let trust = if link.is_trusted { ", and is trusted" } else { "" };

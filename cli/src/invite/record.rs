@@ -32,9 +32,9 @@ pub(super) struct Record {
     pub at: Option<Place>,
     pub proxy: Option<String>,
     pub is_local: bool,
-    /// True if the link has been on BitTorrent's DHT.
+    /// True if the user has agreed that the link is announced on BitTorrent's DHT.
     #[serde(default)]
-    pub was_announced: bool,
+    pub is_agreed: bool,
     /// Numbers of the volunteers whose names the user has hidden.
     pub hidden: BTreeSet<u32>,
 }
@@ -58,7 +58,7 @@ impl Record {
             at: None,
             proxy: None,
             is_local: false,
-            was_announced: false,
+            is_agreed: false,
             hidden: BTreeSet::new(),
         }
     }
@@ -140,7 +140,9 @@ impl Record {
             self.proxy = terms.url.clone();
         }
         self.is_local |= terms.is_local;
-        (self.at, &self.proxy, self.is_local) != (before.at, &before.proxy, before.is_local)
+        self.is_agreed |= terms.is_agreed;
+        (self.at, &self.proxy, self.is_local, self.is_agreed)
+            != (before.at, &before.proxy, before.is_local, before.is_agreed)
     }
 
     pub fn url(&self) -> String {

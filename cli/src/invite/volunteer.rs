@@ -67,6 +67,12 @@ impl Held {
         }
     }
 
+    /// True if something answers at the link's address.
+    pub async fn is_near(&self) -> bool {
+        let Some(address) = self.address else { return false };
+        tokio::time::timeout(ANSWER, TcpStream::connect(address)).await.is_ok_and(|end| end.is_ok())
+    }
+
     /// Returns a text from which [`Held::read`] gets the same link.
     pub fn text(&self) -> String {
         format!(

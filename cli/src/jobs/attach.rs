@@ -1,9 +1,12 @@
 //! `essaim attach`: resumes a stored job, and prints its complete output.
 
+use std::path::Path;
 use std::time::Instant;
 
 use essaim_base::description::Description;
+use essaim_net::SwarmName;
 use essaim_run::stored::Attaching;
+use essaim_service::control::{self, LendingRequest};
 use essaim_service::{Service, Storage};
 use essaim_store::{JobFiles, SavedJob};
 
@@ -46,13 +49,16 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
                     let hint = "leave out -S; `essaim join --ssh HOSTS` adds hosts to the swarm";
                     return Err(Fail::new("a running essaim has the job", hint).wrong_use());
                 }
-                Access::Node(service) => service.with_cores(machine.cpus),
+                Access::Node(service) => {
+                    check_strangers(options, &service, &job).await?;
+                    service.with_cores(machine.cpus)
+                }
                 Access::Free(home) => {
                     let manifest = &job.row().manifest.body;
                     let left_to = JobHosts::of(home.dir(), job.id());
                     let options = match &left_to {
                         Some(left_to) => left_to.node_options(options)?,
-                        None => options.of_job(&home, manifest.swarm),
+                        None => options.of_job(&home, &job, &hosts),
                     };
                     let is_native = manifest.is_native() && options.swarm.is_private();
                     let terms = native.terms_for(Description::of(manifest).extras.gpus > 0);
@@ -82,6 +88,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
         Err(Unavailable::Unknown(_) | Unavailable::HomeInUse(_)) => {
             let to = to(None)?;
             let key = key.map(author_key).transpose()?;
+            options.check_can_seek(&attach.job)?;
             // The manifest is not known yet.
             let options = options.with_native(native.native.then(|| native.terms_for(true)));
             let service = options.embed(console, options.open_home()?, machine).await?;
@@ -97,6 +104,35 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
     let run = to.start(&service, job, began).await?;
     watch(console, service, run, interrupts, Some(Shown { copies, kept: at_peers })).await?;
     failure.get().cloned().map_or(Ok(()), Err)
+}
+
+/// Checks that a running node does not give a job to strangers, unless the user asks for them, or they have it already.
+async fn check_strangers(
+    options: &NodeOptions,
+    service: &Service,
+    job: &JobFiles,
+) -> Result<(), Fail> {
+    let about = service.about();
+    let home = Path::new(&about.home);
+    let status = control::lending(home, LendingRequest::Status).await.ok().flatten();
+    // An offline node names no swarm, and the identifier of a private one does not follow from its name.
+    let named = status.and_then(|status| status.swarm.parse::<SwarmName>().ok());
+    let is_public = named.is_some_and(|swarm| swarm.id() == about.swarm);
+    let is_asked = !options.is_offline() && options.swarm.id() == about.swarm;
+    if !is_public || is_asked {
+        return Ok(());
+    }
+    let snapshot = control::snapshot(home).await.ok().flatten();
+    if snapshot.iter().flat_map(|node| &node.jobs).any(|open| open.job == job.id().to_string()) {
+        return Ok(());
+    }
+    let message = format!(
+        "job {} is saved in {}, whose running essaim would give it to strangers",
+        job.id().short(),
+        home.display()
+    );
+    let hint = "add --public to allow that, or end it first with `essaim stop`";
+    Err(Fail::new(message, hint))
 }
 
 /// Fetches a job that is stored on peers, but not on this machine.

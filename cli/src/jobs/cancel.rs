@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use essaim_jobs::JobId;
+use essaim_jobs::{Diagnostic, JobId};
 use essaim_service::{Service, control};
 use essaim_store::{Home, JobFiles, SavedJob};
 use serde_json::json;
@@ -14,7 +14,7 @@ use crate::detached::JobHosts;
 use crate::fail::{Fail, with_hint};
 use crate::format::count;
 use crate::homes::no_answer;
-use crate::node::NodeOptions;
+use crate::node::{NodeOptions, is_at_peers};
 
 /// Cancels a job on all machines.
 ///
@@ -35,7 +35,9 @@ pub async fn cancel(console: Console, options: &NodeOptions, cancel: &Cancel) ->
                             ~/.local/share/essaim/1/author.key from there";
                 return Err(Fail::new(format!("there is no job {}", cancel.job), hint));
             };
-            revoke(console, options, &cancel.job, author_key(file)?).await
+            let key = author_key(file)?;
+            options.check_can_seek(&cancel.job)?;
+            revoke(console, options, &cancel.job, key).await
         }
         Err(unavailable) => Err(unavailable.into()),
     }
@@ -71,7 +73,13 @@ async fn cancel_stored(
             service
         }
         Access::Free(home) => {
-            let options = options.of_job(&home, job.row().manifest.body.swarm);
+            let options = options.of_job(&home, job, &[]);
+            if options.is_offline() && is_at_peers(home.dir(), id) {
+                let message =
+                    "the machines that have the job are not told, and keep it until --keep is over";
+                let hint = "`essaim cancel` reaches a swarm only with its --public or --swarm";
+                console.warn(&Diagnostic::new(message, hint), "not-asked");
+            }
             if home.is_full() {
                 report(console, id, without_room(&options, &home, id).await?);
                 return Ok(());

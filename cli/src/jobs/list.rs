@@ -37,6 +37,9 @@ async fn add_progress(console: Console, options: &NodeOptions, jobs: &mut [Liste
     };
     while let Some(hosts) = left.first().map(|first| hosts_of(first)) {
         let asked: Vec<_> = left.extract_if(.., |listed| hosts_of(listed) == hosts).collect();
+        if hosts.is_none() && options.is_offline() {
+            continue;
+        }
         let mut surveyed: Vec<_> = asked.iter().map(|listed| prepare(&listed.job)).collect();
         ask(console, options, hosts.as_ref(), SurveyPurpose::Listing, &mut surveyed).await;
         for (listed, found) in asked.into_iter().zip(surveyed) {
@@ -117,6 +120,9 @@ impl Listed {
                     self.at_peers,
                     count(peers, "other machine")
                 )
+            }
+            (_, None) if state == State::Detached => {
+                counts((*sealed).into(), "here") + ", other machines are asked only with --public"
             }
             _ if state == State::Detached => {
                 counts((*sealed).into(), "here") + ", no other machine answers for it"

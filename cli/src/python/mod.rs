@@ -65,6 +65,9 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let (service, options) =
         match if may_share { options.running_for_jobs(console, machine, 0).await } else { None } {
             Some(service) => (service, options.clone()),
+            None if may_share && options.is_offline() && machine.cpus == 0 => {
+                return Err(node::no_cores());
+            }
             None => {
                 let home = options.open_home()?;
                 let options = options.for_jobs(&home, &hosts)?;
@@ -86,6 +89,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         "home": service.about().home.to_string_lossy(),
         "swarm": options.swarm.to_string(),
         "private": options.swarm.is_private(),
+        "offline": options.is_offline(),
         "alone": is_alone,
         "cores": service.cores(),
         "options": settings,
@@ -160,7 +164,7 @@ fn read_requests() -> Result<mpsc::Receiver<Result<Frame, Fail>>, Fail> {
 struct Server {
     service: Service,
     options: NodeOptions,
-    /// True if no other machine can run native jobs, because the swarm is public.
+    /// True if no other machine can run native jobs, because there is no private swarm.
     is_alone: bool,
     client: Client,
     files: KnownFiles,

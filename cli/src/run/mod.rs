@@ -84,6 +84,11 @@ pub async fn run(
     };
     let running = running.filter(|service| service.invites() || invite.is_none());
     let is_alone = hosts.is_empty() && !options.swarm.is_private();
+    // A native job has checks of its own, and a page or a running node can still invite volunteers.
+    let may_invite = invite.is_some() || on_start.is_some() || running.is_some();
+    if is_alone && options.is_offline() && options.native.is_none() && !may_invite && !dry_run {
+        check_alone(machine, detach, copies)?;
+    }
     let (service, kept) = match (running, earlier) {
         (Some(service), _) => (service, None),
         (None, earlier) => {
@@ -142,6 +147,19 @@ pub async fn run(
     let ended = watch(console, service, run, interrupts, None).await;
     // For a script. The message on standard error has the identifier, too.
     ended.and(print(job))
+}
+
+/// Checks that a job can end without any other machine.
+fn check_alone(machine: Machine, detach: bool, copies: u8) -> Result<(), Fail> {
+    if detach {
+        Err(node::nobody("nobody could take the job over"))
+    } else if machine.cpus == 0 {
+        Err(node::no_cores())
+    } else if copies > 1 {
+        Err(node::nobody(&format!("each chunk needs {copies} machines")))
+    } else {
+        Ok(())
+    }
 }
 
 /// Figures that the progress of a run starts with.

@@ -238,7 +238,7 @@ impl ProgressView {
                     "no other machine works on this {now}, and each chunk needs {copies} machines \
                      (--copies){delays}"
                 ),
-                "run `essaim join` on other machines, or name a machine with --peer ADDR",
+                "run `essaim join` on other machines, in the same swarm, or name a machine with --peer ADDR",
             ),
             (true, _) => {
                 (format!("no other machine works on this {now}; this one works alone{delays}"), "")
@@ -248,8 +248,8 @@ impl ProgressView {
             }
             (false, 0) => (
                 format!("no other machine is connected {now}, {idle}"),
-                "run `essaim join` on another machine or in another terminal, or name a machine with \
-                 --peer ADDR",
+                "run `essaim join` on another machine or in another terminal, in the same swarm (both with \
+                 --public, or after `essaim pair`), or name a machine with --peer ADDR",
             ),
             (false, _) => (
                 format!("{peers} connected, but none works on this {now}, {idle}{delays}"),

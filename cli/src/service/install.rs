@@ -19,7 +19,7 @@ use crate::args::Join;
 use crate::console::Console;
 use crate::fail::{Fail, cannot, with_hint};
 use crate::invite::volunteer::Held;
-use crate::node::NodeOptions;
+use crate::node::{NodeOptions, WAYS};
 use crate::{join_messages, stdio};
 
 /// Folders from which the system's service runs the command. Its account may not reach others, and
@@ -30,7 +30,8 @@ const COPY: &str = "/usr/local/bin/essaim-service";
 /// Folder in which earlier releases have put that copy.
 const EARLIER_COPY: &str = "/usr/local/lib/essaim";
 /// Options that concern this command, or that the unit gets in another form.
-const NOT_PASSED: [&str; 7] = ["system", "print", "home", "swarm", "json", "quiet", "help"];
+const NOT_PASSED: [&str; 8] =
+    ["system", "print", "home", "swarm", "public", "json", "quiet", "help"];
 /// Options whose values are paths.
 const PATHS: [&str; 5] = ["shared-files", "sshloginfile", "allow-read", "allow-write", "scratch"];
 /// Environment variables that decide where a user's files are.
@@ -48,10 +49,10 @@ pub async fn install(
     only_print: bool,
 ) -> Result<(), Fail> {
     let is_system = scope == Scope::System;
-    if is_system && join.link.is_none() && !options.swarm.is_private() && !join.typed.has("swarm") {
+    if is_system && join.link.is_none() && options.is_offline() {
         // sudo hides the swarm that `essaim pair` has set for the user.
         let hint = "add --swarm ~/.local/share/essaim/default.swarm for the swarm of `essaim pair`, \
-                    or --swarm public to lend to everybody";
+                    or --public to lend to everybody";
         return Err(
             Fail::new("the service of the system needs its swarm by name", hint).wrong_use()
         );
@@ -124,6 +125,8 @@ pub async fn check_swarm(options: &NodeOptions, join: &Join) -> Result<Option<He
     } else if has_hosts {
         let hint = "create one with `essaim swarm new NAME > FILE`, and add --swarm FILE";
         Err(Fail::new("a service with hosts needs a private swarm", hint).wrong_use())
+    } else if options.is_offline() {
+        Err(Fail::new("the service needs a swarm", WAYS).wrong_use())
     } else {
         check_public().map(|()| None).map_err(with_hint)
     }
@@ -144,11 +147,7 @@ pub async fn whom(options: &NodeOptions, home: &Path) -> String {
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    format!(
-        "the {} swarm `{}`",
-        if options.swarm.is_private() { "private" } else { "public" },
-        options.swarm
-    )
+    options.swarm_in_words()
 }
 
 /// Returns a path as absolute text.
@@ -183,6 +182,9 @@ pub fn command_line(
         false => format!("--swarm={}", options.swarm),
     };
     let mut words = vec![text(command.as_os_str())?, "join".into(), whom];
+    if join.link.is_none() && !options.swarm.is_private() {
+        words.push("--public".into());
+    }
     words.push(format!("--home={}", text(home.as_os_str())?));
     words.extend(typed.words(|name| !NOT_PASSED.contains(&name)));
     let set = |name| Some((name, std::env::var_os(name).filter(|value| !value.is_empty())?));
@@ -229,7 +231,7 @@ fn warn_of_hosts(console: Console, scope: Scope, join: &Join) {
     console.warn(&Diagnostic::new(message, hint), "no-agent");
 }
 
-/// Gives the service a copy of the swarm's key, so that it never falls back to the public swarm. A link takes its
+/// Gives the service a copy of the swarm's key, so that it stays in that swarm. A link takes its
 /// place, because other users can read a unit.
 pub fn write_key(options: &NodeOptions, link: Option<Held>, scope: Scope) -> Result<(), Fail> {
     let swarm = options.keys().latest(&options.swarm);

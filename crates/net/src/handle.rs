@@ -51,6 +51,9 @@ pub struct TooManyGreetings;
 #[derive(Clone, Debug)]
 pub struct Handle {
     pub(super) node: NodeId,
+    pub(super) is_offline: bool,
+    /// Addresses to which the node's user has limited it. An empty list allows all.
+    pub(super) listen: Arc<[Multiaddr]>,
     pub(super) membership: Membership,
     pub(super) names: PeerNames,
     pub(super) other_versions: watch::Receiver<OtherVersions>,
@@ -82,6 +85,19 @@ impl Handle {
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
+    }
+
+    /// True if the node opens no port, and sends no packet.
+    #[must_use]
+    pub fn is_offline(&self) -> bool {
+        self.is_offline
+    }
+
+    /// Returns the IP address by which other machines can most likely reach this one, also if the
+    /// node is offline.
+    #[must_use]
+    pub fn shared_ip(&self) -> Option<std::net::IpAddr> {
+        crate::naming::own_address::shared_ip(&self.listen)
     }
 
     /// Returns the counters of this node's traffic. Whoever knows the kind of a message counts it.

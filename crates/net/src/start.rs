@@ -46,6 +46,8 @@ pub struct Config {
     pub name: Option<MachineName>,
     /// Name of the swarm that the node joins.
     pub swarm: SwarmName,
+    /// True if the node opens no port, and sends no packet. The next five fields then have no effect.
+    pub is_offline: bool,
     /// Addresses on which the node listens. An empty list means TCP and QUIC on all interfaces, on
     /// free ports.
     pub listen: Vec<Multiaddr>,
@@ -53,7 +55,8 @@ pub struct Config {
     pub peers: Vec<PeerAddr>,
     /// True if the node looks for peers on the local network by multicast DNS.
     pub mdns: bool,
-    /// Search for peers all over the internet. `None` if the node does not search there.
+    /// Search for peers all over the internet. `None` if the node does not search there. Only a node
+    /// that does asks its router to forward ports.
     pub internet: Option<Internet>,
     /// Folder in which this user's nodes on the same machine publish their addresses, and pass each
     /// other the files that contain blobs. Each swarm has a subfolder for the addresses.
@@ -75,6 +78,7 @@ impl fmt::Debug for Config {
         f.debug_struct("Config")
             .field("name", &self.name)
             .field("swarm", &self.swarm)
+            .field("is_offline", &self.is_offline)
             .field("listen", &self.listen)
             .field("peers", &self.peers)
             .field("mdns", &self.mdns)
@@ -96,6 +100,12 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
 
 /// Starts a node's networking like [`start`]. The pass of a private swarm is kept in `keys`.
 pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Events), NetError> {
+    let is_offline = config.is_offline;
+    let config = if is_offline {
+        Config { peers: Vec::new(), mdns: false, internet: None, local_dir: None, ..config }
+    } else {
+        config
+    };
     let (key, node) = identity(config.seed)?;
     let membership = Membership::new(&config.swarm, keys);
     let me = addr::peer_id(node);
@@ -111,7 +121,9 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
         counters.clone(),
     )?;
     let port = config.internet.as_ref().map_or(0, |_| lasting_port(node));
-    let early = listen(&mut swarm, &config.listen, port).await?;
+    swarm.behaviour_mut().limits.is_offline = is_offline;
+    let early =
+        if is_offline { Vec::new() } else { listen(&mut swarm, &config.listen, port).await? };
 
     let (client, commands) = commands::channel();
     let (event_queue, events) = event_queue::channel();
@@ -173,6 +185,8 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     let (forwarding, forwarding_now) = watch::channel(());
     if mdns {
         task.tasks.spawn(namesake::listen(me, addresses_now.clone(), same_key));
+    }
+    if mdns && config.internet.is_some() {
         tokio::spawn(keep_forwarded(client.clone(), addresses_now.clone(), forwarding));
     }
     let (lacks, lacks_now) = watch::channel(None);
@@ -194,6 +208,8 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     Ok((
         Handle {
             node,
+            is_offline,
+            listen: config.listen.into(),
             membership,
             names,
             other_versions: other_versions_now,

@@ -190,6 +190,7 @@ impl Node {
                 seed,
                 name: config.machine_name(),
                 swarm: config.swarm.clone(),
+                is_offline: config.is_offline,
                 listen: config.listen.clone(),
                 peers: config.peers.clone(),
                 mdns: config.mdns,
@@ -208,7 +209,7 @@ impl Node {
         )
         .await?;
         net.holdings().restore(&blobs.hashes().holders());
-        if seeks_peers {
+        if seeks_peers && !config.is_offline {
             let helpers =
                 essaim_store::read_helpers(config.home.dir(), &swarm, &search).into_iter();
             net.try_addresses(helpers.filter_map(|address| address.try_into().ok()).collect())

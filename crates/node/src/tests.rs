@@ -26,6 +26,7 @@ fn config(dir: &TempDir, whose: Whose) -> Config {
         home: Home::open(dir.path()).unwrap(),
         name: None,
         swarm: "failure".parse().unwrap(),
+        is_offline: false,
         listen: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
         peers: Vec::new(),
         mdns: false,

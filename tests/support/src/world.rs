@@ -21,7 +21,7 @@ pub struct World {
 }
 
 impl World {
-    /// Creates the folder of a swarm whose name begins with `name`.
+    /// Creates the folder of a public swarm whose name begins with `name`.
     #[must_use]
     pub fn new(name: &str) -> World {
         World {
@@ -40,8 +40,8 @@ impl World {
         world.in_swarm(file.to_str().unwrap())
     }
 
-    /// Selects another swarm for the test's nodes: a name, or the key file of a private swarm. With
-    /// an empty text, they join their default swarm.
+    /// Selects another swarm for the test's nodes: the name of a public one, or a key file. With
+    /// an empty text, they are in no swarm until they are paired.
     #[must_use]
     pub fn in_swarm(mut self, swarm: impl Into<String>) -> World {
         self.swarm = swarm.into();
@@ -108,11 +108,19 @@ impl World {
             .env("ESSAIM_SCRATCH", self.dir.path())
             .env("ESSAIM_UNCONFINED", "1")
             .env("NO_COLOR", "1");
-        for name in ["ESSAIM_HOME", "ESSAIM_SWARM", "ESSAIM_PYTHON"] {
+        for name in ["ESSAIM_HOME", "ESSAIM_SWARM", "ESSAIM_PUBLIC", "ESSAIM_PYTHON"] {
             command.env_remove(name);
+        }
+        if self.is_public() {
+            command.env("ESSAIM_PUBLIC", "1");
         }
         command.stdin(Stdio::null());
         command
+    }
+
+    /// True if the swarm has a name, and no key file.
+    fn is_public(&self) -> bool {
+        !self.swarm.is_empty() && !Path::new(&self.swarm).is_file()
     }
 
     /// Returns the name of the swarm.

@@ -106,7 +106,7 @@ function Terms({ node: { cpus, terms }, plea }) {
 
 function Identity({ node }) {
   const rows = [
-    ["Swarm", `${node.swarm} (${node.private ? "private" : "public"})`],
+    ["Swarm", node.swarm ? `${node.swarm} (${node.private ? "private" : "public"})` : "none"],
     ["Reachability", html`<${Prose} text=${capitalized(node.reachable)} />`],
     ["Address", node.address && html`<code>${node.address}</code>`],
     ["Identifier", html`<code>${node.peer}</code>`],

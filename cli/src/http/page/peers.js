@@ -28,7 +28,7 @@ export function PeersView({ node }) {
   const cores = peers?.reduce((sum, peer) => sum + peer.cores, 0);
   const swarm = node.private ? "your private swarm" : `the public swarm “${node.swarm}”`;
   const about = peers?.length ? `${count(cores, "core")} on ${count(peers.length, "other machine")}` : "Other machines";
-  return html`<${Title} text="Swarm" about="${about} in ${swarm}" />
+  return html`<${Title} text="Swarm" about=${node.swarm ? `${about} in ${swarm}` : "This machine is in no swarm"} />
     ${!peers ? html`<div class="card"><${Pending} resource=${resource} /></div>`
       : peers.length === 0 ? html`<${NoPeers} node=${node} />`
       : html`<div class="card flush">
@@ -40,7 +40,7 @@ export function PeersView({ node }) {
 function NoPeers({ node }) {
   return html`<${Empty} title="No other machine lends its cores">
     <p>Your jobs run on this machine alone. To add a machine, run <code>essaim join</code> on it, in the same swarm.</p>
-    <p>Machines on the same network find each other. <code>essaim pair</code> creates a private swarm.</p>
+    <p>Machines on the same network find each other after <code>essaim pair</code>, or if both start with <code>--public</code>.</p>
     ${node.address && html`<p>On other networks, add <code>--peer ${node.address}</code>.</p>`}
   <//>`;
 }

@@ -34,7 +34,7 @@ export function SubmitView({ node }) {
       <${Problem} failure=${fields.failure} />
       <div class="send">
         <button class="primary" aria-disabled=${Boolean(fields.sending)}>Start the job</button>
-        ${fields.sending ? html`<${Sending} ...${fields.sending} />` : !node.private && html`<small>
+        ${fields.sending ? html`<${Sending} ...${fields.sending} />` : node.swarm !== "" && !node.private && html`<small>
           This swarm is public. The owners of other machines can read your program and its input.
         </small>`}
       </div>

@@ -33,10 +33,14 @@ enum Denial {
     FromAddress(IpAddr),
     #[error("the peer names an address that it cannot know, or too many")]
     Address,
+    #[error("this node is offline")]
+    Offline,
 }
 
 /// The libp2p behaviour that denies connections beyond the limits.
 pub struct Behaviour {
+    /// True if the node dials nobody, whatever addresses its saved jobs name.
+    pub is_offline: bool,
     /// Incoming connections that are being established by QUIC, and by TCP. QUIC has places of its
     /// own, because the first packets of its connections can have forged sender addresses.
     arriving: [Incoming; 2],
@@ -87,6 +91,7 @@ impl Behaviour {
         let arriving =
             || Incoming::new(limits::CONNECTIONS_PENDING, limits::CONNECTIONS_PENDING_PER_ADDRESS);
         Behaviour {
+            is_offline: false,
             arriving: [arriving(), arriving()],
             dialled: HashMap::new(),
             inbound: Incoming::new(limits::INBOUND, limits::INBOUND_PER_ADDRESS),
@@ -186,7 +191,9 @@ impl NetworkBehaviour for Behaviour {
         addresses: &[Multiaddr],
         _: Endpoint,
     ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
-        if self.dialled.len() >= limits::CONNECTIONS_PENDING {
+        if self.is_offline {
+            return Err(ConnectionDenied::new(Denial::Offline));
+        } else if self.dialled.len() >= limits::CONNECTIONS_PENDING {
             return Err(ConnectionDenied::new(Denial::Connections));
         }
         let is_connected =

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
 
-use super::addr::{PeerAddr, ip, split_peer};
+use super::addr::{PeerAddr, both, ip, split_peer};
 use super::reach::{Reach, is_partial, is_relayed, is_tcp};
 
 /// Returns the address by which other machines can most likely reach a node that listens at
@@ -14,6 +14,22 @@ use super::reach::{Reach, is_partial, is_relayed, is_tcp};
 #[must_use]
 pub fn shared_address(addresses: &[Multiaddr]) -> Option<PeerAddr> {
     most_shared(addresses, outgoing_ip())
+}
+
+/// Returns the IP address by which other machines can most likely reach this one, among those that
+/// `listen` allows. An empty list allows all. Opens no port.
+#[must_use]
+pub fn shared_ip(listen: &[Multiaddr]) -> Option<IpAddr> {
+    let (wildcards, chosen): (Vec<_>, Vec<_>) =
+        listen.iter().filter_map(ip).partition(IpAddr::is_unspecified);
+    let is_allowed = |own: &IpAddr| listen.is_empty() || wildcards.contains(&unspecified(*own));
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    let all = interfaces.iter().map(if_addrs::Interface::ip).filter(is_allowed).chain(chosen);
+    let addresses: Vec<_> = all.flat_map(|own| both(own, 0)).collect();
+    match shared_address(&addresses)? {
+        PeerAddr::Host(best, _) => best.parse().ok(),
+        PeerAddr::Multi(best, _) => ip(&best),
+    }
 }
 
 /// Returns the address by which peers in other networks can most likely reach a node with the given

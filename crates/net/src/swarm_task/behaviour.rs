@@ -32,7 +32,7 @@ pub type Gossip = gossipsub::Behaviour<gossipsub::IdentityTransform, TopicFilter
 #[derive(NetworkBehaviour)]
 pub struct Behaviour {
     // The limits come first: a connection that they deny never reaches the other behaviours.
-    limits: connection_limits::Behaviour,
+    pub limits: connection_limits::Behaviour,
     memory: memory_connection_limits::Behaviour,
     pub streams: streams::Behaviour,
     pub nat: Protocols,

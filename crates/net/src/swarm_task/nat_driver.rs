@@ -24,6 +24,9 @@ use crate::tuning::NAT;
 impl SwarmTask {
     /// Does what is due for the connections to other networks. Called several times per second.
     pub fn traverse(&mut self) {
+        if self.parts.swarm.behaviour().limits.is_offline {
+            return;
+        }
         let now = Instant::now();
         if self.nat.has_moved(&self.parts.addresses.borrow()) {
             self.disconnect_far(now);

@@ -42,6 +42,7 @@ pub(super) fn config() -> Config {
         seed,
         name: None,
         swarm: "test".parse().unwrap(),
+        is_offline: false,
         listen: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
         peers: Vec::new(),
         mdns: false,

@@ -372,6 +372,7 @@ mod tests {
             seed: rand::random(),
             name: None,
             swarm: "handover".parse().unwrap(),
+            is_offline: false,
             listen: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
             peers: Vec::new(),
             mdns: false,

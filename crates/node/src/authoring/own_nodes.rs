@@ -6,15 +6,16 @@
 
 use std::collections::HashSet;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::{fs, io};
 
 use essaim_base::machine::meeting_place;
 use essaim_base::private_files;
 use essaim_base::saved::whole;
 use essaim_jobs::NodeId;
-use essaim_net::SwarmName;
 use serde::{Deserialize, Serialize};
+
+use crate::config::Config;
 
 /// Name of the folder that lists the user's nodes on this machine.
 const FOLDER: &str = "nodes";
@@ -38,7 +39,7 @@ pub struct StartedNode {
     pub home: PathBuf,
     /// Name of the node's swarm.
     pub swarm: String,
-    /// Identifier of the node's swarm, see [`SwarmName::id`].
+    /// Identifier of the node's swarm, see [`essaim_net::SwarmName::id`].
     pub swarm_id: [u8; 32],
 }
 
@@ -64,14 +65,15 @@ fn file_of(node: &NodeId) -> Option<PathBuf> {
 }
 
 /// Creates the file that registers `node` as one of the user's nodes.
-fn register(node: &NodeId, home: &Path, swarm: &SwarmName) -> io::Result<()> {
+fn register(node: &NodeId, config: &Config) -> io::Result<()> {
     let Some(place) = meeting_place() else { return Ok(()) };
     private_files::folder(&place)?;
     let folder = place.join(FOLDER);
     private_files::folder(&folder)?;
     let peer = node.to_string();
-    let home = home.canonicalize()?;
-    let started = StartedNode { peer, home, swarm: swarm.as_str().into(), swarm_id: swarm.id() };
+    let home = config.home.dir().canonicalize()?;
+    let swarm = if config.is_offline { String::new() } else { config.swarm.to_string() };
+    let started = StartedNode { peer, home, swarm, swarm_id: config.swarm.id() };
     // JSON has no form for a path that is not UTF-8.
     let content = serde_json::to_vec(&started).unwrap_or_default();
     private_files::write(&folder.join(started.peer), &content)
@@ -80,8 +82,8 @@ fn register(node: &NodeId, home: &Path, swarm: &SwarmName) -> io::Result<()> {
 impl OwnNodes {
     /// Registers this node as one of the user's nodes. `named` contains the nodes on other machines
     /// that the user has named as the user's own.
-    pub fn new(me: NodeId, home: &Path, swarm: &SwarmName, named: HashSet<NodeId>) -> OwnNodes {
-        if let Err(error) = register(&me, home, swarm) {
+    pub fn new(me: NodeId, config: &Config, named: HashSet<NodeId>) -> OwnNodes {
+        if let Err(error) = register(&me, config) {
             tracing::debug!(%error, "other nodes of this user take this one for a stranger");
         }
         OwnNodes { me, named }

@@ -25,6 +25,9 @@ pub struct Config {
     pub name: Option<MachineName>,
     /// Name of the swarm that the node joins.
     pub swarm: SwarmName,
+    /// True if the node opens no port, and sends no packet. The next five fields then have no effect.
+    /// The node still has a swarm, in which its jobs can be continued.
+    pub is_offline: bool,
     /// Network addresses on which the node listens. If empty, the node listens on all interfaces at
     /// free ports.
     pub listen: Vec<Multiaddr>,
@@ -104,7 +107,7 @@ impl Config {
         let checked = tokio::task::spawn_blocking(move || launching::check(&sandbox)).await;
         let protection =
             checked.map_err(|error| StartError::Sandbox(io::Error::other(error)))??;
-        if !self.swarm.is_private() {
+        if !self.swarm.is_private() && !self.is_offline {
             launching::check_public()?;
         }
         Ok(Some(protection))

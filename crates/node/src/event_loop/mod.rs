@@ -192,7 +192,7 @@ impl EventLoop {
         let named = store.own_peers()?;
         let incarnation = store.next_incarnation(since_1970())?;
         let closed = store.closed_jobs(since_1970().as_millis() as u64)?;
-        let own_nodes = OwnNodes::new(me, home, &config.swarm, named);
+        let own_nodes = OwnNodes::new(me, config, named);
         let gauges = ProgressGauges::default();
         let quota_owners = QuotaOwners::default();
         let (reporter, reports, disk) =

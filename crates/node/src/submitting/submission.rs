@@ -74,7 +74,7 @@ impl SubmitError {
                  usually ~/.local/share/essaim/1/author.key, and name the copy with --key FILE"
                     .into()
             },
-            SubmitError::OtherSwarm => "add the option --swarm with which the job was submitted".into(),
+            SubmitError::OtherSwarm => "add the option --swarm or --public with which the job was submitted".into(),
             SubmitError::Unknown(_) => {
                 "`essaim jobs` lists the jobs of this machine; for a job from another one, name a \
                  machine that works on it with --peer ADDR"

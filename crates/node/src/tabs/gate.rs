@@ -51,6 +51,7 @@ impl Gate {
             seed,
             name: None,
             swarm: swarm_of_link(&reception.secret().to_be_bytes()),
+            is_offline: false,
             listen,
             peers: Vec::new(),
             mdns,

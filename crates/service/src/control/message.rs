@@ -119,7 +119,7 @@ pub struct NodeStatus {
     /// Name that the node has given itself, or an empty text.
     #[serde(default)]
     pub name: String,
-    /// Name of the swarm.
+    /// Name of the swarm, or an empty text if the node is offline.
     pub swarm: String,
     /// Path of the node's home folder.
     pub home: String,
@@ -155,7 +155,7 @@ impl NodeStatus {
         NodeStatus {
             peer: peer.to_string(),
             name: name.map_or_else(String::new, |name| name.to_string()),
-            swarm: swarm.to_owned(),
+            swarm: if node.net().is_offline() { String::new() } else { swarm.to_owned() },
             home: home.to_string_lossy().into_owned(),
             paused: node.is_paused(),
             leaving,

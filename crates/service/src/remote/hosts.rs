@@ -66,7 +66,7 @@ impl Hosts {
             return Err(Error::new(format!("there are more than {HOSTS} hosts"), hint).wrong_use());
         } else if !net.swarm().is_private() {
             return Err(Error::new(
-                "hosts cannot work on a job of a public swarm",
+                "hosts cannot work on a job that was started without them or a private swarm",
                 "leave out -S, or start the job anew with `essaim run -S`",
             ));
         }
