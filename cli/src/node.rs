@@ -15,6 +15,7 @@ use essaim_node::{
 use essaim_os::process::this_executable;
 use essaim_run::Settings;
 use essaim_service::remote::{Login, Ssh};
+use essaim_service::vacating::open_vacated;
 use essaim_service::{About, Service, Storage};
 use essaim_store::{Home, JobFiles, SavedJob, is_full};
 use essaim_worker::native::Terms as NativeTerms;
@@ -29,8 +30,6 @@ use crate::{homes, invite, native, node_failure, peer_label, ulimits};
 
 /// Name of a private swarm that is made for one occasion.
 const OCCASION: &str = "occasion";
-/// Beginning of each [label](NodeOptions::label).
-pub const LABEL: &str = "steps-";
 
 /// Ways to other machines, for the hint of an error that comes from having none.
 pub const WAYS: &str =
@@ -393,7 +392,7 @@ impl NodeOptions {
     /// # Errors
     /// Returns an error if the home is in use or cannot be used.
     pub fn open_home(&self) -> Result<Home, Fail> {
-        self.home.as_deref().map_or_else(Home::open_default, Home::open).map_err(with_hint)
+        self.home.as_deref().map_or_else(Home::open_default, open_vacated).map_err(with_hint)
     }
 
     /// Returns the home whose records of peers the user's next job obeys: that of the running node,
@@ -508,11 +507,6 @@ pub fn nobody(lack: &str) -> Fail {
 /// Returns the error for `--cpus 0`, when the user has named no other machine.
 pub fn no_cores() -> Fail {
     nobody("nobody would work with --cpus 0")
-}
-
-/// Returns the label of a node, if a step has started it.
-pub fn label_of(about: &About) -> Option<&String> {
-    about.network.iter().flatten().find(|word| word.starts_with(LABEL))
 }
 
 /// Returns the error for a file or folder in the home that cannot be written.

@@ -176,7 +176,7 @@ impl Config {
         let home = self
             .home
             .as_deref()
-            .map_or_else(Home::open_default, Home::open)
+            .map_or_else(Home::open_default, essaim_service::vacating::open_vacated)
             .map_err(StartError::from)?;
         let terms = Terms { whose: self.whose, ..Terms::always(self.cpus, self.memory_bytes) };
         let sandbox = sandbox::of(kind, &home, &terms).map_err(StartError::from)?;

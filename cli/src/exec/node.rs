@@ -18,13 +18,14 @@ use essaim_os::file::try_lock;
 use essaim_os::process::{apart_from_terminal, close_inherited, this_executable};
 use essaim_service::Service;
 use essaim_service::remote::Login;
+use essaim_service::vacating::{LABEL, label_of};
 use essaim_store::Home;
 use tokio::time::sleep;
 
 use crate::args::Exec;
 use crate::console::Console;
 use crate::fail::{Fail, with_hint};
-use crate::node::{self, LABEL, Machine, NodeOptions, unwritable};
+use crate::node::{self, Machine, NodeOptions, unwritable};
 use crate::resident::{Resident, Until};
 use crate::terminal::print_message;
 
@@ -99,7 +100,7 @@ impl<'a> StepNode<'a> {
         loop {
             for home in self.options.homes()? {
                 let Some(service) = Service::connect(&home).await else { continue };
-                let label = node::label_of(service.about());
+                let label = label_of(service.about());
                 if label == Some(&self.label)
                     || self.hosts.is_empty()
                         && wanted.fits(service.about(), self.machine, memory_bytes)

@@ -1,5 +1,6 @@
 //! `essaim open`: opens the page of a running node in the user's browser.
 
+use essaim_service::vacating::label_of;
 use essaim_service::{Service, control};
 use essaim_store::HttpFiles;
 use serde_json::json;
@@ -8,7 +9,7 @@ use tokio::io::AsyncReadExt;
 use crate::args::http::{HttpArgs, Open};
 use crate::console::Console;
 use crate::fail::Fail;
-use crate::node::{NodeOptions, label_of};
+use crate::node::NodeOptions;
 
 /// Returns the address of the page of the server at `url`. Browsers do not send the part behind
 /// `#`.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use essaim_jobs::{Diagnostic, JobId};
 use essaim_service::Service;
+use essaim_service::vacating::open_vacated;
 use essaim_store::{Home, SavedJob};
 use serde_json::json;
 
@@ -17,7 +18,7 @@ pub fn home(options: &NodeOptions, command: &str) -> Option<Home> {
     if options.home.is_some() {
         return None;
     }
-    submitted_by(options, command).find_map(|(home, _)| Home::open(&home).ok())
+    submitted_by(options, command).find_map(|(home, _)| open_vacated(&home).ok())
 }
 
 /// Asks the peers what they have kept of the latest unfinished job of a command in `home`.

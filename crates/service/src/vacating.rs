@@ -45,7 +45,7 @@ pub async fn vacate(home: &Path) {
 ///
 /// # Errors
 /// Returns the errors of [`Home::open`].
-pub fn open_named_home(home: &Path) -> Result<Home, HomeError> {
+pub fn open_vacated(home: &Path) -> Result<Home, HomeError> {
     match Home::open(home) {
         Err(HomeError::InUse(_)) => {}
         opened => return opened,
