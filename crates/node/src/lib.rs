@@ -82,6 +82,7 @@ pub use lending::governor::{Terms, When, Whose};
 pub use lending::hours::{HourRange, Hours, HoursError};
 pub use lending::people::{People, Person};
 pub use lending::power::on_battery;
+pub use lending::remains::delete_remains;
 pub use log_book::{ChunkRun, Excerpt, LogReader, RunState};
 pub use observing::bottleneck::{Bottleneck, Limit};
 pub use observing::chunk_label::{ChunkLabel, ChunkLabels};
@@ -547,7 +548,9 @@ impl Node {
         &self,
         run: essaim_jobs::BlobId,
     ) -> Option<Arc<essaim_view::source::Source>> {
-        self.ask(Command::Views).await?.source(essaim_view::wire::Subject::Run(run))
+        let views = self.ask(Command::Views).await?;
+        let open = move || views.source(essaim_view::wire::Subject::Run(run));
+        tokio::task::spawn_blocking(open).await.ok()?
     }
 
     /// Returns the latest steps of this node's user.

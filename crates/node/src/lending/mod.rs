@@ -9,5 +9,6 @@ pub mod hours;
 mod load;
 pub mod people;
 pub mod power;
+pub mod remains;
 pub mod safekeeping;
 pub mod weights;

@@ -161,7 +161,9 @@ impl BlobSource {
     /// Returns an error if no holder sends the blob.
     pub async fn fetch_now(&self, name: BlobRef) -> Result<Bytes, String> {
         let mut reason = "no other machine is connected".to_owned();
-        for node in self.holders.borrow().clone().of(&name.id) {
+        // The lock of the channel must not last until the end of the loop.
+        let holders = self.holders.borrow().clone();
+        for node in holders.of(&name.id) {
             match self.net.fetch(node, name).await {
                 Ok(bytes) => return Ok(bytes),
                 Err(error) => reason = error.to_string(),
