@@ -207,6 +207,11 @@ impl Ledger {
         }
     }
 
+    /// Returns the members whose published state was removed at their death, and who have sent no newer one.
+    pub(crate) fn buried(&self) -> impl Iterator<Item = &NodeId> {
+        self.buried.iter().filter(|(_, (_, dead))| dead.is_some()).map(|(node, _)| node)
+    }
+
     /// Removes the published state of a member that has moved to another group. Older records of it
     /// may still arrive.
     pub(crate) fn moved(&mut self, node: &NodeId, seq: u64) {

@@ -50,7 +50,9 @@ impl Member {
                     self.takeover.answered(self.ctx.now);
                 }
                 let merged = records.iter().try_for_each(|record| self.on_record(from, record));
-                if is_from_author {
+                // A member that was taken for dead may be back. Only a later answer has its newer record.
+                let is_named = |node: &NodeId| records.iter().any(|record| record.signer == node.0);
+                if is_from_author && !self.ctx.ledger.buried().any(is_named) {
                     self.on_author_answer();
                 }
                 merged

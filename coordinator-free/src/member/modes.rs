@@ -67,6 +67,10 @@ impl Member {
             .decisions
             .of_peer(author, "members talk to the author alone: it hands out all work");
         self.detector.begin_anew(&mut self.ctx);
+        // The author may never have missed a fellow that this member has taken for dead.
+        if self.ctx.ledger.buried().next().is_some() {
+            self.following.forget_fellows();
+        }
     }
 
     fn end_dispatch(&mut self) {

@@ -47,7 +47,9 @@ const FEW: &str = "100";
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the long test.
-const RARE: [&str; 26] = [
+const RARE: [&str; 27] = [
+    // A member drops the record of a fellow that returns before the author misses it.
+    "660011227280",
     // A partition outlasts the job.
     "46462869126",
     // A credible liar's failure stands against three equal results while all members are paused.
