@@ -167,6 +167,8 @@ pub struct Tuning {
     /// Maximum wait for a new member when a chunk has failed at every current member, or when no
     /// member is left to decide between its results.
     pub lone_failure: Duration,
+    /// Wait for a machine that can check the result of a job's only peer. The job then fails.
+    pub lone_result: Duration,
     /// Size limits for the groups of members in a job.
     pub group: GroupSize,
     /// Maximum interval between reports to the author by a member outside the author's group.
@@ -258,6 +260,7 @@ impl Default for Tuning {
             resend_counted: ms(60_000),
             author_silence: ms(60_000),
             lone_failure: ms(60_000),
+            lone_result: ms(10_000),
             group: GroupSize { least: 8, full: 24, most: 36 },
             tell_gap: ms(5_000),
             duplicators: 2,

@@ -302,8 +302,6 @@ pub struct Checks {
     pub checked: u64,
     /// Number of chunks that were run again because their results were not believed.
     pub again: u64,
-    /// Number of results that were believed unchecked because no member could check them.
-    pub unchecked: u64,
     /// Number of results that have arrived but are not believed yet.
     pub held: u64,
     /// Number of peers that returned a wrong result. Results of another engine do not count.
@@ -315,7 +313,6 @@ impl Checks {
     pub fn add(&mut self, other: &Checks) {
         self.checked += other.checked;
         self.again += other.again;
-        self.unchecked += other.unchecked;
         self.held += other.held;
         self.wrong_peers += other.wrong_peers;
     }

@@ -12,7 +12,7 @@ from conftest import CTRL_C, forever, interrupt, jobs_in, spin, unix, until
 from essaim import BrokenSwarm, Swarm, SwarmError, _files, _journal, _modules, _system
 from essaim._connection import command
 
-UNCHECKED = "no other machine can check the results of a peer"
+UNCHECKED = "no other machine can check this stranger's result"
 
 # Prints the identifier of a map when some of its calls have ended, and then waits for all.
 SLOW_MAP = f"""{CTRL_C}
@@ -181,13 +181,11 @@ def test_a_worker_that_lies_is_outvoted(worker, start, tmp_path, capsys):
         assert "wrong" in answers, "the worker does not lie"
     for author, checks in [(home, {"copies": 2}), (tmp_path / "quorum", {"trust": "quorum"})]:
         with Swarm(cpus=0, **checks, home=author, data=data, peers=[one.address for one in [liar, *honest]]) as swarm:
-            told = ""
             while not (caught := outvoted(author)):
                 change_copy()
-                results = set(swarm.map(read, range(40), chunksize=1))
-                told += capsys.readouterr().err
-                # A quorum believes the liar, with a warning, if no other worker is ready within ten seconds.
-                assert results == {"right"} or ("trust" in checks and UNCHECKED in told)
+                results = list(swarm.map(read, range(40), chunksize=1, return_exceptions=True))
+                # A quorum fails if no other worker is ready within a minute.
+                assert all(one == "right" or ("trust" in checks and UNCHECKED in str(one)) for one in results)
             assert caught == [liar.peer]
     capsys.readouterr()
     # To another author, it is right in one map, and lies in the next.
@@ -244,21 +242,16 @@ def test_the_command_runs_scripts_with_the_interpreter_of_the_wheel(tmp_path, st
     assert printed == "42\n", messages
 
 
-@pytest.mark.parametrize(("trust", "cpus", "warnings"), [("quorum", 0, 1), ("audit", 0, 1), ("audit", 1, 0), ("own", 0, 0)])
-def test_results_that_nobody_could_check_come_with_one_warning(worker, capsys, trust, cpus, warnings):
-    with Swarm(cpus=cpus, trust=trust, peers=[worker(stranger=True).address]) as swarm:
-        for expected in [warnings, 0]:
-            assert swarm.submit(abs, -1).result() == 1
-            told = capsys.readouterr().err
-            assert told.count(UNCHECKED) == told.count("cpus=1), this machine checks; copies=2") == expected, told
-
-
-def test_the_warning_about_unchecked_results_comes_while_the_map_runs(worker, capsys):
-    with Swarm(cpus=0, peers=[worker(stranger=True).address]) as swarm:
-        results = swarm.map(lambda is_last: is_last and forever(), [False, True], chunksize=1)
-        assert next(results) is False
-        until(lambda: UNCHECKED in capsys.readouterr().err)
-        swarm.shutdown(cancel_futures=True)
+@pytest.mark.parametrize("trust", ["audit", "quorum"])
+def test_a_result_that_nobody_can_check_is_an_error_that_names_the_ways_out(worker, trust):
+    peers = [worker(stranger=True).address]
+    with Swarm(cpus=0, trust=trust, peers=peers) as swarm:
+        for get in [swarm.submit(abs, -1).result, lambda: list(swarm.map(abs, range(50), chunksize=1))]:
+            with pytest.raises(SwarmError, match=rf'(?s){UNCHECKED}.*cpus=1.*trust="own"'):
+                get()
+        assert swarm.options(trust="own").submit(abs, -1).result() == 1
+    with Swarm(cpus=1, trust=trust, peers=peers) as swarm:
+        assert swarm.submit(abs, -1).result() == 1
 
 
 def test_a_map_among_strangers_earns_the_bound_that_is_asked_for(worker):

@@ -120,12 +120,12 @@ fn an_author_that_runs_nothing_claims_no_bound_and_cannot_ask_for_one() {
 }
 
 #[test]
-fn results_that_nobody_could_check_serve_no_later_job_that_checks() {
+fn the_lies_of_the_only_stranger_are_neither_printed_nor_kept() {
     let world = World::new("lone-liar");
     let (_theirs, liar) = strangers(&world, 1, true);
     let home = world.dir.path().join("home");
-    let first = job(world.at(&home, "run"), &world, &liar, &["--json", "--cpus", "0"]).well();
-    assert!(lies(&first).len() == 50 && first.event("done")["unchecked"] == 600);
+    let first = job(world.at(&home, "run"), &world, &liar, &["--json", "--cpus", "0"]);
+    assert_eq!((first.status, &first.stdout[..]), (1, &b""[..]), "{}", first.stderr);
     let again = job(world.at(&home, "run"), &world, &[], &["--json", "--cpus", "1"]).well();
     assert_eq!((lies(&again), again.event("done")["reused"].as_u64()), (vec![], Some(0)));
 }

@@ -133,7 +133,7 @@ async fn a_failure_names_the_chunk_the_peer_and_the_message() {
     assert!(!error.hint().is_empty());
 
     let program = swarm.program(guest("echo")).await.unwrap();
-    let mut results = swarm.map::<_, u64>(&program, ["1", "two", "3"]).in_order();
+    let mut results = swarm.map::<_, u64>(&program, ["1", "two", "3"]).trust(Trust::Own).in_order();
     assert_eq!(results.next().await.unwrap().unwrap(), 1);
     let error = results.next().await.unwrap().unwrap_err();
     assert!(matches!(error, Error::Decode { chunk: 1, expected: "u64", .. }), "{error:?}");
@@ -167,7 +167,7 @@ async fn inputs_can_depend_on_results_and_failures_are_results() {
     let worker = Worker::start(world.alone("join"));
     let swarm = join(&world, 0, &[&worker]).await;
     let program = swarm.program(guest("echo")).await.unwrap();
-    // Nobody could check the only worker, so each few results would wait ten seconds.
+    // Nobody could check the only worker, so its results must be taken on trust.
     let (mut feed, mut events) = swarm.map::<_, ()>(&program, [1_u64]).trust(Trust::Own).open();
     for input in 0..5 {
         let done = next_result(&mut events).await.unwrap();

@@ -2,14 +2,13 @@
 //! claims everything, answers what nobody has asked, lies about what it is asked, and reports
 //! failures that are none.
 
-use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::bare_net::bare_net;
 use crate::stranger::{Answer, Stranger};
-use essaim_test_support::{Worker, World, guest, run, spawn, wait_for};
+use essaim_test_support::{Worker, World, guest, run};
 
 /// Number of chunks of the attacked job.
 const CHUNKS: u32 = 300;
@@ -42,34 +41,33 @@ async fn a_job_among_strangers_that_lie_and_flood_has_the_right_output() {
 }
 
 #[test]
-fn a_run_says_that_nobody_checks_its_only_stranger() {
+fn a_run_accepts_nothing_of_its_only_stranger_unless_it_is_told_how() {
     let world = World::new("only-stranger");
     // Nodes with different folders for runtime files are strangers to one another.
     let elsewhere = World::new("elsewhere").in_swarm(world.swarm());
     let worker = Worker::start(elsewhere.alone("join"));
-    let mut command = world.alone("run");
-    command.args(["--json", "--cpus", "0", "--peer", &worker.address]);
-    // The last chunk never ends, so that the message comes while the job runs.
-    command.args(["--timeout", "1h"]).arg(guest("stuck")).args([":::", "1", "2", "x"]);
-    let (_author, events) = spawn(command.stdout(Stdio::null()));
-    let hint = &wait_for(&events, "unchecked")["hint"];
-    assert!(hint.as_str().unwrap().contains("--cpus 1"), "{hint}");
+    let job = |options: &[&str]| {
+        let mut command = world.alone("run");
+        command.args(["--peer", &worker.address]).args(options);
+        run(command.arg(guest("echo")).args([":::", "1", "2"]), b"")
+    };
+    let ran = job(&["--cpus", "0"]);
+    assert_eq!((ran.status, &ran.stdout[..]), (1, &b""[..]), "{ran:?}");
+    for (named, options) in
+        [("--cpus 1", &["--cpus", "1"][..]), ("--trust own", &["--cpus", "0", "--trust", "own"])]
+    {
+        assert!(ran.stderr.contains(named), "{}", ran.stderr);
+        assert_eq!(job(options).well().stdout, b"1\n2\n");
+    }
 }
 
-// The runtime has one thread, so that the subscriber gets the events of all tasks.
-#[tokio::test]
-async fn the_library_says_once_that_nobody_checks_its_only_stranger() {
+#[tokio::test(flavor = "multi_thread")]
+async fn the_library_accepts_nothing_of_its_only_stranger() {
     let world = World::new("library-stranger");
     let worker = Worker::start(world.alone("join"));
-    let log = world.dir.path().join("log");
-    let subscriber = tracing_subscriber::fmt().with_writer(std::fs::File::create(&log).unwrap());
-    let _subscribed = tracing::subscriber::set_default(subscriber.finish());
     let swarm = crate::host::join(&world, 0, &[&worker]).await;
     let program = swarm.program(guest("echo")).await.unwrap();
-    for number in [1, 2] {
-        assert_eq!(swarm.map::<_, u64>(&program, [number]).await.unwrap(), [number]);
-    }
+    let error = swarm.map::<_, u64>(&program, [1]).await.unwrap_err();
+    assert!(error.to_string().contains("no other machine can check"), "{error}");
     swarm.shutdown().await;
-    let log = std::fs::read_to_string(log).unwrap();
-    assert_eq!(log.matches("no other machine can check the results").count(), 1, "{log}");
 }

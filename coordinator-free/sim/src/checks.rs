@@ -149,19 +149,12 @@ impl Checks {
         }
     }
 
-    /// Checks a notice of the author's member. `honest` returns true if no node lies. `unchecked`
-    /// returns true if the author has had reason to believe a liar, and tells its user so.
-    pub fn notice(
-        &mut self,
-        notice: &Notice,
-        worker: Option<usize>,
-        honest: impl Fn() -> bool,
-        unchecked: impl Fn() -> bool,
-    ) {
+    /// Checks a notice of the author's member. `honest` returns true if no node lies.
+    pub fn notice(&mut self, notice: &Notice, worker: Option<usize>, honest: impl Fn() -> bool) {
         match notice {
             Notice::Sealed { chunk, .. } => {
                 let is_safe = |worker: usize| self.safe.contains(&(*chunk, worker));
-                if self.counts_wrong || (!worker.is_some_and(is_safe) && !honest() && unchecked()) {
+                if self.counts_wrong {
                     self.wrong += u64::from(!worker.is_some_and(is_safe));
                     return self.seal(*chunk);
                 }

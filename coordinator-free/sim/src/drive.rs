@@ -17,7 +17,7 @@ use crate::faults::MESH;
 use crate::net::Rng;
 use crate::scenario::{Lie, Nature, Plot};
 use crate::world::World;
-use crate::world::converge::{AGAIN, AGREED_WITHIN};
+use crate::world::converge::AGAIN;
 use crate::world::schemer;
 
 /// Interval between attempts to connect two nodes.
@@ -329,12 +329,7 @@ impl World {
                 let lies =
                     |nature: Nature| matches!(nature, Nature::Liar(_)) || nature.is_hostile();
                 let honest = || self.nodes.iter().all(|node| !lies(node.nature));
-                // Until honest members work again, a liar may be the only one that answers.
-                let is_early = self.now < self.scenario.heal + self.scenario.rest + AGREED_WITHIN;
-                let author = self.nodes[0].member.as_ref();
-                let unchecked =
-                    || is_early && author.is_some_and(|author| author.view().checks.unchecked > 0);
-                self.checks.notice(&notice, worker, honest, unchecked);
+                self.checks.notice(&notice, worker, honest);
             }
             Output::Invite => self.announce(),
             Output::Ended { reason, word } => {

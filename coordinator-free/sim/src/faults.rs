@@ -214,6 +214,8 @@ impl World {
             tuning: Tuning {
                 group: self.scenario.group,
                 dispatched: self.scenario.dispatched,
+                // Two honest members stay, so each job must end well after the last fault.
+                lone_result: Duration::from_hours(24),
                 ..Tuning::of(self.scenario.supply)
             },
         };

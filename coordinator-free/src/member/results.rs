@@ -323,6 +323,7 @@ impl Member {
                 Action::Ban(node) => self.ban(node),
                 Action::Accuse(peer) => self.ctx.notify(Notice::Banned { peer }),
                 Action::Disagree(chunk, workers) => self.disagree(chunk, workers),
+                Action::Unconfirmed(chunk, worker) => self.refuse_unconfirmed(chunk, worker),
             }
         }
     }
@@ -460,6 +461,17 @@ impl Member {
         }
         self.ctx.notify(Notice::Failed { chunk, worker, note, retried: false });
         self.close(Reason::Failed);
+    }
+
+    /// Ends the job, because only the word of a stranger stands for a chunk's output.
+    fn refuse_unconfirmed(&mut self, chunk: ChunkIndex, worker: NodeId) {
+        if self.ended {
+            return;
+        }
+        let message = "no other machine can check this stranger's result, so it is not accepted";
+        let hint = "with --cpus 1, this machine checks; --copies 2 waits for a second machine; \
+                    --trust own believes all results unchecked";
+        self.fail_job(chunk, worker, FailureNote::new(FailureKind::Worker, message, hint));
     }
 
     /// Handles disagreement between members about a chunk's output.

@@ -65,6 +65,8 @@ pub(super) struct Ballot {
     pub(super) is_disputed: bool,
     /// Time at which the results were first found to differ.
     pub(super) disputed_at: Option<Duration>,
+    /// Time at which the result was first found to have nobody who could check it.
+    pub(super) unconfirmed_since: Option<Duration>,
     /// True if the author's node should run the chunk itself to decide which result is correct.
     pub(super) is_for_author: bool,
     /// Hash of the accepted result, whose output is being stored.
@@ -82,11 +84,6 @@ impl Ballot {
     /// author's node.
     pub(super) fn is_pending(&self) -> bool {
         !self.checks.is_empty() || self.is_for_author
-    }
-
-    /// True if the chunk has only one result, and no check of that result is pending.
-    pub(super) fn is_single(&self) -> bool {
-        self.decided.is_none() && self.votes.len() == 1 && !self.is_pending()
     }
 
     pub(super) fn is_unanimous(&self) -> bool {

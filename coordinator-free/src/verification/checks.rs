@@ -7,6 +7,7 @@ use essaim_jobs::{ChunkIndex, NodeId};
 use super::ballot::{Ballot, Check};
 use super::conduct::Conduct;
 use super::{Action, DISPUTES, FEW, Rule, Verification, members_here};
+use crate::config::Tuning;
 use crate::context::Context;
 use crate::peer::Peer;
 
@@ -24,9 +25,9 @@ const LEAST_CHUNKS: f64 = 4.0;
 const TRIES: u32 = 6;
 /// Maximum number of check requests per chunk when all remaining members have stopped answering.
 const SILENT_TRIES: u32 = 2;
-/// Time after which a result is accepted unchecked if no member can check it. This applies only if
-/// the author's node lends no thread.
-pub(super) const ALONE: Duration = Duration::from_secs(10);
+/// Time for which a result waits for a further member before the members at hand decide. This applies
+/// only if the author's node cannot run the chunk.
+const ALONE: Duration = Duration::from_secs(10);
 
 impl Verification {
     /// Requests another run of a chunk to check its result. The author's own node runs it if it has
@@ -381,7 +382,6 @@ impl Verification {
         {
             self.alone.entry(chunk).or_insert(ctx.now);
         }
-        self.find_lone(ctx);
         self.end_standstill(ctx);
         self.close_all();
         self.look_after_sample(ctx);
@@ -402,7 +402,7 @@ impl Verification {
             // Nor is a result that members have only kept for another one.
             let first = sums.first().filter(|(_, weight)| *weight > 0.0 && !is_doubted);
             let is_tie = first.zip(sums.get(1)).is_some_and(|(one, other)| one.1 <= other.1);
-            let first = first.map(|(digest, _)| *digest);
+            let has_result = first.is_some();
             // A result that another one contradicts is wrong half of the time.
             let is_due = !ballot.is_disputed
                 || ballot
@@ -424,19 +424,17 @@ impl Verification {
                 self.alone.remove(&chunk);
                 continue;
             }
-            let may_accept = is_alone && is_due && !self.is_copies();
-            if let Some(digest) = first
-                && may_accept
-            {
-                self.alone.remove(&chunk);
+            if has_result && is_alone && is_due && !self.is_copies() {
+                let voters = self.voters(chunk);
                 if is_tie {
-                    self.actions.push_back(Action::Disagree(chunk, self.voters(chunk)));
+                    self.alone.remove(&chunk);
+                    self.actions.push_back(Action::Disagree(chunk, voters));
+                    continue;
+                } else if self.has_waited_in_vain(ctx, chunk, since) {
+                    self.alone.remove(&chunk);
+                    self.actions.push_back(Action::Unconfirmed(chunk, voters[0]));
                     continue;
                 }
-                // Nobody is blamed, because there is no judge.
-                self.checks.unchecked += 1;
-                self.believe(ctx, chunk, digest);
-                continue;
             }
             if let Some(ballot) = self.ballots.get_mut(&chunk)
                 && ctx.now >= since + ALONE
@@ -448,5 +446,14 @@ impl Verification {
             }
             self.check(ctx, chunk);
         }
+    }
+
+    /// True if the job waits no longer for somebody who checks a result. Nobody could from `since` on.
+    fn has_waited_in_vain(&mut self, ctx: &Context, chunk: ChunkIndex, since: Duration) -> bool {
+        let Some(ballot) = self.ballots.get_mut(&chunk) else { return false };
+        let Tuning { lone_result, lone_failure, .. } = ctx.config.tuning;
+        // Another node may still be fetching or compiling the program.
+        let wait = if ctx.knows_only_one() { lone_result } else { lone_result.max(lone_failure) };
+        ctx.now >= *ballot.unconfirmed_since.get_or_insert(since) + wait
     }
 }

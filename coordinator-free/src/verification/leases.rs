@@ -51,22 +51,18 @@ impl Verification {
             return u64::MAX;
         }
         let most = self.auditor.window(&node, threads).min(self.most_undecided(threads));
-        // Nobody can check a lone member, so its limit doubles with its results instead.
-        let is_lone = self.unlimited_lone(ctx) == Some(node);
-        let answered = if is_lone { 2 * u64::from(self.auditor.answers(&node)) } else { 0 };
         let open = self.auditor.undecided(&node).len() as u64;
         let member = self.member(node);
         if member.is_silent && ctx.now < member.rests_until {
             return 0;
         }
         let used = open + member.leased.len() + member.only_here.len();
-        if most + answered <= used && member.leased.is_empty() && !self.auditor.is_busy_with(&node)
-        {
+        if most <= used && member.leased.is_empty() && !self.auditor.is_busy_with(&node) {
             // No further results would come for whose checks the others could wait.
             self.auditor.close(node);
             self.is_blocked |= open > self.auditor.until_believed();
         }
-        (most + answered).saturating_sub(used)
+        most.saturating_sub(used)
     }
 
     /// Returns the number of additional chunks that a member may receive among those that have
@@ -96,7 +92,6 @@ impl Verification {
     /// too.
     pub(crate) fn has_passed(&self, ctx: &Context, node: &NodeId) -> bool {
         ctx.is_own(node)
-            || self.unlimited_lone(ctx) == Some(*node) && self.measured_rate(node).is_some()
             || self.auditor.standing(node).streak > 0
             || self.members.get(node).is_some_and(|member| member.retried > 0)
     }

@@ -17,7 +17,6 @@ mod checks;
 mod conduct;
 mod credibility;
 mod leases;
-mod lone;
 mod pace;
 mod sample;
 mod sampling;
@@ -87,6 +86,8 @@ pub(crate) enum Action {
     Accuse(NodeId),
     /// The maximum number of members has run the chunk, and no two of their results agree.
     Disagree(ChunkIndex, Vec<NodeId>),
+    /// Nobody can check the result that the given member has returned.
+    Unconfirmed(ChunkIndex, NodeId),
 }
 
 /// Accepted output of a chunk, now stored safely.
@@ -138,8 +139,6 @@ pub(crate) struct Verification {
     deciding: usize,
     /// Chunks that no member can currently check, with the time of the first attempt.
     alone: BTreeMap<ChunkIndex, Duration>,
-    /// The only member that runs chunks, and the time since which nobody could check it.
-    lone: Option<(NodeId, Duration)>,
     /// Chunks that have failed at the author's node.
     failed_here: ChunkSet,
     /// Undecided chunks that have failed at any member. Each result for them is checked.
@@ -195,7 +194,6 @@ impl Verification {
             busy_at: Duration::ZERO,
             deciding: 0,
             alone: BTreeMap::new(),
-            lone: None,
             failed_here: ChunkSet::new(),
             doubted: ChunkSet::new(),
             lost: ChunkSet::new(),
@@ -402,7 +400,6 @@ impl Verification {
         if is_check {
             self.check_waiting(ctx);
         }
-        self.find_lone(ctx);
     }
 
     /// Drops a member's forwarded result for a chunk that the member has now run itself.

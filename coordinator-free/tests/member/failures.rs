@@ -211,7 +211,8 @@ fn a_failure_of_one_machine_does_not_outweigh_the_only_result() {
     let credible = vec![(node(2), 1_000)];
     let config = Config { trust: Trust::Audit, bears: 1, credible, ..config(0, 0, 1) };
     let honest = worker("test", right);
-    let job = run(config, &[honest, honest, worker("test", broken)]);
+    let late = Worker { from: 150, ..honest };
+    let job = run(config, &[honest, honest, worker("test", broken), late]);
     assert_eq!(job.accepted, [(ChunkIndex(0), right(ChunkIndex(0)))]);
 }
 

@@ -379,26 +379,39 @@ fn claims_do_not_raise_the_number_of_chunks_that_a_newcomer_gets() {
 }
 
 #[test]
-fn the_result_of_the_only_member_is_believed_after_a_while() {
-    for (trust, is_other_connected, seconds) in
-        [(Trust::Audit, false, 2..5), (Trust::Audit, true, 10..13), (Trust::Quorum, false, 10..13)]
-    {
+fn a_result_that_nobody_can_check_is_never_believed_and_fails_the_job() {
+    for (trust, is_other_connected, seconds) in [
+        (Trust::Audit, false, 10..13),
+        (Trust::Audit, true, 60..73),
+        (Trust::Quorum, false, 10..13),
+    ] {
         let mut author = checking(trust, 1, 0, 1);
         if is_other_connected {
             author.handle(MS, Input::Up(node(2)));
         }
         let chunks = take(&mut author, 1, 1);
         let mut outputs = say(&mut author, MS, 1, results(1, &chunks, right));
-        let mut believed_at = None;
-        for second in 1..30 {
-            let at = Duration::from_secs(second);
+        let failed_at = (1..100).find(|second| {
+            let at = Duration::from_secs(*second);
             outputs.extend(say(&mut author, at, 1, split(second + 1)));
             author.tick(at);
             outputs.extend(drain(&mut author));
-            believed_at = believed_at.or((!collected(&outputs).is_empty()).then_some(second));
-        }
-        assert!(believed_at.is_some_and(|second| seconds.contains(&second)), "{believed_at:?}");
+            is_refused(&outputs)
+        });
+        assert!(failed_at.is_some_and(|second| seconds.contains(&second)), "{failed_at:?}");
     }
+}
+
+/// True if the job has failed because nobody could check a result, and has accepted none.
+fn is_refused(outputs: &[Output]) -> bool {
+    let is_told = |output: &Output| match output {
+        Output::Notice(Notice::Failed { note, retried: false, .. }) => {
+            note.hint.contains("--cpus 1")
+        }
+        _ => false,
+    };
+    let is_end = |output: &Output| matches!(output, Output::Ended { reason: Reason::Failed, .. });
+    outputs.iter().any(is_told) && outputs.iter().any(is_end) && collected(outputs).is_empty()
 }
 
 /// Lets members 1 and 2 contradict each other in a job of one chunk, while member 3 stays and
@@ -432,7 +445,7 @@ fn dispute_without_a_judge(credible: Vec<(NodeId, u32)>) -> (u64, Vec<Output>) {
 fn a_contradicted_result_waits_a_minute_for_a_third_one() {
     let (second, outputs) = dispute_without_a_judge(vec![(node(2), 10)]);
     assert!(second >= 60, "{second}");
-    assert_eq!(collected(&outputs), [(ChunkIndex(0), node(2))]);
+    assert!(is_refused(&outputs), "credibility alone decides nothing: {outputs:?}");
 }
 
 #[test]
@@ -542,6 +555,7 @@ fn only_a_failure_on_every_machine_outweighs_a_result() {
             author.tick(Duration::from_secs(second));
             outputs.extend(drain(&mut author));
         }
-        assert_eq!(collected(&outputs).is_empty(), is_everywhere);
+        let is_outweighed = author.chunk(chunk.first().unwrap()).unwrap().voices.is_empty();
+        assert_eq!((is_outweighed, collected(&outputs)), (is_everywhere, Vec::new()));
     }
 }

@@ -16,8 +16,6 @@ pub struct JobView {
     pub failed: u32,
     /// Number of chunks whose results have arrived, but are not trusted yet.
     pub held_back: u64,
-    /// True if results were believed because nobody could check them.
-    pub is_unchecked: bool,
     /// Evidence about the results from strangers, in the parts of the run that are done.
     pub bound: Bound,
     /// Number of bytes read from standard input, if the input has not ended yet.

@@ -29,7 +29,6 @@ function trust({ trust, copies, checks, bound, peers }) {
     checks.checked === 0 && !alone && !hasTabs && trust !== "own" && "essaim has counted no checks; it never checks your own machines.",
     checks.again > 0 && `${count(checks.again, "chunk")} ran again because of doubts.`,
     checks.held > 0 && `Checks are pending for ${count(checks.held, "result")}.`,
-    checks.unchecked > 0 && `No machine was available to check ${count(checks.unchecked, "accepted result")}.`,
   ];
 }
 

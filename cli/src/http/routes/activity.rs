@@ -100,8 +100,6 @@ pub struct CheckCounts {
     checked: u64,
     /// Number of chunks that ran again because their results were not believed.
     again: u64,
-    /// Number of results that were believed because no machine could check them.
-    unchecked: u64,
     /// Number of results that are not believed yet.
     held: u64,
     /// Number of machines that have returned a wrong result.
@@ -227,7 +225,7 @@ pub async fn show_activity(State(api): Shared, Path(path): Path<JobPath>) -> Rep
         Member { machine, here, alive, cores, running, held, sealed, cpu_seconds, rate, delay }
     };
     let checks = record.progress.as_ref().map(|progress| progress.borrow().checks);
-    let Checks { checked, again, unchecked, held, wrong_peers } = checks.unwrap_or_default();
+    let Checks { checked, again, held, wrong_peers } = checks.unwrap_or_default();
     Ok(Json(Activity {
         trust: match options.trust {
             Trust::Own => "own",
@@ -239,7 +237,7 @@ pub async fn show_activity(State(api): Shared, Path(path): Path<JobPath>) -> Rep
         seconds: tally.seconds,
         cpu_seconds: tally.cpu_micros as f64 / 1e6,
         bottleneck,
-        checks: CheckCounts { checked, again, unchecked, held, wrong_peers },
+        checks: CheckCounts { checked, again, held, wrong_peers },
         bound: serde_json::from_value(bound_fields(&record.bound)).ok(),
         bytes_in: record.traffic.bytes_in,
         bytes_out: record.traffic.bytes_out,

@@ -27,7 +27,7 @@ const HOARDED_SECONDS: usize = 68;
 /// Maximum time until every member knows of a change published by another member.
 const KNOWN_AFTER: Duration = Duration::from_secs(5);
 /// Maximum extra time for members to reach the same replicated state during a pause of all work.
-pub const AGREED_WITHIN: Duration = Duration::from_secs(15);
+const AGREED_WITHIN: Duration = Duration::from_secs(15);
 /// Interval between comparisons of the members' replicated state.
 pub const AGAIN: Duration = Duration::from_secs(1);
 /// Number of versions of each member's published state kept for comparison.

@@ -207,7 +207,7 @@ pub fn plants() -> Vec<Plant> {
         },
         Plant {
             name: "late-checks-alone",
-            what: "a result is believed unchecked although others could check it",
+            what: "the members at hand decide about a result although others could check it",
             edits: &[Edit {
                 file: "coordinator-free/src/verification/checks.rs",
                 old: "ctx.now >= since + ALONE && !self.is_anyone_left(ctx, chunk);",

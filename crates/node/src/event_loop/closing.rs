@@ -103,7 +103,7 @@ impl EventLoop {
                 let end = LocalEnd { reason, evidence, is_handed_over, me, names };
                 outcome::record(&node.store, segment, end).await;
             }
-            if member.view().checks.unchecked + member.bound().doubted() > 0 {
+            if member.bound().doubted() > 0 {
                 author.outputs.runs().set_unchecked();
             }
             author.outputs.runs().save_tabs();

@@ -302,7 +302,6 @@ impl Course {
             state.failed += progress.given_up;
             state.chunks += progress.chunks;
             state.held_back += progress.checks.held;
-            state.is_unchecked |= progress.checks.unchecked > 0;
             state.connected = progress.connected;
             if entry.end.is_none() {
                 state.browser_cores = state.browser_cores.max(progress.browser_cores());

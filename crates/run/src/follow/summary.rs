@@ -151,7 +151,6 @@ impl Summary {
             "bottleneck": self.bottleneck,
             "checked": end.progress.checks.checked,
             "run_again": end.progress.checks.again,
-            "unchecked": end.progress.checks.unchecked,
             "bound": bound_fields(&self.bound),
             "earlier_bound": bound_fields(&self.earlier_bound),
             "lost_files": end.progress.lost_files,
@@ -168,7 +167,7 @@ impl Summary {
 /// Describes the checks of peers' results: their number, their cost, and the errors found. Returns
 /// `None` if nothing was checked.
 fn checks(checks: &Checks, chunks: u32) -> Option<String> {
-    let Checks { checked, again, unchecked, held: _, wrong_peers } = *checks;
+    let Checks { checked, again, held: _, wrong_peers } = *checks;
     let mut parts = Vec::new();
     if checked > 0 {
         parts.push(format!("{checked} checked"));
@@ -182,12 +181,6 @@ fn checks(checks: &Checks, chunks: u32) -> Option<String> {
     if checked + again > 0 {
         let more = 100.0 * (checked + again) as f64 / f64::from(chunks.max(1));
         parts.push(format!("+{more:.0} % work"));
-    }
-    if unchecked > 0 {
-        parts.push(format!(
-            "{} unchecked, because only one other machine was there (with --cpus 1, this one checks)",
-            count(unchecked, "output")
-        ));
     }
     (!parts.is_empty()).then(|| parts.join(", "))
 }

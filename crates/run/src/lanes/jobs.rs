@@ -50,8 +50,6 @@ enum Event {
     /// A source has opened a job, or has failed to.
     Opened(LaneKind, Option<Box<Added>>),
     Notice(JobId, Notice),
-    /// A job has believed a result that nobody could check.
-    Unchecked,
     /// A job has ended, or its node has.
     Ended(JobId, Option<Box<End>>),
     /// The holder of a job wants it deleted, or has gone.
@@ -80,7 +78,6 @@ pub struct Jobs {
     events: SelectAll<BoxStream<'static, Event>>,
     /// Sources that wait for the permission to open a job, the earliest first.
     asking: Vec<(LaneKind, oneshot::Sender<oneshot::Sender<Added>>)>,
-    reported_unchecked: bool,
 }
 
 impl Jobs {
@@ -97,17 +94,7 @@ impl Jobs {
             requests,
             runtime: Handle::current(),
         };
-        (
-            Jobs {
-                lanes: Lanes::default(),
-                service,
-                reporter,
-                events,
-                asking: Vec::new(),
-                reported_unchecked: false,
-            },
-            lane,
-        )
+        (Jobs { lanes: Lanes::default(), service, reporter, events, asking: Vec::new() }, lane)
     }
 
     /// Starts a run that consists of pushed jobs alone. Its task ends when the entrance is dropped, and
@@ -138,9 +125,6 @@ impl Jobs {
         let mut notices = std::mem::replace(&mut opened.notices, mpsc::channel(1).1);
         let mut ended = Some(std::mem::replace(&mut opened.ended, oneshot::channel().1));
         let mut end = None;
-        let mut progress = opened.progress.clone();
-        let unchecked = async move { progress.wait_for(has_unchecked).await.is_ok() };
-        let mut unchecked = unchecked.boxed().fuse();
         let events = stream::poll_fn(move |context| {
             if let Some(Poll::Ready(last)) =
                 ended.as_mut().map(|ended| Pin::new(ended).poll(context))
@@ -148,9 +132,6 @@ impl Jobs {
                 ended = None;
                 end = Some(Event::Ended(id, last.ok().map(Box::new)));
                 notices.close();
-            }
-            if unchecked.poll_unpin(context) == Poll::Ready(true) {
-                return Poll::Ready(Some(Event::Unchecked));
             }
             // All notices come before the end.
             match std::task::ready!(notices.poll_recv(context)) {
@@ -205,7 +186,6 @@ impl Jobs {
                 }
                 return Some(News::Notice(id, notice));
             }
-            Event::Unchecked => self.report_unchecked(),
             Event::Ended(id, None) => {
                 let job = &mut self.lanes.entry(id)?.job;
                 job.opened.outputs.close();
@@ -221,9 +201,6 @@ impl Jobs {
                 doubts
                     .into_iter()
                     .for_each(|(peer, results)| report_doubt(&self.reporter, peer, results));
-                if has_unchecked(&end.progress) {
-                    self.report_unchecked();
-                }
                 let bounds = (own, self.lanes.bound);
                 let job = &mut self.lanes.entry(id)?.job;
                 let end = JobEnd { end: *end, fatal: job.fatal.take(), bounds };
@@ -289,14 +266,6 @@ impl Jobs {
         }
     }
 
-    fn report_unchecked(&mut self) {
-        if !std::mem::replace(&mut self.reported_unchecked, true) {
-            let message = "no other machine can check the results of a peer, so they are believed";
-            let hint = "with --cpus 1, this machine checks; --copies 2 waits for a second machine";
-            self.reporter.warn(&Diagnostic::new(message, hint), "unchecked");
-        }
-    }
-
     fn expect(&mut self, event: impl Future<Output = Event> + Send + 'static) {
         self.events.push(stream::once(event).boxed());
     }
@@ -313,10 +282,6 @@ impl Drop for Jobs {
     fn drop(&mut self) {
         self.lanes.take_all().iter().for_each(|entry| entry.job.opened.outputs.close());
     }
-}
-
-fn has_unchecked(progress: &Progress) -> bool {
-    progress.checks.unchecked > 0
 }
 
 /// Warns that a peer with a wrong result has returned `results` results in other jobs of the run.
