@@ -236,7 +236,9 @@ fn job_line(job: &JobLending) -> String {
         let percents: Vec<_> = job.percents.iter().map(|percent| format!("{percent} %")).collect();
         line += &format!(" (at {})", percents.join(", "));
     }
-    if let Some(left) = job.forgotten_in_seconds {
+    if job.forgotten_in_seconds > Some(essaim_jobs::bounds::KEEP_SECONDS.into()) {
+        line += "; its author is absent: the job waits to be fetched";
+    } else if let Some(left) = job.forgotten_in_seconds {
         let left = coarse_duration(Duration::from_secs(left));
         line += &format!("; its author is absent: the job is forgotten in {left}");
     }

@@ -294,7 +294,11 @@ fn status_line(status: &Status) -> String {
     }
     for JobStatus { name, held, running, forgotten_in, .. } in &status.jobs {
         line.push_str(&format!("; {name}: {} held, {running} running", count(*held, "chunk")));
-        if let Some(left) = forgotten_in {
+        if forgotten_in
+            .is_some_and(|left| left.as_secs() > essaim_jobs::bounds::KEEP_SECONDS.into())
+        {
+            line.push_str(", its author absent, kept until it is fetched");
+        } else if let Some(left) = forgotten_in {
             let left = coarse_duration(*left);
             line.push_str(&format!(", its author absent, kept for another {left}"));
         }

@@ -53,6 +53,8 @@ pub const NATIVE_MEMORY_BYTES: u64 = 16 << 40;
 pub const CHUNK_MILLIS: u64 = 7 * 24 * 3_600_000;
 /// Maximum time that peers keep a job while its author is away: 30 days, in seconds.
 pub const KEEP_SECONDS: u32 = 30 * 24 * 3_600;
+/// Time that stands for "until the job is fetched or cancelled". Only a private swarm keeps a job for so long.
+pub const KEEP_ENDLESS: u32 = u32::MAX;
 /// Maximum length of an encoded manifest, in bytes.
 pub const MANIFEST_BYTES: usize = 65_536;
 /// Maximum length of a blob that is in memory as a whole, in bytes. A job with a longer one needs the

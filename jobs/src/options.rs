@@ -113,7 +113,7 @@ pub struct JobOptions {
     /// True if the program reduces the outputs to one result. Only the author reads this field.
     pub reduces: bool,
     /// Time that peers keep the job while its author is away, in seconds. It is at most
-    /// [`bounds::KEEP_SECONDS`].
+    /// [`bounds::KEEP_SECONDS`], or else [`bounds::KEEP_ENDLESS`].
     pub keep_seconds: u32,
 }
 
@@ -140,6 +140,12 @@ impl JobOptions {
         self.trust != Trust::Own || self.copies > 1
     }
 
+    /// True if peers keep the job until it is fetched or cancelled.
+    #[must_use]
+    pub fn is_kept_endlessly(&self) -> bool {
+        self.keep_seconds == bounds::KEEP_ENDLESS
+    }
+
     /// Returns a score for how strictly the job's results are checked; higher is stricter. Results
     /// may be reused for jobs with the same score or a lower one.
     #[must_use]
@@ -160,7 +166,7 @@ impl JobOptions {
         let checks = [
             ("trust", !is_native || !self.are_results_checked()),
             ("copies", (1..=bounds::COPIES).contains(&self.copies)),
-            ("keep time", self.keep_seconds <= bounds::KEEP_SECONDS),
+            ("keep time", self.keep_seconds <= bounds::KEEP_SECONDS || self.is_kept_endlessly()),
             ("memory limit", memory_bytes <= most),
             ("output limit", output_bytes <= bounds::FILE_BYTES),
             ("time limit", (1..=bounds::CHUNK_MILLIS).contains(&millis)),

@@ -240,6 +240,40 @@ fn a_conflict_fails_one_detached_command_and_the_files_of_the_others_arrive() {
 }
 
 #[test]
+fn a_host_keeps_detached_jobs_until_they_are_fetched_unless_they_have_a_time() {
+    const DAY: u64 = 24 * 3_600;
+    let bench = Bench::new(&["a"]);
+    // A job that ends before its author has left is not kept.
+    let wait = format!("until [ -e {}/go ]; do sleep 0.1; done", bench.marks.display());
+    let script = format!("{wait}; echo run");
+    let marks = format!("--allow-write={}", bench.marks.display());
+    let words = ["--detach", "--native", &marks, "-S", "a", "sh", "--", "-c", &script, ":::", "1"];
+    let run_job = text(bench.run("run", &words));
+    let step = bench.detach("a", &[], &format!("{wait}; echo step"));
+    let limited = bench.detach("a", &["--keep", "2d"], &wait);
+    let days_left = || {
+        let homes = fs::read_dir(bench.lab.path("a/tmp")).unwrap().flatten();
+        let homes = homes.map(|home| home.path()).filter(|home| home.join("kept").exists());
+        let jobs = homes.flat_map(|home| {
+            let status = run(bench.lab.0.at(&home, "status").arg("--json"), b"");
+            status.well().values()[0]["jobs"].as_array().unwrap().clone()
+        });
+        let mut days: Vec<u64> =
+            jobs.filter_map(|job| Some(job["forgotten_in_seconds"].as_u64()? / DAY)).collect();
+        days.sort_unstable();
+        days
+    };
+    until("the host misses the author of all jobs", || days_left().len() == 3);
+    let days = days_left();
+    assert!(days[0] == 1 && days[1] > 100 * 365, "{days:?}");
+    bench.mark("go");
+    assert_eq!(text(bench.run("attach", &[run_job.trim()])), "run\n");
+    assert_eq!(text(bench.run("attach", &[&step])), "step\n");
+    bench.run("cancel", &[&limited]).well();
+    bench.lab.is_left_clean("a");
+}
+
+#[test]
 fn nothing_is_left_of_a_job_that_is_cancelled_or_has_expired() {
     let bench = Bench::new(&["a", "b"]);
     let job = bench.detach("a,b", &["--checkpoint", "state"], "echo saved-1 >state; sleep 900.921");

@@ -23,7 +23,7 @@ const ROWS: [(&str, &str); 15] = [
     ("as-here", "Use your files and software, and bring changes home"),
     ("serve", "With --as-here, let it use PATH, too (can be repeated)"),
     ("checkpoint", "Keep copies of PATH, in which it saves its progress"),
-    ("keep", "Delete a detached step on its machines if you stay away for TIME [default: 7d]"),
+    ("keep", "Delete a detached step on its machines if you stay away for TIME [default: never]"),
     ("gpus", "Give the step N GPUs, or a part of one, such as 0.5"),
     ("memory", "Limit the step to SIZE of memory [default: as much as it needs]"),
     ("timeout", "Limit the step to TIME of CPU time [default: none; WebAssembly: 60s]"),

@@ -15,7 +15,7 @@ use essaim_jobs::bounds::KEEP_SECONDS;
 use essaim_os::file::try_lock;
 use essaim_os::private::{is_own_folder, new_folder};
 use essaim_service::remote::pass_on;
-use essaim_store::Home;
+use essaim_store::{Home, keeps_jobs};
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
@@ -51,14 +51,15 @@ fn lock(folder: &Path) -> Option<File> {
     File::open(folder).ok().filter(|folder| try_lock(folder).is_ok())
 }
 
-/// Deletes the folders beside `own` of workers that were killed, once none of their jobs can be wanted any more.
+/// Deletes the folders beside `own` of workers that were killed long ago, unless a job waits there for its author.
 fn sweep(own: &Path) {
     let siblings = own.parent().into_iter().flat_map(fs::read_dir).flatten().flatten();
     for entry in siblings.filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX)) {
         let folder = entry.path();
         let age = || folder.join(ENTRANCE).metadata().ok()?.modified().ok()?.elapsed().ok();
         let is_old = age().is_some_and(|age| age.as_secs() > KEEP_SECONDS.into());
-        if is_old && folder != own && is_own_folder(&folder) && lock(&folder).is_some() {
+        let is_abandoned = is_old && !keeps_jobs(&folder);
+        if is_abandoned && folder != own && is_own_folder(&folder) && lock(&folder).is_some() {
             // The next worker tries again.
             let _ = fs::remove_dir_all(folder);
         }

@@ -65,6 +65,8 @@ pub struct More {
     pub is_live: bool,
     /// Index of the only chunk that runs. Its outputs are only printed.
     pub repeated: Option<u32>,
+    /// True if the job, once it is detached, waits at its machines until it is fetched or cancelled.
+    pub waits_endlessly: bool,
     /// True if a command line has started the run. The same one then continues an unfinished job.
     pub is_of_command: bool,
 }
@@ -100,6 +102,10 @@ impl Choices {
     #[must_use]
     pub fn describe(&self, name: String, native: Option<Native>) -> Description {
         let NativeOptions { cores, tags, speculates, .. } = self.native.clone();
+        let mut options = self.of_job();
+        if self.detach && self.more.waits_endlessly {
+            options.keep_seconds = bounds::KEEP_ENDLESS;
+        }
         Description {
             name,
             native: native.map(|program| Native { cores, tags, speculates, ..program }),
@@ -110,7 +116,7 @@ impl Choices {
             has_trees: self.more.has_trees,
             extras: Extras { gpus: self.more.gpus, ..Extras::default() },
             lasting: Lasting { checkpoint: self.more.checkpoint.clone(), ..Lasting::default() },
-            options: self.of_job(),
+            options,
             ..Description::default()
         }
     }

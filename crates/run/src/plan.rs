@@ -224,7 +224,7 @@ impl Plan {
             lasting,
             has_trees,
             extras: invocation.extras,
-            options: JobOptions { reduces: folds, ..options.of_job() },
+            options: JobOptions { reduces: folds, ..described.options },
             ..described
         };
         let template = JobTemplate {

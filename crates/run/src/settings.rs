@@ -202,6 +202,7 @@ impl Settings {
         if swarm.is_private() && !is_asked && !given.is_on("trust") {
             run.trust = Trust::Own;
         }
+        run.more.waits_endlessly = swarm.is_private() && !given.is_on("keep");
         native::check(&run)?;
         if is_asked {
             check_bound(&run)?;

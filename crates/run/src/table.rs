@@ -294,7 +294,10 @@ pub static TABLE: &[Row] = rows! {
     "allow-browsers": Switch [after: "detach"],
         switch => |run, on| run.env.extend(on.then(|| (ALLOW_BROWSERS.into(), "1".into())));
     /// Delete the job on other machines if you stay away for TIME, up to 30d
-    "keep": Text "TIME" [default: "7d"], keep => |run, time| run.keep = time;
+    ///
+    /// Without it, your own machines keep a detached job until you fetch or cancel it. All other jobs
+    /// are kept for 7d.
+    "keep": Text "TIME", keep => |run, time| run.keep = time;
     /// Run everything again, and save no results for later jobs
     ///
     /// By default, a chunk's result is reused if an earlier job had the same chunk with the same

@@ -12,7 +12,7 @@ use essaim_jobs::lasting::{PIECE_BYTES, PIECES};
 use essaim_jobs::{BlobId, JobId, bounds, decode, encode};
 use serde::{Deserialize, Serialize};
 
-use super::layout::CHECKPOINTS;
+use super::layout::{CHECKPOINTS, JOBS, KEPT};
 
 /// Number of the generations that are kept of a chunk.
 pub const GENERATIONS: usize = 2;
@@ -123,15 +123,20 @@ pub fn remove_checkpoints(home: &Path, job: JobId) {
     let _ = fs::remove_dir_all(job_folder(home, job));
 }
 
-/// Deletes the checkpoints of the jobs that no peer can have kept for as long.
+/// Deletes the old checkpoints of jobs that the home has no longer, neither as its own nor for an absent author.
 pub fn sweep_checkpoints(home: &Path) {
     let longest = Duration::from_secs(bounds::KEEP_SECONDS.into());
     let is_old = |entry: fs::DirEntry| {
         let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
         age().is_some_and(|age| age > longest)
     };
-    for job in fs::read_dir(home.join(CHECKPOINTS)).into_iter().flatten().flatten() {
-        if fs::read_dir(job.path()).into_iter().flatten().flatten().all(is_old) {
+    let entries = |folder| fs::read_dir(folder).into_iter().flatten().flatten();
+    for job in entries(home.join(CHECKPOINTS)) {
+        let is_its = |folder: fs::DirEntry| {
+            folder.file_name().as_encoded_bytes().starts_with(job.file_name().as_encoded_bytes())
+        };
+        let is_waiting = || entries(home.join(JOBS)).chain(entries(home.join(KEPT))).any(is_its);
+        if entries(job.path()).all(is_old) && !is_waiting() {
             // The next node in this home tries again.
             let _ = fs::remove_dir_all(job.path());
         }
@@ -162,5 +167,22 @@ mod tests {
         let same = BlobId::of(b"same");
         fs::write(store.0.join(same.to_string()), "damaged").unwrap();
         assert_eq!((store.piece(&same), store.has(&same)), (None, false));
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn an_old_checkpoint_stays_while_its_job_waits() {
+        let home = tempfile::tempdir().unwrap();
+        let home = home.path();
+        let jobs = [1, 2, 3].map(|byte| JobId([byte; 32]));
+        for job in jobs {
+            let chunk = job_folder(home, job).join("0");
+            fs::create_dir_all(&chunk).unwrap();
+            fs::File::open(chunk).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        }
+        fs::create_dir_all(crate::layout::job_dir(home, jobs[0])).unwrap();
+        fs::create_dir_all(home.join(KEPT).join(format!("{}-0123abcd", jobs[1]))).unwrap();
+        sweep_checkpoints(home);
+        assert_eq!(jobs.map(|job| job_folder(home, job).exists()), [true, true, false]);
     }
 }

@@ -21,6 +21,10 @@ use crate::wire::{RawPath, Setting};
 pub const FOLDER: &str = "views";
 /// Time after which a file in it is deleted if nothing has been added.
 const UNUSED: Duration = Duration::from_secs(30 * 24 * 3_600);
+/// Extension of a journal.
+const RUN: &str = "run";
+/// Extension of an empty file that keeps the files of its run, however old they are.
+const KEPT: &str = "kept";
 
 /// Record in the journal of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,7 +54,12 @@ pub type Journal = Log<Record>;
 impl Journal {
     /// Returns the journal of the run with the identifier `run`.
     pub fn of_run(home: &Path, run: BlobId) -> Journal {
-        Log::named(home, &format!("{run}.run"))
+        Log::named(home, &format!("{run}.{RUN}"))
+    }
+
+    /// Keeps the journal until it is removed. The changes of a detached job cannot come home without it.
+    pub fn keep(&self) -> io::Result<()> {
+        fs::write(self.path.with_extension(KEPT), "")
     }
 }
 
@@ -118,11 +127,12 @@ impl<R: Serialize + DeserializeOwned> Log<R> {
     }
 }
 
-/// Deletes the files that have not been used for a month.
+/// Deletes the files that have not been used for a month, except for those of the runs whose journals are kept.
 pub fn sweep(home: &Path) {
     for entry in fs::read_dir(home.join(FOLDER)).into_iter().flatten().flatten() {
         let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
-        if age().is_some_and(|age| age > UNUSED) {
+        let is_kept = || [RUN, KEPT].iter().all(|kind| entry.path().with_extension(kind).exists());
+        if age().is_some_and(|age| age > UNUSED) && !is_kept() {
             // The next look tries again.
             let _ = fs::remove_file(entry.path());
         }
@@ -181,5 +191,32 @@ impl Run {
             Record::Returned(paths) => self.returned.extend(paths.into_iter().map(PathBuf::from)),
             Record::Settled(chunk) => _ = self.settled.insert(chunk),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test may fail")]
+
+    use super::*;
+
+    #[test]
+    fn a_kept_journal_outlasts_all_sweeps_until_it_is_removed() {
+        let home = tempfile::tempdir().unwrap();
+        let [kept, other] = [1, 2].map(|byte| Journal::of_run(home.path(), BlobId([byte; 32])));
+        for journal in [&kept, &other] {
+            journal.append(&[Record::Granted(Vec::new())]).unwrap();
+        }
+        kept.keep().unwrap();
+        let files = || fs::read_dir(kept.folder()).unwrap().map(|entry| entry.unwrap().path());
+        for file in files() {
+            let file = fs::File::options().write(true).open(file).unwrap();
+            file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        }
+        sweep(home.path());
+        assert!(kept.path.exists() && !other.path.exists());
+        kept.remove();
+        sweep(home.path());
+        assert_eq!(files().count(), 0);
     }
 }

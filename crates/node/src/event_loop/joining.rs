@@ -11,7 +11,9 @@ use super::context::{Context, TaskEvent};
 use super::programs::Programs;
 use super::status::printable;
 use super::{EventLoop, absent_author};
-use crate::lending::admission::{admitted_options, lacking_ability, native_refusal};
+use crate::lending::admission::{
+    admitted_options, endless_refusal, lacking_ability, native_refusal,
+};
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::running::assets::{Assets, program_of, unpacked};
@@ -83,6 +85,7 @@ impl EventLoop {
         let refusal = lacking_ability(manifest)
             .or(native)
             .or(stopped)
+            .or_else(|| endless_refusal(&options, self.ctx.node.net.swarm().is_private()))
             .or_else(|| self.ctx.node.admission.refusal(&manifest.author, &options, jobs));
         if let Some(notice) = refusal {
             let author = announcement.location().node;

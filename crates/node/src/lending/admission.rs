@@ -123,6 +123,13 @@ pub(crate) fn native_refusal(
         .map(|text| StandbyNotice::new(Cause::Refuses, text))
 }
 
+/// Returns the reason why a node refuses a job that is to be kept without end. Only a private swarm does that.
+pub(crate) fn endless_refusal(options: &JobOptions, is_private: bool) -> Option<StandbyNotice> {
+    let message = "it keeps no job of a stranger without end";
+    (options.is_kept_endlessly() && !is_private)
+        .then(|| StandbyNotice::of(Cause::Refuses, message, "add --keep 7d"))
+}
+
 /// Returns the reason why a node refuses a job that needs an ability of a later version.
 pub(crate) fn lacking_ability(manifest: &Manifest) -> Option<StandbyNotice> {
     let lacking = manifest.needs().into_iter().find(|need| !ability::KNOWN.contains(need))?;
@@ -133,6 +140,14 @@ pub(crate) fn lacking_ability(manifest: &Manifest) -> Option<StandbyNotice> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_private_swarm_keeps_a_job_without_end() {
+        let endless = JobOptions { keep_seconds: bounds::KEEP_ENDLESS, ..JobOptions::default() };
+        assert!(endless_refusal(&endless, false).is_some());
+        assert!(endless_refusal(&endless, true).is_none());
+        assert!(endless_refusal(&JobOptions::default(), false).is_none());
+    }
 
     const FRIEND: AuthorId = AuthorId([1; 32]);
     const STRANGER: AuthorId = AuthorId([2; 32]);

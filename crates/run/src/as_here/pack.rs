@@ -47,7 +47,7 @@ pub fn pack(
         parts.push((number, Arc::clone(&file)));
         Ok(file)
     };
-    contents.write(create).map_err(unpacked)?;
+    contents.write(create).and_then(|()| run.journal.keep()).map_err(unpacked)?;
     let mut mounts = Vec::new();
     for (part, (number, file)) in parts.into_iter().enumerate() {
         let blob = file
