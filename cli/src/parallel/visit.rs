@@ -185,6 +185,19 @@ fn shell_with(names: &[Word]) -> Result<Word, Fail> {
     })
 }
 
+/// Returns the command that starts the user's shell on this machine, with the functions of bash, which `sh` drops.
+fn own_shell(shell: &Shell) -> Word {
+    let mut command = b"exec env ".to_vec();
+    for (name, value) in env::vars_os() {
+        let name = bytes_of_name(&name);
+        if name.starts_with(b"BASH_FUNC_") {
+            command.extend(quoted(&[name, b"=", bytes_of_name(&value)].concat()));
+            command.push(b' ');
+        }
+    }
+    [command, quoted(bytes_of_name(shell.path.as_os_str()))].concat()
+}
+
 /// Returns the commands that run the jobs one after the other. `shell` starts a shell.
 fn runs(turns: &[Turn], shell: &[u8]) -> Word {
     let mut script = Word::new();
@@ -217,8 +230,7 @@ impl Visits<'_> {
         let files = options.base_files.iter().map(|word| BaseFile::new(word, options.cleans_up));
         let files: Vec<BaseFile> = files.collect::<Result<_, _>>()?;
 
-        let own_shell = [b"exec ", &quoted(bytes_of_name(shell.path.as_os_str()))[..]].concat();
-        let script_here = runs(&at_home, &own_shell);
+        let script_here = runs(&at_home, &own_shell(shell));
         let mut script_there = runs(&away, &shell_with(&options.variables)?);
         let mut sent = None;
         if !files.is_empty() {
