@@ -297,6 +297,46 @@ def test_a_hidden_tab_closes_its_event_stream_and_catches_up(server, screen):
     expect(page.get_by_role("row", name="meanwhile")).to_contain_text("done")
 
 
+def fill_values(server, screen, values):
+    screen.open(server, "new")
+    screen.page.get_by_label("Program file").set_input_files(GUESTS / "echo.wat")
+    screen.page.get_by_role("radio", name="Values").check()
+    screen.page.get_by_label("Lists of values").fill(values)
+
+
+def started_output(screen, chunks):
+    """Starts the job of the form, and returns its output."""
+    page = screen.page
+    with page.expect_response(lambda response: response.request.method == "POST" and response.url.endswith("/jobs")) as posted:
+        screen.button("Start the job").click()
+    expect(screen.tile("chunks done")).to_have_text(str(chunks))
+    return page.request.get(f"{posted.value.url}/{posted.value.json()['job']}/output", headers=posted.value.request.headers).text()
+
+
+@pytest.mark.parametrize("values", ["apple\npear\n42", "O'Hara D'Arcy 5\"", "red,apple\ngreen,pear\nblue,42"])
+def test_the_form_loses_no_value(server, screen, values):
+    fill_values(server, screen, values)
+    assert started_output(screen, 3) == values.replace(" ", "\n").replace(",", "\t") + "\n"
+
+
+def test_the_form_asks_about_a_doubtful_heading_and_shows_warnings(server, screen):
+    fill_values(server, screen, "none\n1\n2")
+    screen.button("Start the job").click()
+    expect(screen.page.get_by_role("alert")).to_contain_text("The first row may have the names")
+    assert started_output(screen, 3) == "none\n1\n2\n"
+
+    screen.link("New job").click()
+    screen.page.get_by_label("Lists of values").fill("Runs\ncity;n\nLyon;3\nOslo;4")
+    screen.page.get_by_label("The first row has the names").check()
+    assert started_output(screen, 2) == "Lyon\t3\nOslo\t4\n"
+    expect(screen.page.get_by_role("status").filter(has_text="the title above it is left out")).to_be_visible()
+    screen.audit()
+
+    screen.link("New job").click()
+    screen.page.get_by_label("Lists of values").fill("fig\nplum")
+    assert started_output(screen, 2) == "fig\nplum\n"
+
+
 def test_a_pasted_table_runs_once_per_row(server, screen):
     page = screen.page
     screen.open(server, "new")

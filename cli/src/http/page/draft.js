@@ -10,15 +10,27 @@ export const PROGRAM_ENDINGS = [".wasm", ".wat", ".py"];
 /** Number of lines beyond which the values are taken for a table, and not for lists to combine. */
 const MAX_LISTS = 8;
 
+/** Store in which a decision about the first row of the values does not hold for another one. */
+class Draft extends Store {
+  update(fields) {
+    const firstRow = ({ values }) => values.trimStart().split("\n", 1)[0];
+    const isOther = "values" in fields && firstRow(fields) !== firstRow(this.value);
+    super.update(isOther ? { heading: null, ...fields } : fields);
+  }
+}
+
 /**
  * Fields of the form. They outlast a change of the view, so that a job can be run again with a small change.
  * `table` and `heading` are null until the person has decided them. `sending` is null, or `{ sent, total, stop }` during a submission, with sizes in bytes.
  */
-export const draft = new Store({
+export const draft = new Draft({
   program: null, installed: "", source: "files", inputs: [], range: "", values: "", table: null, heading: null,
   data: [], args: "",
   perFile: false, keepGoing: false, noCache: false, trust: "", options: "", sending: null, failure: null,
 });
+
+/** Warnings about the jobs that this page has started, by their identifiers. */
+export const warnings = new Store({});
 
 /** Adds files to the list `field` of the draft. A file replaces an earlier one with the same name. */
 export function addFiles(field, files) {
@@ -58,23 +70,36 @@ function words(line) {
   return found.map((word) => word.replace(quoted, "$1$2"));
 }
 
-/** Tells whether the values are the rows of a table, and whether the first row has names. */
-export function shape({ source, values, table, heading }) {
+/** Splits a line into values at spaces. Quotes around a whole value keep it together, and all others belong to it. */
+function valuesIn(line) {
+  const found = [...line.matchAll(/"([^"]*)"(?!\S)|'([^']*)'(?!\S)|\S+/g)];
+  return found.map(([word, double, single]) => double ?? single ?? word);
+}
+
+/**
+ * Tells whether the values are the rows of a table, and whether the first row has names. Unless the person has said so, it
+ * has them only if the job uses one. `doubt` is true if it may have them nevertheless.
+ */
+export function shape({ source, values, table, heading, args, options }) {
   const lines = values.split("\n").filter((line) => line.trim());
   const isRow = (line) => /[,;]/.test(line) || !/\S\s+\S/.test(line);
   const looksPasted = values.includes("\t") || lines.length > MAX_LISTS || (lines.length > 1 && lines.every(isRow));
-  const hasNumber = (line) => line.split(/[\t,;]/).some((cell) => /^\s*[-+]?[\d.]+\s*$/.test(cell));
-  return {
-    table: source === "values" && (table ?? looksPasted),
-    heading: heading ?? (lines.length > 1 && !hasNumber(lines[0]) && hasNumber(lines.at(-1))),
-  };
+  const rows = lines.map((line) => line.split(/[\t,;|]/).map((cell) => cell.trim().replace(/^"(.*)"$/, "$1")));
+  const [first = [], ...below] = rows.filter((row) => row.some(Boolean));
+  const isNumber = (cell) => /^[-+]?[\d.]*\d/.test(cell ?? "") && !Number.isNaN(Number(cell));
+  const isUsed = (cell) => cell && !isNumber(cell) && ["}", ".}", "/"].some((end) => `${args} ${options}`.includes(`{${cell}${end}`));
+  const hasNumbers = (_, column) => below.length > 0 && below.every((row) => isNumber(row[column]));
+  const isTable = source === "values" && (table ?? looksPasted);
+  const hasNames = heading ?? first.some(isUsed);
+  const isOpen = isTable && heading === null && !hasNames && !options.includes("--header");
+  return { table: isTable, heading: hasNames, doubt: isOpen && !first.some(isNumber) && first.some(hasNumbers) };
 }
 
 /** Returns the part of the request that describes the input, except for uploaded files. */
 function typedInput(fields) {
   const { source, inputs, range, values } = fields;
   if (shape(fields).table && values.trim()) return { values: [[values]] };
-  const lists = source === "values" ? values.split("\n").map(words).filter((list) => list.length) : [];
+  const lists = source === "values" ? values.split("\n").map(valuesIn).filter((list) => list.length) : [];
   if (source === "files" && inputs.length) return {};
   if (source === "range" && range.trim()) return { range: range.trim() };
   if (lists.length) return { values: lists };
@@ -101,6 +126,11 @@ async function prepare(fields, stop) {
   if (!fields.program && !fields.installed.trim()) {
     throw new Failure("The job has no program.", "Choose a `.wasm`, `.wat` or `.py` file, or name an installed program.");
   }
+  if (shape(fields).doubt) {
+    draft.update({ heading: false });
+    const hint = "If it has, tick “The first row has the names of the columns”. If it has values, start the job again.";
+    throw new Failure("The first row may have the names of the columns.", hint);
+  }
   const body = { ...typedInput(fields), args: words(fields.args), options: options(fields) };
   const lists = [fields.program ? [fields.program] : [], fields.source === "files" ? fields.inputs : [], fields.data];
   const total = lists.flat().reduce((sum, file) => sum + file.size, 0);
@@ -125,6 +155,7 @@ export async function submit() {
   try {
     const body = await prepare(draft.value, stop);
     const job = await (await request("POST", "/jobs", { body })).json();
+    warnings.update({ [job.job]: job.warnings ?? [] });
     addJob(job);
     if (route.value.path[0] === "new") go(jobLink(job));
   } catch (failure) {

@@ -3,13 +3,14 @@
 import { API } from "./api.js";
 import { Charts } from "./charts.js";
 import { ChunkDrawer } from "./chunks.js";
+import { warnings } from "./draft.js";
 import { Findings } from "./findings.js";
 import { count, date, number, percent, rounded, short } from "./format.js";
 import { Gantt } from "./gantt.js";
 import { useCommand, useResource, useUnchanged } from "./hooks.js";
 import { JobState, timeLeft, timeTaken } from "./jobs.js";
 import { ChunkMap } from "./map.js";
-import { Card, Confirm, Empty, Pending, Problem, Tile, Title } from "./parts.js";
+import { Card, Confirm, Empty, Pending, Problem, Prose, Tile, Title } from "./parts.js";
 import { Result } from "./result.js";
 import { chunksLink, go } from "./route.js";
 import { Summary } from "./summary.js";
@@ -40,6 +41,7 @@ export function JobView({ node, job, path, query }) {
       <${Buttons} node=${node} job=${job} gone=${gone} send=${command.send} />
     <//>
     <${Problem} failure=${command.failure} />
+    ${warnings.use()[job.job]?.map((text) => html`<p class="note" role="status"><${Prose} text=${text} /></p>`)}
     ${job.state === "done" && result}
     <${Figures} job=${job} map=${map.data} activity=${activity.data} gone=${gone} />
     ${job.state === "detached" && html`<p class="note">
