@@ -96,7 +96,7 @@ fn values_from_files_fill_placeholders_in_the_arguments() {
         assert_eq!(author.chunks(order, ""), said);
     }
     let product =
-        author.chunks(&[&args, "--", "{2}/{1}", "{}", "{x}", ":::", "a", ":::", "b", "c"], "");
+        author.chunks(&[&args, "--", "{2}/{1}", "{}", r"\{x}", ":::", "a", ":::", "b", "c"], "");
     assert_eq!(product, "args\nb/a\na\nb\n{x}\na\tbargs\nc/a\na\nc\n{x}\na\tc");
     // A text has no values, and arguments without placeholders stay as they are.
     assert_eq!(author.chunks(&[&args, "--", r"\{}", "a{2}"], "in"), "args\n{}\na{2}\nin");

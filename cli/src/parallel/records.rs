@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::Path;
 
-use essaim_base::saved::table::is_total;
+use essaim_base::saved::heading::continues;
+use essaim_base::saved::table::{Row, is_total};
 use essaim_base::saved::text::MARK;
 
 use super::edits::pattern;
@@ -198,14 +199,19 @@ fn below_heading(
                 ));
             }
             let is_sum = is_total(&cells) && rows.peek().is_none();
-            table.check(line, &cells, is_sum).map(|()| row)
+            table.check(line, &cells, is_sum).map(|()| (Row { line, cells }, row))
         }))
     });
     if !path.is_file() {
-        return Ok((names, Box::new(checked)));
+        return Ok((names, Box::new(checked.map(|row| Ok(row?.1)))));
     }
     // No job starts before all rows of a file are checked.
-    let all: Vec<Word> = checked.collect::<Result<_, _>>()?;
+    let (rows, all): (Vec<Row>, Vec<Word>) = checked.collect::<Result<_, _>>()?;
+    if names.len() > 1 && continues(&rows) {
+        let message =
+            format!("{}, line {}: this looks like the heading, too", path.display(), rows[0].line);
+        return Err(Fail::new(message, "delete the line; --verbatim runs each line as it is"));
+    }
     Ok((names, Box::new(all.into_iter().map(Ok))))
 }
 

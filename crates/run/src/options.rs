@@ -205,6 +205,8 @@ pub struct InputOptions {
     pub trim: Option<(bool, bool)>,
     /// True if empty values are left out.
     pub skips_empty: bool,
+    /// True if a doubtful input is taken as the other options say, and not refused.
+    pub is_verbatim: bool,
 }
 
 impl InputOptions {

@@ -136,6 +136,11 @@ pub static TABLE: &[Row] = rows! {
     /// Leave out the empty lines of a list
     "no-run-if-empty": Switch [short: "r", fits: |job| job.has_values],
         switch => |run, on| run.input.skips_empty = on;
+    /// Take a doubtful input as it is, instead of refusing it
+    ///
+    /// Doubtful are a row of totals, an empty value, a number with a decimal comma, and the like.
+    "verbatim": Switch [fits: |job| job.has_values || job.is_text],
+        switch => |run, on| run.input.is_verbatim = on;
     /// Give each run N values, as {1}, {2} …, or N files with --per-file
     "max-args": Number "N" [short: "Nn", aliases: &["max-replace-args"], fits: |job| job.has_values],
         positive => |run, count| run.input.values_per_chunk = Some(count);

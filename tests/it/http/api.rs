@@ -382,8 +382,10 @@ fn saved_files_and_pasted_tables_are_read_as_by_the_command() {
     let job = server.submit("echo", json!({ "values": values, "settings": settings }));
     server.ended(&job);
     assert_eq!(server.text(&format!("{job}/output")), "Lyon; France\t3\n");
-    let job =
-        server.try_submit("echo", json!({ "values": values, "options": ["--csv"] })).json(201);
-    let warning = job["warnings"][0].as_str().unwrap();
-    assert!(warning.starts_with("list 1, line 1: this looks like a heading"), "{warning}");
+    let refusal =
+        server.try_submit("echo", json!({ "values": values, "options": ["--csv"] })).json(422);
+    assert!(refusal.to_string().contains("list 1, line 1: this looks like a heading"), "{refusal}");
+    let job = json!({ "values": [["Runs\ncity;n\nLyon;3\n"]], "settings": settings });
+    let warnings = &server.try_submit("echo", job).json(201)["warnings"];
+    assert!(warnings[0].to_string().contains("list 1, line 2: this is the heading"), "{warnings}");
 }

@@ -38,6 +38,7 @@ fn a_doubtful_table_is_refused_before_anything_runs() {
         ("name;n\na;1\n", "the names are {name;n}"),
         ("name,n,n\na,1,2\n", "several columns have the name in `{n}`"),
         ("Runs\nname,n\na,1\n", "--header N"),
+        ("name,n\n,mg\na,1\nb,2\n", "line 2: this looks like the heading, too"),
         ("name,n\na,1\nb\n", "line 3: the heading has 2 columns"),
         ("name,n\na,1\n\"b, c\",2\n", "line 3: quotation marks"),
         ("name,n\na,1\nname,n\nb,2\n", "line 3: the heading is repeated"),

@@ -12,11 +12,11 @@ fn a_column_without_a_list_is_no_text() {
             &["no placeholder", "::::"],
         );
     }
-    person.is_warned(
-        "--dry-run --header : @args runs.csv -- out-{dose}.png",
-        &["`{dose}` stays", "::::"],
+    person.is_refused(
+        "--header : @args runs.csv -- out-{dose}.png",
+        &["`{dose}` would stay", "::::"],
     );
-    person.is_warned("--dry-run @args -- {seed} ::: 1 2", &["`{seed}` is no placeholder"]);
+    person.is_refused("@args -- {seed} ::: 1 2", &["`{seed}` is no placeholder"]);
     person.is_warned(
         "--dry-run --header : @args runs.csv -- out/{2}.png",
         &["`{2}` is no placeholder"],
@@ -45,8 +45,8 @@ fn a_wrong_separator_is_named() {
     let person = Person::new();
     person.save("list", "a;1\nb;2\n");
     person.is_refused("@args -- {2} :::: list", &["only one value, such as `a;1`", "--colsep ';'"]);
-    person.is_warned(
-        "--dry-run --colsep , @args -- {1} :::: list",
+    person.is_refused(
+        "--colsep , @args -- {1} :::: list",
         &["no row has the separator", "--colsep ';'"],
     );
 }

@@ -74,25 +74,34 @@ fn a_long_first_read_does_not_hide_the_format() {
 }
 
 #[test]
-fn a_document_that_is_cut_into_lines_is_reported() {
+fn a_document_is_not_cut() {
     let person = Person::new();
-    person.save("rows", "[\n  {\n    \"id\": 1,\n    \"a\": 2\n  }\n]\n");
-    person.is_warned(
-        "--dry-run --lines 2 @through rows",
-        &["rows is JSON over several lines", "jq -c"],
-    );
-    person.prints("--dry-run --lines 9 @through rows");
-    person.prints("--dry-run --lines 2 --format lines @through rows");
+    for document in [
+        "[\n  {\n    \"id\": 1,\n    \"a\": 2\n  }\n]\n",
+        "{\r\n  \"a\": NaN,\r\n  \"b\": 2\r\n}\r\n",
+        "<?xml version=\"1.0\"?>\n<a>\n<b/>\n</a>\n",
+    ] {
+        assert_eq!(person.chunks("--lines 2", document), [document.as_bytes()]);
+        assert!(person.chunks("--lines 2 --format lines", document).len() > 1);
+    }
+    let long = format!("[{}0]\n", "{\"id\": 1},\n".repeat(100_000));
+    person.save("long", &long);
+    person.is_warned("--dry-run @through long", &["long is JSON over several lines", "jq -c"]);
+    assert!(person.chunks("long", "") == [long.into_bytes()]);
+    let mut endless = Streamed::start(&mut person.command("--json @through"));
+    endless.write(b"[\n{\"id\": 1},\n{\"id\": 2},\n");
+    assert_eq!(endless.ends("error").0, 2);
 }
 
 #[test]
-fn a_stray_quotation_mark_is_reported_with_its_line() {
+fn a_stray_quotation_mark_is_refused_with_its_line() {
     let person = Person::new();
     let rows = "t\t\"two\nlines\" \t1\n".repeat(10_000);
     for end in ["", "t\t\"Low\t3\n"] {
         person.save("t.tsv", format!("id\tname\tn\n{rows}t\t\"Heroes\t1\nt\tb\t2\n{end}"));
         let words = ["t.tsv, line 20002: a quotation mark", "--format lines"];
-        person.is_warned("--dry-run --header : --lines 99 @through t.tsv", &words);
+        person.is_refused("--header : --lines 99 @through t.tsv", &words);
+        person.prints("--dry-run --format lines --header : --lines 99 @through t.tsv");
     }
 }
 
@@ -153,8 +162,13 @@ fn the_first_message_names_the_format_and_records_stay_whole() {
         ("FASTQ", ["@a\nAC\n+\n@I\n", "@b\nAC\nGT\n+b\n+I\n@I\n", "@c\nA\n+\n@\n"]),
     ] {
         let text = records.concat();
-        assert_eq!(person.chunks("--block 1", &text), records.map(str::as_bytes), "{name}");
-        let messages = person.run("--dry-run @through", packed("gzip", &text)).well().stderr;
+        assert_eq!(
+            person.chunks("--block 1 --header 0", &text),
+            records.map(str::as_bytes),
+            "{name}"
+        );
+        let messages =
+            person.run("--dry-run --header 0 @through", packed("gzip", &text)).well().stderr;
         assert!(messages.contains(&format!(" gzip, {name}, by whole")), "{messages}");
         let lines = text.split_inclusive('\n').count();
         assert_eq!(person.chunks("--block 1 --format raw", &text).len(), lines, "{name}");
@@ -207,10 +221,10 @@ fn the_tables_of_several_files_become_one() {
 }
 
 #[test]
-fn a_heading_that_only_the_first_chunk_gets_is_reported() {
+fn a_heading_that_only_the_first_chunk_gets_is_refused() {
     let person = Person::new();
     person.save("t.csv", "id,n\na,1\nb,2\n");
-    person.is_warned("--lines 2 @through t.csv", &["t.csv seems to have a heading", "--header :"]);
+    person.is_refused("--lines 2 @through t.csv", &["t.csv seems to have a heading", "--header :"]);
     assert_eq!(person.prints("--lines 2 --header 0 @echo t.csv"), "id,n\na,1\n\nb,2\n\n");
 }
 

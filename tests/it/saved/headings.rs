@@ -1,10 +1,10 @@
-//! Headings of tables and of other formats: each chunk gets the whole one, or there is a warning.
+//! Headings of tables and of other formats: each chunk gets the whole one, or the run is refused.
 
 use essaim_test_support::Streamed;
 use essaim_test_support::saved::Person;
 
 #[test]
-fn a_heading_over_words_is_reported() {
+fn a_heading_over_words_is_refused() {
     let person = Person::new();
     for text in [
         "name,city\nAnna,Lyon\nBert,Oslo\n",
@@ -12,14 +12,29 @@ fn a_heading_over_words_is_reported() {
         "land,2019,2020\nA,9,8\nB,7,6\n",
     ] {
         person.save("t.csv", text);
-        person.is_warned(
-            "--dry-run --lines 2 @through t.csv",
-            &["t.csv may have a heading", "--header :"],
-        );
+        person.is_refused("--lines 2 @through t.csv", &["t.csv may have a heading", "--header :"]);
         person.prints("--dry-run --lines 3 @through t.csv");
     }
     person.save("t.csv", "Anna,1.5\nBert,2.5\nCleo,3\n");
     person.prints("--dry-run --lines 2 @through t.csv");
+}
+
+#[test]
+fn the_quotations_of_a_story_make_no_table() {
+    let person = Person::new();
+    let story =
+        "It was late\n\"Come in\nand sit down\"\nSo she did\nThe end\n".repeat(50) + "\"Why\n";
+    person.save("story", &story);
+    assert_eq!(person.prints("--lines 7 @through story"), story);
+}
+
+#[test]
+fn an_endless_table_with_a_heading_is_refused() {
+    let person = Person::new();
+    let mut job = Streamed::start(&mut person.command("--json @through"));
+    job.write(b"id,n\na,1\nb,2\n");
+    let (status, error) = job.ends("error");
+    assert!(status == 2 && error["hint"].to_string().contains("--header :"), "{error}");
 }
 
 #[test]
@@ -43,18 +58,19 @@ fn each_chunk_of_vcf_and_sam_has_the_whole_heading() {
         person.is_warned("--header : --lines 1 @through calls", &["--out-header 1 prints it once"]);
         let chunk = (heading + row).into_bytes();
         assert!(person.chunks("--header : --lines 1 calls", "") == [chunk.clone(), chunk]);
-        person.is_warned("--dry-run --header 1 --lines 1 @through calls", &["its chunks get 1"]);
-        person.is_warned("--dry-run --lines 2 @through calls", &["seems to have a heading"]);
+        person.is_refused("--header 1 --lines 1 @through calls", &["its chunks would get 1"]);
+        person.prints("--dry-run --verbatim --header 1 --lines 1 @through calls");
+        person.is_refused("--lines 2 @through calls", &["seems to have a heading"]);
     }
 }
 
 #[test]
-fn a_heading_of_several_rows_is_reported() {
+fn a_heading_of_several_rows_is_refused() {
     let person = Person::new();
     person.save("t.csv", "# by a, b\n# on c, d\nid,dose\n1,2\n3,4\n");
-    person.is_warned("--dry-run --header : --lines 2 @through t.csv", &["--header 3 gives"]);
+    person.is_refused("--header : --lines 2 @through t.csv", &["--header 3 gives"]);
     person.save("t.csv", "id,dose\n-,mg\n1,2\n3,4\n");
-    person.is_warned("--dry-run --header : --lines 2 @through t.csv", &["--header 2 gives"]);
+    person.is_refused("--header : --lines 2 @through t.csv", &["--header 2 gives"]);
     person.save("t.csv", "#id,dose\n1,2\n3,4\n");
     person.prints("--dry-run --header : --lines 1 @through t.csv");
 }

@@ -34,7 +34,7 @@ fn the_entries_of_a_list_are_bytes() {
         std::fs::write(person.0.dir.path().join(name), content).unwrap();
     }
     person.save("list", b"a\xe9 b\r\n\nc");
-    assert_eq!(prints("@echo :::: list"), b"a\xe9 b\n\nc\n");
+    assert_eq!(prints("--verbatim @echo :::: list"), b"a\xe9 b\n\nc\n");
     assert_eq!(prints("--per-file @echo --files-from list"), b"1\n3\n");
     person.save("list", "a\nb\r\0c\0");
     assert_eq!(prints("--null @echo :::: list"), b"a\nb\r\nc\n");
@@ -70,21 +70,23 @@ fn another_encoding_is_named_with_its_line() {
     refused(&mut person.command("@echo --files-from list"), 1, &words);
     assert_eq!(person.prints("--encoding windows-1252 @echo :::: list"), "Zoë\n");
     assert_eq!(person.prints("--encoding latin1 --per-file @echo --files-from list"), "1\n");
-    let ran = person.run("@echo :::: list", "").well();
-    assert!(ran.stdout == b"Zo\xeb\n" && ran.stderr.contains(words[1]), "{}", ran.stderr);
+    person.is_refused("@echo :::: list", &words);
 }
 
 #[test]
-fn empty_lines_and_spaces_stay_in_a_plain_list_with_a_warning() {
+fn empty_lines_and_spaces_in_a_plain_list_need_an_option() {
     let person = Person::new();
     person.save("list", "a\n\n b\n");
-    let words = ["list, line 2", "--no-run-if-empty", "list, line 3", "--trim lr"];
-    assert_eq!(person.is_warned("@echo :::: list", &words), "a\n\n b\n");
+    assert_eq!(
+        person.is_doubted("@echo :::: list", &["list, line 2", "--no-run-if-empty"]),
+        "a\n\n b\n"
+    );
+    person.is_refused("-r @echo :::: list", &["list, line 3", "--trim lr"]);
     assert_eq!(person.prints("-r --trim lr @echo :::: list"), "a\nb\n");
     assert_eq!(person.prints("-r --trim n @echo :::: list"), "a\n b\n");
     person.is_refused("-r --trim n @echo :::: list :::+ 1 2", &["list, line 2 is empty"]);
     let words = ["list 2 has 1 value", "a list with 2"];
-    assert_eq!(person.is_warned("@echo ::: a b :::+ 1", &words), "a\t1\n");
+    assert_eq!(person.is_doubted("@echo ::: a b :::+ 1", &words), "a\t1\n");
 }
 
 #[test]

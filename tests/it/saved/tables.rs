@@ -31,12 +31,17 @@ fn every_form_of_a_table_gives_the_same_rows() {
 #[test]
 fn the_heading_names_the_columns_also_below_a_title() {
     let person = Person::new();
-    for title in ["Runs\n", "Runs,,\n,,\n", "Runs, May, final\n"] {
+    for title in ["Runs\n", "Runs,,\n,,\n"] {
         person.save("t.csv", format!("{title}name,city,n\nZoë,a/b.txt,3\n"));
         let line = "--csv --header : @args -- {n} {city/.} {1} :::: t.csv";
-        let output = person.is_warned(line, &["this is the heading, and the lines above"]);
+        let output = person.is_warned(line, &["this is the heading, and the title above"]);
         assert_eq!(output, "args\n3\nb\nZoë\nZoë\ta/b.txt\t3");
     }
+    person.save("t.csv", "Ann,x,1\nname,city,n\nZoë,a/b.txt,3\n");
+    person.is_refused(
+        "--csv --header : @echo -- {n} :::: t.csv",
+        &["line 1: it stands above", "--header 2"],
+    );
     assert_eq!(person.prints("--csv --header 2 @echo :::: t.csv"), "Zoë\ta/b.txt\t3\n");
     person.save("t.csv", "Runs, May\nname,city,n\nZoë,a,3\n");
     person.is_refused("--csv --header : @echo :::: t.csv", &["t.csv, line 2", "--header N"]);
@@ -53,7 +58,7 @@ fn no_row_is_taken_for_the_heading_by_a_guess() {
         ("Name,\nParis,capital\nRome,old\n", "--header 1", "Paris\tcapital\nRome\told\n"),
         ("name,,\nx,2,3\ny,4,5\n", "--header 1", "x\t2\t3\ny\t4\t5\n"),
         ("Towns\nname,kind\nRome,old\n", "--header 2", "Rome\told\n"),
-        ("dose\n1,5\n2,5\n", "--header : --colsep ;", "1,5\n2,5\n"),
+        ("dose\n1,5\n2,5\n", "--header : --colsep ; --verbatim", "1,5\n2,5\n"),
     ] {
         person.save("t", table);
         let words = ["t, line 1", "--header 1", "--header 2", "--colsep ';'"];
@@ -63,26 +68,33 @@ fn no_row_is_taken_for_the_heading_by_a_guess() {
 }
 
 #[test]
-fn a_heading_that_is_run_as_values_is_reported() {
+fn a_heading_or_a_sum_is_not_run_as_values_unasked() {
     let person = Person::new();
     person.save("t.csv", CLEAN);
-    person.is_warned("--csv @echo :::: t.csv", &["t.csv, line 1", "--header :"]);
-    person.is_warned("--csv @echo -- {city} :::: t.csv", &["`{city}` stays as it is"]);
+    person.is_refused("--csv @echo :::: t.csv", &["t.csv, line 1", "--header :"]);
+    person.is_refused("--csv @echo -- {city} :::: t.csv", &["`{city}` would stay as it is"]);
     assert_eq!(
         person.prints("--csv --header 0 @echo :::: t.csv"),
         format!("name\tcity\tn\n{ROWS}")
     );
     person.save("t.csv", "name,n\na,1\nTotal,1\n");
-    person.is_warned("--csv --header : @echo :::: t.csv", &["line 3: it looks like a sum"]);
+    let output =
+        person.is_doubted("--csv --header : @echo :::: t.csv", &["line 3: it looks like a sum"]);
+    assert_eq!(output, "a\t1\nTotal\t1\n");
+    person.save("t.csv", "name,n\na,1\nname,n\nb,2\n");
+    person.is_doubted("--csv --header 1 @echo :::: t.csv", &["line 3: the heading is repeated"]);
 }
 
 #[test]
-fn colsep_splits_as_gnu_parallel_does_and_warns_of_quotes() {
+fn colsep_splits_as_gnu_parallel_does_and_doubts_quotes() {
     let person = Person::new();
-    person.save("t", "b,Oslo,4\na,\"Lyon, France\",3\n");
-    let output = person.is_warned("--colsep , @echo :::: t", &["t, line 2: quotation", "--csv"]);
-    assert_eq!(output, "b\tOslo\t4\na\t\"Lyon\tFrance\"\t3\n");
-    assert_eq!(person.prints("--colsep , --csv @echo :::: t"), "b\tOslo\t4\na\tLyon, France\t3\n");
+    person.save("t", "b,Oslo,4\na,\"Lyon, France\",3\nc,Rome,5\n");
+    let output = person.is_doubted("--colsep , @echo :::: t", &["t, line 2: quotation", "--csv"]);
+    assert_eq!(output, "b\tOslo\t4\na\t\"Lyon\tFrance\"\t3\nc\tRome\t5\n");
+    assert_eq!(
+        person.prints("--colsep , --csv @echo :::: t"),
+        "b\tOslo\t4\na\tLyon, France\t3\nc\tRome\t5\n"
+    );
 }
 
 #[test]
@@ -112,15 +124,15 @@ fn an_ambiguous_or_damaged_table_names_the_cause() {
     let person = Person::new();
     person.save("t", "1,5;2\n2,5;3\n");
     person.is_refused("--csv @echo :::: t", &["both `,` and `;`", "--colsep ';'"]);
-    let words = ["t, line 1: the program gets the number 1,5 with its comma"];
-    assert_eq!(person.is_warned("--csv --colsep ; @echo :::: t", &words), "1,5\t2\n2,5\t3\n");
+    let words = ["t, line 1: the program would get the number 1,5 with its comma"];
+    assert_eq!(person.is_doubted("--csv --colsep ; @echo :::: t", &words), "1,5\t2\n2,5\t3\n");
     person.save("t", "a,1\nb,\"2\nc,3\n");
     person.is_refused("--csv @echo :::: t", &["t, line 2: a quotation mark is not closed"]);
     person.save("t", "a,1\nb,2\nc,d,3\n");
     person.is_refused("--csv @echo :::: t", &["t, line 3: it has 3 columns"]);
     person.save("t.csv", "a,1\n");
-    person.is_warned("@echo :::: t.csv", &["the whole line is one value", "--csv"]);
-    person.is_refused("@echo -- {2} :::: t.csv", &["--csv reads a table"]);
+    person.is_doubted("@echo :::: t.csv", &["the whole line would be one value", "--csv"]);
+    person.is_refused("--verbatim @echo -- {2} :::: t.csv", &["--csv reads a table"]);
 }
 
 #[test]

@@ -63,6 +63,13 @@ impl Person {
         crate::refused(&mut self.command(line), 2, words);
     }
 
+    /// Checks that a run is refused with all of `words`, and returns its output with `--verbatim`.
+    #[track_caller]
+    pub fn is_doubted(&self, line: &str, words: &[&str]) -> String {
+        self.is_refused(line, &[words, &["--verbatim"]].concat());
+        self.prints(&format!("--verbatim {line}"))
+    }
+
     /// Returns the inputs of the chunks of a run, in order.
     #[track_caller]
     pub fn chunks(&self, line: &str, input: impl AsRef<[u8]>) -> Vec<Vec<u8>> {

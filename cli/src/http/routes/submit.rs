@@ -132,12 +132,13 @@ async fn submit(
     drop(permit);
     let _opening = api.opening.lock().await;
     api.check_open()?;
+    let submitted = plan.submit(service, None).await;
     let warnings = warnings.0.lock().unwrap_or_else(PoisonError::into_inner).take();
     let warnings = warnings.iter().flatten().map(|text| printable(&names.shorten(text))).collect();
-    Ok(JobInfo { warnings, ..api.keep(plan.submit(service, None).await).await? })
+    Ok(JobInfo { warnings, ..api.keep(submitted).await? })
 }
 
-/// Warnings about a job; `None` once it is planned.
+/// Warnings about a job; `None` once it is submitted.
 struct Warnings(Mutex<Option<Vec<String>>>);
 
 impl Observer for Warnings {

@@ -113,6 +113,11 @@ pub fn document(start: &[u8]) -> Option<(&'static str, &'static str)> {
 
 /// True if a text begins with values of JSON, one of which has several lines.
 fn has_json_over_lines(text: &[u8]) -> bool {
+    // The document may have comments or NaN, which the parser refuses.
+    let first = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    if matches!(first.trim_ascii_end(), b"[" | b"{" | b"[{") && text.contains(&b'"') {
+        return true;
+    }
     let mut rest = text;
     while !rest.is_empty() {
         let mut values = serde_json::Deserializer::from_slice(rest).into_iter::<IgnoredAny>();

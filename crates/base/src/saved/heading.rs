@@ -1,6 +1,6 @@
 //! Recognition of the heading of a text: the names of a table's columns, and the lines above them.
 
-use super::table::{Row, is_number};
+use super::table::{Row, begins_with_names, is_number};
 
 /// Returns the lines of a text whose lines end with `\n`.
 fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -65,13 +65,25 @@ pub fn may_have_names(rows: &[Row]) -> bool {
         || !cells().any(is_value)
 }
 
+/// True if the first of the rows below a heading seems to belong to it, as a row of units does. A row that
+/// only lacks its numbers does not.
+pub fn continues(rows: &[Row]) -> bool {
+    let [first, .., last] = rows else { return false };
+    let is_blank = |cell: &&Vec<u8>| cell.is_empty() || is_missing(cell);
+    let (numbers, others): (Vec<_>, Vec<_>) =
+        first.cells.iter().zip(&last.cells).partition(|(_, below)| is_number(below));
+    let only_lacks_numbers = numbers.iter().all(|(cell, _)| is_blank(cell))
+        && others.iter().any(|(cell, _)| !is_blank(cell));
+    begins_with_names(rows) && !only_lacks_numbers
+}
+
 fn has_digit(cell: &[u8]) -> bool {
     cell.iter().any(u8::is_ascii_digit)
 }
 
 /// True if a cell stands for a missing number.
 fn is_missing(cell: &[u8]) -> bool {
-    ["na", "n/a", "nan", "null", "-", "."]
+    ["na", "n/a", "nan", "null", "none", "inf", "-inf", "infinity", "#n/a", "-", "."]
         .iter()
         .any(|word| word.as_bytes().eq_ignore_ascii_case(cell))
 }
@@ -92,6 +104,16 @@ fn shape(cell: &[u8]) -> Vec<u8> {
 mod tests {
     use super::*;
     use crate::saved::table::first_rows;
+
+    #[test]
+    fn a_row_without_its_numbers_is_no_row_of_units() {
+        for (first, expected) in
+            [(",mg", true), ("-,-", true), ("id,dose", true), ("a,NaN", false), ("a,", false)]
+        {
+            let rows = first_rows(format!("{first}\nb,1\nc,2\n").as_bytes());
+            assert_eq!(continues(&rows), expected, "{first}");
+        }
+    }
 
     #[test]
     fn only_a_row_that_shows_values_is_no_heading() {

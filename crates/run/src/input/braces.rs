@@ -137,10 +137,9 @@ pub fn check(options: &mut RunOptions, has_values: bool, reporter: &Reporter) ->
     }
     if !commands(options).iter().any(|name| BRACED.contains(&name.as_str())) {
         let has_heading = options.input.header.and_then(Header::lines).is_some();
-        let is_named = has_heading || options.input.csv && !has_values;
         let variables = options.env.iter_mut().map(|(_, value)| value);
         let mut args = options.args.iter_mut().chain(variables);
-        args.try_for_each(|arg| check_lone(arg, has_values, is_named, reporter))?;
+        args.try_for_each(|arg| check_lone(arg, has_values, has_heading))?;
         let number = options.args.iter().find_map(|arg| NUMBER.captures(arg));
         if !has_values && let Some(number) = number {
             reporter.warn(&no_column(&number[1]), "placeholder");
@@ -177,13 +176,8 @@ fn warn_of_code(options: &RunOptions, reporter: &Reporter) {
 }
 
 /// Checks an argument that looks like a placeholder, and is none. Removes the backslash by which the
-/// user says so. `is_named` is true if the options suggest that columns have names.
-fn check_lone(
-    arg: &mut String,
-    has_values: bool,
-    is_named: bool,
-    reporter: &Reporter,
-) -> Result<(), Error> {
+/// user says so. A list `has_heading` if the options say so.
+fn check_lone(arg: &mut String, has_values: bool, has_heading: bool) -> Result<(), Error> {
     let Some(found) = LONE.captures(arg) else { return Ok(()) };
     let word = found.get(3).map(|word| word.as_str());
     let is_escaped = !found[2].is_empty();
@@ -192,8 +186,7 @@ fn check_lone(
         Some(_) if is_escaped => *arg = arg.replacen('\\', "", 1),
         None if is_escaped || has_values => {}
         // The names of a list's heading are checked with the list.
-        Some(_) if has_values && is_named => {}
-        Some(_) if !is_named => reporter.warn(&no_column(braces), "placeholder"),
+        Some(_) if has_values && has_heading => {}
         _ => return Err(Error::from(no_column(braces)).wrong_use()),
     }
     Ok(())

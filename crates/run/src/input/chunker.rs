@@ -3,11 +3,11 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
-use essaim_jobs::Diagnostic;
 use essaim_jobs::split::{Block, Records, SplitError, TextSplitter};
-use essaim_service::report::{Error, Reporter};
+use essaim_service::report::Error;
 use essaim_store::{Draft, FileNumber};
 
+use super::form::Form;
 use super::{MAX_CHUNK_BYTES, split_failed};
 use crate::cutting::Layout;
 use crate::files::{not_stored, shown};
@@ -34,18 +34,19 @@ pub struct Chunker {
 /// Watch for a quotation mark that joins the rows of a table. It lasts through all segments of a text.
 #[derive(Clone, Default)]
 pub struct Quotes {
-    reporter: Reporter,
-    /// Last byte of a row. It is `None` for other texts, and after the warning.
+    /// Last byte of a row. It is `None` if the text is not watched.
     line_end: Option<u8>,
     /// Number of lines in all chunks so far, without their headings.
     lines: usize,
 }
 
 impl Quotes {
-    pub fn new(layout: &Layout, reporter: &Reporter) -> Quotes {
-        let line_end =
-            if let Records::Table { line_end } = layout.records { Some(line_end) } else { None };
-        Quotes { reporter: reporter.clone(), line_end, lines: 0 }
+    pub fn of(form: &Form) -> Quotes {
+        let line_end = match form.layout.records {
+            Records::Table { line_end } if form.checks_quotes => Some(line_end),
+            _ => None,
+        };
+        Quotes { line_end, lines: 0 }
     }
 
     fn count(&self, text: &[u8]) -> usize {
@@ -78,17 +79,15 @@ impl Chunker {
     /// the piece must follow the earlier pieces.
     pub fn push(&mut self, piece: &[u8], home: &Path, draft: &mut Draft) -> Result<(), Error> {
         let cuts = self.split(piece);
-        self.check_quotes(cuts.is_err());
+        self.check_quotes(cuts.is_err())?;
         let cuts = cuts.map_err(|e| split_failed(&e).in_context(&self.name))?;
         self.cut(&cuts, home, draft)
     }
 
-    /// Warns of a stray quotation mark in the text that is not part of a chunk yet.
-    fn check_quotes(&mut self, is_over: bool) {
-        if self.quotes.line_end.is_none() {
-            return;
-        }
-        let Some(at) = self.splitter.stray_quote(is_over) else { return };
+    /// Checks that no quotation mark is stray in the text that is not part of a chunk yet.
+    fn check_quotes(&self, is_over: bool) -> Result<(), Error> {
+        let stray = self.quotes.line_end.and_then(|_| self.splitter.stray_quote(is_over));
+        let Some(at) = stray else { return Ok(()) };
         let before = &self.rest[..at.saturating_sub(self.begin) as usize];
         let line =
             1 + self.quotes.count(&self.heading) + self.quotes.lines + self.quotes.count(before);
@@ -97,8 +96,7 @@ impl Chunker {
             self.name
         );
         let hint = "--format lines cuts a table that has no quoting";
-        self.quotes.reporter.warn(&Diagnostic::new(message, hint), "stray-quote");
-        self.quotes.line_end = None;
+        Err(Error::new(message, hint).wrong_use())
     }
 
     fn split(&mut self, mut piece: &[u8]) -> Result<Vec<u64>, SplitError> {
@@ -133,7 +131,7 @@ impl Chunker {
 
     /// Creates the last chunk of the text.
     pub fn end(mut self, home: &Path, draft: &mut Draft) -> Result<(), Error> {
-        self.check_quotes(true);
+        self.check_quotes(true)?;
         let cut = self.splitter.clone().finish();
         self.cut(cut.as_slice(), home, draft)
     }

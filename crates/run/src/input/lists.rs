@@ -130,7 +130,13 @@ impl<'a> List<'a> {
         Error::new(reason, hint).in_context(self.place(line)).wrong_use()
     }
 
-    /// Reports that the list may not be read as the user expects.
+    /// Refuses a list that may not be read as the user expects, unless the user wants it verbatim.
+    pub fn doubt(&self, message: impl Display, hint: impl Display) -> Result<(), Error> {
+        let hint = format!("{hint}; --verbatim runs the list as it is");
+        if self.options.is_verbatim { Ok(()) } else { Err(Error::new(message, hint).wrong_use()) }
+    }
+
+    /// Reports a part of the list that is not run.
     pub fn warn(&self, message: impl Display, hint: impl Display) {
         self.reporter.warn(&Diagnostic::new(message, hint), "list");
     }

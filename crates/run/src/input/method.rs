@@ -244,7 +244,13 @@ fn text_options(input: &InputOptions, braced: Vec<String>) -> Result<TextOptions
         }
     };
     let format = if input.csv { Some(Format::Csv) } else { *format };
-    Ok(TextOptions { records, format, header: input.header, braced })
+    Ok(TextOptions {
+        records,
+        format,
+        header: input.header,
+        braced,
+        is_verbatim: input.is_verbatim,
+    })
 }
 
 /// Returns the names of the options that are given.

@@ -48,7 +48,10 @@ pub fn read(options: &mut RunOptions, reporter: &Reporter) -> Result<Parameters,
                 let name = &list.name;
                 let rows = count(rows as u64, "value");
                 let message = format!("{name} has {rows}, and is linked to a list with {before}");
-                list.warn(message, "the rest of the longer list is left out");
+                list.doubt(
+                    message,
+                    "the rest of the longer list would be left out: make them equal",
+                )?;
             }
         }
         before = if *is_linked { before.min(rows) } else { rows };

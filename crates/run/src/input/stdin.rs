@@ -19,7 +19,7 @@ use essaim_base::blob::Blob;
 use essaim_base::saved::format;
 use essaim_jobs::split::Block;
 use essaim_os::file::AtOffset;
-use essaim_service::report::{Error, Reporter};
+use essaim_service::report::Error;
 use essaim_store::{self as store, Draft, FileNumber};
 use tokio::sync::mpsc;
 
@@ -150,12 +150,11 @@ impl FirstPart {
         layout: &Layout,
         block: Block,
         requested: Option<Block>,
-        reporter: &Reporter,
+        quotes: Quotes,
         home: &Path,
         draft: &mut Draft,
     ) -> Result<Option<Reader>, Error> {
         let FirstPart { input, number, file, len, began, trouble } = self;
-        let quotes = Quotes::new(layout, reporter);
         let mut chunker = Chunker::new(input.name(), number, layout, block, quotes);
         let mut piece = vec![0; PIECE_BYTES];
         let mut at = 0;

@@ -1,11 +1,11 @@
 //! Divides a list of values into rows and columns, and finds its heading. Whatever could be misread
-//! is refused or reported with its line.
-
-use std::collections::BTreeSet;
+//! is refused with its line.
 
 use essaim_base::saved::format::Format;
+use essaim_base::saved::heading::continues;
 use essaim_base::saved::table::{
-    self, Fault, MAX_CELLS, Row, begins_with_names, is_number, most_frequent,
+    self, Fault, MAX_CELLS, Row, begins_with_names, has_decimal_comma, is_number, is_total,
+    most_frequent,
 };
 use essaim_base::saved::text::trim;
 use essaim_jobs::printable_line;
@@ -19,14 +19,12 @@ use crate::options::Header;
 
 /// Number of first rows that show the width and the heading of a table.
 const SAMPLE_ROWS: usize = 50;
-/// First cells of a row that sums up the others, in lower case.
-const TOTALS: [&str; 7] = ["total", "totals", "grand total", "sum", "subtotal", "summe", "gesamt"];
 
 /// Hint for a list whose heading may be in another line.
 const NAME_THE_LINE: &str = "--header N says which line has the names";
 
 /// Hint for a row that may not be meant as values.
-const DELETE_THE_ROW: &str = "it is run like any row: delete it if it is none";
+const DELETE_THE_ROW: &str = "delete the line if it has no values";
 
 /// Usual separators of columns, each as `--colsep` takes it.
 pub const SEPARATORS: [(u8, &str); 5] =
@@ -49,8 +47,6 @@ struct Reader<'a> {
     separator: Option<u8>,
     /// True if the list has columns.
     is_table: bool,
-    /// Hints of the warnings so far. Each is given once.
-    warned: BTreeSet<&'static str>,
 }
 
 /// Reads the rows of a list.
@@ -61,7 +57,7 @@ pub fn read(list: &List<'_>, needs: &Needs<'_>) -> Result<Table, Error> {
     let options = list.options;
     let separator = options.csv.then(|| separator(list)).transpose()?;
     let is_table = options.csv || options.column_separator.is_some();
-    Reader { list, needs, separator, is_table, warned: BTreeSet::new() }.read()
+    Reader { list, needs, separator, is_table }.read()
 }
 
 /// Returns the separator of a CSV file: the one that the user names, or else the one that fits.
@@ -128,7 +124,7 @@ fn text(cell: &[u8]) -> String {
 }
 
 impl Reader<'_> {
-    fn read(mut self) -> Result<Table, Error> {
+    fn read(self) -> Result<Table, Error> {
         let list = self.list;
         let filled = rows(list, self.separator)
             .filter(|row| !row.as_ref().is_ok_and(|row| row.filled() == 0));
@@ -136,9 +132,9 @@ impl Reader<'_> {
         let heading = self.heading(&first)?;
         let body = &first[first
             .partition_point(|row| heading.is_some_and(|heading| row.line <= heading.line))..];
-        self.warn_of_heading(body, heading);
+        self.check_first_row(body, heading)?;
         let width = self.width(body, heading)?;
-        self.warn_of_separator(&first);
+        self.check_separator(&first)?;
         let mut table = Rows::default();
         let mut gap = None;
         let mut last = None;
@@ -169,10 +165,8 @@ impl Reader<'_> {
             }
         }
         let last = last.ok_or_else(|| list.empty("values", "write one value per line"))?;
-        if self.is_table
-            && TOTALS.contains(&text(&last.cells[0]).to_lowercase().trim_end_matches(':'))
-        {
-            self.warn(last.line, "it looks like a sum", DELETE_THE_ROW);
+        if self.is_table && is_total(&last.cells) {
+            self.doubt(last.line, "it looks like a sum", DELETE_THE_ROW)?;
         }
         let names: Vec<String> =
             heading.iter().flat_map(|row| &row.cells[..width]).map(|cell| text(cell)).collect();
@@ -181,7 +175,7 @@ impl Reader<'_> {
     }
 
     /// Finds the row with the names among the first rows, if the user has said that there is one.
-    fn heading<'a>(&mut self, first: &'a [Row]) -> Result<Option<&'a Row>, Error> {
+    fn heading<'a>(&self, first: &'a [Row]) -> Result<Option<&'a Row>, Error> {
         let list = self.list;
         let found = match list.options.header {
             None | Some(Header::Lines(0)) => return Ok(None),
@@ -199,7 +193,7 @@ impl Reader<'_> {
 
     /// Finds the heading: the row with the names that the run uses, or else the first row that is
     /// no title. A row is left out only if the rows below it show that it is a title.
-    fn find_heading<'a>(&mut self, first: &'a [Row]) -> Result<&'a Row, Error> {
+    fn find_heading<'a>(&self, first: &'a [Row]) -> Result<&'a Row, Error> {
         let list = self.list;
         let used = &self.needs.names.used;
         let known =
@@ -226,47 +220,47 @@ impl Reader<'_> {
                         the names are numbers, write --header with the number of the line";
             return Err(list.wrong(found.line, "a heading is expected, and not numbers", hint));
         }
-        if at > 0 {
-            let reason = "this is the heading, and the lines above it are left out";
-            self.warn(found.line, reason, NAME_THE_LINE);
+        let is_title = |row: &Row| row.cells.iter().filter(|cell| !cell.is_empty()).count() == 1;
+        if let Some(row) = first[..at].iter().find(|row| !is_title(row) || found.filled() == 1) {
+            let reason = format!("it stands above the heading in line {}", found.line);
+            let hint = format!("--header {} leaves out all lines above that one", found.line);
+            return Err(list.wrong(row.line, reason, hint));
+        } else if at > 0 {
+            let place = list.place(found.line);
+            list.warn(
+                format!("{place}: this is the heading, and the title above it is left out"),
+                NAME_THE_LINE,
+            );
         }
         Ok(found)
     }
 
-    /// Warns if the first row of values looks like names.
-    fn warn_of_heading(&mut self, body: &[Row], heading: Option<&Row>) {
+    /// Checks that the first row of values does not look like names, unless the user has named the line with those.
+    fn check_first_row(&self, body: &[Row], heading: Option<&Row>) -> Result<(), Error> {
         let list = self.list;
-        let Some(first) = body.first() else { return };
+        let Some(first) = body.first() else { return Ok(()) };
+        let hint = "--header : takes it for the names of the columns, and --header 0 for values";
         let cells =
             body.iter().take(5).flat_map(|row| row.cells.iter().map(|cell| (row.line, text(cell))));
         let mut named = cells.filter(|(_, cell)| self.needs.names.used.contains(cell));
-        if let Some((line, name)) = named.next()
-            && heading.is_none()
-            && !list.is_typed
-        {
-            let reason = format!("`{{{name}}}` stays as it is, and this line is run as values");
-            self.warn(line, &reason, "--header : takes it for the names of the columns");
-        } else if heading.is_some()
-            && begins_with_names(body)
-            && list.options.header == Some(Header::Found)
-        {
-            self.warn(first.line, "this looks like the heading, too", NAME_THE_LINE);
-        } else if list.options.header.is_none()
-            && (self.is_table || !list.is_typed)
-            && begins_with_names(body)
-        {
-            let hint =
-                "--header : takes it for the names of the columns, and --header 0 for values";
-            self.warn(
-                first.line,
-                "this looks like a heading or a title, and is run as values",
-                hint,
-            );
+        match (list.options.header, named.next()) {
+            (None, Some((line, name))) if !list.is_typed => {
+                let reason =
+                    format!("`{{{name}}}` would stay as it is, and this line be run as values");
+                self.doubt(line, &reason, hint)
+            }
+            (None, _) if (self.is_table || !list.is_typed) && begins_with_names(body) => {
+                self.doubt(first.line, "this looks like a heading or a title", hint)
+            }
+            (Some(Header::Found), _) if heading.is_some() && continues(body) => {
+                self.doubt(first.line, "this looks like the heading, too", NAME_THE_LINE)
+            }
+            _ => Ok(()),
         }
     }
 
-    /// Warns if `--colsep` divides no row, but another separator would divide each.
-    fn warn_of_separator(&self, rows: &[Row]) {
+    /// Checks that `--colsep` divides some row, if another separator would divide each.
+    fn check_separator(&self, rows: &[Row]) -> Result<(), Error> {
         let list = self.list;
         let is_undivided = rows.len() > 1 && rows.iter().all(|row| row.cells.len() == 1);
         let divides = |(byte, _): &&(u8, &str)| {
@@ -277,8 +271,9 @@ impl Reader<'_> {
             && let Some((_, regex)) = SEPARATORS.iter().find(divides)
         {
             let message = format!("{}: no row has the separator that --colsep names", list.name);
-            list.warn(message, format!("--colsep '{regex}' divides them"));
+            return list.doubt(message, format!("--colsep '{regex}' divides them"));
         }
+        Ok(())
     }
 
     /// Returns the number of columns. Spreadsheets add empty ones, which a CSV file does not keep.
@@ -300,7 +295,7 @@ impl Reader<'_> {
     }
 
     /// Checks that a row has the width of the table, and removes empty cells beyond it.
-    fn fit(&mut self, row: &mut Row, width: usize, has_heading: bool) -> Result<(), Error> {
+    fn fit(&self, row: &mut Row, width: usize, has_heading: bool) -> Result<(), Error> {
         let is_strict = has_heading || self.separator.is_some();
         let cells = row.cells.len();
         if cells == width || (is_strict && cells > width && row.filled() <= width) {
@@ -312,8 +307,7 @@ impl Reader<'_> {
         let needed = self.needs.names.needed();
         let is_shifted = cells < width.min(needed) || (cells > width && needed > width);
         if !is_strict && !is_shifted {
-            self.warn(row.line, &reason, "the row is run with the columns that it has");
-            return Ok(());
+            return self.doubt(row.line, &reason, "give all rows the same columns");
         }
         let hint = match (cells < width, self.separator) {
             (true, _) => {
@@ -332,7 +326,7 @@ impl Reader<'_> {
     }
 
     /// Checks the cells of a row.
-    fn check(&mut self, row: &Row, heading: Option<&Row>) -> Result<(), Error> {
+    fn check(&self, row: &Row, heading: Option<&Row>) -> Result<(), Error> {
         let list = self.list;
         let line = row.line;
         self.check_encoding(row, self.needs.names.are_texts)?;
@@ -341,54 +335,49 @@ impl Reader<'_> {
             return Err(list.wrong(line, "a cell contains a TAB", hint));
         }
         if heading.is_some_and(|heading| heading.cells == row.cells) {
-            self.warn(line, "the heading is repeated", DELETE_THE_ROW);
+            self.doubt(line, "the heading is repeated", DELETE_THE_ROW)?;
         }
         if self.separator.is_none() {
-            self.warn_of_plain(row);
-        } else if let Some(cell) =
-            row.cells.iter().find(|cell| cell.contains(&b',') && is_number(cell))
+            self.check_plain(row)?;
+        }
+        if self.is_table
+            && let Some(cell) = row.cells.iter().find(|cell| has_decimal_comma(cell))
         {
-            let reason = format!("the program gets the number {} with its comma", text(cell));
-            self.warn(line, &reason, "most programs expect a decimal point, and no other mark");
+            let reason = format!("the program would get the number {} with its comma", text(cell));
+            return self.doubt(line, &reason, "save the table with decimal points");
         }
         Ok(())
     }
 
-    /// Warns of what a row that is not read as CSV keeps, perhaps against the user's intention.
-    fn warn_of_plain(&mut self, row: &Row) {
+    /// Checks what a row that is not read as CSV keeps, perhaps against the user's intention.
+    fn check_plain(&self, row: &Row) -> Result<(), Error> {
         let list = self.list;
-        let line = row.line;
         let has = |test: fn(&[u8]) -> bool| row.cells.iter().any(|cell| test(cell));
         let is_csv_file = list.format == Some(Format::Csv);
-        if (self.is_table || is_csv_file) && has(|cell| cell.starts_with(b"\"")) {
-            let hint = "--csv reads cells between quotation marks";
-            self.warn(line, "quotation marks stay in the values, and protect no separator", hint);
-        }
-        if self.is_table || list.is_typed {
-            return;
-        }
-        if is_csv_file && has(|cell| cell.contains(&b',') || cell.contains(&b';')) {
-            self.warn(line, "the whole line is one value", "--csv divides it into columns");
-        } else if has(|cell| trim(cell).is_empty()) {
-            self.warn(
-                line,
-                "it is run with an empty value",
-                "--no-run-if-empty leaves such lines out",
-            );
-        } else if list.options.trim.is_none()
-            && !list.options.null
-            && has(|cell| trim(cell) != cell)
+        let keeps_spaces = list.options.trim.is_none() && !list.options.null;
+        let (reason, hint) = if (self.is_table || is_csv_file)
+            && has(|cell| cell.starts_with(b"\""))
         {
-            self.warn(
-                line,
-                "the value has spaces around it",
-                "--trim lr removes them, and --trim n keeps them",
-            );
-        }
+            (
+                "quotation marks would stay in the values, and protect no separator",
+                "--csv reads cells between quotation marks",
+            )
+        } else if self.is_table || list.is_typed {
+            return Ok(());
+        } else if is_csv_file && has(|cell| cell.contains(&b',') || cell.contains(&b';')) {
+            ("the whole line would be one value", "--csv divides it into columns")
+        } else if has(|cell| trim(cell).is_empty()) {
+            ("it would be run with an empty value", "--no-run-if-empty leaves such lines out")
+        } else if keeps_spaces && has(|cell| trim(cell) != cell) {
+            ("the value has spaces around it", "--trim lr removes them, and --trim n keeps them")
+        } else {
+            return Ok(());
+        };
+        self.doubt(row.line, reason, hint)
     }
 
-    /// Checks that a row of a file is UTF-8. Other bytes are fine unless it `is_needed` as text.
-    fn check_encoding(&mut self, row: &Row, is_needed: bool) -> Result<(), Error> {
+    /// Checks that a row of a file is UTF-8. If it `is_needed` as text, no option accepts other bytes.
+    fn check_encoding(&self, row: &Row, is_needed: bool) -> Result<(), Error> {
         let list = self.list;
         if list.is_typed || list.options.null {
             return Ok(());
@@ -399,26 +388,20 @@ impl Reader<'_> {
             if is_needed {
                 return Err(list.wrong(row.line, "it has a zero byte", hint));
             }
-            self.warn(row.line, "it has a zero byte", hint);
+            self.doubt(row.line, "it has a zero byte", hint)?;
         }
         if row.cells.iter().any(|cell| str::from_utf8(cell).is_err()) {
             let hint = "for a file from Windows or Excel, add --encoding windows-1252";
             if is_needed {
                 return Err(list.wrong(row.line, "it is not UTF-8", hint));
             }
-            self.warn(
-                row.line,
-                "it is not UTF-8, and the program gets its bytes as they are",
-                hint,
-            );
+            self.doubt(row.line, "it is not UTF-8", hint)?;
         }
         Ok(())
     }
 
-    fn warn(&mut self, line: usize, reason: &str, hint: &'static str) {
-        if self.warned.insert(hint) {
-            self.list.warn(format!("{}: {reason}", self.list.place(line)), hint);
-        }
+    fn doubt(&self, line: usize, reason: &str, hint: &str) -> Result<(), Error> {
+        self.list.doubt(format!("{}: {reason}", self.list.place(line)), hint)
     }
 
     /// Says how a CSV file was read.

@@ -1,6 +1,5 @@
 //! Splits texts into chunks of whole lines or records. Compressed texts are unpacked first.
 
-use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::Path;
@@ -15,7 +14,7 @@ use essaim_service::report::Error;
 use essaim_store::{Draft, FileNumber};
 
 use super::chunker::{Chunker, Quotes};
-use super::form::{Doubt, Form, TextOptions};
+use super::form::{Form, TextOptions};
 use super::samples::sample;
 use super::stdin::{self, Beginning, FirstPart};
 use super::{Cut, InputCutter, split_failed};
@@ -34,18 +33,13 @@ struct Text<'a> {
 }
 
 impl Text<'_> {
-    /// Returns the doubt about a text that is one chunk, if that is much longer than `block`.
-    fn one_record(&self, block: Block) -> Option<Doubt> {
+    /// Returns the warning about a text that is one chunk, if that is much longer than `block`.
+    fn one_record(&self, block: Block) -> Option<Diagnostic> {
         let most = if let Block::Bytes(bytes) = block { bytes.get().saturating_mul(4) } else { 0 };
         let has_start = matches!(self.form.layout.records, Records::Between { .. });
         let message = format!("{} is one chunk: no second record begins", shown(self.name));
         let hint = "--recstart counts at the beginning of a line, and with --recend '' anywhere";
-        let text = Diagnostic::new(message, hint);
-        (has_start && self.len > most.max(1 << 20)).then_some(Doubt {
-            name: "one-record",
-            text,
-            needs_cut: false,
-        })
+        (has_start && self.len > most.max(1 << 20)).then(|| Diagnostic::new(message, hint))
     }
 }
 
@@ -105,6 +99,9 @@ impl InputCutter<'_> {
         options: &TextOptions,
         block: Option<Block>,
     ) -> Result<Cut, Error> {
+        if let Some(doubt) = form.doubt {
+            return Err(doubt);
+        }
         // The cut depends on the time, too: the chosen size is not remembered.
         let trial = Trial {
             remembers: false,
@@ -120,11 +117,10 @@ impl InputCutter<'_> {
         let size = chunk_size(&[&form], options, block, here.len(), |query| {
             trial.size(query, input, |at, len| sample(&here, &form.layout, at, len))
         })?;
-        form.doubts.iter().for_each(|doubt| self.reporter.warn(&doubt.text, doubt.name));
         let first = size.block_or(block);
         let later = block.or(size.starts_slowly.then_some(first));
         let rest =
-            part.cut(&form.layout, first, later, self.reporter, self.home.dir(), self.draft)?;
+            part.cut(&form.layout, first, later, Quotes::of(&form), self.home.dir(), self.draft)?;
         Ok(Cut { size, rest, cutting: block.is_none().then_some(Cutting::Text(form.layout)) })
     }
 
@@ -150,24 +146,22 @@ impl InputCutter<'_> {
         })?;
         let mut piece = vec![0; PIECE_BYTES];
         let block = size.block_or(block);
-        let mut warned = BTreeSet::new();
+        let mut uncut = None;
         for text in texts {
             let layout = &text.form.layout;
             let before = self.draft.chunks();
-            let quotes = Quotes::new(layout, self.reporter);
+            let quotes = Quotes::of(&text.form);
             let chunker = Chunker::new(text.name, text.number, layout, block, quotes);
             self.cut_text(text, chunker, &mut piece)?;
             split::check_count(self.draft.chunks()).map_err(|e| split_failed(&e))?;
-            let is_cut = self.draft.chunks() > before + 1;
-            let uncut = if is_cut { None } else { text.one_record(block) };
-            for doubt in text.form.doubts.iter().chain(&uncut) {
-                if (is_cut || !doubt.needs_cut) && warned.insert(doubt.name) {
-                    self.reporter.warn(&doubt.text, doubt.name);
-                }
+            if self.draft.chunks() <= before + 1 {
+                uncut =
+                    uncut.or_else(|| text.form.uncut.clone().or_else(|| text.one_record(block)));
             }
         }
-        let layout =
-            if size.is_divisible() { forms.first().map(|form| &form.layout) } else { None };
+        uncut.inspect(|warning| self.reporter.warn(warning, "one-chunk"));
+        let may_divide = size.is_divisible() && forms.iter().all(|form| form.doubt.is_none());
+        let layout = if may_divide { forms.first().map(|form| &form.layout) } else { None };
         let layout = layout.filter(|first| forms.iter().all(|form| form.layout == **first));
         Ok(Cut { cutting: layout.cloned().map(Cutting::Text), size, rest: None })
     }
@@ -181,14 +175,21 @@ impl InputCutter<'_> {
     ) -> Result<(), Error> {
         let unreadable = |error| unreadable(text.name, &error);
         let file = self.draft.open(text.number).map_err(unreadable)?;
+        let before = self.draft.chunks();
+        let check = |draft: &Draft| match &text.form.doubt {
+            Some(doubt) if draft.chunks() > before + 1 => Err(doubt.clone()),
+            _ => Ok(()),
+        };
         let mut at = 0;
         loop {
             let n = file.read_at(piece, at).map_err(unreadable)?;
             if n == 0 {
                 check_length(text.name, at, text.len)?;
-                return chunker.end(self.home.dir(), self.draft);
+                chunker.end(self.home.dir(), self.draft)?;
+                return check(self.draft);
             }
             chunker.push(&piece[..n], self.home.dir(), self.draft)?;
+            check(self.draft)?;
             at += n as u64;
         }
     }
