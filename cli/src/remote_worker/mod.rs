@@ -2,6 +2,7 @@
 //! The worker gets the swarm's key on standard input or in a file, and deletes its home in the end. It stays after its
 //! last login while it has work that is worth it.
 
+mod entrance;
 mod place;
 
 use std::ffi::OsString;
@@ -21,7 +22,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::time::{sleep, timeout};
 
-use self::place::Entrance;
+use self::entrance::Entrance;
 use crate::args::Join;
 use crate::console::Console;
 use crate::fail::Fail;
@@ -142,6 +143,7 @@ async fn serve_logins(node: &Node, service: &Service, is_needed: &mut bool) -> i
     let mut logins = FuturesUnordered::<LocalBoxFuture<'_, io::Result<()>>>::new();
     logins.push(tether(node, io::stdin(), stdio::stdout()?).boxed_local());
     loop {
+        entrance.set_replaceable(!*is_needed);
         tokio::select! {
             Some(ended) = logins.next() => ended?,
             Ok(checked) = entrance.next() => {

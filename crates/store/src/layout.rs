@@ -116,9 +116,3 @@ pub(super) fn unless_missing<T: Default>(result: io::Result<T>) -> io::Result<T>
         other => other,
     }
 }
-
-/// True if a home folder keeps any job for an absent author.
-#[must_use]
-pub fn keeps_jobs(home: &Path) -> bool {
-    fs::read_dir(home.join(KEPT)).is_ok_and(|mut jobs| jobs.next().is_some())
-}

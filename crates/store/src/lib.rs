@@ -79,7 +79,7 @@ pub use keepers::{read_hosts, write_hosts};
 pub use keepers::{read_keepers, write_keepers};
 pub use kept_job::KeptJob;
 pub use kept_log::{KeptResult, KeptRun};
-pub use layout::{COMPILED, keeps_jobs, timeline_file};
+pub use layout::{COMPILED, timeline_file};
 pub use logs::{read_logs, write_logs};
 pub use new_output::NewOutput;
 pub use output_index::{IndexPart, Output};
