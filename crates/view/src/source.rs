@@ -242,6 +242,18 @@ impl Reply<'_> {
             || !is_temporary && self.judge.supposed(path, Form::File) != Access::Own
     }
 
+    /// True if a host may keep a [common](Self::is_common) file after the run. A variable such as `PYTHONPATH` can make the whole
+    /// project count as software, so among the user's own files, only those of an installed environment may stay.
+    fn may_stay(&self, file: &Path) -> bool {
+        let is_installed = |folder: &Path| {
+            folder.ends_with("node_modules")
+                || ["pyvenv.cfg", "conda-meta"].iter().any(|mark| folder.join(mark).exists())
+        };
+        let is_apart = |folder: &&Path| !self.run.setting.folder.starts_with(folder);
+        self.judge.supposed(file, Form::File) != Access::Own
+            || file.ancestors().skip(1).take_while(is_apart).any(is_installed)
+    }
+
     fn begin(&mut self) {
         self.facts.push(Fact::Setting(Box::new(self.run.setting.clone())));
         for (path, how) in self.source.memory.trace(&self.source.home, self.run.kind).iter() {
@@ -445,7 +457,9 @@ impl Reply<'_> {
         // A program can change the user's data through a mapping, which changes no time at once.
         if self.is_common(path) && !self.run.scope.is_served(path) && has_reliable_times(&file) {
             memory.add_name(path, attributes, name, began);
-            self.facts.push(Fact::Software(path.into()));
+            if self.may_stay(path) {
+                self.facts.push(Fact::Software(path.into()));
+            }
         }
         if matches!(content, Content::Blob(_)) {
             lender.lend(name, file);
