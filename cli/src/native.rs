@@ -170,7 +170,7 @@ pub fn check_alone(
 /// Tells the user that a native job stays on this machine, because there is no private swarm.
 pub fn report_alone(console: Console) {
     let message = format!(
-        "essaim: a native program runs only on your own machines, and so only here; {PAIR}"
+        "essaim: a native program needs machines of your own, so it runs only here; {PAIR}"
     );
     console.report(message, "native-alone", json!({}));
 }

@@ -63,7 +63,8 @@ impl Lender {
         until("the stranger's chunk runs", || {
             let has_chunk = |id: &u32| process::cpu_seconds(&id.to_string()) > 0.5;
             lender.strangers = lender.running().into_iter().find(has_chunk).unwrap_or(0);
-            lender.strangers > 0 && lender.node.status().borrow().jobs[0].running > 0
+            let jobs = lender.node.status().borrow().jobs.clone();
+            lender.strangers > 0 && jobs.iter().any(|job| job.running > 0)
         });
         lender
     }
