@@ -181,9 +181,12 @@ fn as_text(status: &NodeStatus, lends: bool) -> String {
     let lending = &status.lending;
     let mut text =
         format!("machine {} {}", label_of(&status.peer, &status.name), summary(status, lends));
+    let swarm = match status.swarm.as_str() {
+        "" => "no swarm".to_owned(),
+        name => format!("swarm {name}"),
+    };
     text += &format!(
-        "\n  swarm {}, {}, {} run, {} of them failed\n  home {}",
-        status.swarm,
+        "\n  {swarm}, {}, {} run, {} of them failed\n  home {}",
         count(lending.connected as u64, "other machine"),
         count(lending.chunks_run, "chunk"),
         lending.chunks_failed,

@@ -218,11 +218,7 @@ fn report_start(console: Console, options: &NodeOptions, node: &Node) {
     let (whom, way) = match options.volunteering {
         Some(_) => ("the author of the link".to_owned(), String::new()),
         None => (
-            format!(
-                "the {} swarm `{}`",
-                if options.swarm.is_private() { "private" } else { "public" },
-                options.swarm
-            ),
+            options.swarm_in_words(),
             format!(
                 "\n  if another machine does not find it: essaim run {}{} …",
                 swarm_option(&options.swarm),
@@ -252,16 +248,17 @@ fn report_start(console: Console, options: &NodeOptions, node: &Node) {
 }
 
 /// Returns the option by which other machines join the same swarm, with a space behind it. The
-/// option is not needed for the default swarm, which is the same on all machines paired with this
-/// one.
+/// option is not needed for the swarm of the machines that are paired with this one.
 fn swarm_option(swarm: &SwarmName) -> String {
     let paired = Home::swarm_file().ok().and_then(|file| SwarmName::read(&file).ok());
-    if *swarm == paired.unwrap_or_default() {
+    if Some(swarm) == paired.as_ref() {
         String::new()
     } else if swarm.is_private() {
         "--swarm FILE ".to_owned()
+    } else if *swarm == SwarmName::default() {
+        "--public ".to_owned()
     } else {
-        format!("--swarm {swarm} ")
+        format!("--public --swarm {swarm} ")
     }
 }
 

@@ -20,6 +20,7 @@ pub async fn join(world: &World, cpus: u16, workers: &[&Worker]) -> Swarm {
     let config = Config {
         home: Some(home(world)),
         swarm: world.swarm().parse().unwrap(),
+        public: true,
         peers: workers.iter().map(|worker| worker.address.parse().unwrap()).collect(),
         listen: parse_listen("127.0.0.1:0").unwrap(),
         mdns: false,

@@ -57,7 +57,7 @@ fn a_node_prints_the_one_command_by_which_others_reach_it() {
         lines.push(wait_for(&events, "log")["line"].as_str().unwrap().to_owned());
     }
     assert!(lines.iter().all(|line| !line.contains("/ip4/")), "{lines:#?}");
-    let printed = format!("essaim run --swarm {} --peer 127.0.0.1:", world.swarm());
+    let printed = format!("essaim run --public --swarm {} --peer 127.0.0.1:", world.swarm());
     let (_, port) = lines.iter().find_map(|line| line.split_once(&printed)).expect("a command");
     let address = format!("127.0.0.1:{}", port.trim_end_matches(" …"));
 

@@ -217,9 +217,11 @@ pub async fn serve(console: Console, options: &NodeOptions, args: &Exec) -> Resu
     let options = &NodeOptions { label: Some(label), ..options.for_jobs(&home, &hosts)? };
     if is_alone && machine.cpus == 0 {
         return Err(Fail::new(
-            "no machine could run a command of the system: a public swarm takes none",
+            "no machine could run a command of the system: only your own ones take any",
             "leave out --cpus 0, add hosts with -S, or use a private swarm",
         ));
+    } else if options.is_offline() && machine.cpus == 0 {
+        return Err(node::no_cores());
     } else if is_alone {
         crate::native::report_alone(console);
     }
