@@ -22,6 +22,8 @@ pub const NATIVE: &str = "exe";
 pub const OPEN: &str = "open";
 /// Ability to work on an open job of the release 69f0fbff, whose chunks are numbers for runs of steps. No later node has it.
 pub const STEPS: &str = "steps";
+/// Ability to return the files that a program has written and that its job does not name, or to fail because of them.
+pub const REST: &str = "rest";
 /// Ability to give chunks trees of files, and to return such trees.
 pub const TREES: &str = "trees";
 /// Ability to give native chunks the files of their author's machine on demand.
@@ -34,5 +36,18 @@ pub const ZSTD: &str = "zstd";
 pub const ALL: [&str; 5] = [NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD];
 /// Abilities of this version of essaim. A new one comes last: nodes of 069a2dda read only the first
 /// 96 characters of the version text.
-pub const KNOWN: &[&str] =
-    &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES, EXTRAS, ENV, OPEN, VIEW, LASTING];
+pub const KNOWN: &[&str] = &[
+    NATIVE,
+    LINKS,
+    MANIFEST_2,
+    LONG_VALUES,
+    ZSTD,
+    LARGE,
+    TREES,
+    EXTRAS,
+    ENV,
+    OPEN,
+    VIEW,
+    LASTING,
+    REST,
+];

@@ -15,6 +15,9 @@ pub const TAIL_BYTES: u64 = 16;
 /// Path of the end of standard error in the archive of an output. The path of a file does not begin
 /// with a slash.
 pub const STDERR: &str = "/dev/stderr";
+/// Path of the permissions in the archive of a native program's output: an encoded list with the path and the mode of each file
+/// and folder that has not the usual ones.
+pub const MODES: &str = "/dev/modes";
 /// Maximum number of bytes kept from the end of a program's standard error.
 pub const STDERR_BYTES: usize = 4_096;
 /// Last bytes of each output with an archive.

@@ -28,16 +28,6 @@ pub const NEAR_BYTES: u64 = 256 << 10;
 pub const ENDING: &str = "/dev/ending";
 /// Number of the first bytes of standard error that this entry has. Of the rest, it has only the end.
 pub const ERRORS_BYTES: usize = 16 << 20;
-/// Maximum number of the files that a step returns without having named them.
-pub const REST: usize = 1_000;
-
-/// True if a step may return a file without having named it. Its `path` begins at the working folder.
-#[must_use]
-pub fn may_be_rest(path: &str) -> bool {
-    !path
-        .split('/')
-        .any(|part| part.starts_with('.') || part == "__pycache__" || part.contains('\\'))
-}
 
 /// Command line of a step, and the files that it returns. Nothing in it is a placeholder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,15 +35,15 @@ pub struct Step {
     /// Arguments of the program.
     #[serde(deserialize_with = "bounds::seq::<_, _, WORDS>")]
     pub argv: Vec<String>,
-    /// Paths of the files and folders that are returned after a success.
+    /// Paths of the files and folders that are returned. After a success, a missing one is an error.
     #[serde(deserialize_with = "bounds::seq::<_, _, WORDS>")]
     pub outputs: Vec<String>,
-    /// Paths of those that a native program returns with any exit status.
+    /// Paths of those that may be missing.
     #[serde(deserialize_with = "bounds::seq::<_, _, WORDS>")]
     pub logs: Vec<String>,
     /// Path of the folder in which a native program starts. Like the others, it begins at the root of the step's tree.
     pub folder: String,
-    /// True if the other files that a native program writes in this folder are returned after a success, too.
+    /// True if the other files that a native program writes in this folder are returned, even if its job discards them.
     pub returns_rest: bool,
 }
 

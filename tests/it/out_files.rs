@@ -62,7 +62,7 @@ impl Photos {
     fn copy(&self, options: &[&str]) -> Command {
         let mut command = self.verb("run", &self.folder);
         command.args(["--cpus", "0", "--trust", "own", "--peer", &self.worker.address]);
-        command.args(options).arg("--per-file").arg(guest("copy"));
+        command.args(options).args(["--discard", "--per-file"]).arg(guest("copy"));
         command.args(self.names.iter().map(|name| format!("photos/{name}.jpg")));
         command.args(["--", "{}", "/tmp/copy"]);
         command

@@ -404,8 +404,8 @@ impl Failure {
                 "allow more output (--max-output), or make the chunks smaller (--block)"
             }
             Failure::OutFile { .. } => {
-                "compare the path with that of --out-file or --return; --collect keeps all files in a folder, \
-                 and none if there is none; pack too many files, or too deep ones, into an archive"
+                "--out-file and --return save a file, --collect all in a folder, and --discard throws the others away; \
+                 pack too many files, or too deep ones, into an archive"
             }
             Failure::StackOverflow { .. } => {
                 "recurse less: use a loop, or a stack of your own on the heap"

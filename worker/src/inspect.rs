@@ -80,17 +80,29 @@ impl ProgramInfo {
 }
 
 /// True if a program in binary or text form imports a function that creates symbolic or hard links.
-/// Reads a binary module only up to its imports. False if the program is malformed.
 #[must_use]
 pub fn makes_links(wasm: &[u8]) -> bool {
+    imports_any(wasm, &["path_link", "path_symlink"])
+}
+
+/// True if such a program imports the function that opens files.
+#[must_use]
+pub fn opens_files(wasm: &[u8]) -> bool {
+    imports_any(wasm, &["path_open"])
+}
+
+/// True if a program imports one of some functions of WASI. Reads a binary module only up to its imports. False if the
+/// program is malformed.
+fn imports_any(wasm: &[u8], names: &[&str]) -> bool {
     let Ok(binary) = to_binary(wasm) else { return false };
     for payload in Parser::new(0).parse_all(&binary).map_while(Result::ok) {
         match payload {
             Payload::Version { .. } | Payload::CustomSection(_) | Payload::TypeSection(_) => {}
             Payload::ImportSection(all) => {
-                return all.into_imports().map_while(Result::ok).any(|import| {
-                    import.module == WASI && matches!(import.name, "path_link" | "path_symlink")
-                });
+                return all
+                    .into_imports()
+                    .map_while(Result::ok)
+                    .any(|import| import.module == WASI && names.contains(&import.name));
             }
             // The imports precede all other sections.
             _ => break,

@@ -203,8 +203,6 @@ pub enum Report {
         wall_micros: u64,
         /// Number of executed instructions (fuel), if they were counted.
         fuel: Option<u64>,
-        /// True if the program printed nothing, but wrote files, none of which its job wants.
-        lost_files: bool,
         /// True if the chunk has met its limit on memory or output, and went on. Another limit may
         /// give another output.
         met_limit: bool,
@@ -245,17 +243,8 @@ impl Report {
         Spent { cpu_micros, wall_micros }: Spent,
     ) -> Report {
         match result {
-            Ok((Output { passed: at, bytes: output, lost_files, met_limit, .. }, fuel)) => {
-                Report::Finished {
-                    ticket,
-                    at,
-                    output,
-                    cpu_micros,
-                    wall_micros,
-                    fuel,
-                    lost_files,
-                    met_limit,
-                }
+            Ok((Output { passed: at, bytes: output, met_limit, .. }, fuel)) => {
+                Report::Finished { ticket, at, output, cpu_micros, wall_micros, fuel, met_limit }
             }
             Err(failure) => Report::Failed { ticket, failure, cpu_micros, wall_micros },
         }

@@ -19,9 +19,10 @@ use crate::fail::{Fail, cannot};
 use crate::format::size;
 
 /// Options of `essaim run` that a step has, too, each with its help here.
-const ROWS: [(&str, &str); 15] = [
+const ROWS: [(&str, &str); 16] = [
     ("as-here", "Use your files and software, and bring changes home"),
     ("serve", "With --as-here, let it use PATH, too (can be repeated)"),
+    ("discard", "Throw away the files that --out and --log do not name"),
     ("checkpoint", "Keep copies of PATH, in which it saves its progress"),
     ("keep", "Delete a detached step on its machines if you stay away for TIME [default: never]"),
     ("gpus", "Give the step N GPUs, or a part of one, such as 0.5"),
@@ -63,8 +64,9 @@ While this machine sleeps: A step that has run on a host for ten seconds goes
 on, and waits a day for you. Further steps start when this machine is back.
 
 Checkpoints: essaim copies each save in the PATH of --checkpoint, which can be
-repeated, to other machines. A step that runs again finds the latest copy.
-Before a machine leaves, the command gets SIGTERM, and five seconds to save.
+repeated, to other machines. A step that runs again finds the latest copy, which
+also comes home after a failure or Ctrl-C. Before a machine leaves, the command
+gets SIGTERM, and five seconds to save.
 
 Exit status: That of the command; 125 if essaim cannot run it or save its
 outputs, and 2 if the command line is wrong.";
@@ -100,14 +102,13 @@ pub struct Exec {
     /// after each, as `find -print0` writes them.
     #[arg(long = "in-from", value_name = "FILE", hide_short_help = true)]
     pub input_lists: Vec<PathBuf>,
-    /// Save these files and folders if it succeeds
+    /// Save these files and folders
     ///
-    /// A missing one is an error. A folder that exists here keeps the files that the command has
-    /// not written. `.` also saves the other files that it writes in the working folder, but
-    /// replaces none.
+    /// After a success, a missing one is an error. A folder that exists here keeps the files that
+    /// the command has not written. Its other files are saved, too, but replace none.
     #[arg(long = "out", value_name = "PATH", num_args = 0..)]
     pub outputs: Vec<String>,
-    /// Save these files, if written, with any exit status
+    /// Save these files, if they are written
     #[arg(long = "log", value_name = "PATH", num_args = 0..)]
     pub logs: Vec<String>,
     /// Leave it to other machines, and print the job's name

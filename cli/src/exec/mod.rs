@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use essaim_jobs::Diagnostic;
 use essaim_os::signal::survive_long_files;
-use essaim_run::{ErrorKind, Exec};
+use essaim_run::{ErrorKind, Exec, StepOutput};
 
 use crate::args;
 use crate::console::Console;
 use crate::fail::Fail;
-use crate::interrupts::Interrupts;
+use crate::interrupts::{Interrupt, Interrupts};
 use crate::node::NodeOptions;
 use crate::run::Leaver;
 
@@ -60,14 +60,32 @@ async fn run(console: Console, options: &NodeOptions, args: &args::Exec) -> Resu
         let service = node.connect(memory_bytes, has_gpus).await?;
         let ended = tokio::select! {
             ended = step.run(&service, &mut stdin) => ended,
+            status = interrupted(step.has_checkpoint()) => {
+                step.rescue_checkpoint();
+                return Ok(status);
+            }
             never = node.relay() => match never {},
         };
         node.finish();
-        if let Some(output) = ended? {
-            // A signal would leave unfinished files beside the outputs.
-            let _deferred = Interrupts::listen();
-            return output.save();
-        }
+        let Some(ended) = ended.transpose() else { continue };
+        // A signal waits until the files are saved.
+        let _deferred = Interrupts::listen();
+        let saved = ended.and_then(StepOutput::save);
+        step.rescue_checkpoint();
+        return saved;
+    }
+}
+
+/// Waits for Ctrl-C or SIGTERM, and returns the exit status for it. Leaves these signals as they are unless it `listens`.
+async fn interrupted(listens: bool) -> u8 {
+    if !listens {
+        return std::future::pending().await;
+    }
+    match Interrupts::listen().next().await {
+        Interrupt::CtrlC => 130,
+        Interrupt::Terminate => 143,
+        // Without a last word, the step goes on.
+        Interrupt::HangUp => std::process::exit(129),
     }
 }
 

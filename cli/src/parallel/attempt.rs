@@ -1,9 +1,14 @@
 //! One attempt at a job, on any machine, and its end.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
+
+use essaim_run::SeriesChanges;
+use serde::{Deserialize, Serialize};
 
 use super::jobs::Job;
 use super::options::Word;
+use crate::fail::Fail;
+use crate::terminal::print_prose;
 
 /// Job with its command.
 #[derive(Debug)]
@@ -30,10 +35,15 @@ impl Attempt {
             ("PARALLEL_PID", std::process::id().to_string()),
         ]
     }
+
+    /// Prints the reason why essaim has failed the job.
+    pub fn report(&self, error: Fail) {
+        print_prose(&format!("essaim: {}", error.in_context(format!("job {}", self.job.number))));
+    }
 }
 
 /// Way in which a job has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ending {
     Status(u8),
     Signal(u8),
@@ -55,8 +65,28 @@ impl Ending {
 }
 
 /// End of an attempt, and the name of its machine.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outcome {
     pub ending: Ending,
     pub host: String,
+}
+
+/// Beginning and duration of an attempt.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Times {
+    pub began: SystemTime,
+    pub took: Duration,
+}
+
+/// Attempt that has ended, with the changes that it has made on another machine.
+#[derive(Debug)]
+pub struct Ended {
+    pub outcome: Outcome,
+    pub changes: Option<SeriesChanges>,
+}
+
+impl From<Outcome> for Ended {
+    fn from(outcome: Outcome) -> Ended {
+        Ended { outcome, changes: None }
+    }
 }

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::io;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use essaim_base::locking::Locking;
 use essaim_os::process::apart_from_terminal;
@@ -16,6 +16,8 @@ use crate::terminal::remove_bar;
 
 /// Time for which a job may clean up after SIGTERM.
 pub const GRACE: Duration = Duration::from_millis(350);
+/// Time for which a signal waits for an output that is being printed.
+const PRINTING: Duration = Duration::from_secs(2);
 /// Interval between two looks at jobs that are ending.
 const LOOK: Duration = Duration::from_millis(10);
 
@@ -25,6 +27,9 @@ pub struct Groups {
     leaders: Mutex<HashSet<u32>>,
     /// Lock that is held while the changes of a job on another machine are made here. A signal waits for it.
     pub changing: Mutex<()>,
+    /// Lock that is taken after that one, and held until the job is printed and logged. A signal waits for it only briefly,
+    /// as the reader of the output may have stopped.
+    pub printing: Mutex<()>,
     /// Notice of a SIGHUP, after which no further job starts.
     pub hang_up: Notify,
 }
@@ -76,6 +81,10 @@ impl Groups {
             let _changing = guarded.changing.locked();
             let leaders = guarded.leaders.locked();
             end(&leaders);
+            let began = Instant::now();
+            while guarded.printing.try_lock().is_err() && began.elapsed() < PRINTING {
+                std::thread::sleep(LOOK);
+            }
             remove_bar();
             std::process::exit(status)
         };

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use essaim_base::blob::Blob;
 
-use super::attempt::{Attempt, Ending, Outcome};
+use super::attempt::{Attempt, Ending, Outcome, Times};
 use super::options::{Options, Word, path};
 use crate::fail::{Fail, cannot};
 use crate::stdio;
@@ -24,9 +24,9 @@ pub struct Line {
 }
 
 impl Line {
-    pub fn of(attempt: &Attempt, Outcome { ending, host }: &Outcome) -> Line {
-        let began = attempt.began.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        let time = attempt.began.elapsed().unwrap_or(Duration::ZERO).as_secs_f64();
+    pub fn of(attempt: &Attempt, Outcome { ending, host }: &Outcome, times: Times) -> Line {
+        let began = times.began.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+        let time = times.took.as_secs_f64();
         let sent: u64 = attempt.job.input.iter().map(Blob::len).sum();
         let columns = match ending {
             Ending::Status(status) => format!("\t{status}\t0\t"),
@@ -55,6 +55,11 @@ fn unwritten(path: &Path, error: &io::Error) -> Fail {
 fn place(options: &Options) -> Option<(PathBuf, bool)> {
     let name = options.job_log.as_deref()?;
     Some((path(name.strip_prefix(b"+").unwrap_or(name)), options.resumes || name.starts_with(b"+")))
+}
+
+/// Returns the path of the log, unless there is none, or it is printed.
+pub fn file(options: &Options) -> Option<PathBuf> {
+    place(options).map(|(path, _)| path).filter(|path| path != Path::new("-"))
 }
 
 /// Returns the jobs that an earlier run has ended, by their numbers. The value is true if one has succeeded.

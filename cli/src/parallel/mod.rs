@@ -18,6 +18,7 @@ mod options;
 mod plan;
 mod printer;
 mod progress;
+mod receipts;
 mod records;
 mod remote;
 mod results;
@@ -51,6 +52,7 @@ use self::options::{Grouping, Options, Word};
 use self::plan::Plan;
 use self::printer::{Printer, unprinted};
 use self::progress::Progress;
+use self::receipts::Receipts;
 use self::records::Stream;
 use self::remote::Remote;
 use self::schedule::{Reports, Schedule};
@@ -157,7 +159,7 @@ fn run(Line { console, global, words }: &Line) -> Result<u8, Fail> {
     let Plan { options, shell, results, .. } = &plan;
     if options.detaches && !options.is_dry_run {
         let groups = Groups::guarded().map_err(Fail::no_thread)?;
-        let remote = Remote::new(console, &plan, &groups, global);
+        let remote = Remote::new(console, &plan, global);
         let runtime = tokio::runtime::Runtime::new().map_err(Fail::no_thread)?;
         essaim_os::process::raise_file_limit();
         let left = runtime.block_on(detached::leave(console, &plan, &remote, jobs));
@@ -165,6 +167,8 @@ fn run(Line { console, global, words }: &Line) -> Result<u8, Fail> {
         groups.end_all();
         return left.map(|()| 0);
     }
+    let remote = Remote::new(console, &plan, global);
+    let receipts = Receipts::open(options, &remote)?;
     let earlier = job_log::earlier(options)?;
     let is_done = |job: &Job| match results {
         Some(results) if options.job_log.is_none() => {
@@ -182,6 +186,7 @@ fn run(Line { console, global, words }: &Line) -> Result<u8, Fail> {
             Printer::new(grouping, options.keeps_order, temporary).map_err(unprinted)?,
         )),
         log: JobLog::open(options)?,
+        receipts,
         progress: options.shows_progress.then(|| Progress::new(console, plan.total)),
         tally: Tally::new(options.halt, plan.total.unwrap_or_default()),
     };
@@ -193,7 +198,6 @@ fn run(Line { console, global, words }: &Line) -> Result<u8, Fail> {
         timeout: options.timeout,
         is_direct: grouping == Grouping::Nothing,
     };
-    let remote = Remote::new(console, &plan, groups, global);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

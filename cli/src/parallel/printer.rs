@@ -46,6 +46,13 @@ struct Output {
     has_ended: bool,
 }
 
+impl Output {
+    /// Returns the number of the files that hold it.
+    fn files(&self) -> usize {
+        self.streams.iter().filter(|held| held.bytes.is_rolled()).count()
+    }
+}
+
 /// Prints bytes of a stream. `is_in_line` is true while a line has got its tag, and has not ended.
 fn print(
     to: &mut dyn Write,
@@ -176,32 +183,56 @@ impl Printer {
         streams.zip(to).try_for_each(|(held, to)| held.release(to, None, &[]))
     }
 
-    /// Ends the output of a job. Returns the positions and the lengths of the outputs that are now printed completely.
-    pub fn end(&mut self, position: u64) -> io::Result<Vec<(u64, u64)>> {
-        let files =
-            |output: &Output| output.streams.iter().filter(|held| held.bytes.is_rolled()).count();
+    /// Returns the lengths of what is held of the streams of a job.
+    pub fn held_bytes(&mut self, position: u64) -> io::Result<[u64; 2]> {
+        let Some(Output { streams: [out, errors], .. }) = self.outputs.get_mut(&position) else {
+            return Ok([0; 2]);
+        };
+        Ok([out.bytes.stream_position()?, errors.bytes.stream_position()?])
+    }
+
+    /// Copies what is held of both streams of a job, and goes on holding it.
+    pub fn copy_held(&mut self, position: u64, to: &mut impl Write) -> io::Result<()> {
+        let streams =
+            self.outputs.get_mut(&position).into_iter().flat_map(|output| &mut output.streams);
+        for Held { bytes, .. } in streams {
+            let len = bytes.stream_position()?;
+            bytes.rewind()?;
+            io::copy(&mut Read::take(bytes, len), to)?;
+        }
+        Ok(())
+    }
+
+    /// True if the output at a position waits for no other one.
+    pub fn is_due(&self, position: u64) -> bool {
+        self.turn.is_none_or(|turn| turn == position)
+    }
+
+    /// Ends the output of a job.
+    pub fn end(&mut self, position: u64) {
         if let Some(output) = self.outputs.get_mut(&position) {
             output.has_ended = true;
-            self.files += files(output);
+            self.files += output.files();
         }
-        let mut printed = Vec::new();
-        let mut next = self.turn.unwrap_or(position);
-        while let Some(output) = self.outputs.get_mut(&next)
-            && (output.has_ended || self.grouping == Grouping::Lines)
-        {
-            for (held, to) in output.streams.iter_mut().zip(&mut self.to) {
-                held.release(to, output.tag.as_deref(), &[])?;
-            }
-            if !output.has_ended {
-                break;
-            }
-            self.files -= files(output);
-            printed.push((next, output.len));
-            self.outputs.remove(&next);
-            let Some(turn) = &mut self.turn else { break };
-            *turn += 1;
-            next = *turn;
+    }
+
+    /// Prints the next output that is due, after the end of the one at the position `ended`. Returns its position and its
+    /// length, if it is now printed completely.
+    pub fn print_next(&mut self, ended: u64) -> io::Result<Option<(u64, u64)>> {
+        let next = self.turn.unwrap_or(ended);
+        let is_printed =
+            |output: &&mut Output| output.has_ended || self.grouping == Grouping::Lines;
+        let Some(output) = self.outputs.get_mut(&next).filter(is_printed) else { return Ok(None) };
+        for (held, to) in output.streams.iter_mut().zip(&mut self.to) {
+            held.release(to, output.tag.as_deref(), &[])?;
         }
-        Ok(printed)
+        if !output.has_ended {
+            return Ok(None);
+        }
+        let len = output.len;
+        self.files -= output.files();
+        self.outputs.remove(&next);
+        self.turn = self.turn.map(|turn| turn + 1);
+        Ok(Some((next, len)))
     }
 }

@@ -17,8 +17,7 @@ use essaim_service::report::{Event, Observer, Reporter};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::attempt::{Attempt, Ending, Outcome};
-use super::groups::Groups;
+use super::attempt::{Attempt, Ended, Ending, Outcome};
 use super::options::{Grouping, path};
 use super::plan::{Plan, shown};
 use super::printer::Inlet;
@@ -81,7 +80,6 @@ impl Read for Parts<'_> {
 pub struct Remote<'a> {
     console: Console,
     plan: &'a Plan,
-    groups: &'a Groups,
     /// Options that stand before the verb.
     global: &'a [OsString],
     connected: OnceCell<(Series, Service)>,
@@ -90,20 +88,8 @@ pub struct Remote<'a> {
 }
 
 impl<'a> Remote<'a> {
-    pub fn new(
-        console: Console,
-        plan: &'a Plan,
-        groups: &'a Groups,
-        global: &'a [OsString],
-    ) -> Remote<'a> {
-        Remote {
-            console,
-            plan,
-            groups,
-            global,
-            connected: OnceCell::new(),
-            slots: watch::Sender::new(0),
-        }
+    pub fn new(console: Console, plan: &'a Plan, global: &'a [OsString]) -> Remote<'a> {
+        Remote { console, plan, global, connected: OnceCell::new(), slots: watch::Sender::new(0) }
     }
 
     /// True if the user has named other hosts.
@@ -198,17 +184,17 @@ impl<'a> Remote<'a> {
         &self,
         attempt: &Attempt,
         inlets: impl Fn() -> Result<[Inlet; 2], Fail>,
-    ) -> Result<Result<Outcome, Fail>, Fail> {
+    ) -> Result<Result<Ended, Fail>, Fail> {
         let limit = self.plan.options.timeout.unwrap_or(Duration::MAX);
         let timed_out = Outcome { ending: Ending::TimedOut, host: "?".to_owned() };
-        timeout(limit, self.run_steps(attempt, inlets)).await.unwrap_or(Ok(Ok(timed_out)))
+        timeout(limit, self.run_steps(attempt, inlets)).await.unwrap_or(Ok(Ok(timed_out.into())))
     }
 
     async fn run_steps(
         &self,
         attempt: &Attempt,
         inlets: impl Fn() -> Result<[Inlet; 2], Fail>,
-    ) -> Result<Result<Outcome, Fail>, Fail> {
+    ) -> Result<Result<Ended, Fail>, Fail> {
         let Plan { options, shell, places, .. } = self.plan;
         let Some((series, service)) = self.connected.get() else {
             unreachable!("there are no slots before")
@@ -232,31 +218,24 @@ impl<'a> Remote<'a> {
                 is_live: options.grouping != Grouping::Jobs && options.results.is_none(),
                 is_alone: run > 1 || attempt.failures > 0,
                 is_impatient: places.here > 0,
-                changing: &self.groups.changing,
             };
-            let (machine, ending, error) = match series.run(service, step).await? {
+            let (machine, ending, changes) = match series.run(service, step).await? {
                 SeriesEnd::Unplaced(reason) => return Ok(Err(reason)),
-                SeriesEnd::Exited(machine, status, None) => {
-                    (Some(machine), Ending::Status(status), None)
+                SeriesEnd::Exited(machine, status, changes) => {
+                    (Some(machine), Ending::Status(status), Some(changes))
                 }
-                SeriesEnd::Exited(machine, _, error) => (Some(machine), Ending::OWN_FAILURE, error),
                 SeriesEnd::Failed(_, note, _) if note.limit.is_none() && run < RUNS => continue,
                 SeriesEnd::Failed(machine, note, error) => {
                     let ending = note.exit_status().map_or(Ending::OWN_FAILURE, |status| {
                         Ending::Status((status as u8).max(1))
                     });
-                    (machine, ending, Some(error))
+                    attempt.report(error);
+                    (machine, ending, None)
                 }
             };
-            if let Some(error) = error {
-                crate::terminal::print_prose(&format!(
-                    "essaim: {}",
-                    error.in_context(format!("job {}", attempt.job.number))
-                ));
-            }
             let label = machine.unwrap_or("?".to_owned());
             let host = label.split_once('@').map_or(&*label, |(_, name)| name).to_owned();
-            return Ok(Ok(Outcome { ending, host }));
+            return Ok(Ok(Ended { outcome: Outcome { ending, host }, changes }));
         }
         unreachable!("the last run returns")
     }

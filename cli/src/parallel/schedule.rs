@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io::Write;
-use std::sync::{Arc, Mutex};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::SystemTime;
 
 use essaim_base::locking::Locking;
@@ -13,7 +14,7 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use super::attempt::{Attempt, Ending, Outcome};
+use super::attempt::{Attempt, Ended, Ending, Outcome, Times};
 use super::halt::{Counted, Tally};
 use super::job_log::{JobLog, Line};
 use super::jobs::Job;
@@ -21,6 +22,7 @@ use super::local::Local;
 use super::plan::{Plan, shown};
 use super::printer::{Inlet, Printer, unprinted};
 use super::progress::Progress;
+use super::receipts::Receipts;
 use super::remote::Remote;
 use crate::console::Console;
 use crate::fail::Fail;
@@ -37,7 +39,7 @@ struct Waiting {
 struct Over {
     attempt: Attempt,
     is_local: bool,
-    outcome: Result<Result<Outcome, Fail>, Fail>,
+    outcome: Result<Result<Ended, Fail>, Fail>,
 }
 
 /// Receivers of what the jobs print, and of how they end.
@@ -45,6 +47,7 @@ pub struct Reports {
     pub console: Console,
     pub printer: Arc<Mutex<Printer>>,
     pub log: Option<JobLog>,
+    pub receipts: Option<Receipts>,
     pub progress: Option<Progress>,
     pub tally: Tally,
 }
@@ -66,8 +69,8 @@ pub struct Schedule<'a> {
     /// Numbers of the slots that have been used, and are free.
     free_slots: BTreeSet<usize>,
     next_start: Instant,
-    /// Lines for the log, by the positions of the outputs that have not been printed. A resumed run must not lack these.
-    unlogged: HashMap<u64, Line>,
+    /// Numbers of the jobs that have ended and are not printed, by their positions, each with its line for the log.
+    unprinted: HashMap<u64, (u64, Option<Line>)>,
 }
 
 impl<'a> Schedule<'a> {
@@ -89,7 +92,7 @@ impl<'a> Schedule<'a> {
             has_hung_up: false,
             free_slots: BTreeSet::new(),
             next_start: Instant::now(),
-            unlogged: HashMap::new(),
+            unprinted: HashMap::new(),
         }
     }
 
@@ -121,10 +124,8 @@ impl<'a> Schedule<'a> {
                 has_more && self.waiting.is_empty() && self.reports.printer.locked().has_room();
             tokio::select! {
                 job = jobs.recv(), if wants_job => match job {
-                    Some(Ok(job)) if is_done(&job) => self.reports.progress.iter_mut().for_each(|progress| progress.add(false)),
-                    Some(Ok(job)) => {
-                        self.waiting.push_back(Waiting { job, position: positions.next().unwrap_or_default(), failures: 0 });
-                    }
+                    Some(Ok(job)) if is_done(&job) => self.skip(&job),
+                    Some(Ok(job)) => self.accept(job, positions.next().unwrap_or_default())?,
                     end => input_end = Some(end.transpose().map(drop)),
                 },
                 Some(over) = self.running.next() => self.take(over)?,
@@ -141,6 +142,40 @@ impl<'a> Schedule<'a> {
                 () = sleep_until(self.next_start), if self.next_start > Instant::now() => {}
             }
         }
+    }
+
+    /// Passes over a job that an earlier run has logged.
+    fn skip(&mut self, job: &Job) {
+        self.reports.receipts.iter_mut().for_each(|receipts| receipts.remove(job.number));
+        self.reports.progress.iter_mut().for_each(|progress| progress.add(false));
+    }
+
+    /// Lets a job wait for a slot. If an earlier run has made its changes, prints and logs it instead.
+    fn accept(&mut self, job: Job, position: u64) -> Result<(), Fail> {
+        let receipts = self.reports.receipts.as_ref();
+        let receipt = receipts.map(|receipts| receipts.of(job.number)).transpose()?.flatten();
+        let counts =
+            |outcome: &Outcome| outcome.ending.status() == 0 || !self.plan.options.repeats_failed;
+        let Some(mut receipt) = receipt.filter(|receipt| counts(&receipt.heading.outcome)) else {
+            self.waiting.push_back(Waiting { job, position, failures: 0 });
+            return Ok(());
+        };
+        let slot = 1;
+        let (changing, _printing) = self.begin_printing();
+        drop(changing);
+        self.reports.printer.locked().begin(position, self.plan.tag(&job, slot));
+        receipt.copy_to(Inlet::both(&self.reports.printer, position)).map_err(unprinted)?;
+        let (command, script) = self.plan.commands(&job, slot);
+        let times = receipt.heading.times;
+        let attempt =
+            Attempt { job, position, failures: 0, slot, command, script, began: times.began };
+        self.conclude(&attempt, &receipt.heading.outcome, times)
+    }
+
+    /// Takes the locks for which a signal waits: one for the changes of a job, and one for its output and its line.
+    fn begin_printing(&self) -> (MutexGuard<'a, ()>, MutexGuard<'a, ()>) {
+        let groups = self.local.groups;
+        (groups.changing.locked(), groups.printing.locked())
     }
 
     /// Lets this machine run all further jobs, because others do not, for some reason.
@@ -210,7 +245,7 @@ impl<'a> Schedule<'a> {
         self.running.push(Box::pin(async move {
             let run = async {
                 if is_local {
-                    local.run(&attempt, begin()?).await.map(Ok)
+                    local.run(&attempt, begin()?).await.map(|outcome| Ok(outcome.into()))
                 } else {
                     remote.run(&attempt, begin).await
                 }
@@ -223,59 +258,102 @@ impl<'a> Schedule<'a> {
 
     /// Ends an output, and logs the jobs whose outputs are printed.
     fn end_output(&mut self, position: u64) -> Result<(), Fail> {
-        let printed = self.reports.printer.locked().end(position).map_err(unprinted)?;
-        for (position, len) in printed {
-            if let Some((log, line)) =
-                self.reports.log.as_mut().zip(self.unlogged.remove(&position))
-            {
+        let Reports { printer, log, receipts, .. } = &mut self.reports;
+        let mut printer = printer.locked();
+        printer.end(position);
+        while let Some((printed, len)) = printer.print_next(position).map_err(unprinted)? {
+            let Some((job, line)) = self.unprinted.remove(&printed) else { continue };
+            if let Some((log, line)) = log.as_mut().zip(line) {
                 log.add(&line, len)?;
             }
+            receipts.iter_mut().for_each(|receipts| receipts.remove(job));
         }
         Ok(())
     }
 
     fn take(&mut self, Over { attempt, is_local, outcome }: Over) -> Result<(), Fail> {
-        let Plan { options, results, .. } = self.plan;
-        let Attempt { position, failures, slot, .. } = attempt;
+        let Attempt { position, failures, slot, began, .. } = attempt;
         self.running_here -= usize::from(is_local);
         self.free_slots.insert(slot);
-        let outcome = match outcome? {
-            Ok(outcome) => outcome,
+        let Ended { mut outcome, changes } = match outcome? {
+            Ok(ended) => ended,
             Err(reason) => {
                 self.waiting.push_front(Waiting { job: attempt.job, position, failures });
                 return self.do_without_others(reason);
             }
         };
-        let console = self.reports.console;
-        let tell = |what: &str| {
-            console.warn(
-                &Diagnostic::new(format!("this job {what}: {}", shown(&attempt.command)), ""),
-                "job",
-            );
-        };
-        let status = outcome.ending.status();
-        if outcome.ending == Ending::TimedOut {
-            tell("has exceeded --timeout");
+        let times = Times { began, took: began.elapsed().unwrap_or_default() };
+        let (changing, _printing) = self.begin_printing();
+        let mut has_receipt = false;
+        if let Some(changes) = changes {
+            let is_final = !changes.is_empty() && !self.is_retried(&attempt, &outcome);
+            let draft =
+                if is_final { self.draft_receipt(&attempt, &outcome, times)? } else { None };
+            match changes.make(draft) {
+                Ok(()) => has_receipt = is_final,
+                Err(error) => {
+                    attempt.report(error);
+                    outcome.ending = Ending::OWN_FAILURE;
+                }
+            }
         }
-        if status != 0
-            && options.attempts.is_some_and(|most| most == 0 || failures + 1 < most)
-            && self.starts_jobs()
-        {
+        drop(changing);
+        if outcome.ending == Ending::TimedOut {
+            self.tell(&attempt, "has exceeded --timeout");
+        }
+        if self.is_retried(&attempt, &outcome) {
             self.waiting.push_front(Waiting { job: attempt.job, position, failures: failures + 1 });
             return Ok(());
         }
-        if let Some(results) = results {
-            let facts = self.plan.facts(&attempt.job, slot);
-            results.save(&attempt.job, facts, &mut self.reports.printer.locked(), position)?;
+        let is_held = !self.reports.printer.locked().is_due(position);
+        if is_held && !has_receipt {
+            self.draft_receipt(&attempt, &outcome, times)?.map_or(Ok(()), Receipts::issue)?;
         }
-        self.unlogged
-            .extend(self.reports.log.as_ref().map(|_| (position, Line::of(&attempt, &outcome))));
-        self.end_output(position)?;
+        self.conclude(&attempt, &outcome, times)
+    }
+
+    /// True if a further attempt follows one that has ended.
+    fn is_retried(&self, attempt: &Attempt, outcome: &Outcome) -> bool {
+        let has_more = |most| most == 0 || attempt.failures + 1 < most;
+        outcome.ending.status() != 0
+            && self.plan.options.attempts.is_some_and(has_more)
+            && self.starts_jobs()
+    }
+
+    /// Writes the draft of a job's receipt, if this run can be resumed.
+    fn draft_receipt(
+        &mut self,
+        attempt: &Attempt,
+        outcome: &Outcome,
+        times: Times,
+    ) -> Result<Option<[PathBuf; 2]>, Fail> {
+        let Reports { receipts, printer, .. } = &mut self.reports;
+        let Some(receipts) = receipts else { return Ok(None) };
+        let Attempt { job, position, .. } = attempt;
+        receipts.draft(job.number, outcome, times, &mut printer.locked(), *position).map(Some)
+    }
+
+    fn tell(&self, attempt: &Attempt, what: &str) {
+        let message = format!("this job {what}: {}", shown(&attempt.command));
+        self.reports.console.warn(&Diagnostic::new(message, ""), "job");
+    }
+
+    /// Prints, logs and counts the last attempt at a job.
+    fn conclude(&mut self, attempt: &Attempt, outcome: &Outcome, times: Times) -> Result<(), Fail> {
+        let Attempt { job, position, slot, .. } = attempt;
+        if let Some(results) = &self.plan.results {
+            let facts = self.plan.facts(job, *slot);
+            results.save(job, facts, &mut self.reports.printer.locked(), *position)?;
+        }
+        let line = self.reports.log.as_ref().map(|_| Line::of(attempt, outcome, times));
+        self.unprinted.insert(*position, (job.number, line));
+        self.end_output(*position)?;
+        let status = outcome.ending.status();
         self.reports.progress.iter_mut().for_each(|progress| progress.add(status != 0));
         match self.reports.tally.add(status) {
-            Some(Counted::Failed) => tell("has failed"),
-            Some(Counted::Succeeded) => tell("has succeeded"),
-            Some(Counted::Ended) => tell("has ended"),
+            Some(Counted::Failed) => self.tell(attempt, "has failed"),
+            Some(Counted::Succeeded) => self.tell(attempt, "has succeeded"),
+            Some(Counted::Ended) => self.tell(attempt, "has ended"),
             None => {}
         }
         Ok(())

@@ -65,7 +65,7 @@ impl Here {
         let ending = output.ending().map_err(unread)?.ok_or_else(|| unread("it has no status"))?;
         let status = ending.read(0, 1).map_err(unread)?.first().copied().unwrap_or(1);
         if status == 0 {
-            self.trace.bring(output, None)?;
+            self.trace.bring(output)?;
         } else {
             let start = ending.len().saturating_sub(STDERR_BYTES as u64).max(1);
             let errors = ending.read(start, STDERR_BYTES).map_err(unread)?;

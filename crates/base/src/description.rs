@@ -64,6 +64,8 @@ pub struct Description {
     pub out_files: Vec<OutFile>,
     /// True if chunks may find trees of files, and leave their output files as one ([`essaim_jobs::tree`]).
     pub has_trees: bool,
+    /// True if the files that a program writes beside its output files are not thrown away.
+    pub keeps_rest: bool,
     pub extras: Extras,
     pub lasting: Lasting,
     pub options: JobOptions,
@@ -112,6 +114,7 @@ impl Description {
             data: manifest.data.clone(),
             out_files: manifest.out_files.clone(),
             has_trees: manifest.needs().contains(&ability::TREES),
+            keeps_rest: manifest.needs().contains(&ability::REST),
             options: manifest.options,
             extras,
             lasting,
@@ -139,6 +142,7 @@ impl Description {
             (searches_path || !self.chunk_env.is_empty()).then_some(ability::ENV),
             self.as_here.as_ref().map(|_| ability::VIEW),
             lasting.as_ref().map(|_| ability::LASTING),
+            self.keeps_rest.then_some(ability::REST),
         ];
         let chunk_env =
             self.chunk_env.into_iter().map(|(name, value)| (format!("{OF_CHUNK}{name}"), value));
@@ -223,6 +227,7 @@ mod tests {
         for description in [
             plain(),
             Description { has_trees: true, ..plain() },
+            Description { keeps_rest: true, ..plain() },
             Description { chunk_env: vec![("B".into(), "{}".into())], ..plain() },
             Description { extras: Extras { gpus: 50, ..Extras::default() }, ..plain() },
             Description { native: Some(Native::new(Origin::Worker, "xz".into())), ..plain() },

@@ -271,9 +271,6 @@ pub struct AuthorSide {
     pub defaults: DefaultLimits,
     /// Members that were told about the job's files, each with the time of that.
     pub informed: HashMap<NodeId, Instant>,
-    /// True if the program printed nothing on a chunk that this node has run, but wrote files, none
-    /// of which are output files.
-    pub lost_files: bool,
     /// Error that makes this node leave the job.
     pub trouble: Option<String>,
     /// Recorded events that explain the job's delays and failures.
@@ -393,7 +390,6 @@ impl AuthorSide {
             is_handed_over: self.handed.is_some(),
             standby: [self.evidence.notices(), self.lacking.clone()].concat(),
             slowed: self.evidence.slowed().clone(),
-            lost_files: self.lost_files,
         }
     }
 }

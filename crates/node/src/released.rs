@@ -68,6 +68,7 @@ impl TryFrom<Submission> for NewJob {
             first_chunk,
             as_here: None,
             has_trees: false,
+            keeps_rest: false,
             extras: essaim_jobs::extras::Extras::default(),
             lasting: Default::default(),
             argv,

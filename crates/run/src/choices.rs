@@ -10,7 +10,7 @@ use std::sync::Arc;
 use essaim_base::description::{Description, is_command_line};
 use essaim_jobs::extras::Extras;
 use essaim_jobs::lasting::Lasting;
-use essaim_jobs::native::Native;
+use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::{Limits, bounds};
 use essaim_node::NewJob;
 use essaim_service::report::Error;
@@ -35,6 +35,8 @@ pub struct More {
     pub inputs: Vec<String>,
     /// True if chunks find or return trees of files.
     pub has_trees: bool,
+    /// True if the user wants none of the files that no option names.
+    pub discards: bool,
     /// True if the user has set the limit on a chunk's output.
     pub limits_output: bool,
     /// True if the user has set the limit on a chunk's memory.
@@ -142,6 +144,16 @@ impl Choices {
                 && !self.more.limits_time
                 && options.limits.millis == bounds::CHUNK_MILLIS,
         });
+        // Python looks after the files of its calls itself, and a view after all.
+        let may_write = match (&description.native, &program) {
+            (Some(native), _) => {
+                native.origin != Origin::Environment && description.as_here.is_none()
+            }
+            (None, Code::Bytes(code)) => essaim_worker::opens_files(code),
+            (None, Code::File(..)) => false,
+        };
+        let description =
+            Description { keeps_rest: may_write && !self.more.discards, ..description };
         NewJob { description, program, draft, reuse: self.cache }
     }
 }

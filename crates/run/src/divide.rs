@@ -164,6 +164,13 @@ impl Division<'_> {
     fn add(&mut self, part: Part) -> Result<(), Option<Error>> {
         let shared = self.shared;
         let Some(note) = &part.output.failure() else {
+            // The parts of a chunk would each have a file of that name.
+            if let Some((path, _)) = part.output.written().unwrap_or_default().files.first() {
+                let message = format!("a part of the divided chunk has written `{path}`");
+                let hint = "--block chooses smaller chunks, and --discard throws such files away";
+                let note = FailureNote::new(FailureKind::OutFile, message, hint);
+                return self.give_up(&part, &note).map_err(Some);
+            }
             let parts =
                 self.parts.take().map_or_else(|| self.segment.outputs.begin_parts(self.chunk), Ok);
             let pushed = parts.and_then(|parts| self.parts.insert(parts).push(&part.output));

@@ -62,7 +62,9 @@ pub use essaim_view::survey::Survey;
 pub use self::as_here::Trace;
 pub use self::choices::{Change, Choices, Given, OptionKind, Row};
 pub use self::delays::{Delays, preparation, summary};
-pub use self::exec::{Exec, ExecFiles, Series, SeriesCommand, SeriesEnd, SeriesStep, StepOutput};
+pub use self::exec::{
+    Exec, ExecFiles, Series, SeriesChanges, SeriesCommand, SeriesEnd, SeriesStep, StepOutput,
+};
 pub use self::finished::Finished;
 pub use self::follow::{Ended, Orders, Reader};
 pub use self::handle::{News, Run};
@@ -72,7 +74,7 @@ pub use self::lines::{Lines, stream_name};
 pub use self::options::{
     DataOption, InputOptions, NativeOptions, OutputOptions, ReducePlace, RunOptions,
 };
-pub use self::output::{OutputError, fold_failure, not_folded};
+pub use self::output::{OutputError, complete_killed, fold_failure, not_folded};
 pub use self::plan::Plan;
 pub use self::program::{find as find_program, read as read_program};
 pub use self::queue::SegmentQueue;

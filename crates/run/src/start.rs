@@ -84,7 +84,7 @@ impl Plan {
             None => {
                 let to = Destination::new(&reporter, &options.output)?
                     .with_out_files(&options.out_files)?;
-                to.bringing_home(home.dir(), template.description.as_here.as_ref())
+                to.bringing_home(home.dir(), &template.description)
             }
         };
         let mut to = is_written.then(to).transpose()?;
@@ -136,7 +136,7 @@ impl Plan {
         let divides = to.is_some() && template.cutting.is_some();
         let divider = if divides { Divider::new(&lane, &reporter) } else { Divider::default() };
         let writer = to.map(|to| {
-            let to = to.at(service.me()).beside(used, PathBuf::new()).dividing(divider.clone());
+            let to = to.beside(used, PathBuf::new()).dividing(divider.clone());
             let logs = Logs { service: service.clone(), runtime: Handle::current() };
             let to = to.with_logs(logs, options.more.is_live);
             let to = if job.again { to.continuing(0) } else { to };

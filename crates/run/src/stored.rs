@@ -98,11 +98,11 @@ impl Attaching {
         began: Instant,
     ) -> Result<Run, Error> {
         let Attaching { output, is_new, to, reporter, failure } = self;
-        let as_here = AsHere::of(&files.row().manifest.body);
-        check_unedited(service.home().dir(), &files, as_here.as_ref())?;
+        let description = Description::of(&files.row().manifest.body);
+        check_unedited(service.home().dir(), &files, description.as_here.as_ref())?;
         let of_steps = step_reader(service, &files, is_new, &reporter, failure)?;
         let to =
-            to.with_files_of(files.row())?.bringing_home(service.home().dir(), as_here.as_ref())?;
+            to.with_files_of(files.row())?.bringing_home(service.home().dir(), &description)?;
         // If the program does not compile, the stored job is unchanged.
         let reducer = is_reduced(&files, &output)?.then(|| blocking(|| compile(&files)));
         let reducer = reducer.transpose()?;
@@ -175,7 +175,7 @@ fn step_reader(
         serde_json::from_value(Remembered::of(job).landing).map_err(|_| unknown())?;
     let open = |run| Trace::open(service.home().dir(), run, reporter.clone());
     let trace = as_here.and_then(|job| job.run).map(open).transpose()?;
-    Ok(Some(landing.reader(trace, reporter.clone(), failure)))
+    Ok(Some(landing.reader(service.home().dir().to_owned(), trace, reporter.clone(), failure)))
 }
 
 /// Returns the destination for the output of a job, after checking all files that would be written.
@@ -246,7 +246,7 @@ pub fn write(
     let to = to
         .with_files_of(job.row())?
         .sparing(submitted)
-        .bringing_home(home.dir(), AsHere::of(&manifest).as_ref())?;
+        .bringing_home(home.dir(), &Description::of(&manifest))?;
     if output.folder.is_none() && !manifest.out_files.is_empty() {
         let message =
             "essaim: the job's output files are written again, from the current folder on";

@@ -70,8 +70,9 @@ pub static TABLE: &[Row] = rows! {
     /// Keep copies of PATH, in which the program saves its progress
     ///
     /// PATH is a file or folder in the working folder, with placeholders if you like. essaim copies
-    /// each save to other machines, and a chunk that runs again finds the latest. Before a machine
-    /// leaves, the program gets SIGTERM, and five seconds to save.
+    /// each save to other machines, and a chunk that runs again finds the latest. If it fails for
+    /// good, the latest comes home. Before a machine leaves, the program gets SIGTERM, and five
+    /// seconds to save.
     "checkpoint": Texts "PATH" [fits: |job| job.is_native], path => |run, path| run.more.checkpoint.push(path);
     /// Use your files and software, and bring changes home
     ///
@@ -277,6 +278,12 @@ pub static TABLE: &[Row] = rows! {
         run.out_files.push(file);
         run.more.has_trees = true;
     };
+    /// Throw away the files that no option saves
+    ///
+    /// By default, those of a native program come to your working folder, and the job fails if a
+    /// place is taken. A chunk of WebAssembly fails if it leaves one. Files in /tmp count only if
+    /// there is no other result.
+    "discard": Switch, switch => |run, on| run.more.discards = on;
     /// As --return, but save the last 256 KiB also if the chunk fails
     "log": Texts "PATH" [fits: |job| job.is_native], returned => |run, file| {
         run.more.logs.push(run.released.out_files.len());

@@ -71,7 +71,7 @@ pub async fn answer(
     let mut guardian = identity.map(|identity| Guardian::new(identity, run, folder));
     let (to, news) = mpsc::channel(NEWS);
     let end = pin!(maybe_done(step.run(host, order, cores, to)));
-    let mut step = Running { end, news, began: None };
+    let mut step = Running { end, news, began: None, appended: None };
     loop {
         let guardian = match (step.follow(&mut client).await, &mut guardian) {
             (Turn::StepEnded, _) => break,
@@ -87,6 +87,9 @@ pub async fn answer(
         let Some(heir) = heir else { return Ok(()) };
         client = heir;
         tell(&mut client, StepNews::TakenUp(run)).await;
+        if let Some(news) = step.appended.clone() {
+            tell(&mut client, news).await;
+        }
         sleep(SIBLINGS).await;
     }
     let Some(end) = step.end.take_output() else { return Ok(()) };
@@ -110,6 +113,8 @@ struct Running<'a, F: Future> {
     news: mpsc::Receiver<StepNews>,
     /// Time at which its first run has begun.
     began: Option<Instant>,
+    /// News of the place of its checkpoints, which each further client needs, too.
+    appended: Option<StepNews>,
 }
 
 impl<F: Future<Output = Result<(StepEnd, Draft), Error>>> Running<'_, F> {
@@ -124,6 +129,7 @@ impl<F: Future<Output = Result<(StepEnd, Draft), Error>>> Running<'_, F> {
                 biased;
                 Some(next) = self.news.recv() => match next {
                     StepNews::Begun => _ = self.began.get_or_insert_with(Instant::now),
+                    StepNews::Appended(..) => tell(client, self.appended.insert(next).clone()).await,
                     next => tell(client, next).await,
                 },
                 last_word = client.read_u8() => {

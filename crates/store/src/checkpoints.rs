@@ -2,6 +2,7 @@
 //! hashes, and the list of its two latest generations. The list names no generation before all its pieces are on the disk.
 
 use std::collections::HashSet;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
@@ -71,6 +72,19 @@ impl ChunkCheckpoints {
         }
         let _ = fs::remove_file(path);
         None
+    }
+
+    /// Joins the pieces of the furthest generation that is whole, in a file without a name.
+    pub fn joined(&self) -> io::Result<Option<fs::File>> {
+        'generations: for generation in self.generations() {
+            let mut file = tempfile::tempfile_in(&self.0)?;
+            for piece in &generation.pieces {
+                let Some(bytes) = self.piece(piece) else { continue 'generations };
+                file.write_all(&bytes)?;
+            }
+            return Ok(Some(file));
+        }
+        Ok(None)
     }
 
     /// Stores a piece, and returns its hash.

@@ -53,8 +53,14 @@ pub(super) const TIMELINE: &str = "timeline";
 const VIEWS: &str = "views";
 /// Name of the folder with the checkpoints of chunks, in one folder per job.
 pub(super) const CHECKPOINTS: &str = "checkpoints";
+/// Name of the folder with the files of the chunks whose changes were rejected.
+const UNSAVED: &str = "unsaved";
+/// Name of the folder with the receipts of `essaim parallel`.
+const RECEIPTS: &str = "receipts";
 /// Names of all files and folders that essaim creates in a home folder.
-pub(super) const NAMES: [&str; 27] = [
+pub(super) const NAMES: [&str; 29] = [
+    UNSAVED,
+    RECEIPTS,
     CHECKPOINTS,
     STORE,
     LOCK,

@@ -1,6 +1,7 @@
 //! Final output of a chunk, and its parts: what the program has printed, the files that the job
 //! wants, and the end of standard error.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -9,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use essaim_base::blob::Blob;
-use essaim_jobs::archive::{ArchivePath, Entry, Index, malformed};
+use essaim_jobs::archive::{ArchivePath, Entry, INDEX_BYTES, Index, malformed};
 use essaim_jobs::as_here::{CHANGED, CHANGES};
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::output::{STDERR, STDERR_BYTES, archive_range};
+use essaim_jobs::output::{MODES, STDERR, STDERR_BYTES, archive_range};
 use essaim_jobs::step::ENDING;
 use essaim_jobs::tree::{ATTRIBUTES, Kind, Tree};
 use essaim_jobs::{FailureKind, FailureNote, NodeId, bounds, decode, legacy};
@@ -108,6 +109,18 @@ impl SealedOutput {
         if self.failed { Ok(Default::default()) } else { parts(&self.bytes) }
     }
 
+    /// Returns the [permissions](MODES) of the files and folders in the output of a native program, by their paths.
+    ///
+    /// # Errors
+    /// Returns an error in the cases of [`Written::of`].
+    pub fn modes(&self) -> io::Result<BTreeMap<String, u16>> {
+        let all = if self.failed { Vec::new() } else { entries(&self.bytes)? };
+        let Some((_, list)) = all.iter().find(|(path, _)| path.as_str() == MODES) else {
+            return Ok(BTreeMap::new());
+        };
+        decode(&list.read(0, INDEX_BYTES + 1)?, INDEX_BYTES).map_err(|_| malformed())
+    }
+
     /// Returns the [ending](ENDING) in the output of a native step.
     #[doc(hidden)]
     pub fn ending(&self) -> io::Result<Option<Blob>> {
@@ -150,7 +163,8 @@ fn parts(output: &Blob) -> io::Result<(Written, Tree)> {
             written.stderr = String::from_utf8_lossy(&bytes).into_owned();
         } else if path.as_str() == ATTRIBUTES && tree.is_none() {
             tree = Some(Tree::read(content.len(), |at, len| content.read(at, len as usize))?);
-        } else if ![ENDING, CHANGES].contains(&path.as_str()) && !path.as_str().starts_with(CHANGED)
+        } else if ![ENDING, CHANGES, MODES].contains(&path.as_str())
+            && !path.as_str().starts_with(CHANGED)
         {
             written.files.push((path.as_str().to_owned(), content));
         }

@@ -1,5 +1,6 @@
 //! Changes that a chunk has made to its view, and the way in which a sandbox process finds them.
 
+use std::collections::HashSet;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -26,7 +27,7 @@ const UNSENT: usize = 8;
 pub struct Changes {
     #[serde(deserialize_with = "bounds::seq::<_, _, CHANGES>")]
     pub changes: Vec<Change>,
-    /// Some paths that the chunk has changed, and that cannot come home.
+    /// Some paths at which the chunk has left what cannot travel, such as a pipe.
     #[serde(deserialize_with = "bounds::seq::<_, _, UNSENT>")]
     pub unsent: Vec<RawPath>,
 }
@@ -59,6 +60,24 @@ pub enum Left {
     },
 }
 
+impl Changes {
+    /// Returns each change with the index of its content, if it has one.
+    pub(crate) fn with_indices(&self) -> impl Iterator<Item = (&Change, Option<usize>)> {
+        let mut indices = 0..;
+        let with_index = move |change| match Change::has_content(change) {
+            true => (change, indices.next()),
+            false => (change, None),
+        };
+        self.changes.iter().map(with_index)
+    }
+
+    /// Returns the times of the files that are removed or replaced. A new file with such a time is one of them, which has moved.
+    pub(crate) fn vacated(&self) -> HashSet<Time> {
+        let before = self.changes.iter().filter_map(|change| change.before);
+        before.filter(|old| old.form == Form::File).map(|old| Time::Set(old.modified)).collect()
+    }
+}
+
 impl Change {
     /// True if a content comes with the change.
     pub fn has_content(&self) -> bool {
@@ -77,7 +96,7 @@ impl Left {
 }
 
 /// Time of the last write to an entry. The clocks of two machines may differ.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Time {
     /// The entry was written this many nanoseconds before the end of the chunk.
     Ago(u64),
@@ -94,6 +113,8 @@ pub struct Search<'a> {
     pub found: Changes,
     /// Place of each content among the changes, and its range in that file.
     pub files: Vec<(PathBuf, Range<u64>)>,
+    /// Path, place and attributes of each file that the chunk has left in a cache.
+    cached: Vec<(PathBuf, PathBuf, Attributes)>,
 }
 
 fn too_many() -> io::Error {
@@ -136,25 +157,23 @@ impl Search<'_> {
             span: began..=SystemTime::now().into(),
             found: Changes::default(),
             files: Vec::new(),
+            cached: Vec::new(),
         }
     }
 
-    /// True if the author may want the changes at a path. It decides for itself in the end.
+    fn is_own(&self, path: &Path) -> bool {
+        self.setting.own.iter().any(|own| path.starts_with(&**own))
+    }
+
+    /// True unless a path is in a cache that no command can name. The author decides if the run may change it.
     fn is_wanted(&self, path: &Path) -> bool {
-        self.setting.own.iter().any(|own| path.starts_with(&**own) || own.starts_with(path))
-            || !places::is_fixed(path)
-                && !places::is_hidden_in(path, &self.setting.home)
-                && !path.iter().any(|name| name == "__pycache__")
-    }
-
-    /// Notes a path whose change cannot come home.
-    fn leave(&mut self, path: &Path) {
-        let is_own = self.setting.own.iter().any(|own| path.starts_with(&**own));
-        if self.found.unsent.len() < UNSENT
-            && (is_own || !places::is_routine_write(path, &self.setting.home))
-        {
-            self.found.unsent.push(path.into());
-        }
+        let home = &self.setting.home;
+        let cannot_be_named = places::is_fixed(path)
+            || places::is_hidden_in(path, home)
+            || path.iter().any(|name| name == "__pycache__");
+        self.setting.own.iter().any(|own| own.starts_with(path))
+            || self.is_own(path)
+            || !(cannot_be_named && places::is_routine_write(path, home))
     }
 
     fn push(
@@ -174,11 +193,7 @@ impl Search<'_> {
 
     /// Adds the removal of an entry.
     pub(crate) fn add_removal(&mut self, path: &Path, before: Attributes) -> io::Result<()> {
-        if self.is_wanted(path) {
-            return self.push(path, Some(before), None);
-        }
-        self.leave(path);
-        Ok(())
+        if self.is_wanted(path) { self.push(path, Some(before), None) } else { Ok(()) }
     }
 
     /// Adds the entry that lies at `place`, and stands for `path`. Makes it readable. Returns true if it is a folder.
@@ -189,7 +204,10 @@ impl Search<'_> {
         before: Option<Attributes>,
     ) -> io::Result<bool> {
         let Some(now) = Attributes::of(&fs::symlink_metadata(place)?) else {
-            self.leave(path);
+            // A pipe or a socket has no content, so only the project would lack it.
+            if self.is_own(path) && self.found.unsent.len() < UNSENT {
+                self.found.unsent.push(path.into());
+            }
             return Ok(false);
         };
         let is_folder = now.form == Form::Folder;
@@ -198,8 +216,8 @@ impl Search<'_> {
             set_mode(place, now.mode | needed)?;
         }
         if !self.is_wanted(path) {
-            if !is_folder {
-                self.leave(path);
+            if now.form == Form::File {
+                self.cached.push((path.to_owned(), place.to_owned(), now));
             }
             return Ok(is_folder);
         }
@@ -225,6 +243,33 @@ impl Search<'_> {
             }
         };
         self.push(path, before, Some(after)).map(|()| is_folder)
+    }
+
+    /// Adds all that is in a `folder` of the worker, which has stood for the empty folder `path`.
+    pub fn add_new(&mut self, path: &Path, folder: &Path) -> io::Result<()> {
+        let mut left = vec![(path.to_owned(), folder.to_owned())];
+        while let Some((path, folder)) = left.pop() {
+            for name in names(&folder)? {
+                let entry = (path.join(&name), folder.join(&name));
+                if self.add(&entry.0, &entry.1, None)? {
+                    left.push(entry);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the files of the user that the chunk has moved into a cache. All other changes must have been found.
+    pub fn add_moved(&mut self) -> io::Result<()> {
+        let vacated = self.found.vacated();
+        for (path, place, now) in std::mem::take(&mut self.cached) {
+            let time = Time::Set(now.modified);
+            if vacated.contains(&time) {
+                self.files.push((place, 0..now.len));
+                self.push(&path, None, Some(Left::File { mode: now.mode, time }))?;
+            }
+        }
+        Ok(())
     }
 
     /// Finds the changes in the `upper` folder of an overlay over `lower`. The paths `prepared` were there from the start.
@@ -316,26 +361,5 @@ impl Search<'_> {
                 *after = Some(Left::Tail { mode });
             }
         }
-    }
-
-    /// Keeps only the changes at or below some paths. Returns another file that has bytes, if there is one.
-    pub fn keep_only(&mut self, paths: &[PathBuf]) -> Option<PathBuf> {
-        let is_kept = |inner: &Path| paths.iter().any(|path| inner.starts_with(path));
-        let mut files = std::mem::take(&mut self.files).into_iter();
-        let mut other = None;
-        self.found.unsent.retain(|path| is_kept(path));
-        self.found.changes.retain(|change| {
-            let file = if change.has_content() { files.next() } else { None };
-            if is_kept(&change.path) {
-                self.files.extend(file);
-                return true;
-            } else if file.is_some_and(|(_, range)| !range.is_empty()) {
-                other.get_or_insert(change.path.to_path_buf());
-            }
-            let is_new_folder =
-                change.before.is_none() && matches!(change.after, Some(Left::Folder { .. }));
-            is_new_folder && paths.iter().any(|path| path.starts_with(&*change.path))
-        });
-        other
     }
 }

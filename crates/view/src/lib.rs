@@ -16,7 +16,6 @@
 
 mod ahead;
 pub mod changes;
-mod drafts;
 pub mod homecoming;
 pub mod journal;
 pub mod mirror;

@@ -30,6 +30,9 @@ const SHARED: [&str; 2] = ["/opt", "/var/lib"];
 pub const LOCAL: [&str; 3] = ["/dev", "/proc", "/sys"];
 /// Folders for temporary files.
 pub const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
+/// Beginnings of the names under which programs keep their own state there, from one run to the next.
+const SCRATCH: [&str; 4] =
+    ["pytest-of-", "torchinductor_", "node-compile-cache", "v8-compile-cache"];
 /// Folders in which programs look without need, as for the sockets of services.
 const PROBED: [&str; 4] = ["/run", "/var/run", "/var/cache", "/var/lock"];
 /// Folder in one of them that has the user's disks.
@@ -116,7 +119,22 @@ pub fn is_routine_write(path: &Path, home: &Path) -> bool {
     let is_cache = |name: &OsStr| {
         name == "__pycache__" || name == ".uuid" || bytes_of_name(name).starts_with(b"hsperfdata_")
     };
-    is_idle_probe(path, home) || path.iter().any(is_cache)
+    let is_scratch = |entry: &Path| {
+        let name = entry.file_name().unwrap_or_default().to_string_lossy();
+        SCRATCH.iter().any(|start| name.starts_with(start))
+    };
+    // Each program has a folder of its own among the caches.
+    let is_among_caches = path.parent() == Some(&home.join(".cache"));
+    is_idle_probe(path, home) && !is_among_caches
+        || path.iter().any(is_cache)
+        || path.starts_with(home.join(".java/fonts"))
+        || temporary_entry(path).is_some_and(is_scratch)
+}
+
+/// Returns the entry of a folder for temporary files at or below which a path lies.
+pub fn temporary_entry(path: &Path) -> Option<&Path> {
+    let is_temporary = |folder: &Path| TEMPORARY.map(Path::new).contains(&folder);
+    path.ancestors().find(|entry| entry.parent().is_some_and(is_temporary))
 }
 
 /// True if a path is absolute, and has its only spelling: no `.`, no `..`, and single slashes between its names.

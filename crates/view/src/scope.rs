@@ -236,4 +236,13 @@ impl Judge<'_> {
     pub fn may_change(&self, path: &Path, form: Form) -> bool {
         is_plain(path) && self.supposed(path, form) == Access::Own && !self.scope.controls_git(path)
     }
+
+    /// True if the run may create a file where there is none. Its name may be that of a secret, as the run knows its content.
+    pub fn may_create(&self, path: &Path) -> bool {
+        let is_in_own = path.parent().is_some_and(|folder| self.may_change(folder, Form::Folder));
+        let is_guarded = places::is_hidden_in(path, &self.scope.home)
+            || self.scope.controls_git(path)
+            || self.scope.secrets.contains(path);
+        self.may_change(path, Form::File) || is_plain(path) && is_in_own && !is_guarded
+    }
 }

@@ -72,7 +72,7 @@ def _own_cache(downloads: dict[str, bytes]) -> str:
 
 
 def _remove_empty(top: str) -> None:
-    """Removes the empty folders in a tree. With only the declared files, essaim would report them as lost."""
+    """Removes the empty folders in a tree. With only the declared files, they would come home."""
     for folder, _, _ in os.walk(top, topdown=False):
         with contextlib.suppress(OSError):
             os.rmdir(folder)

@@ -163,8 +163,8 @@ class Steps:
                 environments += _software.environments_of(" ".join([*command_words, command or ""]), environments)
             folders = [str(self._workflow.basedir), self._workflow.workdir_init]
             inputs += [folder for folder in folders if os.path.relpath(folder).startswith(os.pardir)]
-        elif command and not job.is_shadow:
-            outputs.append(".")
+        elif job.is_shadow:
+            words.append("--discard")
         if not command:
             inputs = [file for file in inputs if not is_flagged(file, "sourcecache_entry")]
             words.append(f"--env=ESSAIM_SNAKEMAKE={{environment}}{sys.executable}")

@@ -11,6 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use essaim_test_support::native::{author, fails, open_folder, private, worker};
 use essaim_test_support::{Process, cannot_run, copy_env, noise, process, run, until};
 
+use super::homecoming::unsaved;
 use super::machines::on_each_machine;
 use super::pipeline::Pipeline;
 use super::{text, with_script};
@@ -102,11 +103,7 @@ fn compare(base: &Path, owner: u32, mut command: Command) {
         let [ours, theirs] = [&ours, &theirs].map(|root| root.join(number.to_string()));
         assert_eq!(state(&ours, &ours), state(&theirs, &theirs), "{script}\n{}", ran.stderr);
     }
-    assert!(
-        !ran.stderr.contains("has looked for") && !ran.stderr.contains("do not come home"),
-        "{}",
-        ran.stderr
-    );
+    assert!(!ran.stderr.contains("has looked for"), "{}", ran.stderr);
 }
 
 #[test]
@@ -188,16 +185,16 @@ fn what_a_step_does_not_get_or_cannot_return_is_named() {
                 .env("MY_TOKEN", "t"),
             b"",
         )
-        .well()
     };
     let ran = step(&[]);
+    assert_eq!(ran.status, 125);
     assert_eq!(ran.stdout, b"\n");
     for words in [
         "does not serve: ",
         "/diary",
         ".env",
         "--serve",
-        "do not come home",
+        "cannot come home",
         "/stray",
         "/usr/stray",
     ] {
@@ -249,22 +246,6 @@ fn a_full_disk_of_the_worker_fails_a_step_that_ignores_it() {
 }
 
 #[test]
-fn a_failed_step_changes_only_its_logs() {
-    let pipeline = Pipeline::new(1);
-    fs::write(pipeline.path("a"), "kept").unwrap();
-    let ran = pipeline.run(
-        &["--as-here", "--log", "logs/it"],
-        "rm a; echo half >out; mkdir logs; echo why >logs/it; exit 3",
-    );
-    assert_eq!(
-        (ran.status, pipeline.names(), pipeline.read("logs/it")),
-        (3, vec!["a".into(), "logs".into()], "why\n".into())
-    );
-    assert!(ran.stderr.contains("`out` does not come home"), "{}", ran.stderr);
-    fails(&pipeline.run(&["--as-here", "--out", "never"], "true"), &["has not written `never`"]);
-}
-
-#[test]
 fn an_edit_during_a_step_is_never_mixed_in_and_never_overwritten() {
     for workers in [0, 1] {
         let pipeline = Pipeline::new(workers);
@@ -282,11 +263,9 @@ fn an_edit_during_a_step_is_never_mixed_in_and_never_overwritten() {
         };
         fails(&edited("cksum a >b; true"), &["/a", "has changed on your machine"]);
         assert_eq!(pipeline.names(), ["a"]);
-        fails(&edited("echo theirs >a"), &["nothing was overwritten", "a.essaim-conflict-1"]);
-        assert_eq!(
-            [pipeline.read("a"), pipeline.read("a.essaim-conflict-1")],
-            ["mine", "theirs\n"]
-        );
+        let theirs =
+            unsaved(&edited("echo theirs >a"), &pipeline.path("a").canonicalize().unwrap());
+        assert_eq!([pipeline.read("a"), theirs], ["mine", "theirs\n"]);
     }
 }
 
@@ -308,17 +287,14 @@ fn two_chunks_that_write_one_file_fail_the_run_and_lose_nothing() {
     let work = project(&world.dir.path().join("project"));
     let mut command = author(&world, &[]);
     command.current_dir(&work).args(["--as-here", "--retries", "0"]);
-    fails(
-        &run(with_script(&mut command, "echo $1 >same", &["1", "2"]), b""),
-        &["same", "nothing was overwritten"],
-    );
+    let ran = run(with_script(&mut command, "echo $1 >same", &["1", "2"]), b"");
     let explained = text(run(&mut world.author("explain"), b""));
     assert!(
         explained.contains(r#""cause":"given""#) && explained.contains("/libc.so.6"),
         "{explained}"
     );
-    let mut both =
-        ["same", "same.essaim-conflict-1"].map(|name| fs::read_to_string(work.join(name)).unwrap());
+    let same = work.join("same").canonicalize().unwrap();
+    let mut both = [fs::read_to_string(&same).unwrap(), unsaved(&ran, &same)];
     both.sort();
     assert_eq!(both, ["1\n", "2\n"]);
 }

@@ -31,7 +31,7 @@ fn thirty_everyday_commands_give_the_results_of_a_shell() {
     let expected: String = scripts.iter().map(in_shell).collect();
     assert_eq!(expected.matches("status 0\n").count(), 30, "{expected}");
     on_each_kernel(|machine| {
-        let mut command = machine.command("run", &[]);
+        let mut command = machine.command("run", &["--discard"]);
         // The path of a socket is short.
         command.env_remove("ESSAIM_SCRATCH");
         let ran = run(with_script(&mut command, RUN, &scripts), b"").well();

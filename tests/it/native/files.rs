@@ -91,7 +91,7 @@ fn a_chunk_that_changes_its_files_changes_them_for_no_other() {
     let script = "for f in own common; do head -c 1 $f; printf b 1<>$f; head -c 1 $f; done";
     for workers in [&[&peer][..], &[]] {
         let mut command = author(&world, workers);
-        command.args(["--in", "{}", "--in", "common"]);
+        command.args(["--in", "{}", "--in", "common", "--discard"]);
         assert_eq!(text(run(with_script(&mut command, script, &["own"; 2]), b"")), "abababab");
     }
     assert!(files.iter().all(|file| fs::read(file).unwrap() == vec![b'a'; 100_000]));

@@ -61,6 +61,7 @@ fn a_script_travels_and_each_chunk_has_fresh_files() {
     let peer = worker(&world, &[]);
     let mut command = author(&world, &[&peer]);
     command.args([
+        "--discard",
         "--data",
         "model",
         "--out-file",
@@ -109,7 +110,6 @@ fn a_success_that_may_be_none_is_reported() {
     let said = |script| sh(&world, &[], script, &[&file]).well().event("remark").to_string();
     assert!(said("cat $1 | wc -l").contains(&format!("--allow-read {file}")));
     assert!(said("sleep 900 & echo early").contains("they were killed"));
-    assert_eq!(sh(&world, &[], ": >lost", &["a"]).well().event("done")["lost_files"], true);
     let _ = run(author(&world, &[]).args(["echo", ":::", "a"]), b"").well().event("value-on-stdin");
     // The name happens to be the whole value.
     world.file("lines", "a\nb\n");

@@ -1,4 +1,4 @@
-//! Tests of native chunks that lose files, and of those whose machines fail them.
+//! Tests of native chunks that are cut short, and of those whose machines fail them.
 
 use std::fs;
 use std::process::Stdio;
@@ -8,25 +8,6 @@ use essaim_test_support::{process, run, spawn, until};
 use super::{
     author, fails, logged, long_time, open_folder, private, sh, sleepers, with_script, worker,
 };
-
-#[test]
-fn the_files_that_a_peer_loses_are_named() {
-    let world = private();
-    let peer = worker(&world, &[]);
-    let script = "echo progress; printf noise >&2; : >kept; [ $1 = a ] || : >$1.bai";
-    for options in [&["--out-file", "{}=kept"][..], &["--out-file", "kept", "--results", "all"]] {
-        let mut command = author(&world, &[&peer]);
-        let ran = run(with_script(command.args(options), script, &["a", "b", "c"]), b"").well();
-        let remark = ran.event("remark").to_string();
-        assert!(remark.contains("and 1 other") && remark.contains(".bai`"), "{remark}");
-        assert!(remark.contains("--collect") && !remark.contains("`kept`"), "{remark}");
-    }
-    let remark =
-        sh(&world, &[], ": >~/$1; : >~/.cache", &["x.png"]).well().event("remark").to_string();
-    assert!(remark.contains("`x.png`, which are lost"), "{remark}");
-    let ran = sh(&world, &["--collect", "all{#}=."], script, &["b"]).well();
-    assert!(!ran.stderr.contains("remark") && world.dir.path().join("all1/b.bai").exists());
-}
 
 #[test]
 fn trouble_in_a_pipeline_is_shown_before_what_all_chunks_say() {
@@ -52,7 +33,7 @@ fn a_chunk_whose_writer_is_killed_has_failed() {
     let script = "(echo head; sleep 900) >$1 & until [ -s $1 ]; do sleep 0.05; done; : >>o";
     fails(&sh(&world, &["--out-file", "saved=o"], script, &["o"]), &["killed while it wrote `o`"]);
     assert!(!world.dir.path().join("saved").exists());
-    sh(&world, &["--out-file", "saved=o"], script, &["log"]).well();
+    sh(&world, &["--out-file", "saved=o", "--discard"], script, &["log"]).well();
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod file_facts;
 mod files;
 mod gpus;
 mod hints;
+mod homecoming;
 mod jobs;
 mod large;
 mod libraries;

@@ -55,7 +55,7 @@ fn a_step_prints_and_ends_as_its_command_does() {
 }
 
 #[test]
-fn outputs_appear_together_after_a_success_and_are_newer_than_the_inputs() {
+fn outputs_appear_and_are_newer_than_the_inputs() {
     let pipeline = Pipeline::new(1);
     let names = ["a b", "it's \"x\"", "-rf", "{}"];
     names.iter().for_each(|name| fs::write(pipeline.path(name), name).unwrap());
@@ -65,12 +65,10 @@ fn outputs_appear_together_after_a_success_and_are_newer_than_the_inputs() {
         ["--in", "a b", names[1], "{}", "--in=-rf", "--out", "new/{#} all", "tree", "--log", "log"];
     let script = "cat ./-rf a* it* {} >'new/{#} all'; mkdir -p tree/empty; echo 1 >tree/x; chmod +x tree/x; echo noted >log";
 
-    assert_eq!(pipeline.run(&words, &format!("{script}; exit 7")).status, 7);
     let missing = pipeline.run(&words, &format!("{script}; rm -r tree; echo printed"));
     fails(&missing, &["has not written `tree`", "hint:"]);
     assert_eq!((missing.status, &missing.stdout[..]), (125, &b"printed\n"[..]));
     assert_eq!(pipeline.read("log"), "noted\n");
-    assert!(!pipeline.path("new/{#} all").exists() && !pipeline.path("tree").exists());
 
     pipeline.run(&words, script).well();
     assert_eq!(pipeline.read("new/{#} all"), "-rfa bit's \"x\"{}");
@@ -139,9 +137,7 @@ fn what_will_differ_from_a_run_in_the_shell_is_named() {
     let unsaid = [
         ("mv a b", "has removed `a`; "),
         ("ln -s a b", "copies of their targets: `b`"),
-        ("cp a b; ln -s b c; ln -s nowhere d; mkdir e", "are lost: `c`, `d`, `e`; "),
-        ("install -m 444 a b", "saved as writable ones: `b`"),
-        ("install -m 640 a b", "not everybody could read `b`"),
+        ("cp a b; ln -s /etc c", "are not saved: `c`; "),
         (&recorded, "has another path where the step runs"),
     ]
     .into_iter()
@@ -178,19 +174,14 @@ fn paths_that_leave_the_working_folder_lead_to_the_same_files_as_here() {
 }
 
 #[test]
-fn a_dot_also_saves_the_files_that_were_not_named_and_replaces_none() {
+fn a_dot_saves_the_files_that_were_not_named_despite_discard() {
     let pipeline = Pipeline::new(1);
-    fs::write(pipeline.path("mine"), "stays").unwrap();
-    let script = "mkdir d .cache; for name in out d/index mine .cache/x; do echo new >$name; done";
-    assert_eq!(pipeline.run(&["--out", "out", "."], &format!("{script}; false")).status, 1);
-    assert_eq!(pipeline.names(), ["mine"]);
-    let ran = pipeline.run(&["--out", "out", "."], script).well();
-    assert!(ran.stderr.contains("`mine`, which is not replaced"), "{}", ran.stderr);
-    assert_eq!(
-        ["out", "d/index", "mine"].map(|name| pipeline.read(name)),
-        ["new\n", "new\n", "stays"]
-    );
-    assert_eq!(pipeline.names(), ["d", "mine", "out"]);
+    let script = "mkdir d .cache; for name in out d/index .cache/x; do echo new >$name; done";
+    pipeline.run(&["--discard", "--out", "out"], script).well();
+    assert_eq!(pipeline.names(), ["out"]);
+    pipeline.run(&["--discard", "--out", "out", "."], script).well();
+    assert_eq!(pipeline.read("d/index"), "new\n");
+    assert_eq!(pipeline.names(), ["d", "out"]);
 }
 
 #[test]

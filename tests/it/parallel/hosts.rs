@@ -20,10 +20,10 @@ sh -c "$3"
 "#;
 
 /// Desk with hosts. The node for its steps is killed with it.
-struct Lab(Desk);
+pub(super) struct Lab(pub Desk);
 
 impl Lab {
-    fn new(hosts: &str) -> Option<Lab> {
+    pub(super) fn new(hosts: &str) -> Option<Lab> {
         if fs::File::options().write(true).open("/dev/fuse").is_err()
             || fs::read_dir("/root").is_err()
         {
@@ -46,7 +46,7 @@ impl Lab {
 }
 
 /// Returns the processes whose command line has all of some texts.
-fn processes(texts: &[&str]) -> Vec<u32> {
+pub(super) fn processes(texts: &[&str]) -> Vec<u32> {
     let has_all = |id: &u32| {
         let words = fs::read(format!("/proc/{id}/cmdline")).unwrap_or_default();
         texts.iter().all(|text| String::from_utf8_lossy(&words).contains(text))
@@ -98,7 +98,7 @@ fn jobs_that_replace_one_file_lose_nothing_and_later_ones_see_earlier_ones() {
     assert_eq!(ran.well().stdout, b"6\n");
     let Some(Lab(desk)) = &Lab::new("n1") else { return };
     let ran = desk.run("parallel -j2 true ::: 1 2 3 4; parallel -j2 'echo {} >same; echo more >>same; sleep 3' ::: 1 2");
-    fails(&ran, &["same.essaim-conflict-1"]);
+    fails(&ran, &["same changed here", "is kept in"]);
     assert_eq!(fs::read_to_string(desk.path("work/same")).unwrap().lines().count(), 2);
 }
 

@@ -2,6 +2,7 @@
 
 mod generated;
 mod hosts;
+mod kills;
 mod signals;
 mod tables;
 

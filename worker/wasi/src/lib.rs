@@ -51,7 +51,9 @@ pub use guest::Guest;
 pub use input::{Handle, Held, Input, Readable, Stretch};
 pub use limits::{MemoryLimit, StopFlag};
 pub use memory::{Memory, PAGE_BYTES};
-pub use out_files::{Output, attributes, lost_link, too_long_path, too_many_files, with_archive};
+pub use out_files::{
+    Output, attributes, lost_link, too_long_path, too_many_files, unsaved_files, with_archive,
+};
 pub use progress::Progress;
 pub use spec::{Author, Chunk, ChunkSpec, ProgramSpec, Share};
 pub use spill::{Disk, Writable};

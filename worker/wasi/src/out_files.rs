@@ -1,7 +1,7 @@
 //! Output of a program that has ended. It consists of what the program has printed, the files that
 //! its job wants, and the end of standard error ([`essaim_jobs::output`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use essaim_jobs::archive::{ArchivePath, Entry, INDEX_BYTES, Index};
@@ -31,8 +31,6 @@ pub struct Output {
     pub bytes: Bytes,
     /// Length of the part that the program has printed, in bytes.
     pub printed: u64,
-    /// True if the program has printed nothing, and has written files that are lost.
-    pub lost_files: bool,
     /// True if the program was refused memory, or if standard error has not fitted into the output.
     pub met_limit: bool,
 }
@@ -58,7 +56,12 @@ impl Output {
             found
                 .map_err(|message| ChunkError::OutFile { message, stderr: guest.stdio.stderr() })?
         };
-        let lost_files = printed.is_empty() && files.is_empty() && guest.files.has_written();
+        if job.keeps_rest && guest.files.has_written() {
+            let has_result = !printed.is_empty() || !files.is_empty();
+            if let Some(message) = unnamed(guest.files.tree(), &files, has_result) {
+                return Err(ChunkError::OutFile { message, stderr: guest.stdio.stderr() });
+            }
+        }
         let tree = (!files.is_empty()).then(|| &*guest.files.tree());
         let len =
             |inode| tree.and_then(|tree| tree.status(inode).ok()).map_or(0, |status| status.len);
@@ -72,7 +75,7 @@ impl Output {
         };
         let output = with_archive(printed, lengths, attributes, add, guest.stdio.stderr_bytes())?;
         guest.check_disk().map_err(|breach| ChunkError::Unreadable(breach.to_string()))?;
-        Ok(Output { lost_files, met_limit: output.met_limit || guest.memory.refused(), ..output })
+        Ok(Output { met_limit: output.met_limit || guest.memory.refused(), ..output })
     }
 }
 
@@ -134,6 +137,29 @@ fn find(
     let attributes =
         attributes(entries, is_tree).map_err(|message| message.replacen('`', "`/", 1))?;
     Ok((found.files, attributes))
+}
+
+/// Returns the message for the files that a program has written beside those that are `saved`, if there are any. Those in
+/// `/tmp` count only if the program has no other result.
+fn unnamed(tree: &Tree, saved: &Paths, has_result: bool) -> Option<String> {
+    let saved: BTreeSet<Inode> = saved.values().copied().collect();
+    let is_unsaved = |entry: &Inode| {
+        let inode = tree.named(*entry);
+        !saved.contains(&inode) && tree.status(inode).is_ok_and(|status| status.kind == Kind::File)
+    };
+    let paths = tree.written().filter(is_unsaved).filter_map(|entry| tree.path(entry).ok());
+    let is_needless = |path: &String| {
+        has_result && path.starts_with("tmp/") || path.split('/').any(|name| name == "__pycache__")
+    };
+    let paths = paths.filter(|path| !is_needless(path));
+    let paths: Vec<String> = paths.take(NAMED).map(|path| format!("`/{path}`")).collect();
+    (!paths.is_empty()).then(|| unsaved_files(&paths.join(", ")))
+}
+
+/// Returns the message for files with some `names` that no output has.
+#[must_use]
+pub fn unsaved_files(names: &str) -> String {
+    format!("the program has written files that no option saves: {names}")
 }
 
 /// Returns the message for a link that a tree can neither keep nor replace by a copy.
@@ -305,13 +331,7 @@ pub fn with_archive(
         output.extend(&[&attributes, errors, &index.to_end(), &to_tail(printed)].concat());
     }
     let met_limit = errors.len() < all_errors.len();
-    Ok(Output {
-        passed: output.passed,
-        bytes: output.rest.into(),
-        printed,
-        lost_files: false,
-        met_limit,
-    })
+    Ok(Output { passed: output.passed, bytes: output.rest.into(), printed, met_limit })
 }
 
 #[cfg(test)]
@@ -390,12 +410,24 @@ mod tests {
             (STDERR.to_owned(), "oops"),
         ];
         assert_eq!(parts(&output), ("text", vec![one, three, two, oops]));
-        assert!(!output.lost_files);
         // Only a map has output files.
         let output =
             Output::of(&mut ended(&job, &files, ""), &job, Role::Combine, Collector::new(0, None));
         let output = output.unwrap();
-        assert!(output.bytes.is_empty() && output.lost_files);
+        assert!(output.bytes.is_empty());
+    }
+
+    #[test]
+    fn a_file_that_the_job_does_not_name_is_a_failure_unless_it_is_temporary() {
+        let job = ProgramSpec { keeps_rest: true, ..job(&["/out/"]) };
+        let failure = |path, printed| match of(&mut ended(&job, &[(path, "x")], ""), &job, printed)
+        {
+            Err(ChunkError::OutFile { message, .. }) => Some(message),
+            other => other.map(|_| None).unwrap(),
+        };
+        assert!(failure("other", "text").unwrap().contains("`/other`"));
+        assert!(failure("tmp/only", "").unwrap().contains("`/tmp/only`"));
+        assert_eq!(failure("tmp/scratch", "text"), None);
     }
 
     #[test]

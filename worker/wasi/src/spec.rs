@@ -49,6 +49,8 @@ pub struct ProgramSpec {
     pub out_files: Vec<String>,
     /// True if the output keeps empty folders, inner links, and the attributes of files.
     pub has_trees: bool,
+    /// True if the other files that a program writes are not thrown away. A native one returns them, and WebAssembly fails.
+    pub keeps_rest: bool,
     /// Seed of the random numbers provided to the job's programs. Each chunk has a stream of its
     /// own.
     pub seed: [u8; 32],

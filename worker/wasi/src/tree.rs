@@ -209,13 +209,9 @@ impl Tree {
         self.used_bytes
     }
 
-    /// True if this tree has a file that was written.
+    /// True if this tree has a file or link that was written.
     pub(crate) fn has_written(&self) -> bool {
-        let is_written = |node: &Node| match &node.data {
-            NodeData::File(content) => node.names() > 0 && content.memory_bytes() > 0,
-            _ => false,
-        };
-        self.own.values().any(is_written)
+        self.written().next().is_some()
     }
 
     /// Returns the files that were written or renamed, and all links, in the order of their numbers.

@@ -129,9 +129,6 @@ pub struct Progress {
     pub standby: Vec<(NodeId, StandbyNotice)>,
     /// Nodes that work slowly, because other programs use their machines.
     pub slowed: BTreeSet<NodeId>,
-    /// True if the program printed nothing on a chunk that this node has run, but wrote files. They
-    /// are lost.
-    pub lost_files: bool,
 }
 
 impl Progress {

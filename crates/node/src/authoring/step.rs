@@ -66,6 +66,8 @@ pub enum StepNews {
     Made(Preview),
     /// Earlier steps may have wrong outputs.
     Doubt(Diagnostic),
+    /// The step has checkpoints, and is the chunk with this number in a job. Its client removes them from the node's home.
+    Appended(JobId, u32),
     /// A run has started its program.
     Begun,
     /// The step has outlived an earlier client, whose run with `--as-here` has this identifier.

@@ -68,7 +68,13 @@ impl EventLoop {
         // A job that this node only leaves may come back to it.
         let may_return =
             statement.is_none() && self.leaving || reason.is_none() && state.author.is_some();
-        if state.checkpoints.is_some() && !may_return {
+        // The author's command brings those of unfinished steps and of failed chunks to their places.
+        let are_wanted = state.author.as_ref().is_some_and(|author| {
+            state.is_open()
+                || reason == Some(Reason::Failed)
+                || !author.outputs.given_up().is_empty()
+        });
+        if state.checkpoints.is_some() && !may_return && !are_wanted {
             let home = self.ctx.node.home.clone();
             let remove = move || essaim_store::checkpoints::remove_checkpoints(&home, job);
             let _ = tokio::task::spawn_blocking(remove).await;

@@ -255,7 +255,9 @@ impl EventLoop {
                         stepping::send_preview(&self.ctx, job, *chunk, leaf);
                     }
                 }
-                outputs::on_finished(&mut self.ctx, number, finished);
+                if let Some(finished) = parting::after_checkpoints(&self.ctx, number, finished) {
+                    outputs::on_finished(&mut self.ctx, number, finished);
+                }
             }
             PoolEvent::Logged { number, chunk, pieces, is_first } => {
                 match self
@@ -269,13 +271,6 @@ impl EventLoop {
                         self.logs.on_pieces(&self.ctx, job, chunk, pieces, is_first);
                     }
                     None => {}
-                }
-            }
-            PoolEvent::LostFiles { number } => {
-                if let Some(job) = self.ctx.jobs.by_number(number)
-                    && let Some(author) = self.ctx.jobs.author_mut(&job)
-                {
-                    author.lost_files = true;
                 }
             }
             PoolEvent::Gained { number, blobs } => files::on_gained(&mut self.ctx, number, blobs),
@@ -405,6 +400,9 @@ impl EventLoop {
             }
             TaskEvent::HandedOver { job, outcome } => self.on_handed_over(job, outcome).await,
             TaskEvent::Interrupted { job, chunk } => self.ctx.input(job, Input::Interrupted(chunk)),
+            TaskEvent::Finished { number, finished } => {
+                outputs::on_finished(&mut self.ctx, number, finished)
+            }
             TaskEvent::Parted { job } => self.end(job, None, None).await,
             TaskEvent::Stored { job, stored } => self.on_stored(job, stored).await,
             TaskEvent::StepOutput { job, chunk, worker, saved } => {

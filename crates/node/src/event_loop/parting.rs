@@ -9,6 +9,7 @@ use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, JobId, Leaf};
 use super::context::{Context, TaskEvent};
 use super::status::printable;
 use crate::job::JobState;
+use crate::running::reports::Finished;
 
 /// Lets the programs with checkpoints save their progress, and end.
 pub(super) fn announce(ctx: &Context) {
@@ -32,6 +33,28 @@ pub(super) fn withhold(ctx: &Context, number: u32, results: &mut Vec<(ChunkIndex
             Some(TaskEvent::Interrupted { job, chunk })
         });
     }
+}
+
+/// Returns the results of some chunks, unless one has failed whose checkpoint may still be on its way to the author. They then
+/// come back as an event.
+pub(super) fn after_checkpoints(
+    ctx: &Context,
+    number: u32,
+    finished: Finished,
+) -> Option<Finished> {
+    let failed = finished.results.iter().filter(|(_, leaf)| matches!(leaf, Leaf::Failed(_)));
+    let checkpoints = ctx.jobs.numbered(number).and_then(|state| state.checkpoints.clone());
+    let failed: Vec<u32> = failed.map(|(chunk, _)| chunk.0).collect();
+    let Some(checkpoints) = checkpoints.filter(|_| !failed.is_empty()) else {
+        return Some(finished);
+    };
+    ctx.tasks.spawn_event(async move {
+        for chunk in failed {
+            checkpoints.saved(chunk).await;
+        }
+        Some(TaskEvent::Finished { number, finished })
+    });
+    None
 }
 
 /// Ends the running chunks of a job that this node is leaving. Returns true if there were any.

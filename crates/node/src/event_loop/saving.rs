@@ -117,17 +117,24 @@ pub(super) async fn record_keepers(
     }
 }
 
-/// Gives the checkpoints of running chunks to new keepers, and deletes those of the chunks whose outputs are final.
+/// Gives the checkpoints of running chunks to new keepers, and deletes those of the chunks whose outputs are final. At
+/// the author, those of failed chunks and of steps stay for the command, which brings them to their places.
 pub(super) fn tend_checkpoints(ctx: &Context) {
     for state in ctx.jobs.states() {
         let Some(checkpoints) = &state.checkpoints else { continue };
         state.member.at_worker().for_each(|chunk| ctx.tasks.spawn(checkpoints.renew(chunk.0)));
+        if state.author.is_some() && state.is_open() {
+            continue;
+        }
         let job = state.location.job;
         let sealed = state.member.sealed().clone();
+        let failed =
+            state.author.as_ref().map(|author| author.outputs.given_up()).unwrap_or_default();
         let home = ctx.node.home.clone();
         spawn_blocking(move || {
             let chunks = chunks_with_checkpoints(&home, job).into_iter();
-            let over = chunks.filter(|chunk| sealed.contains(ChunkIndex(*chunk)));
+            let over = chunks
+                .filter(|chunk| sealed.contains(ChunkIndex(*chunk)) && !failed.contains(*chunk));
             over.for_each(|chunk| ChunkCheckpoints::of(&home, job, chunk).remove());
         });
     }

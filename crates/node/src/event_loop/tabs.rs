@@ -424,7 +424,6 @@ fn carry_out(
             cpu_micros: micros,
             wall_micros: micros,
             fuel: None,
-            lost_files: false,
             // Only the tab knows, so later jobs take the output only if they have the same limits.
             met_limit: true,
         };

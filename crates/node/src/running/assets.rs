@@ -185,6 +185,7 @@ pub fn spec_of(
         env,
         chunk_env,
         has_trees,
+        keeps_rest,
         extras,
         lasting,
         ..
@@ -221,6 +222,7 @@ pub fn spec_of(
         seed: manifest.program.id.0,
         limits: manifest.options.limits,
         has_trees,
+        keeps_rest,
         first_memory: None,
         extras,
         has_disk: false,

@@ -47,8 +47,6 @@ pub enum PoolEvent {
     Asleep { number: u32, chunk: ChunkIndex, is_asleep: bool },
     /// The worker pool has finished chunks of one job.
     Finished { number: u32, finished: Finished },
-    /// A program has printed nothing on a chunk, but wrote files, which are lost.
-    LostFiles { number: u32 },
     /// The cache has gained an output of a job, and the files in it.
     Gained { number: u32, blobs: Vec<BlobRef> },
     /// A chunk has met a limit of its job, and went on. Its result follows.
@@ -235,20 +233,10 @@ impl Reporter {
                     self.coming().insert(ticket, coming);
                 }
                 Report::Finished {
-                    ticket,
-                    at,
-                    output,
-                    cpu_micros,
-                    wall_micros,
-                    lost_files,
-                    met_limit,
-                    ..
+                    ticket, at, output, cpu_micros, wall_micros, met_limit, ..
                 } => {
                     self.gauges.lock().remove(&ticket);
                     let (number, chunk) = of_ticket(ticket);
-                    if lost_files {
-                        done.push(PoolEvent::LostFiles { number });
-                    }
                     if met_limit {
                         done.push(PoolEvent::MetLimit { number, chunk });
                     }
@@ -400,7 +388,6 @@ mod tests {
             cpu_micros: 1,
             wall_micros: 1,
             fuel: None,
-            lost_files: false,
             met_limit: false,
         };
         let ticket = ticket(1, ChunkIndex(1));

@@ -179,7 +179,6 @@ impl Node {
             },
             holders,
             informed: Default::default(),
-            lost_files: false,
             trouble: None,
             evidence: Default::default(),
         };

@@ -18,6 +18,7 @@ use crate::choices::More;
 use crate::files::not_stored;
 use crate::native;
 use crate::options::RunOptions;
+use crate::output::complete_killed;
 use crate::software::Software;
 
 pub use self::pack::pack;
@@ -149,5 +150,6 @@ pub fn survey(
 
 /// Begins the journal of the run `id` in a home.
 pub fn begin(home: &Path, id: BlobId, survey: &Survey) -> Result<Run, Error> {
+    complete_killed(home)?;
     survey.begin(home, id).map_err(|error| not_stored(home, &error))
 }

@@ -1,10 +1,11 @@
 //! Run of steps with files on demand.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use essaim_jobs::BlobId;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::SealedOutput;
+use essaim_view::homecoming::Mark;
 use essaim_view::survey::Survey;
 
 use super::{begin, new_id};
@@ -49,23 +50,27 @@ impl Trace {
         self.home.id
     }
 
-    /// Makes the changes in the output of a step. With `only`, makes none but those at and below these paths. Blocks.
+    /// Makes the changes in the output of a step, all or none. Blocks.
     ///
     /// # Errors
-    /// Returns an error if a file cannot be written, or has changed here meanwhile.
-    pub fn bring(&mut self, output: &SealedOutput, only: Option<&[PathBuf]>) -> Result<(), Error> {
+    /// Returns an error if a file may not be changed, cannot be written, or has changed here meanwhile.
+    pub fn bring(&mut self, output: &SealedOutput) -> Result<(), Error> {
+        self.bring_with(output, None).map_err(OutputError::of_step)
+    }
+
+    /// Works as [`Trace::bring`] does, and makes a `mark` together with the changes.
+    pub(crate) fn bring_with(
+        &mut self,
+        output: &SealedOutput,
+        mark: Option<Mark>,
+    ) -> Result<(), OutputError> {
         self.brought += 1;
-        self.home.bring(self.brought, output, only).map_err(OutputError::of_step)
+        self.home.bring(self.brought, output, mark)
     }
 
     /// Passes over a step without an output, so that the later ones have the same numbers for every command.
     pub(crate) fn skip(&mut self) {
         self.brought += 1;
-    }
-
-    /// True if all changes of the latest step are on the disk, at least as the other version of a conflict.
-    pub(crate) fn has_saved_latest(&self) -> bool {
-        self.home.has_brought(self.brought)
     }
 
     /// Lets the run have the paths among the words of a further step.

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_service::report::{Error, Reporter};
-use essaim_view::places::Trail;
 
 use super::outputs::{Target, check_distinct};
 use crate::trees::Listing;
@@ -14,7 +13,7 @@ use crate::trees::Listing;
 pub struct ExecFiles {
     pub inputs: Vec<String>,
     pub outputs: Vec<String>,
-    /// Files that are saved with any exit status.
+    /// Outputs that may be missing.
     pub logs: Vec<String>,
 }
 
@@ -35,23 +34,17 @@ impl ExecFiles {
         ExecFiles { inputs: Vec::new(), outputs: below(&self.outputs), logs: below(&self.logs) }
     }
 
-    /// Returns the paths to which the logs of such a step lead.
-    pub(super) fn real_logs(&self) -> Vec<PathBuf> {
-        let real = |log: &String| Some(Trail::of(&std::path::absolute(log).ok()?)?.end);
-        self.logs.iter().filter_map(real).collect()
+    /// Returns an output that such a step has not left.
+    pub(super) fn missing(&self) -> Option<PathBuf> {
+        self.outputs.iter().map(PathBuf::from).find(|output| output.symlink_metadata().is_err())
     }
 
-    /// Checks that such a step has left its outputs.
-    pub(super) fn check_outputs(&self) -> Result<(), Error> {
-        let Some(missing) =
-            self.outputs.iter().find(|output| Path::new(output).symlink_metadata().is_err())
-        else {
-            return Ok(());
-        };
-        Err(Error::new(
-            format!("the command has not written `{}`", printable_line(missing)),
-            "check the paths of --out",
-        ))
+    /// Returns the same files with the paths of a checkpoint, which the step finds if they exist, and may leave.
+    pub(super) fn with_checkpoint(&self, paths: &[String]) -> ExecFiles {
+        let mut files = self.clone();
+        files.inputs.extend(paths.iter().filter(|path| Path::new(path).exists()).cloned());
+        files.logs.extend(paths.iter().filter(|path| !self.outputs.contains(path)).cloned());
+        files
     }
 
     /// Lists the inputs. If a path of a native step leaves the working folder, all keep their places around that.

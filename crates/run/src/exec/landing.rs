@@ -15,7 +15,7 @@ use super::ExecFiles;
 use super::outputs::{self, Target};
 use super::streams::Streams;
 use crate::as_here::Trace;
-use crate::output::{OutputError, Reader, unreadable};
+use crate::output::{Contents, Loose, OutputError, Reader};
 
 /// Highest exit status for the failed steps of a series, as in GNU parallel.
 const MOST_FAILED: u64 = 101;
@@ -37,8 +37,11 @@ pub struct Landing {
     pub(super) newest: SystemTime,
     /// Files of a step with `--as-here`, which has no targets.
     pub(super) named: ExecFiles,
-    /// True for the steps of a [series](super::Series). Their changes come home with any status.
+    /// True for the steps of a [series](super::Series).
     pub(super) is_series: bool,
+    /// True for WebAssembly, which a stranger may run. Such a step is never detached.
+    #[serde(skip)]
+    pub(super) is_sandboxed: bool,
 }
 
 impl Landing {
@@ -58,44 +61,50 @@ impl Landing {
         }
     }
 
-    /// Saves the logs in an output, and after the `status` 0 the other files. A step with `--as-here` has a `trace`. Blocks.
+    /// Returns the place for the files that no option names. `home` is the home folder of the node.
+    pub(super) fn loose(&self, home: &Path) -> Loose {
+        Loose::new(home, &self.base, self.targets.iter().map(|target| &*target.path))
+    }
+
+    /// Saves the files in the output of a step that has ended with any `status`. A step with `--as-here` has a `trace`. Blocks.
     pub(super) fn save(
         &self,
+        home: &Path,
         output: &SealedOutput,
         status: u8,
         trace: Option<&mut Trace>,
-        reporter: &Reporter,
-    ) -> Result<(), Error> {
-        if let Some(trace) = trace {
-            let logs = (status != 0 && !self.is_series).then(|| self.named.real_logs());
-            trace.bring(output, logs.as_deref())?;
-            return if status == 0 { self.named.check_outputs() } else { Ok(()) };
+    ) -> Result<(), OutputError> {
+        let missing = match trace {
+            Some(trace) => trace.bring_with(output, None).map(|()| self.named.missing())?,
+            None => self.save_declared(home, output)?,
+        };
+        let Some(missing) = missing.filter(|_| status == 0) else { return Ok(()) };
+        let missing = printable_line(&missing.to_string_lossy());
+        let message = format!("the command has not written `{missing}`");
+        Err(OutputError::Failed(Error::new(message, "check the paths of --out")))
+    }
+
+    /// Saves the files of a step without a view. Returns an output that it has not written.
+    fn save_declared(
+        &self,
+        home: &Path,
+        output: &SealedOutput,
+    ) -> Result<Option<PathBuf>, OutputError> {
+        let contents = Contents::of(output, !self.is_sandboxed)?;
+        let staged = outputs::stage(&self.targets, &contents, self.newest)?;
+        if !self.is_sandboxed {
+            let covered: Vec<_> = self.targets.iter().map(|target| target.inner.clone()).collect();
+            self.loose(home).bring_rest(output, &self.folder, &covered)?;
         }
-        let (written, tree) =
-            output.written_tree().map_err(|error| unreadable(&error).of_step())?;
-        let candidates = if self.returns_rest { &written.files[..] } else { &[] };
-        let paths = candidates.iter().map(|(path, _)| path.as_str());
-        let mut targets = self.targets.clone();
-        for (inner, path) in outputs::rest(paths, &self.folder, &self.targets) {
-            if self.base.join(Path::new(path)).symlink_metadata().is_ok() {
-                let name = &self.name;
-                let path = printable_line(path);
-                let message =
-                    format!("step {name} has written `{path}`, which is not replaced here");
-                reporter
-                    .warn(&Diagnostic::new(message, "name it among the outputs"), "not-replaced");
-            } else {
-                targets.push(Target::new(path, inner.to_owned(), false)?.below(&self.base));
-            }
-        }
-        outputs::save(&targets, &written.files, &tree, status == 0, self.newest)
-            .map_err(OutputError::of_step)
+        let missing = staged.missing();
+        staged.save().map(|()| missing)
     }
 
     /// Returns the reader of a job whose chunks are such steps. It prints their streams in order, and saves their files.
     /// If a command has failed, it sets `failure`.
     pub(crate) fn reader(
         self,
+        home: PathBuf,
         mut trace: Option<Trace>,
         reporter: Reporter,
         failure: Arc<OnceLock<Error>>,
@@ -112,15 +121,18 @@ impl Landing {
                     }
                     let mut status =
                         Streams::new(&reporter).map_err(OutputError::Refused)?.finish(&output)?;
-                    if let Err(error) = self.save(&output, status, trace.as_mut(), &reporter) {
-                        if !self.is_series || !trace.as_ref().is_some_and(Trace::has_saved_latest) {
-                            return Err(OutputError::Refused(self.error(error)));
+                    match self.save(&home, &output, status, trace.as_mut()) {
+                        Ok(()) => {}
+                        // Rejected changes fail only their own command, as without `--detach`.
+                        Err(OutputError::Failed(error)) if self.is_series => {
+                            let (message, hint) = error.parts();
+                            let message = format!("command {}: {message}", chunk + 1);
+                            reporter.warn(&Diagnostic::new(message, hint), "conflict");
+                            status = status.max(1);
                         }
-                        // A conflict fails only its own command, as without `--detach`.
-                        let (message, hint) = error.parts();
-                        let message = format!("command {}: {message}", chunk + 1);
-                        reporter.warn(&Diagnostic::new(message, hint), "conflict");
-                        status = status.max(1);
+                        Err(error) => {
+                            return Err(OutputError::Refused(self.error(error.of_step())));
+                        }
                     }
                     statuses.extend((status != 0).then_some(status));
                 }

@@ -8,17 +8,20 @@ mod series;
 mod streams;
 
 use std::io::{self, Read};
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
+use essaim_base::locking::Locking;
 use essaim_jobs::step::{Step, WORDS};
-use essaim_jobs::{BlobId, Diagnostic, FailureKind, FailureNote, encode, printable_line};
+use essaim_jobs::{BlobId, Diagnostic, FailureKind, FailureNote, JobId, encode, printable_line};
 use essaim_node::{NewJob, StepEnd, StepNews};
 use essaim_os::signal::HAS_LAST_WORD;
 use essaim_service::report::{Error, Event, Observer, Reporter};
 use essaim_service::{Claim, RunningStep, Service, StepOrder, StepUpdate, Storage};
+use essaim_store::checkpoints::ChunkCheckpoints;
 use essaim_store::{Draft, SealedOutput};
 use essaim_view::survey::Survey;
 
@@ -37,7 +40,7 @@ use crate::{as_here, extras, native, variables};
 
 pub use self::files::ExecFiles;
 pub(crate) use self::landing::Landing;
-pub use self::series::{Series, SeriesCommand, SeriesEnd, SeriesStep};
+pub use self::series::{Series, SeriesChanges, SeriesCommand, SeriesEnd, SeriesStep};
 
 /// Number of the reports that no machine takes a step after which its user is told. They are two seconds apart.
 const PATIENCE: u32 = 3;
@@ -54,12 +57,26 @@ pub struct Exec {
     listing: Listing,
     landing: Landing,
     reporter: Reporter,
+    /// Chunk that the step is, while its checkpoints matter.
+    pushed: Mutex<Option<Pushed>>,
+}
+
+/// Step with checkpoints that a node has appended to a job.
+#[derive(Debug)]
+struct Pushed {
+    /// Home folder of the node.
+    home: PathBuf,
+    job: JobId,
+    chunk: u32,
+    began: SystemTime,
 }
 
 /// Output of a step that has ended, whose files are not saved yet.
 #[derive(Debug)]
 pub struct StepOutput<'a> {
     exec: &'a Exec,
+    /// Home folder of the node.
+    home: PathBuf,
     status: u8,
     /// Output, and the connection that keeps its file.
     output: Option<(SealedOutput, RunningStep)>,
@@ -117,8 +134,10 @@ impl Exec {
             None => CheckedProgram::read(&reporter, options.program.clone(), options)?,
         };
         let none = ExecFiles::default();
-        let (sent, named) =
-            if more.is_as_here { (&none, files.checked()?) } else { (files, none.clone()) };
+        let (sent, named) = match more.is_as_here {
+            true => (none, files.checked()?),
+            false => (files.with_checkpoint(&more.checkpoint), none),
+        };
         let mut listing = sent.listing(options.is_native)?;
         let (targets, returns_rest) = sent.targets(&mut listing, options.is_native)?;
         if !more.is_as_here {
@@ -153,8 +172,18 @@ impl Exec {
             newest: listing.times().first().copied().unwrap_or(SystemTime::UNIX_EPOCH),
             named,
             is_series: false,
+            is_sandboxed: description.native.is_none(),
         };
-        Ok(Exec { choices, description, program, software, listing, landing, reporter })
+        Ok(Exec {
+            choices,
+            description,
+            program,
+            software,
+            listing,
+            landing,
+            reporter,
+            pushed: Mutex::default(),
+        })
     }
 
     /// Writes the software of the step to a draft in a home.
@@ -191,17 +220,15 @@ impl Exec {
 
     /// Returns the command line of the step, and the files that it returns.
     fn step(&self) -> Step {
-        let Landing { targets, named, folder, returns_rest, .. } = &self.landing;
+        let Landing { targets, folder, returns_rest, .. } = &self.landing;
         let paths = |is_log| {
             let wanted = targets.iter().filter(|target| target.is_log == is_log);
             wanted.map(|target| target.inner.clone()).collect()
         };
-        let real_logs =
-            || named.real_logs().iter().map(|log| log.to_string_lossy().into_owned()).collect();
         Step {
             argv: self.choices.args.clone(),
             outputs: paths(false),
-            logs: if self.description.as_here.is_some() { real_logs() } else { paths(true) },
+            logs: paths(true),
             folder: folder.clone(),
             returns_rest: *returns_rest,
         }
@@ -219,6 +246,8 @@ impl Exec {
     ) -> Result<Option<StepOutput<'_>>, Error> {
         // Reading standard input and packing the software can take any time.
         let Some(reservation) = service.reserve().await else { return Ok(None) };
+        let home = service.home().dir().to_owned();
+        let began = SystemTime::now();
         let (work, has_read) = self.job(&service.home(), stdin)?;
         let survey = self.survey()?;
         let begin = |survey| Trace::begin(service.home().dir(), survey, self.reporter.clone());
@@ -270,6 +299,9 @@ impl Exec {
                 StepUpdate::News(StepNews::Joining(text)) => {
                     self.reporter.warn(&text, "still-joining");
                 }
+                StepUpdate::News(StepNews::Appended(job, chunk)) => {
+                    *self.pushed.locked() = Some(Pushed { home: home.clone(), job, chunk, began });
+                }
                 StepUpdate::News(StepNews::Made(_) | StepNews::Begun) => {}
                 StepUpdate::News(StepNews::TakenUp(run)) => {
                     if let Some((trace, run)) = trace.as_mut().zip(run) {
@@ -300,7 +332,13 @@ impl Exec {
                     .map_err(|error| unreadable(&error).of_step())?;
                 let status =
                     streams.finish(&output).map_err(|error| self.error(error.of_step()))?;
-                Ok(Some(StepOutput { exec: self, status, output: Some((output, running)), trace }))
+                Ok(Some(StepOutput {
+                    exec: self,
+                    home,
+                    status,
+                    output: Some((output, running)),
+                    trace,
+                }))
             }
             StepEnd::Failed(machine, note) => {
                 let is_shown = streams.fail().map_err(OutputError::of_step)?;
@@ -315,11 +353,27 @@ impl Exec {
                 }
                 Ok(Some(StepOutput {
                     exec: self,
+                    home,
                     status: (status as u8).max(1),
                     output: None,
                     trace,
                 }))
             }
+        }
+    }
+
+    /// True if the step has `--checkpoint`.
+    #[must_use]
+    pub fn has_checkpoint(&self) -> bool {
+        !self.description.lasting.checkpoint.is_empty()
+    }
+
+    /// Saves the latest checkpoint of a step whose files have not come home, as after Ctrl-C. Blocks.
+    pub fn rescue_checkpoint(&self) {
+        let Some(Pushed { home, job, chunk, began }) = self.pushed.locked().take() else { return };
+        let name = format!("step {}", self.landing.name);
+        if self.landing.loose(&home).rescue(job, chunk, began, &name, &self.reporter) {
+            ChunkCheckpoints::of(&home, job, chunk).remove();
         }
     }
 
@@ -332,7 +386,9 @@ impl Exec {
 fn failure(machine: Option<&str>, note: &FailureNote) -> Error {
     let Diagnostic { message, hint } = note.diagnostic();
     let hint = match note.kind {
-        FailureKind::OutFile => "check what the command writes at the paths of --out",
+        FailureKind::OutFile => {
+            "check what the command writes; --out saves a file, and --discard throws the others away"
+        }
         _ => remedy(note).unwrap_or(&hint),
     };
     let place = machine.map(|machine| format!("on {machine}, ")).unwrap_or_default();
@@ -340,15 +396,19 @@ fn failure(machine: Option<&str>, note: &FailureNote) -> Error {
 }
 
 impl StepOutput<'_> {
-    /// Saves the logs, and after a success the outputs. Returns the exit status of the step. Blocks.
+    /// Saves the files of the step, and returns its exit status. Blocks.
     ///
     /// # Errors
-    /// Returns an error if an output is missing or cannot be written.
+    /// Returns an error if an output is missing, or if the files cannot be saved at their places.
     pub fn save(self) -> Result<u8, Error> {
-        let StepOutput { exec, status, output, mut trace } = self;
+        let StepOutput { exec, home, status, output, mut trace } = self;
         let Some((output, _file)) = output else { return Ok(status) };
-        let saved = exec.landing.save(&output, status, trace.as_mut(), &exec.reporter);
-        saved.map(|()| status).map_err(|error| exec.error(error))
+        let saved = exec.landing.save(&home, &output, status, trace.as_mut());
+        // The output has the last state of the checkpoint.
+        if let Some(Pushed { job, chunk, .. }) = exec.pushed.locked().take() {
+            ChunkCheckpoints::of(&home, job, chunk).remove();
+        }
+        saved.map(|()| status).map_err(|error| exec.error(error.of_step()))
     }
 }
 

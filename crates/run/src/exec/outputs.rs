@@ -5,16 +5,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use essaim_base::blob::Blob;
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::printable_line;
-use essaim_jobs::step::{REST, may_be_rest};
-use essaim_jobs::tree::Tree;
-use essaim_os::file::rename;
+use essaim_os::file::{Attributes, Form, rename, set_mode};
 use essaim_service::report::Error;
 use tempfile::{Builder, TempDir};
 
-use crate::output::{ChunkFiles, OutputError, not_written};
+use crate::output::{ChunkFiles, Contents, OutputError, not_written};
 
 /// Beginning of the name of a folder with an output that has not got its name yet.
 const STAGE: &str = ".essaim-";
@@ -22,10 +19,18 @@ const STAGE: &str = ".essaim-";
 /// Output or log of a step.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Target {
-    path: PathBuf,
+    pub path: PathBuf,
     /// Path by which the program knows it.
     pub inner: String,
     pub is_log: bool,
+}
+
+/// Outputs and logs of a step, each with the folder in which it waits, if the step has written it.
+pub struct Staged<'a> {
+    all: Vec<(&'a Target, Option<TempDir>)>,
+    contents: &'a Contents,
+    /// Time of the newest file.
+    now: SystemTime,
 }
 
 impl Target {
@@ -51,8 +56,7 @@ impl Target {
     /// Writes what an output has for the target into a new folder beside its place. Returns `None` if it has nothing.
     fn stage(
         &self,
-        files: &[(String, Blob)],
-        tree: &Tree,
+        Contents { files, tree, modes }: &Contents,
         now: SystemTime,
     ) -> Result<Option<TempDir>, OutputError> {
         let Some(entry) = tree
@@ -70,8 +74,8 @@ impl Target {
         let stage = fs::create_dir_all(folder)
             .and_then(|()| Builder::new().prefix(STAGE).tempdir_in(folder));
         let stage = stage.map_err(|error| refused(&self.path, &error))?;
-        let writer = ChunkFiles::default();
-        let staged = self.staged(&stage);
+        let staged = staged(&self.path, &stage);
+        let writer = ChunkFiles::default().with_modes(modes, &self.inner, &staged);
         match files.iter().find(|(path, _)| *path == self.inner) {
             Some((_, file)) => {
                 writer.write(&staged, file).and_then(|()| writer.restore(&staged, entry, now))?;
@@ -79,10 +83,6 @@ impl Target {
             None => writer.write_tree(&staged, &self.inner, files, tree, now)?,
         }
         Ok(Some(stage))
-    }
-
-    fn staged(&self, stage: &TempDir) -> PathBuf {
-        stage.path().join(self.path.file_name().unwrap_or_default())
     }
 }
 
@@ -104,54 +104,39 @@ pub fn check_distinct(targets: &mut Vec<Target>) -> Result<(), Error> {
     Err(Error::new(message, "give their paths without `..`").wrong_use())
 }
 
-/// Selects the returned files that are not `named`, each with its path from the working folder on. An honest worker has
-/// applied the same rule.
-pub fn rest<'a>(
-    paths: impl Iterator<Item = &'a str>,
-    folder: &str,
-    named: &[Target],
-) -> Vec<(&'a str, &'a str)> {
-    let others =
-        paths.filter(|path| !named.iter().any(|target| Path::new(path).starts_with(&target.inner)));
-    let inside = others
-        .filter_map(|path| Some((path, Path::new(path).strip_prefix(folder).ok()?.to_str()?)));
-    inside.filter(|(_, path)| may_be_rest(path)).take(REST).collect()
+/// Writes the outputs and the logs of a step beside their places. They are newer than the time `newest`.
+pub fn stage<'a>(
+    targets: &'a [Target],
+    contents: &'a Contents,
+    newest: SystemTime,
+) -> Result<Staged<'a>, OutputError> {
+    // Each file is at most a microsecond older than the next.
+    let span = Duration::from_micros(contents.tree.entries.len() as u64 + 1);
+    let now = SystemTime::now().max(newest + span);
+    let stage = |target: &'a Target| Ok((target, target.stage(contents, now)?));
+    Ok(Staged { all: targets.iter().map(stage).collect::<Result<_, _>>()?, contents, now })
 }
 
-/// Saves the logs in the output of a step, and its outputs if it `has_succeeded`. They are newer than the time `newest`.
-pub fn save(
-    targets: &[Target],
-    files: &[(String, Blob)],
-    tree: &Tree,
-    has_succeeded: bool,
-    newest: SystemTime,
-) -> Result<(), OutputError> {
-    // Each file is at most a microsecond older than the next.
-    let now = SystemTime::now().max(newest + Duration::from_micros(tree.entries.len() as u64 + 1));
-    for is_log in [true, false].into_iter().filter(|is_log| *is_log || has_succeeded) {
-        let mut staged = Vec::new();
-        for target in targets.iter().filter(|target| target.is_log == is_log) {
-            match target.stage(files, tree, now)? {
-                Some(stage) => staged.push((target, stage)),
-                None if is_log => {}
-                None => {
-                    let message = format!(
-                        "the command has not written `{}`",
-                        printable_line(&target.path.to_string_lossy())
-                    );
-                    return Err(OutputError::Failed(Error::new(
-                        message,
-                        "no output was saved; check the paths of --out",
-                    )));
-                }
-            }
-        }
-        for (target, stage) in staged {
-            merge(&target.staged(&stage), &target.path, now)
-                .map_err(|error| refused(&target.path, &error))?;
-        }
+impl Staged<'_> {
+    /// Returns the path of an output that the step has not written.
+    pub fn missing(&self) -> Option<PathBuf> {
+        let missing = self.all.iter().find(|(target, stage)| stage.is_none() && !target.is_log);
+        missing.map(|(target, _)| target.path.clone())
     }
-    Ok(())
+
+    /// Gives the files their names.
+    pub fn save(self) -> Result<(), OutputError> {
+        for (Target { path, inner, .. }, stage) in self.all {
+            let Some(stage) = stage else { continue };
+            merge(&staged(path, &stage), path, self.now).map_err(|error| refused(path, &error))?;
+            ChunkFiles::default().with_modes(&self.contents.modes, inner, path).set_modes();
+        }
+        Ok(())
+    }
+}
+
+fn staged(path: &Path, stage: &TempDir) -> PathBuf {
+    stage.path().join(path.file_name().unwrap_or_default())
 }
 
 /// Moves a file or folder to its place. A folder that is there already keeps its other files.
@@ -167,6 +152,13 @@ fn merge(from: &Path, to: &Path, now: SystemTime) -> io::Result<()> {
             date(before);
         }
     } else {
+        if let (Some(new), Some(old)) = (Attributes::at(from), Attributes::at(to))
+            && [new.form, old.form] == [Form::File; 2]
+        {
+            // A program that writes to a private file leaves it private. Some disks have no permissions.
+            let readers = old.mode & 0o044;
+            let _ = set_mode(from, new.mode & (0o700 | old.mode | readers >> 2));
+        }
         rename(from, to)?;
     }
     if is_folder {
@@ -183,17 +175,4 @@ fn refused(path: &Path, error: &io::Error) -> OutputError {
         format!("cannot write {}: {error}", path.display()),
         "check this path and its folder",
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_worker_cannot_add_hidden_files_or_any_number_of_others() {
-        let paths = [".w/a", ".w/.git/hooks/pre-commit", "beside", ".w/out/b"].into_iter();
-        let named = [Target::new("out", ".w/out".to_owned(), false).unwrap()];
-        assert_eq!(rest(paths, ".w", &named), [(".w/a", "a")]);
-        assert_eq!(rest(std::iter::repeat_n("a", 2 * REST), "", &[]).len(), REST);
-    }
 }

@@ -1,4 +1,4 @@
-//! Many steps of one process that run as here, as the jobs of `essaim parallel` do. Their changes come home with any status.
+//! Many steps of one process that run as here, as the jobs of `essaim parallel` do.
 //!
 //! Steps that run at the same time share a run, so that a worker learns each fact about the files once. A step begins a
 //! new run if no other one is running, or if it names a file that is newer than the present run.
@@ -7,10 +7,8 @@ use std::cell::RefCell;
 use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
-use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
-use essaim_base::locking::Locking;
 use essaim_jobs::bounds::ARG_BYTES;
 use essaim_jobs::extras::SLOT;
 use essaim_jobs::step::Step;
@@ -20,6 +18,7 @@ use essaim_os::file::{Attributes, Moment};
 use essaim_service::report::{Error, Reporter, Writer};
 use essaim_service::{Service, StepOrder, StepUpdate};
 use essaim_store::SealedOutput;
+use essaim_view::homecoming::Mark;
 use essaim_view::survey::Survey;
 
 use super::streams::Streams;
@@ -68,8 +67,6 @@ pub struct SeriesStep<'a> {
     pub is_alone: bool,
     /// True if the step gives up once it has waited for a machine.
     pub is_impatient: bool,
-    /// Lock that is held while its changes are made.
-    pub changing: &'a Mutex<()>,
 }
 
 /// Command of a series that is detached.
@@ -84,12 +81,40 @@ pub struct SeriesCommand {
 /// End of a step of a series.
 #[derive(Debug)]
 pub enum SeriesEnd {
-    /// The command has ended on a machine with a status. Its changes are made, unless there is an error.
-    Exited(String, u8, Option<Error>),
+    /// The command has ended on a machine with a status. Its streams have got all its output.
+    Exited(String, u8, SeriesChanges),
     /// The step has failed, and has changed nothing. If the note blames no limit, another attempt may succeed.
     Failed(Option<String>, FailureNote, Error),
     /// No machine has run the step.
     Unplaced(Error),
+}
+
+/// Changes of a step of a series that are not made yet.
+#[derive(Debug)]
+pub struct SeriesChanges {
+    shared: Rc<RefCell<Shared>>,
+    output: SealedOutput,
+}
+
+impl SeriesChanges {
+    /// True if the step has changed nothing.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.output.changes().is_ok_and(|changes| changes.is_none())
+    }
+
+    /// Makes all changes or none. If and only if they are made, the first of the paths in `renamed` gets the second as its
+    /// name. If this process is killed meanwhile, [`complete_killed`](crate::complete_killed) does the rest. Blocks.
+    ///
+    /// # Errors
+    /// Returns an error if a file may not be changed, cannot be written, or has changed here meanwhile.
+    pub fn make(self, renamed: Option<[PathBuf; 2]>) -> Result<(), Error> {
+        let mark = renamed.map(|[from, to]| Mark::Renamed((&from).into(), (&to).into()));
+        let trace = &mut self.shared.borrow_mut().trace;
+        let made = trace.bring_with(&self.output, mark);
+        trace.report();
+        made.map_err(OutputError::of_step)
+    }
 }
 
 impl Series {
@@ -188,8 +213,7 @@ impl Series {
             ["PARALLEL_SEQ={#}", &slot, shell, "-c", "{}"].map(String::from).into();
         work.description.values = 1;
         work.description.extras.has_slot = true;
-        let step = Step { logs: vec!["/".to_owned()], ..Step::default() };
-        self.exec.leave(service, work, step, Some(journal)).await
+        self.exec.leave(service, work, Step::default(), Some(journal)).await
     }
 
     /// Runs a step through the node of another process. Dropping the future cancels the step.
@@ -201,7 +225,7 @@ impl Series {
         let (work, _) = self.exec.job(&service.home(), step.stdin)?;
         let order = StepOrder {
             name: step.name,
-            step: Step { argv: step.arguments, logs: vec!["/".to_owned()], ..Step::default() },
+            step: Step { argv: step.arguments, ..Step::default() },
             run: Some(shared.borrow().trace.id()),
             ..StepOrder::default()
         };
@@ -250,12 +274,7 @@ impl Series {
         };
         let output = SealedOutput::of_step(file.path.as_ref())
             .map_err(|error| unreadable(&error).of_step())?;
-        let trace = &mut shared.borrow_mut().trace;
-        let changing = step.changing.locked();
-        let error = trace.bring(&output, None).err();
-        drop(changing);
         let status = streams.finish(&output).map_err(OutputError::of_step)?;
-        trace.report();
-        Ok(SeriesEnd::Exited(machine, status, error))
+        Ok(SeriesEnd::Exited(machine, status, SeriesChanges { shared, output }))
     }
 }

@@ -207,7 +207,6 @@ async fn follow(
     let opened = Instant::now();
     let me = service.me();
     let earlier = if job.again { view.borrow().sealed } else { 0 };
-    let is_native = job.manifest.is_native();
     let earlier_bound = earlier_bound(&job.outputs);
     let trusts_all = !job.manifest.options.are_results_checked();
     if let Some(node) = service.node()
@@ -290,7 +289,6 @@ async fn follow(
             combined,
             earlier,
             trusts_all,
-            is_native,
             bottleneck,
             bound,
             earlier_bound,

@@ -30,8 +30,6 @@ pub struct Summary {
     pub earlier: u32,
     /// True if no results of other machines were to be checked.
     pub trusts_all: bool,
-    /// True if the program is a native one, whose workers name the files that are lost.
-    pub is_native: bool,
     /// Limit of the speed of the run's last job, if that is known.
     pub bottleneck: Option<Bottleneck>,
     /// Evidence about the results from strangers.
@@ -117,12 +115,6 @@ impl Summary {
         if let Some(line) = &self.saved.line {
             text.push_str(&format!("\n  {line}"));
         }
-        if end.progress.lost_files && !self.is_native {
-            text.push_str(
-                "\n  on some chunks, the program printed nothing, but wrote files: they are lost\
-                 \n  hint: --out-file and --collect keep files; it can also write to /dev/stdout",
-            );
-        }
         text
     }
 
@@ -153,7 +145,6 @@ impl Summary {
             "run_again": end.progress.checks.again,
             "bound": bound_fields(&self.bound),
             "earlier_bound": bound_fields(&self.earlier_bound),
-            "lost_files": end.progress.lost_files,
             "saved_bytes": self.saved.bytes,
             "wrong_peers": end.progress.checks.wrong_peers,
             "messages_out": end.traffic.messages_out,

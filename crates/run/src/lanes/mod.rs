@@ -321,7 +321,6 @@ pub fn sum<'a>(ends: impl IntoIterator<Item = &'a End>) -> End {
         all.sealed = all.sealed.saturating_add(one.sealed);
         all.chunks = all.chunks.saturating_add(one.chunks);
         all.given_up += one.given_up;
-        all.lost_files |= one.lost_files;
         for (node, chunks) in &one.by {
             *all.by.entry(*node).or_default() += chunks;
         }

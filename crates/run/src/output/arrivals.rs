@@ -5,12 +5,14 @@
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::thread::{Builder, JoinHandle};
+use std::time::{Duration, UNIX_EPOCH};
 use std::{io, iter};
 
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
 use essaim_base::locking::Locking;
 use essaim_jobs::logs::{FIRST_FILE, Piece};
+use essaim_jobs::output::archive_path;
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_node::{ChunkLabels, ChunkRun, Excerpt, LogReader, Lost, Segment};
 use essaim_service::report::format::size;
@@ -18,11 +20,12 @@ use essaim_service::report::{Error, Reporter};
 use essaim_store::SealedOutput;
 use serde_json::json;
 
+use super::OutputError;
 use super::files::ChunkFiles;
 use super::home::Home;
 use super::job_log::JobLog;
 use super::live::Logs;
-use super::{OutputError, unreadable};
+use super::loose::Loose;
 
 /// Thread that handles the outputs as they arrive. Dropping the sender ends it. The sender waits
 /// until the thread has handled all earlier segments; `None` only waits.
@@ -38,6 +41,10 @@ pub struct Arrivals {
     pub logs: Option<Logs>,
     /// Way in which the chunks of a run with `--as-here` come home.
     pub home: Option<Arc<Mutex<Home>>>,
+    /// Place for the checkpoints of a native job, and for the files that no option names.
+    pub loose: Option<Loose>,
+    /// False if those files are saved with the results of their chunks instead.
+    pub saves_rest: bool,
     /// Settings for messages. With `--verbose`, standard error is shown.
     pub reporter: Reporter,
     /// First error that can concern a single chunk, such as a wrong output. The files of the others
@@ -53,7 +60,7 @@ impl Arrivals {
     pub fn start(mut self) -> Result<Option<Thread>, OutputError> {
         if self.log.is_none()
             && self.out_files.is_none()
-            && self.home.is_none()
+            && self.loose.is_none()
             && !self.reporter.0.wants().stderr
         {
             return Ok(None);
@@ -81,7 +88,23 @@ impl Arrivals {
         let logged = self.log.as_mut().map_or(Ok(()), |log| log.add_fatal(segment, &mut labels));
         self.postpone(logged)?;
         self.save_logs(segment, &mut labels);
+        self.save_checkpoints(segment);
         self.flush()
+    }
+
+    /// Saves the checkpoints of the chunks that have failed, or that a failure has ended. An interrupted job keeps them, and
+    /// continues with them.
+    fn save_checkpoints(&self, segment: &Segment) {
+        let Some(loose) = &self.loose else { return };
+        let job = segment.manifest.id();
+        let began = UNIX_EPOCH + Duration::from_millis(segment.manifest.created_ms);
+        let has_failed = segment.outputs.runs().fatal().is_some();
+        for chunk in loose.chunks_with_checkpoints(job) {
+            if segment.outputs.get(chunk).map_or(has_failed, |output| output.failed) {
+                let name = format!("chunk {}", segment.number(chunk));
+                loose.rescue(job, chunk, began, &name, &self.reporter);
+            }
+        }
     }
 
     /// Saves the log files of the chunks that have failed. An error is only a warning: the failures matter more.
@@ -154,24 +177,41 @@ impl Arrivals {
         chunk: u32,
         sealed: &SealedOutput,
     ) -> Result<(), OutputError> {
-        if let Some(log) = &mut self.log {
-            log.add(segment, chunk, sealed, labels)?;
-        }
         if self.reporter.0.wants().stderr {
             self.show(labels, chunk, &sealed.stderr());
         }
-        if let Some(to) = self.out_files.as_ref()
-            && !sealed.failed
+        let saved = self.save(segment, labels, chunk, sealed);
+        // A later command saves the files after any other error, and then logs the chunk.
+        if let Some(log) = &mut self.log
+            && matches!(saved, Ok(()) | Err(OutputError::Failed(_)))
         {
-            let (written, tree) = sealed.written_tree().map_err(|e| unreadable(&e))?;
-            to.write_out_files(segment, labels, chunk, &written.files, &tree)?;
+            log.add(segment, chunk, sealed, saved.is_ok(), labels)?;
         }
+        saved
+    }
+
+    /// Saves the files in the output of a chunk.
+    fn save(
+        &self,
+        segment: &Segment,
+        labels: &mut ChunkLabels,
+        chunk: u32,
+        sealed: &SealedOutput,
+    ) -> Result<(), OutputError> {
         if let Some(home) = &self.home {
             let mut home = home.locked();
             home.report_withheld(&self.reporter);
-            home.bring(labels.number(chunk), sealed, None)?;
+            return home.bring(labels.number(chunk), sealed, None);
+        } else if sealed.failed {
+            return Ok(());
         }
-        Ok(())
+        if let Some(loose) = self.loose.as_ref().filter(|_| self.saves_rest) {
+            let paths = segment.manifest.out_files.iter().map(|file| file.path.as_str());
+            let paths = paths.filter_map(|path| labels.replace_in_path(chunk, path).ok());
+            let covered: Vec<String> = paths.map(|path| archive_path(&path)).collect();
+            loose.bring_rest(sealed, "", &covered)?;
+        }
+        self.out_files.iter().try_for_each(|to| to.write_out_files(segment, labels, chunk, sealed))
     }
 
     /// Shows the end of a chunk's standard error. Each line begins as the lines of the output do

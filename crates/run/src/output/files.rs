@@ -1,7 +1,7 @@
 //! Writes the files of a job to this machine. A file appears only when it is complete, and a file
 //! that has the same content already stays as it is.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -16,8 +16,9 @@ use essaim_jobs::output::archive_path;
 use essaim_jobs::tree::{Entry, Kind, Tree, is_inner};
 use essaim_jobs::{OutFile, bounds};
 use essaim_node::{ChunkLabels, Segment};
-use essaim_os::file::{hand_on, identify, persist, set_executable, symlink};
+use essaim_os::file::{hand_on, identify, persist, set_executable, set_mode, symlink};
 use essaim_service::report::Error;
+use essaim_store::SealedOutput;
 
 use super::remarks::Remarks;
 use super::sink::new_beside;
@@ -72,20 +73,70 @@ pub struct ChunkFiles {
     pub spared_after: Option<SystemTime>,
     /// True while an output goes into the [common](is_common) folder, whose other files are the user's.
     pub is_common: bool,
+    /// Places of the files and folders of that output that have unusual permissions, with those.
+    pub modes: BTreeMap<PathBuf, u16>,
+}
+
+/// Files in the output of a chunk.
+pub struct Contents {
+    pub files: Vec<(String, Blob)>,
+    /// Attributes of the files, and the empty folders and links beside them.
+    pub tree: Tree,
+    /// Permissions of those among them, and among their folders, that have not the usual ones.
+    pub modes: BTreeMap<String, u16>,
+}
+
+impl Contents {
+    /// Reads an output. Only a native program has permissions.
+    pub fn of(output: &SealedOutput, is_native: bool) -> Result<Contents, OutputError> {
+        let (written, tree) = output.written_tree().map_err(|error| unreadable(&error))?;
+        let mut modes = BTreeMap::new();
+        if is_native {
+            modes = output.modes().map_err(|error| unreadable(&error))?;
+            let paths = tree.entries.iter().map(|entry| Path::new(entry.path.as_str()));
+            let own: BTreeSet<&Path> = paths.flat_map(Path::ancestors).collect();
+            modes.retain(|path, _| !path.is_empty() && own.contains(Path::new(path)));
+        }
+        Ok(Contents { files: written.files, tree, modes })
+    }
 }
 
 impl ChunkFiles {
+    /// Returns the writer for the file or folder `inside` an output with some `modes`, which goes to `place`.
+    pub fn with_modes(
+        &self,
+        modes: &BTreeMap<String, u16>,
+        inside: &str,
+        place: &Path,
+    ) -> ChunkFiles {
+        let placed = |(path, mode): (&String, &u16)| {
+            let path = match Path::new(path).strip_prefix(inside).ok()?.to_str()? {
+                "" => place.to_owned(),
+                inner => place_inside(place, inner).ok()?,
+            };
+            (!self.is_spared(&path)).then_some((path, *mode))
+        };
+        ChunkFiles { modes: modes.iter().filter_map(placed).collect(), ..self.clone() }
+    }
+
+    /// Gives the written files and folders their unusual permissions. Until then, only the user can read such a file.
+    pub fn set_modes(&self) {
+        for (path, mode) in self.modes.iter().rev().filter(|(path, _)| !path.is_symlink()) {
+            // Some disks have no permissions.
+            let _ = set_mode(path, *mode);
+        }
+    }
+
     /// Writes the files of a chunk to the paths that the user has chosen with `--out-file` and
-    /// `--collect`. `files` are all files in the output of the chunk, with their paths, and
-    /// `tree` has their attributes.
+    /// `--collect`.
     pub fn write_out_files(
         &self,
         segment: &Segment,
         labels: &mut ChunkLabels,
         chunk: u32,
-        files: &[(String, Blob)],
-        tree: &Tree,
+        output: &SealedOutput,
     ) -> Result<(), OutputError> {
+        let Contents { files, tree, modes } = &Contents::of(output, segment.manifest.is_native())?;
         let now = SystemTime::now();
         for wanted @ OutFile { path, destination } in &segment.manifest.out_files {
             let Some(destination) = destination else { continue };
@@ -98,22 +149,23 @@ impl ChunkFiles {
             // A value can end with a slash, but the name of a file cannot.
             let destination: PathBuf = self.base.join(destination).components().collect();
             let inside = archive_path(&path);
+            let to = self.with_modes(modes, &inside, &destination);
             let file = files.iter().find(|(name, _)| *name == inside && !path.ends_with('/'));
             let is_there = |entry: &Entry| Path::new(entry.path.as_str()).starts_with(&inside);
             if let Some((_, file)) = file {
                 let entry = tree.entries.iter().find(|entry| entry.path.as_str() == inside);
                 let entry = entry.filter(|entry| matches!(entry.kind, Kind::File(..)));
-                let is_spared = self.is_spared(&destination);
-                self.write(&destination, file)?;
+                let is_spared = to.is_spared(&destination);
+                to.write(&destination, file)?;
                 match entry {
                     _ if is_spared => {}
-                    Some(entry) => self.restore(&destination, entry, now)?,
+                    Some(entry) => to.restore(&destination, entry, now)?,
                     None if files.len() > 1 => date(&destination, now),
                     None => {}
                 }
             } else if is_common(wanted) {
                 check_new(&destination, files, tree)?;
-                ChunkFiles { is_common: true, ..self.clone() }.write_tree(
+                ChunkFiles { is_common: true, ..to.clone() }.write_tree(
                     &destination,
                     &inside,
                     files,
@@ -121,10 +173,11 @@ impl ChunkFiles {
                     now,
                 )?;
             } else if path.ends_with('/') || tree.entries.iter().any(is_there) {
-                self.write_tree(&destination, &inside, files, tree, now)?;
+                to.write_tree(&destination, &inside, files, tree, now)?;
             } else if tree.entries.is_empty() && !Description::of(&segment.manifest).has_trees {
                 return Err(unreadable(&malformed()));
             }
+            to.set_modes();
         }
         Ok(())
     }
@@ -249,7 +302,7 @@ impl ChunkFiles {
             self.remarks.add_spared(path);
             return Ok(());
         }
-        replace(path, content).map_err(|error| match error {
+        replace(path, content, self.modes.contains_key(path)).map_err(|error| match error {
             OutputError::Failed(fail) => OutputError::Refused(fail.in_context(path.display())),
             other => other,
         })
@@ -343,7 +396,7 @@ fn files_below(folder: &Path) -> Box<dyn Iterator<Item = PathBuf>> {
     }))
 }
 
-fn replace(path: &Path, content: &Blob) -> Result<(), OutputError> {
+fn replace(path: &Path, content: &Blob, is_private: bool) -> Result<(), OutputError> {
     if has_content(path, content)? {
         return Ok(());
     }
@@ -351,6 +404,10 @@ fn replace(path: &Path, content: &Blob) -> Result<(), OutputError> {
         fs::create_dir_all(folder).map_err(not_written)?;
     }
     let mut file = new_beside(path).map_err(not_written)?;
+    if is_private {
+        // Some disks have no permissions.
+        let _ = set_mode(file.path(), 0o600);
+    }
     let copied = match content {
         Blob::File { file: from, offset, len } => hand_on(from, *offset, file.as_file(), *len),
         Blob::Memory(_) => 0,

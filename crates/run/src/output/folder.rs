@@ -5,7 +5,7 @@
 //! with the extension `.err`, and the end of standard error in one with the extension `.stderr`. If
 //! the job has output files, the name is that of a folder with them, and what the program has
 //! printed is in a file with the extension `.stdout`. The outputs of a divided chunk's parts have their
-//! numbers as extensions: `000007.0001`.
+//! numbers as extensions: `000007.0001`. Files that no option names are in a folder with the extension `.files`.
 //!
 //! Results of an earlier run are replaced if they have the same names. Any others are an error, and stay.
 
@@ -20,12 +20,14 @@ use essaim_os::file::refusal;
 use essaim_service::report::Error;
 use essaim_store::SealedOutput;
 
-use super::files::ChunkFiles;
+use super::files::{ChunkFiles, Contents};
 use super::labels::Labels;
 use super::sink::new_beside;
 use super::{OutputError, unreadable};
 use crate::earlier_results::{DIGITS, Earlier, mixed};
 
+/// Extension of the folder with the files of a native chunk whose job has no output files.
+const REST: &str = "files";
 /// Maximum length of the chunk label in a file name, in bytes. File systems allow 255 bytes for the
 /// whole name.
 const MAX_LABEL_BYTES: usize = 200;
@@ -102,19 +104,15 @@ impl Folder {
             return files.remove(output).and_then(|()| files.remove(&stderr));
         }
         let printed = sealed.printed().map_err(|e| unreadable(&e))?;
-        let written = sealed.written_tree();
         if has_files {
             // An earlier job without output files may have left a file with the name of the folder.
             files.remove(&plain)?;
-            let (written, tree) = written.as_ref().map_err(unreadable)?;
-            let entries = tree.entries.iter().map(|entry| entry.path.as_str());
-            let own = written.files.iter().map(|(path, _)| path.as_str()).chain(entries);
-            if let Some(other) = other_file(&plain, &own.map(|path| plain.join(path)).collect()) {
-                return Err(OutputError::Refused(mixed(&other)));
-            }
-            files.write_tree(&plain, "", &written.files, tree, std::time::SystemTime::now())?;
+            write_files(files, &plain, segment, sealed)?;
         } else {
             files.remove(&stdout)?;
+            if segment.manifest.is_native() {
+                write_files(files, &plain.with_added_extension(REST), segment, sealed)?;
+            }
         }
         files.remove(&message)?;
         // An empty file would say nothing beside the others.
@@ -123,13 +121,32 @@ impl Folder {
         } else {
             files.write(output, &printed)?;
         }
-        let errors = written.unwrap_or_default().0.stderr;
+        let errors = sealed.stderr();
         if errors.is_empty() {
             files.remove(&stderr)
         } else {
             files.write(&stderr, &Blob::Memory(errors.into()))
         }
     }
+}
+
+/// Writes the files in the output of a chunk to a folder, which must have no others.
+fn write_files(
+    to: &ChunkFiles,
+    folder: &Path,
+    segment: &Segment,
+    sealed: &SealedOutput,
+) -> Result<(), OutputError> {
+    let Contents { files, tree, modes } = Contents::of(sealed, segment.manifest.is_native())?;
+    let entries = tree.entries.iter().map(|entry| entry.path.as_str());
+    let own = files.iter().map(|(path, _)| path.as_str()).chain(entries);
+    if let Some(other) = other_file(folder, &own.map(|path| folder.join(path)).collect()) {
+        return Err(OutputError::Refused(mixed(&other)));
+    }
+    let to = to.with_modes(&modes, "", folder);
+    to.write_tree(folder, "", &files, &tree, std::time::SystemTime::now())?;
+    to.set_modes();
+    Ok(())
 }
 
 fn refused(dir: &Path, error: &io::Error) -> Error {

@@ -12,11 +12,11 @@ use essaim_os::file::copy_range;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::SealedOutput;
 use essaim_view::changes::Changes;
-use essaim_view::homecoming::{NotWritten, bring};
-use essaim_view::journal::{Record, Run};
+use essaim_view::homecoming::{Homecoming, Mark, complete_interrupted};
+use essaim_view::journal::Run;
 
-use super::missed::{NAMED, listed, report_missed, spelled};
-use super::{OutputError, not_written, unreadable};
+use super::missed::{listed, report_missed, spelled};
+use super::{OutputError, rejection, unreadable};
 use crate::files::{not_stored, shell_word};
 
 /// Run whose chunks come home.
@@ -26,14 +26,12 @@ pub struct Home {
     folder: PathBuf,
     pub id: BlobId,
     run: Run,
-    /// Paths whose changes have not come home. One more than are named.
-    refused: BTreeSet<PathBuf>,
     /// Withheld paths of which the user has been told.
     told: BTreeSet<PathBuf>,
 }
 
 /// Copies a file of an output.
-fn copy(content: &Blob, mut to: &File) -> io::Result<()> {
+pub(super) fn copy(content: &Blob, mut to: &File) -> io::Result<()> {
     let copied = match content {
         Blob::File { file, offset, len } => copy_range(file, *offset, to, *len),
         Blob::Memory(_) => 0,
@@ -52,14 +50,23 @@ fn changes_in(output: &SealedOutput) -> io::Result<(Changes, Vec<Blob>)> {
     if count == files.len() { Ok((changes, files)) } else { Err(malformed()) }
 }
 
+/// Completes the changes that killed commands have left half made in a home folder.
+///
+/// # Errors
+/// Returns an error if their files have changed since.
+pub fn complete_killed(home: &Path) -> Result<(), Error> {
+    complete_interrupted(home).map_err(|rejection| rejection::of_killed(&rejection))
+}
+
 impl Home {
     /// Takes over a run that has just begun in the home folder of a node.
     pub fn new(folder: &Path, id: BlobId, run: Run) -> Home {
-        Home { folder: folder.to_owned(), id, run, refused: BTreeSet::new(), told: BTreeSet::new() }
+        Home { folder: folder.to_owned(), id, run, told: BTreeSet::new() }
     }
 
     /// Opens a run in the home folder of a node.
     pub fn open(folder: &Path, id: BlobId) -> Result<Home, Error> {
+        complete_killed(folder)?;
         let run = Run::open(folder, id).ok_or_else(|| {
             Error::new(
                 "this machine has no record of the folder in which the job runs",
@@ -69,52 +76,34 @@ impl Home {
         Ok(Home::new(folder, id, run))
     }
 
-    pub fn has_brought(&self, chunk: u32) -> bool {
-        self.run.settled.contains(&chunk)
+    /// Returns the folder in which the command of the run has begun.
+    pub fn working_folder(&self) -> &Path {
+        &self.run.setting.folder
     }
 
-    /// Makes the changes of the chunk with a number, unless an earlier command has. With `only`, makes none but those at
-    /// and below these paths.
+    /// Makes the changes of the chunk with a number, and with them a `mark`, unless an earlier command has.
     pub fn bring(
         &mut self,
         chunk: u32,
         output: &SealedOutput,
-        only: Option<&[PathBuf]>,
+        mark: Option<Mark>,
     ) -> Result<(), OutputError> {
-        if self.has_brought(chunk) {
+        if self.run.settled.contains(&chunk) {
             return Ok(());
         }
-        let (changes, files) = changes_in(output).map_err(|error| unreadable(&error))?;
-        let is_wanted = |path: &Path| {
-            only.is_none_or(|only| {
-                only.iter().any(|log| path.starts_with(log) || log.starts_with(path))
-            })
-        };
-        if !changes.changes.iter().all(|change| is_wanted(&change.path)) {
-            return Err(unreadable(&malformed()));
-        } else if changes == Changes::default() {
+        let (changes, files) = &changes_in(output).map_err(|error| unreadable(&error))?;
+        let mut marks = Vec::from_iter(mark);
+        if *changes != Changes::default() {
+            marks.push(Mark::Settled(self.id, chunk));
+        } else if marks.is_empty() {
             return Ok(());
         }
-        let outcome = bring(&mut self.run, &changes, &|index, to| copy(&files[index], to))
-            .map_err(refusal)?;
-        let room = (NAMED + 1).saturating_sub(self.refused.len());
-        self.refused.extend(outcome.refused.into_iter().take(room));
-        // Without this record, a later command finds the same files there.
-        let _ = self.run.add(Record::Settled(chunk));
-        let Some((_, other)) = outcome.conflicts.first() else { return Ok(()) };
-        let folder = &*self.run.setting.folder;
-        let paths = listed(outcome.conflicts.iter().map(|(path, _)| spelled(path, folder)));
-        let message = format!(
-            "{paths} changed here, or by another chunk, while a chunk changed it, too; nothing was overwritten"
-        );
-        let hint = match other {
-            Some(other) => format!(
-                "the chunk's version is {}: keep the one that you want, and let only one command change a file",
-                spelled(other, folder)
-            ),
-            None => "nothing was removed either; let only one command change a file".to_owned(),
-        };
-        Err(OutputError::Failed(Error::new(message, hint)))
+        let write = &|index: usize, to: &_| copy(&files[index], to);
+        let homecoming = Homecoming { home: &self.folder, changes, write, marks };
+        let made = homecoming.in_run(&mut self.run);
+        made.map_err(|cause| {
+            rejection::of_view(&homecoming.reject(cause), &self.run.setting.folder)
+        })
     }
 
     /// Lets the run have the paths among some words.
@@ -139,35 +128,14 @@ impl Home {
         self.told.clone_from(&self.run.withheld);
     }
 
-    /// Warns of all that the chunks have lacked or lost.
+    /// Warns of all that the chunks have lacked.
     pub fn report(&mut self, reporter: &Reporter) {
         self.report_withheld(reporter);
         report_missed(&self.folder, self.id, reporter);
-        let refused = std::mem::take(&mut self.refused);
-        if let Some(first) = refused.first() {
-            let paths = listed(refused.iter().map(|path| spelled(path, &self.run.setting.folder)));
-            let message = format!("the program has changed files that do not come home: {paths}");
-            let existing = first.ancestors().find(|path| path.exists()).unwrap_or(first);
-            let hint = format!(
-                "let it write into your project, or add `--serve {}`",
-                shell_word(existing)
-            );
-            reporter.warn(&Diagnostic::new(message, hint), "not-returned");
-        }
     }
 
     /// Deletes the journal of a run that has ended.
     pub fn forget(&self) {
         self.run.journal.remove();
     }
-}
-
-fn refusal(error: NotWritten) -> OutputError {
-    if essaim_store::is_full(&error.error) {
-        return not_written(error.error.kind().into());
-    }
-    OutputError::Refused(Error::new(
-        essaim_jobs::printable_line(&error.to_string()),
-        "check this path and its folder",
-    ))
 }

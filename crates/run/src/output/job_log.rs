@@ -113,7 +113,7 @@ impl JobLog {
         Ok(JobLog { file: BufWriter::new(file), known })
     }
 
-    /// Adds the line of a finished chunk, unless the log has it already.
+    /// Adds the line of a finished chunk, unless the log has it already. It has failed unless its files `are_saved`.
     ///
     /// # Errors
     /// Returns an error if the log cannot be written.
@@ -122,6 +122,7 @@ impl JobLog {
         segment: &Segment,
         chunk: u32,
         sealed: &SealedOutput,
+        are_saved: bool,
         labels: &mut ChunkLabels,
     ) -> Result<(), OutputError> {
         let parts = segment
@@ -130,7 +131,11 @@ impl JobLog {
             .map_err(|error| unreadable(&error))?;
         let times = segment.outputs.runs().times(chunk);
         let len = parts.iter().map(|part| part.bytes.len()).sum();
-        let result = parts[0].failure().map_or(Ok(len), Err);
+        let result = match parts[0].failure() {
+            Some(note) => Err(note),
+            None if are_saved => Ok(len),
+            None => Err(FailureNote::new(FailureKind::OutFile, "its files are not saved", "")),
+        };
         self.write(segment, &Run { chunk, worker: sealed.worker, times, result }, labels)
     }
 

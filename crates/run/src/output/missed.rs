@@ -9,7 +9,7 @@ use essaim_service::report::Reporter;
 use essaim_view::journal::Log;
 
 /// Maximum number of the paths that a message names.
-pub(super) const NAMED: usize = 4;
+const NAMED: usize = 4;
 
 /// Returns a path as the user would type it in a folder.
 pub fn spelled(path: &Path, folder: &Path) -> String {

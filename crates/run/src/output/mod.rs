@@ -11,24 +11,27 @@ mod home;
 mod job_log;
 mod labels;
 mod live;
+mod loose;
 mod missed;
+mod rejection;
 mod remarks;
 mod sink;
 mod stderr_summary;
 mod table;
 
 use std::io::{self, ErrorKind, Write};
+use std::iter;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::SystemTime;
 
 use essaim_base::blob::{Blob, PIECE};
+use essaim_base::description::Description;
 use essaim_base::locking::Locking;
-use essaim_jobs::as_here::AsHere;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
-use essaim_jobs::{FailureNote, NodeId, OutFile, printable_line};
+use essaim_jobs::{FailureNote, OutFile, printable_line};
 use essaim_node::{Fold, Lost, Segment};
 use essaim_os::error::is_device_lost;
 use essaim_service::report::{self, Error, Reporter};
@@ -39,8 +42,10 @@ use self::arrivals::{Arrivals, no_thread, tee};
 use self::copier::Copier;
 use self::folder::Folder;
 pub(crate) use self::home::Home;
+pub use self::home::complete_killed;
 use self::job_log::JobLog;
 use self::live::Live;
+pub(crate) use self::loose::Loose;
 use self::remarks::Remarks;
 use self::sink::Sink;
 use super::combine::Combiner;
@@ -49,7 +54,7 @@ use super::queue::SegmentQueue;
 use crate::options::{OutputOptions, is_dash};
 use crate::used_files::{UsedFiles, full_path};
 
-pub use self::files::{ChunkFiles, check_folder, check_place, is_common};
+pub use self::files::{ChunkFiles, Contents, check_folder, check_place, is_common};
 pub use self::fold::{fold_failure, not_folded, note_of};
 pub use self::folder::result_names;
 pub use self::live::Logs;
@@ -122,6 +127,8 @@ pub struct Destination {
     is_live: bool,
     /// Way in which the chunks of a run with `--as-here` come home.
     home: Option<Arc<Mutex<Home>>>,
+    /// Home folder of the node, if the job is a native one.
+    native_home: Option<PathBuf>,
 }
 
 /// Opened destination of the outputs.
@@ -153,6 +160,7 @@ impl Destination {
             logs: None,
             is_live: false,
             home: None,
+            native_home: None,
         })
     }
 
@@ -172,18 +180,16 @@ impl Destination {
         Destination { logs: Some(logs), is_live, ..self }
     }
 
-    /// Lets the changes of the chunks come home, if the job has `--as-here`. `home` is the home folder of its node.
+    /// Lets the files come home that the chunks of a native job write beside their output files. `folder` is the home folder
+    /// of its node.
     ///
     /// # Errors
-    /// Returns an error if this home has no journal of the job's run.
-    pub fn bringing_home(self, home: &Path, job: Option<&AsHere>) -> Result<Destination, Error> {
-        let home = job.and_then(|job| job.run).map(|id| Home::open(home, id)).transpose()?;
-        Ok(Destination { home: home.map(|home| Arc::new(Mutex::new(home))), ..self })
-    }
-
-    /// Names the node that has submitted the run.
-    pub fn at(self, me: NodeId) -> Destination {
-        Destination { files: ChunkFiles { remarks: Remarks::at(me), ..self.files }, ..self }
+    /// Returns an error if the job has `--as-here`, and this home has no journal of its run.
+    pub fn bringing_home(self, folder: &Path, job: &Description) -> Result<Destination, Error> {
+        let run = job.as_here.as_ref().and_then(|job| job.run);
+        let home = run.map(|id| Home::open(folder, id)).transpose()?;
+        let native_home = job.native.as_ref().map(|_| folder.to_owned());
+        Ok(Destination { home: home.map(|home| Arc::new(Mutex::new(home))), native_home, ..self })
     }
 
     /// Keeps each output file that has other content, and was changed after `time`.
@@ -253,8 +259,15 @@ impl Destination {
         let target = target.map_err(OutputError::Refused)?;
         let log = |path| JobLog::open(path, options.appends_log, continued, &reporter);
         let log = options.job_log.as_deref().map(log).transpose()?;
+        let loose = self.native_home.map(|folder| match &home {
+            Some(home) => Loose::new(&folder, home.locked().working_folder(), iter::empty()),
+            None => Loose::new(&folder, &files.base, iter::empty()),
+        });
+        let saves_rest = options.folder.is_none();
         let out_files = has_out_files.then_some(files);
-        Ok((target, Arrivals { log, out_files, logs, home, reporter, failure: None }))
+        let arrivals =
+            Arrivals { log, out_files, logs, home, loose, saves_rest, reporter, failure: None };
+        Ok((target, arrivals))
     }
 }
 

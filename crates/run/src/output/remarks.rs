@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use essaim_jobs::{Diagnostic, NodeId, printable_line};
+use essaim_jobs::{Diagnostic, printable_line};
 use essaim_node::Segment;
 use essaim_service::report::Reporter;
 use essaim_service::report::format::count;
@@ -30,9 +30,6 @@ struct State {
     earlier: Vec<String>,
     /// Files that were changed since the job, and are not replaced. One more than are named.
     spared: Vec<String>,
-    /// This machine's node, while all outputs are empty and from other machines.
-    doubting: Option<NodeId>,
-    has_any: bool,
 }
 
 /// Divides the standard error of a native chunk into the program's text and the worker's remarks.
@@ -53,23 +50,14 @@ fn listed(paths: &[String]) -> Option<String> {
 }
 
 impl Remarks {
-    /// Creates the warnings of a run that the node `me` has submitted.
-    pub fn at(me: NodeId) -> Remarks {
-        Remarks(Arc::new(Mutex::new(State { doubting: Some(me), ..State::default() })))
-    }
-
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Examines the output of a chunk. Reads the disk.
     pub fn add(&self, segment: &Segment, chunk: u32, sealed: &SealedOutput) {
+        let stderr = if segment.manifest.is_native() { sealed.stderr() } else { return };
         let mut state = self.state();
-        // Only this machine's own runs tell if a program in WebAssembly has written files.
-        let is_native = segment.manifest.is_native();
-        state.doubting.take_if(|me| is_native || sealed.worker == *me || !sealed.bytes.is_empty());
-        state.has_any = true;
-        let stderr = if is_native { sealed.stderr() } else { return };
         for remark in split_remarks(&stderr).1.lines().map(|line| &line[OF_WORKER.len()..]) {
             let kind: String = remark.chars().take(KIND_CHARS).collect();
             if let Some((.., more)) = state.of_workers.get_mut(&kind) {
@@ -92,7 +80,7 @@ impl Remarks {
 
     /// Sends the warnings.
     pub fn report(&self, reporter: &Reporter) {
-        let State { of_workers, earlier, spared, doubting, has_any } = &*self.state();
+        let State { of_workers, earlier, spared } = &*self.state();
         let warn = |message: &str, hint, name| reporter.warn(&Diagnostic::new(message, hint), name);
         for (chunk, remark, more) in of_workers.values() {
             let (message, hint) = remark.rsplit_once("; ").unwrap_or((remark, ""));
@@ -110,10 +98,6 @@ impl Remarks {
             let message =
                 format!("files that have changed since the job stay as they are: {files}");
             warn(&message, "delete them to get those of the job", "changed-files");
-        }
-        if doubting.is_some() && *has_any {
-            let message = "the program has printed nothing; if it has written files, they are lost";
-            warn(message, "--out-file and --collect keep files", "no-output");
         }
     }
 }

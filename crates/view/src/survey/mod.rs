@@ -12,7 +12,6 @@ use essaim_jobs::{BlobId, encode};
 use essaim_os::file::umask;
 use essaim_os::place::{self, Kind};
 
-use crate::drafts;
 use crate::journal::{self, Journal, Record, Run};
 use crate::places::{self, Trail};
 use crate::scope::{Grant, Role};
@@ -108,7 +107,6 @@ impl Survey {
         };
         let records = [Record::Begun(Box::new(setting), self.kind()), Record::Granted(all)];
         Journal::of_run(of_essaim, id).append(&records)?;
-        drafts::remove_abandoned(&of_essaim.join(journal::FOLDER));
         // One in 64 runs pays for a look at the whole folder.
         if id.0[0] < 4 {
             journal::sweep(of_essaim);

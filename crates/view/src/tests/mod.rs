@@ -5,6 +5,7 @@
 mod asking;
 mod returning;
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -110,6 +111,22 @@ impl Author {
             .filter(|name| read(source, &self.path(name)).is_ok())
             .collect()
     }
+}
+
+/// Returns all entries below a folder, with their contents, except the node's own.
+pub(crate) fn state(folder: &Path) -> BTreeMap<PathBuf, String> {
+    let mut all = BTreeMap::new();
+    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_symlink() {
+            all.insert(path.clone(), format!("{:?}", fs::read_link(path)));
+        } else if !path.is_dir() {
+            all.insert(path.clone(), fs::read_to_string(path).unwrap());
+        } else if !path.ends_with("views") && !path.ends_with("unsaved") {
+            all.extend(state(&path));
+            all.insert(path, String::new());
+        }
+    }
+    all
 }
 
 /// Asks for a file, with the attributes that a worker could have guessed.

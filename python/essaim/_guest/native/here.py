@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import importlib
 import os
+import shutil
 import sys
 import tempfile
 import time
@@ -30,7 +31,7 @@ class _AsHere(batches.Process):
         notices.State.libraries = order["installed"]
 
     def _enter(self, places: paths.Places, as_pickles: bool) -> main.Output:
-        # This folder is the step's own. Files that stay in /tmp would count as lost.
+        # This folder is the step's own. Files that stay in /tmp come home.
         rebuild.root = tempfile.mkdtemp(dir="/dev/shm")
         for name, path in self._order["files"].items():
             os.makedirs(os.path.dirname(link := f"{rebuild.root}/{name}"), exist_ok=True)
@@ -84,5 +85,8 @@ def run(order: dict[str, Any], began: float) -> None:
     report, buffers, _ = process.run(parts)
     streams.outputs.writelines(channel.answer(report | streams.printed(), buffers, process.cost, []))
     streams.outputs.flush()
+    # Without a mount, /dev/shm is the same folder as /tmp.
+    if rebuild.root.startswith("/dev/shm/"):
+        shutil.rmtree(rebuild.root, ignore_errors=True)
     # Threads of the calls must not keep the process alive.
     os._exit(0)

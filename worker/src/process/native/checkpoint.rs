@@ -15,6 +15,7 @@ use essaim_os::process::shell_status;
 use essaim_wasi::{Chunk, ProgramSpec};
 
 use self::packing::{Item, list, pack, unpack};
+pub use self::packing::{Saved, saved_in};
 use super::TERMINATED;
 use crate::error::{Failure, bounded};
 use crate::message::Report;
@@ -85,8 +86,8 @@ impl<'a> Saver<'a> {
     /// Returns the paths of the entries in the checkpoint with which a chunk begins.
     pub(super) fn paths_in(chunk: &Chunk) -> Result<Vec<PathBuf>, Failure> {
         let Some(packed) = &chunk.checkpoint else { return Ok(Vec::new()) };
-        let items = packing::items_in(packed).map_err(|error| unusable(&error))?;
-        Ok(items.iter().map(|item| item.path.to_path_buf()).collect())
+        let entries = saved_in(packed).map_err(|error| unusable(&error))?;
+        Ok(entries.into_iter().map(|entry| entry.path).collect())
     }
 
     /// Puts the checkpoint of a chunk into its working `folder`, if it has one. Returns `None` if its job saves none.
@@ -177,6 +178,14 @@ impl<'a> Saver<'a> {
         };
         self.is_heard_of = true;
         Turn::Remark(format!("the checkpoint ({paths}) is not copied: {reason}"))
+    }
+
+    /// Copies what a program has saved before it has failed. One that a signal has killed may have left half a file.
+    pub(super) fn after_failure(&mut self, status: ExitStatus) {
+        if status.code().is_some() && self.look().is_ok() && self.is_whole() {
+            // After an error, an earlier copy stands.
+            let _ = self.copy();
+        }
     }
 
     /// Asks the program to end, if possible while it writes no checkpoint, and copies what it has saved in the end.

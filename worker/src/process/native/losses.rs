@@ -5,36 +5,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::output::archive_path;
-use essaim_jobs::tree::{Kind, Tree};
-use essaim_os::native::is_private;
+use essaim_jobs::tree::{Kind, Tree, is_inner};
 use essaim_wasi::ProgramSpec;
 
-use super::outputs::{Files, folders, some_of};
+use super::outputs::{folders, some_of};
 use super::scratch::Scratch;
 
-/// Names the `lost` files of a chunk, and the given ones that it has removed from the folders that it returns. If it
-/// has no output at all, `temporary` is its folder for temporary files.
-pub(super) fn of_chunk(
-    scratch: &Scratch,
-    job: &ProgramSpec,
-    lost: Option<String>,
-    temporary: Option<&Path>,
-) -> Vec<String> {
-    let lost = lost.map(|lost| {
-        format!(
-            "the program has written files that are lost: {lost}; `--return .` saves them all here, \
-             --out-file 'PLACE=FILE' one, and --collect 'FOLDER/{{#}}=.' those of each chunk"
-        )
-    });
-    let misplaced = || {
-        let name = visible_file(temporary?)?;
-        Some(format!(
-            "the program has written only temporary files, such as `{name}`, which are lost; let \
-             it write into its working folder instead of ~ or /tmp, and add --out-file"
-        ))
-    };
-    let removed = folders(scratch, job).iter().find_map(|folder| removed(scratch, folder));
-    lost.or_else(misplaced).into_iter().chain(removed).collect()
+/// Names the given files that a chunk has removed from the folders that it returns.
+pub(super) fn of_chunk(scratch: &Scratch, job: &ProgramSpec) -> Option<String> {
+    folders(scratch, job).iter().find_map(|folder| removed(scratch, folder))
 }
 
 /// Names the links in the collected folders that the tree `saved` has neither as links nor as copies.
@@ -58,24 +37,8 @@ fn places(tree: &Tree) -> BTreeSet<&Path> {
     tree.entries.iter().flat_map(|entry| Path::new(entry.path.as_str()).ancestors()).collect()
 }
 
-/// Names the `saved` files whose permissions are lost. Only after a step do the read-only ones count.
-pub(super) fn of_modes(scratch: &Scratch, saved: &Files, is_step: bool) -> Vec<String> {
-    let about = |path| scratch.folder.join(path).metadata().ok();
-    let all: Vec<_> = saved.keys().filter_map(|path| Some((path.as_str(), about(path)?))).collect();
-    let protected = all.iter().filter(|(_, about)| is_step && about.permissions().readonly());
-    let protected = some_of(protected.map(|(path, _)| *path));
-    let private = all.iter().find(|(_, about)| is_private(about)).map(|(path, _)| {
-        format!("not everybody could read `{path}`, but it is saved as any new file is; to keep it private, begin with `umask 077`")
-    });
-    protected
-        .map(|names| format!("read-only files are saved as writable ones: {names}"))
-        .into_iter()
-        .chain(private)
-        .collect()
-}
-
 /// Names what will differ from a run in the user's shell, after a step has returned the tree `saved`.
-pub(super) fn of_step(scratch: &Scratch, saved: &Tree, lost: Option<String>) -> Vec<String> {
+pub(super) fn of_step(scratch: &Scratch, saved: &Tree) -> Vec<String> {
     let kept = saved.entries.iter().filter(|entry| !matches!(entry.kind, Kind::File(..)));
     let kept: BTreeSet<_> = kept.map(|entry| entry.path.as_str()).collect();
     let others = links_and_empty_folders(scratch);
@@ -83,19 +46,28 @@ pub(super) fn of_step(scratch: &Scratch, saved: &Tree, lost: Option<String>) -> 
         || others.iter().filter_map(|path| path.to_str()).filter(|path| !kept.contains(path));
     let places = places(saved);
     let is_saved = |other: &&str| places.contains(Path::new(other));
+    let is_outward = |path: &str| {
+        let target = fs::read_link(scratch.folder.join(path));
+        target.is_ok_and(|target| !is_inner(path, &target.to_string_lossy()))
+    };
     let sentences = [
-        lost.map(|names| format!("the step has written files that are lost: {names}; they are not among its outputs")),
         removed(scratch, ""),
-        some_of(others().filter(is_saved)).map(|names| format!("links are saved as copies of their targets: {names}")),
-        some_of(others().filter(|path| !is_saved(path))).map(|names| format!("the step has made links or empty folders that are lost: {names}; only a folder of --out keeps them")),
+        some_of(others().filter(is_saved))
+            .map(|names| format!("links are saved as copies of their targets: {names}")),
+        some_of(others().filter(|path| !is_saved(path) && is_outward(path))).map(|names| {
+            format!(
+                "links that leave the step's folder are not saved: {names}; --as-here saves them"
+            )
+        }),
     ];
     sentences.into_iter().flatten().collect()
 }
 
-/// Returns the name of any entry of a folder that is not hidden, as caches are.
-fn visible_file(folder: &Path) -> Option<String> {
+/// Returns the name of any file in a folder that is not hidden, as caches are.
+pub(super) fn visible_file(folder: &Path) -> Option<String> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries
+        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()))
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .find(|name| !name.starts_with('.'))
 }

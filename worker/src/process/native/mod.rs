@@ -23,6 +23,7 @@ mod watch;
 
 use crate::error::Failure;
 
+pub use checkpoint::{Saved, saved_in};
 pub use common::has_common_data;
 pub use essaim_wasi::Layer;
 pub use gpus::Gpu;

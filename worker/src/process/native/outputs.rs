@@ -7,16 +7,18 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::bounds;
 use essaim_jobs::logs::{LOG_BYTES, Piece};
 use essaim_jobs::output::archive_path;
-use essaim_jobs::step::{REST, may_be_rest};
 use essaim_jobs::tree::{Kind, Tree, is_inner};
-use essaim_os::file::{AtOffset, is_executable};
+use essaim_jobs::{bounds, encode};
+use essaim_os::file::{AtOffset, Attributes, Form, is_executable};
 use essaim_wasi::{ProgramSpec, attributes, lost_link, too_long_path, too_many_files};
 
 use super::scratch::Scratch;
 
+/// Names of the folders in which programs keep caches, and of the file that marks any other such folder.
+const CACHES: [&str; 2] = ["__pycache__", ".cache"];
+const CACHE_TAG: &str = "CACHEDIR.TAG";
 /// Maximum number of written files that a message names.
 const NAMED: usize = 3;
 
@@ -26,9 +28,9 @@ pub(super) type Files = BTreeMap<String, u64>;
 /// Empty folders and inner links, by their paths.
 type Others = BTreeMap<String, Kind<()>>;
 
-/// Finds the output files of a job, and those that the program has written in the folders among them.
-/// Also returns their tree, if the job has one. Returns a message for people if a file is missing or
-/// cannot be kept.
+/// Finds the output files of a job, those that the program has written in the folders among them, and
+/// the rest if the job keeps that. Also returns their tree, if the job has one, or if the rest needs
+/// one. Returns a message for people if a file is missing or cannot be kept.
 pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Option<Tree>), String> {
     let mut files = Files::new();
     let mut others = Others::new();
@@ -41,13 +43,14 @@ pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Optio
         {
             files.insert(plain, about.len());
         } else {
-            let but = unsaved(scratch, &Files::new()).map(|others| format!(", but {others}"));
+            let but = written(scratch).map(|others| format!(", but {others}"));
             return Err(format!(
                 "the program has not written the file `{path}`{}",
                 but.unwrap_or_default()
             ));
         }
     }
+    let has_rest = job.keeps_rest && add_rest(scratch, job, &mut files, &mut others)?;
     let file = |path: &String| {
         let about = fs::metadata(scratch.folder.join(path)).ok();
         let kind = Kind::File((), about.as_ref().is_some_and(is_executable));
@@ -62,7 +65,7 @@ pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Optio
     }
     let entries =
         files.keys().map(file).chain(others.into_iter().map(|(path, kind)| (path, None, kind)));
-    attributes(entries.collect(), job.has_trees).map(|tree| (files, tree))
+    attributes(entries.collect(), job.has_trees || has_rest).map(|tree| (files, tree))
 }
 
 /// Returns the folders that a job returns with their trees, except the working folder.
@@ -83,31 +86,86 @@ pub(super) fn some_of<'a>(mut paths: impl Iterator<Item = &'a str>) -> Option<St
     (!named.is_empty()).then(|| named.join(", ") + more)
 }
 
-/// Returns the files that the program has written in a folder, except for links, caches, and those that are still `open`.
-/// Returns none if they are too many.
-pub(super) fn rest(scratch: &Scratch, folder: &str, open: &[PathBuf]) -> Vec<String> {
-    let mut files = Files::new();
-    let _ = add_written(scratch, folder, &mut files, None);
+/// Adds all that the program has written beside its output files, except for caches, its checkpoint, and links that leave
+/// its folder or lead to its inputs. Returns true if there is any.
+fn add_rest(
+    scratch: &Scratch,
+    job: &ProgramSpec,
+    files: &mut Files,
+    others: &mut Others,
+) -> Result<bool, String> {
+    let named = job.out_files.iter().chain(&job.lasting.checkpoint);
+    let mut covered: BTreeSet<PathBuf> = named.map(|path| archive_path(path).into()).collect();
+    // A saved link stands for its target.
     let root = scratch.folder.canonicalize().unwrap_or_default();
-    files.retain(|path, _| {
-        let whole = root.join(path);
-        may_be_rest(&path[folder.len()..])
-            && whole.canonicalize().is_ok_and(|real| real == whole && !open.contains(&real))
-    });
-    if files.len() > REST { Vec::new() } else { files.into_keys().collect() }
+    let real = |path: &String| {
+        Some(root.join(path).canonicalize().ok()?.strip_prefix(&root).ok()?.to_owned())
+    };
+    covered.extend(files.keys().filter_map(real));
+    let count = files.len() + others.len();
+    let mut left = vec![PathBuf::new()];
+    while let Some(path) = left.pop() {
+        let whole = root.join(&path);
+        let is_wanted = !covered.contains(&path) && !scratch.is_given(&path);
+        let Some(found) = Attributes::at(&whole).filter(|_| is_wanted) else { continue };
+        let name =
+            || path.to_str().map(str::to_owned).ok_or_else(|| bad_name(&path.to_string_lossy()));
+        match found.form {
+            Form::File => drop(files.insert(name()?, found.len)),
+            Form::Link if scratch.leads_to_given(&path) => {}
+            Form::Link => {
+                let name = name()?;
+                let target = fs::read_link(&whole).unwrap_or_default();
+                let target = target.to_str().filter(|target| is_inner(&name, target));
+                if let Some(target) = target.and_then(|target| target.to_owned().try_into().ok()) {
+                    others.insert(name, Kind::Link(target));
+                }
+            }
+            Form::Folder if path != Path::new("") && is_cache(&whole) => {}
+            Form::Folder => {
+                let unread =
+                    |error| format!("the folder `{}` cannot be read: {error}", path.display());
+                let before = left.len();
+                for entry in fs::read_dir(&whole).map_err(unread)? {
+                    left.push(path.join(entry.map_err(unread)?.file_name()));
+                }
+                if left.len() == before && !scratch.has_had(&path) {
+                    others.insert(name()?, Kind::Folder);
+                }
+            }
+        }
+        if files.len() + others.len() >= bounds::DATA_FILES {
+            return Err(too_many_files());
+        }
+    }
+    Ok(files.len() + others.len() > count)
 }
 
-/// Names some of the files that the program has written beside those that are `saved`.
-pub(super) fn unsaved(scratch: &Scratch, saved: &Files) -> Option<String> {
+fn is_cache(folder: &Path) -> bool {
+    CACHES.iter().any(|name| folder.ends_with(name)) || folder.join(CACHE_TAG).exists()
+}
+
+/// Returns the [permissions](essaim_jobs::output::MODES) of some paths and of their folders, unless all are the usual ones.
+pub(super) fn modes<'a>(
+    scratch: &Scratch,
+    paths: impl Iterator<Item = &'a str>,
+) -> Option<Vec<u8>> {
+    let paths: BTreeSet<&Path> = paths.flat_map(|path| Path::new(path).ancestors()).collect();
+    let unusual = |path: &Path| {
+        let Attributes { form, mode, .. } =
+            Attributes::of(&scratch.folder.join(path).metadata().ok()?)?;
+        let is_usual = mode == 0o755 || form == Form::File && mode == 0o644;
+        let name = path.to_str().filter(|name| !name.is_empty() && !is_usual)?;
+        Some((name.to_owned(), mode))
+    };
+    let modes: BTreeMap<String, u16> = paths.into_iter().filter_map(unusual).collect();
+    (!modes.is_empty()).then(|| encode(&modes))
+}
+
+/// Names some of the files that the program has written.
+fn written(scratch: &Scratch) -> Option<String> {
     let mut files = Files::new();
     let _ = add_written(scratch, "", &mut files, None);
-    // A saved link stands for its target.
-    let real = |path: &String| scratch.folder.join(path).canonicalize().ok();
-    files.retain(|path, _| !saved.contains_key(path));
-    if !files.is_empty() {
-        let saved: BTreeSet<PathBuf> = saved.keys().filter_map(real).collect();
-        files.retain(|path, _| real(path).is_none_or(|real| !saved.contains(&real)));
-    }
     some_of(files.keys().map(String::as_str))
 }
 

@@ -10,16 +10,17 @@ use std::time::{Duration, Instant};
 
 use essaim_jobs::logs::{FIRST_FILE, Unsent};
 use essaim_jobs::native::Origin;
-use essaim_jobs::output::archive_path;
+use essaim_jobs::output::{MODES, archive_path};
 use essaim_jobs::step::{ENDING, NEAR_BYTES};
+use essaim_jobs::tree::Kind;
 use essaim_jobs::{Role, bounds, manifest};
 use essaim_os::channel::{FromParent, ToParent, to_parent};
 use essaim_os::native::{self as system, Confined, Running};
 use essaim_os::process::shell_status;
 use essaim_os::{confine, stdio};
 use essaim_wasi::{
-    Chunk, ChunkError, Collector, Given, Input, Output, ProgramSpec, Tail, with_archive,
-    with_values,
+    Chunk, ChunkError, Collector, Given, Input, Output, ProgramSpec, Tail, unsaved_files,
+    with_archive, with_values,
 };
 
 use super::checkpoint::Saver;
@@ -301,14 +302,10 @@ impl Runner {
             && let Some(code) = ending::of_step(&job, &self.commands.host, status, &mut streams)
         {
             // The author's side reports a missing output, after all that the step has printed.
-            let is_wanted = |path: &String| code == 0 || step.logs.contains(path);
-            job.to_mut()
-                .out_files
-                .retain(|path| is_wanted(path) && self.scratch.folder.join(path).exists());
-            if step.returns_rest && code == 0 {
-                job.to_mut().out_files.extend(outputs::rest(&self.scratch, start, &unfinished));
-            }
-            return self.output(&job, ticket, streams, Some(code), &unfinished);
+            let job = job.to_mut();
+            job.out_files.retain(|path| self.scratch.folder.join(path).exists());
+            job.keeps_rest |= step.returns_rest;
+            return self.output(job, ticket, streams, Some(code), &unfinished);
         } else if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
             return Err(ending::failure(&job, &self.commands.host, status, streams.stderr.text()));
         } else if let Some(hint) =
@@ -361,42 +358,50 @@ impl Runner {
             return Err(ending::unfinished(path, streams.stderr.text()));
         }
         let scratch = &self.scratch;
-        let is_empty = streams.stdout.is_empty() && files.is_empty();
-        let lost = outputs::unsaved(scratch, &files);
-        let lost_files = is_empty && lost.is_some();
+        let has_result = !streams.stdout.is_empty() || !files.is_empty();
+        if job.keeps_rest
+            && !has_result
+            && status.unwrap_or(0) == 0
+            && let Some(name) = losses::visible_file(&self.commands.temporary)
+        {
+            return Err(Failure::Native {
+                message: bounded(unsaved_files(&format!("`{name}`, in ~ or /tmp"))),
+                hint: "let it write into its working folder, or add --discard".to_owned(),
+                code: None,
+                stderr: streams.stderr.text(),
+            });
+        }
         let losses = match (status, &attributes) {
-            (Some(0), Some(saved)) => losses::of_step(scratch, saved, lost),
+            (Some(0), Some(saved)) => losses::of_step(scratch, saved),
             (Some(_), _) => Vec::new(),
             (None, saved) => {
-                let temporary = is_empty.then_some(self.commands.temporary.as_path());
-                let mut all = losses::of_chunk(scratch, job, lost, temporary);
-                all.extend(saved.as_ref().and_then(|saved| losses::of_links(scratch, job, saved)));
-                all
+                let of_links =
+                    saved.as_ref().and_then(|saved| losses::of_links(scratch, job, saved));
+                losses::of_chunk(scratch, job).into_iter().chain(of_links).collect()
             }
         };
-        losses
-            .into_iter()
-            .chain(losses::of_modes(scratch, &files, status == Some(0)))
-            .for_each(|loss| streams.remark(&loss));
-        let ending = status.map(|status| streams.ending(status));
+        losses.iter().for_each(|loss| streams.remark(loss));
+        let entries = attributes.iter().flat_map(|tree| &tree.entries);
+        let folders = entries.filter(|entry| entry.kind == Kind::Folder);
+        let paths =
+            files.keys().map(String::as_str).chain(folders.map(|entry| entry.path.as_str()));
+        let modes = outputs::modes(scratch, paths).map(|modes| (MODES, modes));
+        let ending = status.map(|status| (ENDING, streams.ending(status)));
+        let in_memory: Vec<(&str, Vec<u8>)> = modes.into_iter().chain(ending).collect();
         let Streams { stdout, stderr, .. } = streams;
         let heavy_bytes = if status.is_some() { NEAR_BYTES } else { bounds::HEAVY_BYTES };
         let delivery = Delivery { node: &self.node, ticket, heavy_bytes };
         let add = |output: &mut Collector, path: &str, len| {
-            if let Some(ending) = ending.as_ref()
-                && path == ENDING
-            {
-                return add_bytes(output, ending);
+            if let Some((_, bytes)) = in_memory.iter().find(|(name, _)| *name == path) {
+                return add_bytes(output, bytes);
             }
             delivery.add(output, &self.scratch.folder.join(path), 0..len).map_err(|error| {
                 let message = format!("the file `{path}` cannot be read: {error}");
                 ChunkError::OutFile { message, stderr: stderr.text() }
             })
         };
-        let files = files
-            .into_iter()
-            .chain(ending.as_ref().map(|ending| (ENDING.to_owned(), ending.len() as u64)));
-        let output = with_archive(stdout, files.collect(), attributes, add, stderr.bytes())?;
-        Ok(Output { lost_files, ..output })
+        let others = in_memory.iter().map(|(name, bytes)| ((*name).to_owned(), bytes.len() as u64));
+        let files = files.into_iter().chain(others).collect();
+        Ok(with_archive(stdout, files, attributes, add, stderr.bytes())?)
     }
 }

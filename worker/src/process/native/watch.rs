@@ -189,6 +189,14 @@ impl Watch<'_> {
                     if !is_alone {
                         streams.remark(KILLED);
                     }
+                    // The output of a step has its files.
+                    let is_step = streams.errors.is_some();
+                    if let Some(saver) = &mut self.saver
+                        && !status.success()
+                        && !is_step
+                    {
+                        saver.after_failure(status);
+                    }
                     return Ok(Some(status));
                 }
             }

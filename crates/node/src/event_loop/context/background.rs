@@ -52,6 +52,8 @@ pub enum TaskEvent {
     Parted { job: JobId },
     /// The checkpoint of a chunk that this node gives up has been passed on.
     Interrupted { job: JobId, chunk: ChunkIndex },
+    /// The checkpoints of the failed ones among some chunks have been passed on.
+    Finished { number: u32, finished: crate::running::reports::Finished },
     /// The output of a step is in a file, or this node has no room for it.
     StepOutput { job: JobId, chunk: ChunkIndex, worker: NodeId, saved: std::io::Result<OutputFile> },
     /// The program and data of a job from a link's gate were fetched, or the fetch failed.
@@ -76,7 +78,9 @@ impl TaskEvent {
             | TaskEvent::HandedOver { job, .. }
             | TaskEvent::Parted { job }
             | TaskEvent::Interrupted { job, .. } => Some(*job),
-            TaskEvent::InputLost(_) | TaskEvent::Offered { .. } => None,
+            TaskEvent::InputLost(_) | TaskEvent::Offered { .. } | TaskEvent::Finished { .. } => {
+                None
+            }
         }
     }
 }

@@ -133,7 +133,6 @@ impl Visit<'_> {
     /// Creates the folders of the chunk, and confines this process.
     fn enter(&self, devices: &[PathBuf]) -> Result<Room, Failure> {
         let Site { rules, commands, .. } = self.site;
-        // The changes of a job's chunk may be made twice after a crash, and those of a step never are.
         let rules = &Rules { notes_appends: self.chunk.step.is_some(), ..rules.clone() };
         let support = commands.host.support;
         let own = rules.folder.join("own");
@@ -223,6 +222,12 @@ impl Visit<'_> {
             !is_given && !value.as_encoded_bytes().starts_with(b"/")
         });
         command.envs(of_shell).env("USER", &self.setting.user.0).current_dir(folder);
+        // What the program writes there is a change like any other.
+        let home = below(root, &self.setting.home);
+        mirror.prepare(&home, Need::Target)?;
+        if home.is_dir() {
+            command.env("HOME", home);
+        }
         Ok(command)
     }
 
@@ -333,14 +338,7 @@ impl Visit<'_> {
         let code =
             self.chunk.step.as_ref().and_then(|_| ending::of_step(job, host, status, &mut streams));
         let mut search = Search::new(self.setting, room.began);
-        let found = match &room.root {
-            Root::Overlay { lower, files, prepared } => search.in_overlay(
-                &Path::new(&path_of(files)).join("upper"),
-                path_of(lower).as_ref(),
-                prepared,
-            ),
-            Root::Mirror(_, mirror) => mirror.search(&mut search),
-        };
+        let found = self.search(&room.root, &mut search);
         match found.map_err(|error| (Failure::of_disk(&error), error)) {
             Err((full @ Failure::NoRoom { .. }, _)) => return Err(full),
             _ if code.is_none() && !status.code().is_some_and(|code| job.ok.contains(code)) => {
@@ -359,15 +357,7 @@ impl Visit<'_> {
             }
             Ok(()) => {}
         }
-        if let Some(step) = self.chunk.step.as_ref().filter(|_| code != Some(0)) {
-            let logs: Vec<PathBuf> = step.logs.iter().map(PathBuf::from).collect();
-            let lost = search.keep_only(&logs);
-            if let Some(lost) =
-                lost.as_ref().and_then(|lost| lost.strip_prefix(&*self.setting.folder).ok())
-            {
-                streams.remark(&format!("the step has failed, so `{}` does not come home; --log brings a file in any case", lost.display()));
-            }
-        } else if code.is_none() {
+        if code.is_none() {
             advice::of_refusal(&streams.stderr.text(), job, &host.allowance)
                 .iter()
                 .for_each(|hint| streams.remark(hint));
@@ -386,6 +376,22 @@ impl Visit<'_> {
             return Err(ending::unfinished(&change.path.to_string_lossy(), streams.stderr.text()));
         }
         self.output(&search, streams, code)
+    }
+
+    /// Finds all changes of the program, also among its temporary files.
+    fn search(&self, root: &Root, search: &mut Search<'_>) -> io::Result<()> {
+        match root {
+            Root::Overlay { lower, files, prepared } => {
+                let files = PathBuf::from(path_of(files));
+                search.in_overlay(&files.join("upper"), path_of(lower).as_ref(), prepared)?;
+                search.add_new(Path::new("/dev/shm"), &files.join("shm"))?;
+            }
+            Root::Mirror(_, mirror) => {
+                mirror.search(search)?;
+                search.add_new(Path::new("/tmp"), &self.site.rules.temporary)?;
+            }
+        }
+        search.add_moved()
     }
 
     /// Says that the software of this machine runs, and not the author's.

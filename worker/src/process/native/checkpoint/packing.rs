@@ -86,7 +86,7 @@ pub(super) fn pack(items: &[Item], folder: &Path, temporary: &Path) -> io::Resul
 }
 
 /// Returns the list of a packed checkpoint.
-pub(super) fn items_in(packed: &Input) -> io::Result<Vec<Item>> {
+fn items_in(packed: &Input) -> io::Result<Vec<Item>> {
     let malformed = || io::Error::from(io::ErrorKind::InvalidData);
     let end = packed.len().checked_sub(8).ok_or_else(malformed)?;
     let len = packed.part(end, 8).bytes()?.first_chunk().copied().map(u64::from_le_bytes);
@@ -94,32 +94,59 @@ pub(super) fn items_in(packed: &Input) -> io::Result<Vec<Item>> {
     decode(&packed.part(end - len, len).bytes()?, LIST_BYTES as usize).map_err(|_| malformed())
 }
 
+/// Entry of a checkpoint, as its author finds it.
+#[derive(Debug)]
+pub struct Saved {
+    /// Path from the working folder on. A worker has chosen it.
+    pub path: PathBuf,
+    /// Form, permissions and time.
+    pub attributes: Attributes,
+    /// Target of a link.
+    pub target: Option<RawPath>,
+    /// Position of a file's content in the packed checkpoint.
+    pub at: u64,
+}
+
+/// Returns the entries of a packed checkpoint.
+///
+/// # Errors
+/// Returns an error if it cannot be read, or is malformed.
+pub fn saved_in(packed: &Input) -> io::Result<Vec<Saved>> {
+    let mut len = 0_u64;
+    let place = |item: Item| {
+        let at = item.position(len.min(packed.len()));
+        if item.is_file() {
+            len = at.saturating_add(item.attributes.len);
+        }
+        Saved { path: item.path.into(), attributes: item.attributes, target: item.target, at }
+    };
+    let all = items_in(packed)?.into_iter().map(place).collect();
+    if len <= packed.len() { Ok(all) } else { Err(io::ErrorKind::InvalidData.into()) }
+}
+
 /// Replaces what is at some paths in a folder with a packed checkpoint. The process is confined as its program is.
 pub(super) fn unpack(packed: &Input, folder: &Path, paths: &[String]) -> io::Result<()> {
-    let items = items_in(packed)?;
+    let entries = saved_in(packed)?;
     for old in list(folder, paths)?.iter().rev() {
         let place = folder.join(&*old.path);
-        let is_folder = |item: &Item| item.attributes.form == Form::Folder;
-        if !is_folder(old) {
+        let is_kept = |new: &Saved| new.path == *old.path && new.attributes.form == Form::Folder;
+        if old.attributes.form != Form::Folder {
             fs::remove_file(place)?;
-        } else if !items.iter().any(|item| item.path == old.path && is_folder(item)) {
+        } else if !entries.iter().any(is_kept) {
             fs::remove_dir(place)?;
         }
     }
-    let mut len = 0;
-    for item in &items {
-        let place = folder.join(&*item.path);
+    for Saved { path, attributes, target, at } in &entries {
+        let place = folder.join(path);
         place.parent().map_or(Ok(()), fs::create_dir_all)?;
-        match (item.attributes.form, &item.target) {
-            (Form::Folder, _) => fs::create_dir_all(&place)?,
-            (Form::Link, target) => symlink(target.as_deref().unwrap_or(Path::new("")), &place)?,
-            (Form::File, _) => {
-                let at = item.position(len);
-                len = at.saturating_add(item.attributes.len);
+        match attributes.form {
+            Form::Folder => fs::create_dir_all(&place)?,
+            Form::Link => symlink(target.as_deref().unwrap_or(Path::new("")), &place)?,
+            Form::File => {
                 let file = File::create(&place)?;
-                packed.part(at, item.attributes.len).write_to(&file)?;
-                file.set_modified(item.attributes.modified.into())?;
-                set_mode(&place, item.attributes.mode)?;
+                packed.part(*at, attributes.len).write_to(&file)?;
+                file.set_modified(attributes.modified.into())?;
+                set_mode(&place, attributes.mode)?;
             }
         }
     }

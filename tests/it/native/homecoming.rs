@@ -1,0 +1,201 @@
+//! Nothing that a program has written is thrown away: it comes home, or the command fails and says where it is.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use essaim_test_support::{Process, Ran, process, run, until};
+
+use super::machines::on_each_machine;
+use super::pipeline::Pipeline;
+use super::{author, fails, open_folder, private, sh, with_script, worker};
+
+/// Program in WebAssembly that writes the file `/made`, and prints a line.
+const WRITER: &str = r#"(module
+ (import "wasi_snapshot_preview1" "path_open" (func $open (param i32 i32 i32 i32 i32 i64 i64 i32 i32) (result i32)))
+ (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
+ (memory (export "memory") 1) (data (i32.const 0) "\20\00\00\00\05") (data (i32.const 32) "done\nmade")
+ (func (export "_start")
+  (drop (call $open (i32.const 3) (i32.const 0) (i32.const 37) (i32.const 4) (i32.const 1) (i64.const 64) (i64.const 0) (i32.const 0) (i32.const 16)))
+  (drop (call $write (i32.load (i32.const 16)) (i32.const 0) (i32.const 1) (i32.const 8)))
+  (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 8)))))"#;
+
+/// Returns the content of the file that a failed command has kept instead of saving it at `path`.
+#[track_caller]
+pub(super) fn unsaved(ran: &Ran, path: &Path) -> String {
+    fails(ran, &["none of its changes was made", "is kept in "]);
+    let (_, rest) = ran.stderr.split_once("is kept in ").unwrap();
+    let folder = rest.split(['\n', '\\', '"']).next().unwrap();
+    fs::read_to_string(format!("{folder}{}", path.display())).unwrap()
+}
+
+fn mode(path: PathBuf) -> u32 {
+    path.metadata().unwrap().mode() & 0o777
+}
+
+#[test]
+fn a_file_that_is_moved_to_where_it_cannot_come_home_stays_on_each_machine() {
+    on_each_machine(|machine| {
+        let [home, work] = ["ada", "ada/work"].map(|name| open_folder(&machine.world, name));
+        let home = home.canonicalize().unwrap();
+        let places =
+            [("~", ""), ("..", ""), ("~/.attic", ".attic"), ("~/.cache/attic", ".cache/attic")];
+        for (place, kept) in places {
+            fs::write(work.join("thesis"), "the only copy").unwrap();
+            // The line itself names no place.
+            fs::write(work.join("job.sh"), format!("mkdir -p {place}; mv $1 {place}/; : >moved"))
+                .unwrap();
+            let mut command = machine.command("run", &["--as-here"]);
+            command.current_dir(&work).env("HOME", &home);
+            let ran = run(command.args(["sh", "--", "job.sh", "{}", ":::", "thesis"]), b"");
+            assert_eq!(unsaved(&ran, &home.join(kept).join("thesis")), "the only copy", "{place}");
+            assert!(work.join("thesis").exists() && !work.join("moved").exists(), "{place}");
+        }
+    });
+}
+
+#[test]
+fn a_new_file_that_stays_in_the_folder_for_temporary_files_comes_home_on_each_machine() {
+    on_each_machine(|machine| {
+        let work = open_folder(&machine.world, "work");
+        fs::write(work.join("thesis"), "the only copy").unwrap();
+        let mut command = machine.command("run", &["--as-here"]);
+        let script = "to=$(mktemp -d); mv $1 $to; basename $to";
+        let ran = run(with_script(command.current_dir(&work), script, &["thesis"]), b"").well();
+        let folder = Path::new("/tmp").join(str::from_utf8(&ran.stdout).unwrap().trim());
+        assert_eq!(fs::read_to_string(folder.join("thesis")).unwrap(), "the only copy");
+        assert!(!work.join("thesis").exists());
+        fs::remove_dir_all(folder).unwrap();
+    });
+}
+
+#[test]
+fn a_failed_step_leaves_its_files_as_in_a_shell() {
+    for options in [&["--as-here"][..], &["--out", "model", "never"]] {
+        let pipeline = Pipeline::new(1);
+        let ran =
+            pipeline.run(options, "echo weights >model; mkdir logs; echo why >logs/it; exit 3");
+        assert_eq!(ran.status, 3, "{}", ran.stderr);
+        assert_eq!(["model", "logs/it"].map(|name| pipeline.read(name)), ["weights\n", "why\n"]);
+        let ran = pipeline.run(&[options, &["--out", "never"]].concat(), "echo better >model");
+        fails(&ran, &["has not written `never`"]);
+        assert_eq!(pipeline.read("model"), "better\n");
+    }
+}
+
+#[test]
+fn modes_survive_through_each_door() {
+    let script = "mkdir -m 750 $1; cd $1; : >usual; for mode in 600 444 775 666; do : >$mode; chmod $mode $mode; done";
+    let check = |folder: PathBuf| {
+        let modes = ["", "600", "444", "775", "666"].map(|name| mode(folder.join(name)));
+        assert_eq!(modes, [0o750, 0o600, 0o444, 0o775, 0o666], "{}", folder.display());
+    };
+    let world = private();
+    let doors = [
+        ("returned", &["--return", "{}"][..], "returned"),
+        ("unnamed", &[], "unnamed"),
+        ("apart", &["--results", "all"], "all/000000-apart.files/apart"),
+    ];
+    for (value, options, place) in doors {
+        sh(&world, options, script, &[value]).well();
+        check(world.dir.path().join(place));
+    }
+    let pipeline = Pipeline::new(1);
+    pipeline.run(&["--out", "step"], &format!("set step; {script}")).well();
+    check(pipeline.path("step"));
+    pipeline.run(&["--out", "step/600"], "echo new >step/600").well();
+    assert_eq!(mode(pipeline.path("step/600")), 0o600, "a private file stays so");
+}
+
+#[test]
+fn files_that_no_option_names_come_home_unless_a_place_is_taken() {
+    let world = private();
+    let peer = worker(&world, &[]);
+    let folder = world.dir.path().canonicalize().unwrap();
+    let job = |options: &[&str], script: &str| {
+        run(with_script(author(&world, &[&peer]).args(options), script, &["a", "b"]), b"")
+    };
+    let script = "echo $1 >$1.bam; echo index >$1.bai; ln -s $1.bam $1.link; mkdir $1.empty __pycache__; echo $1 >__pycache__/it";
+    job(&["--return", "{}.bam"], script).well();
+    assert!(folder.join("b.bai").is_file() && folder.join("b.link").is_symlink());
+    assert!(folder.join("a.empty").is_dir() && !folder.join("__pycache__").exists());
+    fs::write(folder.join("notes"), "mine").unwrap();
+    let script = "echo $1; [ $1 = b ] || echo theirs >notes";
+    let ran = job(&[], script);
+    assert_eq!(
+        (&*unsaved(&ran, &folder.join("notes")), &ran.stdout[..]),
+        ("theirs\n", &b"a\nb\n"[..])
+    );
+    job(&["--discard"], script).well();
+    assert_eq!(fs::read_to_string(folder.join("notes")).unwrap(), "mine");
+    fails(&job(&[], ": >~/$1.png"), &[".png`, in ~ or /tmp", "--discard"]);
+
+    let pipeline = Pipeline::new(1);
+    pipeline.run(&["--out", "a.o"], "echo 1 >a.o; echo 1 >a.d").well();
+    let ran = pipeline.run(&["--out", "a.o"], "echo 2 >a.o; echo 2 >a.d");
+    assert_eq!(unsaved(&ran, &pipeline.path("a.o").canonicalize().unwrap()), "2\n");
+    assert_eq!(["a.o", "a.d"].map(|name| pipeline.read(name)), ["1\n", "1\n"]);
+}
+
+#[test]
+fn webassembly_that_leaves_a_file_fails_unless_that_is_saved_or_discarded() {
+    let pipeline = Pipeline::new(0);
+    fs::write(pipeline.path("write.wat"), WRITER).unwrap();
+    let job = |options: &[&str]| {
+        let mut command = pipeline.world.alone("run");
+        run(
+            command.current_dir(pipeline.path("")).args(options).args(["write.wat", ":::", "1"]),
+            b"",
+        )
+    };
+    assert_eq!(job(&["--discard"]).well().stdout, b"done\n");
+    fails(&job(&[]), &["`/made`", "--discard"]);
+    fails(&run(&mut pipeline.exec(&["--", "./write.wat"]), b""), &["`/made`", "--discard"]);
+    job(&["--return", "made"]).well();
+    assert_eq!(pipeline.read("made"), "done\n");
+}
+
+/// Script that prints its saved progress, saves more, and then goes on as its argument says.
+fn training(then: &str) -> String {
+    format!("mkdir -p ckpt; cat ckpt/n 2>/dev/null && exit; echo 1000 >ckpt/n; {then}")
+}
+
+#[test]
+fn the_checkpoint_of_a_step_comes_home_after_a_failure_and_after_ctrl_c() {
+    for options in [&["--checkpoint", "ckpt", "--as-here"][..], &["--checkpoint", "ckpt"]] {
+        let pipeline = Pipeline::new(1);
+        let continues = || {
+            assert_eq!(
+                pipeline.run(options, &training("")).well().stdout,
+                b"1000\n",
+                "{options:?}"
+            );
+            fs::remove_dir_all(pipeline.path("ckpt")).unwrap();
+        };
+        assert_eq!(pipeline.run(options, &training("exit 1")).status, 1);
+        continues();
+        let mut step = Process(pipeline.shell(options, &training("sleep 999")).spawn().unwrap());
+        let lists = format!("ls {}/checkpoints/*/*/list", pipeline.home().display());
+        let has_copy =
+            || run(std::process::Command::new("sh").args(["-c", &lists]), b"").status == 0;
+        until("the author has a copy", has_copy);
+        process::signal(step.0.id(), "INT");
+        assert_eq!(step.0.wait().unwrap().code(), Some(130));
+        assert!(!has_copy());
+        continues();
+    }
+}
+
+#[test]
+fn the_checkpoint_of_a_failed_chunk_comes_home() {
+    for options in [&["--as-here"][..], &["--halt", "never"]] {
+        let world = private();
+        let peer = worker(&world, &[]);
+        let work = open_folder(&world, "work");
+        let mut command = author(&world, &[&peer]);
+        command.current_dir(&work).args(["--checkpoint", "ckpt", "--retries", "0"]).args(options);
+        let ran = run(with_script(&mut command, &training("exit 1"), &["a"]), b"");
+        assert_eq!((ran.status, &ran.event("checkpoint")["chunk"]), (1, &0.into()));
+        assert_eq!(fs::read_to_string(work.join("ckpt/n")).unwrap(), "1000\n");
+    }
+}
