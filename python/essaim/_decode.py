@@ -17,9 +17,12 @@ import decimal
 import enum
 import fractions
 import functools
+import importlib
+import ipaddress
 import sys
 import time
 import types
+import urllib.parse
 import uuid
 import zoneinfo
 from collections.abc import Callable
@@ -78,7 +81,8 @@ def _is_passive(kind: type) -> bool:
     return kind.__module__ == "builtins" or methods - data.slots(kind).keys() <= _PASSIVE
 
 
-def _fill(made: object, attributes: dict) -> None:
+def fill(made: object, attributes: dict) -> None:
+    """Gives an instance its attributes, unless one would change what it does."""
     kind = type(made)
     slots = data.slots(kind)
     for name, value in _names(attributes).items():
@@ -123,6 +127,12 @@ _BUILDERS: dict[str, tuple[Callable, str]] = {
     "path": (_system.path_of_result, "bool str"),
     "namespace": (lambda attributes: types.SimpleNamespace(**_names(attributes)), "dict"),
     "uuid": (lambda number: uuid.UUID(int=number), "int"),
+    "struct_time": (lambda fields, zone, offset: time.struct_time((*fields, zone, offset)), "[int] str|None int|None"),
+    "address": (ipaddress.ip_address, "str"),
+    "network": (ipaddress.ip_network, "str"),
+    "parsed_url": (urllib.parse.ParseResult._make, "[str|bytes]"),
+    "split_url": (urllib.parse.SplitResult._make, "[str|bytes]"),
+    "normal": (lambda *parameters: importlib.import_module("statistics").NormalDist(*parameters), "float float"),
     "dtype": (arrays.dtype, "str|list"),
     "array": (arrays.array, "str|list [int] str bytes|bytearray"),
     "objects": (arrays.objects, "str [int] list"),
@@ -197,7 +207,7 @@ class Decoder:
             raise ValueError("a range is too long for its place")
         return value
 
-    def _filled(self, made: set | dict, keys: list, entries: list) -> set | dict:
+    def filled(self, made: set | dict, keys: list, entries: list) -> set | dict:
         """Adds entries to a set or a dictionary.
 
         A peer can choose numbers that collide in Python's tables, also with different hashes. Only the clock shows this.
@@ -231,7 +241,7 @@ class Decoder:
         made = object.__new__(kind) if base is object else base.__new__(kind, content)
         if base in (list, dict, set):
             base.__init__(made, content)
-        _fill(made, attributes)
+        fill(made, attributes)
         return made
 
     def _exception(self, name: str, args: tuple, attributes: dict) -> BaseException:
@@ -247,7 +257,7 @@ class Decoder:
         notes = attributes.pop("__notes__", None)
         is_named = issubclass(kind, ImportError) and type(attributes.get("name")) is str
         made = rebuild.exception(kind, args, {"name": attributes.pop("name")} if is_named else {})
-        _fill(made, attributes)
+        fill(made, attributes)
         if isinstance(made, (UnicodeDecodeError, UnicodeEncodeError, UnicodeTranslateError)):
             if not 0 <= made.start <= made.end <= len(made.object):
                 raise ValueError("the position of a Unicode error is not in its text")
@@ -260,9 +270,9 @@ class Decoder:
 _CONTAINERS: dict[str, Callable[[Decoder, list], object]] = {
     "list": lambda _, items: items,
     "tuple": lambda _, items: tuple(items),
-    "set": lambda decoder, items: decoder._filled(set(), items, items),
-    "frozenset": lambda decoder, items: frozenset(items if decoder._filled(set(), items, items) else ()),
-    "dict": lambda decoder, parts: decoder._filled({}, parts[::2], list(zip(parts[::2], parts[1::2], strict=True))),
+    "set": lambda decoder, items: decoder.filled(set(), items, items),
+    "frozenset": lambda decoder, items: frozenset(items if decoder.filled(set(), items, items) else ()),
+    "dict": lambda decoder, parts: decoder.filled({}, parts[::2], list(zip(parts[::2], parts[1::2], strict=True))),
 }
 # Builders that get the decoder before their arguments.
 _METHODS: dict[str, tuple[Callable, str]] = {

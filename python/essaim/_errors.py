@@ -63,7 +63,7 @@ class CannotSend(SwarmError, pickle.PicklingError):
 
 
 class BadResult(SwarmError, pickle.UnpicklingError):
-    """A result is malformed, or contains an object that cannot travel without the option `allow_pickle`."""
+    """A result is malformed, or contains an object that is no plain data."""
 
 
 class CallFailed(SwarmError):

@@ -77,7 +77,9 @@ class Executor(concurrent.futures.Executor):
         if isinstance(options, HereOptions):
             served = (*options.files, *options.outputs)
             options = dataclasses.replace(options, files=(), outputs=())
-        unpacker = Unpacker(session.packer.classes, allow_pickle, session.notices, options.files)
+        # Volunteers may run the calls of the sandbox, in any swarm.
+        has_pickles, has_graphs = allow_pickle and session.is_native, allow_pickle and not session.is_native
+        unpacker = Unpacker(session.packer.classes, has_pickles, session.notices, options.files, has_graphs)
         files, grows = session.data_files(options), not self._options.memory
         self._settings = Settings(options, files, session.packer, unpacker, grows, served=served)
         self._seed = secrets.token_bytes(16) if options.seed is None and not options.cache else b"%d" % (options.seed or 0)
@@ -279,7 +281,8 @@ class Executor(concurrent.futures.Executor):
         with session.open() as dispatcher:
             about = {"id": id, "function": calls.name, "calls": len(items), "time": time.time()}
             about |= {"home": dispatcher.node["home"], "swarm": dispatcher.node["swarm"], "native": session.is_native}
-            about |= {name: getattr(settings.options, name) for name in ["allow_pickle", "files", "outputs"]}
+            about |= {name: getattr(settings.options, name) for name in ["files", "outputs"]}
+            about |= {"allow_pickle": settings.unpacker.allows_pickle, "graphs": settings.unpacker.allows_graphs}
             journal = Journal.create(id, about) if items and settings.served is None else None
             if journal:
                 # The map may outlive this process.
@@ -359,7 +362,7 @@ class Executor(concurrent.futures.Executor):
 
         executor = self.options()
         executor._settings = dataclasses.replace(executor._settings, is_graph=True)
-        has_parts = executor._settings.options.allow_pickle and self._session.packer.values.is_private
+        has_parts = executor._settings.unpacker.allows_pickle and self._session.packer.values.is_private
         # A step that runs as here reads whole files.
         has_parts = has_parts and self._settings.served is None
         return compute(executor, self._session.dispatcher.cores, graph, keys, keywords, has_parts)

@@ -47,10 +47,11 @@ class Options:
         Share of wrong results, such as 0.01, that those from strangers must be shown to stay below; see `Swarm.bound`. This
         machine runs a sample of the batches again before a map ends. It turns `trust` "own" into "audit".
     allow_pickle : bool, optional
-        True if results travel as pickles, so that they can contain any object, such as a fitted model. **A machine that
-        returns a pickle can run any code on this one.** The default is true only in a private swarm whose results are
-        not checked. Otherwise, results consist of numbers, texts, containers, dates, arrays, tables, exceptions, and
-        instances of your own classes.
+        True if the results of ``python="native"`` travel as pickles, so that they can contain any object, such as a fitted
+        model. **A machine that returns a pickle can run any code on this one.** The default is true only in a private
+        swarm whose results are not checked. Otherwise, and always in the sandbox, results consist of numbers, texts,
+        containers, dates, arrays, tables, exceptions, and instances of your own classes. There, this option only lets them
+        have cycles and shared parts.
     data : mapping of str to path-like or bytes
         Files that each call can read, by their relative paths in the sandbox; at most 2 TiB each.
     env : mapping of str to str

@@ -350,10 +350,14 @@ class Swarm(Executor):
                 raise SwarmError(
                     "the map runs in another kind of interpreter", f'attach it from a Swarm {mode} python="native"'
                 )
-            results = Results(
-                Unpacker(dict.fromkeys(about["classes"]), about["allow_pickle"], session.notices, about.get("files", ())),
-                is_stream=False,
-            )
+            if about["allow_pickle"] and not session.is_native and not self._options.allow_pickle:
+                raise SwarmError(
+                    "an earlier version has let the results of this map be pickles, which can run any code here",
+                    "if no volunteer has worked on it, attach it from Swarm(allow_pickle=True); otherwise run it again",
+                )
+            classes, files = dict.fromkeys(about["classes"]), about.get("files", ())
+            unpacker = Unpacker(classes, about["allow_pickle"], session.notices, files, about.get("graphs", False))
+            results = Results(unpacker, is_stream=False)
             results.total, results.is_kept = about["calls"], True
             calls = Mapped(about["function"], self._settings, Context(), b"", 1, None, results)
             calls.outputs, calls.saved = about.get("outputs", ()), set(about["saved"])

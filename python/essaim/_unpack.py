@@ -20,6 +20,7 @@ from . import _check, _system
 from ._check import Outcome
 from ._decode import Decoder
 from ._errors import BadResult, RemoteError, RemoteTraceback, printable, tell
+from ._graphs import Graph
 from ._guest import data, rebuild, sections, streams
 from ._notices import Notices
 from ._printing import Printer
@@ -32,8 +33,8 @@ _DEPTH, _GROUP_DEPTH = 2_000, 10
 # Arguments of `bytes.translate` that keep only quotes and brackets, the latter as the signed bytes 1 and -1.
 _BRACKETS = bytes.maketrans(b"[{]}", b"\1\1\xff\xff"), bytes(set(range(256)) - set(b'[{]}"'))
 _PICKLE_HINT = (
-    "return numbers, texts, containers, arrays, tables or instances of your own classes; if you trust all machines of the "
-    "swarm to run code on this one, use the option allow_pickle=True"
+    "return numbers, texts, containers, arrays, tables or instances of your own classes; on your own machines, "
+    'Swarm(python="native") returns any object, unless it has allow_pickle=False'
 )
 
 
@@ -50,13 +51,19 @@ class Unpacker:
     """Reads outputs. `classes` contains the classes that were sent by value, by their tokens.
 
     After a restart, it contains `None` for those that an earlier process has sent. They are found by their names.
-    `sent` is the option `files`.
+    `sent` is the option `files`. Only the outputs of the native mode may be pickles: volunteers run all others, too.
     """
 
     def __init__(
-        self, classes: dict[str, type | None], allows_pickle: bool, notices: Notices | None = None, sent: Sequence[str] = ()
+        self,
+        classes: dict[str, type | None],
+        allows_pickle: bool,
+        notices: Notices | None = None,
+        sent: Sequence[str] = (),
+        allows_graphs: bool = False,
     ) -> None:
-        self.classes, self._allows_pickle, self.notices, self._sent = classes, allows_pickle, notices or Notices(), sent
+        self.classes, self.notices, self._sent = classes, notices or Notices(), sent
+        self.allows_pickle, self.allows_graphs = allows_pickle, allows_graphs
         self.printer = Printer()
 
     def outcomes(
@@ -77,7 +84,7 @@ class Unpacker:
             message = f"the output of {peer} is malformed: {_described(error)}"
             return [Outcome(None, BadResult(message, 'if the machine lies, trust="quorum" checks all results'))] * count
         read = self._outcome
-        if isinstance(output, Value) and self._allows_pickle:
+        if isinstance(output, Value) and self.allows_pickle:
             stray, parts = sections.split(content(output))
             read = functools.partial(self._in_file, output, list(itertools.accumulate(map(len, [stray, *parts])))[1:], defers)
         outcomes = [read(tree, decoder, peer) if type(tree) in (list, dict) else Outcome(tree) for tree in report["values"]]
@@ -128,7 +135,7 @@ class Unpacker:
                 tell(str(error))
 
     def _exception(self, tree: object, decoder: Decoder, peer: str) -> Exception | None:
-        error = self._outcome(tree, decoder, peer).value if type(tree) is list else None
+        error = self._outcome(tree, decoder, peer).value if type(tree) is list and tree[:1] != ["graph"] else None
         return error if _is_harmless(error) else None
 
     def _outcome(self, tree: list, decoder: Decoder, peer: str) -> Outcome:
@@ -145,10 +152,12 @@ class Unpacker:
                 case ["refused", str(name)]:
                     message = f"a result contains a `{printable(name, 100)}`, which can travel only as a pickle"
                     return Outcome(None, BadResult(message, _PICKLE_HINT))
-                case ["pickle", int(number), *_] if self._allows_pickle:
+                case ["pickle", int(number), *_] if self.allows_pickle:
                     return Outcome(_Unpickler(io.BytesIO(decoder.buffer(number)), self._sent_class).load())
-                case ["parts", list(trees)] if self._allows_pickle:
+                case ["parts", list(trees)] if self.allows_pickle:
                     return _joined([self._outcome(one, decoder, peer) for one in trees])
+                case ["graph", root, *nodes] if self.allows_graphs:
+                    return Outcome(Graph(decoder, nodes).value(root))
             return Outcome(decoder.decode(tree))
         except Exception as error:
             return _unbuilt(error, peer)

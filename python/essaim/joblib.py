@@ -7,7 +7,7 @@
 
 The backend uses the `Swarm` of the enclosing `with` block, or that in ``parallel_config("essaim", swarm=…)``. Without
 either, it starts one, which has the scientific Python if that is installed. Fitted models, such as the trees of a random
-forest, can come back only in a private swarm, or with ``Swarm(allow_pickle=True)``.
+forest, come back only from ``Swarm(python="native")``.
 """
 
 from __future__ import annotations

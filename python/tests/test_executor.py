@@ -329,25 +329,19 @@ def test_cached_calls_do_not_run_again(worker):
         assert list(swarm.map(draw, range(3))) == first[:3] and len(set(first)) == 4
 
 
-def test_pickles_come_back_only_from_a_private_swarm_or_on_request(swarm):
-    assert type(swarm.options(trust="own").submit(lambda: abs).exception()) is essaim.BadResult
-    assert swarm.options(allow_pickle=True).submit(lambda: abs).result() is abs
-
-
-def test_the_default_of_a_private_swarm_is_to_allow_pickles(start, tmp_path):
-    (tmp_path / "key").write_text(start(command(), "swarm", "new", "lab").communicate()[0])
-    with Swarm(tmp_path / "key", cpus=1) as swarm:
-        assert swarm.submit(lambda: abs).result() is abs
-
-
-def test_the_settings_bind_calls_and_forbid_pickles_unless_the_caller_decides(start, tmp_path, monkeypatch):
+def test_the_settings_bind_calls_and_forbid_cycles_unless_the_caller_decides(start, tmp_path, monkeypatch):
     (tmp_path / "key").write_text(start(command(), "swarm", "new", "lab").communicate()[0])
     (tmp_path / "settings").write_text('listen = ["127.0.0.1:0"]\n[run]\ntrust = "quorum"\ntimeout = "2s"')
     monkeypatch.setenv("ESSAIM_CONFIG", str(tmp_path / "settings"))
+
+    def ring():
+        (items := []).append(items)
+        return items
+
     with Swarm(tmp_path / "key", cpus=1, retries=0) as swarm:
-        assert type(swarm.submit(lambda: abs).exception()) is essaim.BadResult
+        assert type(swarm.submit(ring).exception()) is essaim.BadResult
         assert swarm.submit(forever).exception().limit == "time"
-        assert swarm.options(trust="own").submit(lambda: abs).result() is abs
+        assert (items := swarm.options(trust="own").submit(ring).result())[0] is items
 
 
 def test_joblib_runs_on_the_swarm(swarm):

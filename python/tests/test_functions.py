@@ -21,8 +21,8 @@ def test_there_are_a_hundred_cases():
 @pytest.mark.parametrize("name", CASES)
 def test_a_function_returns_the_same_as_here(swarm, name):
     futures = [swarm.options(allow_pickle=allowed).submit(CASES[name]) for allowed in [False, True]]
-    (there, pickled), here = swarm.gather(futures), CASES[name]()
-    assert there == pickled == here
+    (there, shared), here = swarm.gather(futures), CASES[name]()
+    assert there == shared == here
     # 0.0 equals -0.0, and 1 equals 1.0. The order of a set depends on the process.
     assert repr(there) == repr(here) or name in ("comprehensions", "own_class", "copied")
 

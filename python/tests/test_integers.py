@@ -145,10 +145,6 @@ def test_indices_of_libraries_compute_and_arrive_with_64_bits(scientific, source
     assert {one: described(there[one]) for one in there} == {one: described(here) for one, here in arithmetic(source).items()}
 
 
-def test_types_of_integers_travel_as_pickles(scientific):
-    assert scientific.options(allow_pickle=True).submit(lambda: (np.intp, np.int32)).result() == (np.intp, np.int32)
-
-
 def test_indices_that_would_overflow_in_place_raise(scientific):
     def scaled(factor):
         indices = np.arange(50_000, dtype=np.intp)

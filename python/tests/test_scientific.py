@@ -7,7 +7,7 @@ pd = pytest.importorskip("pandas")
 pytest.importorskip("sklearn", reason="optional: pip install scikit-learn")
 
 import joblib  # noqa: E402
-from sklearn import datasets, ensemble, linear_model, model_selection, pipeline, preprocessing, svm  # noqa: E402
+from sklearn import datasets, linear_model, model_selection, pipeline, preprocessing, svm  # noqa: E402
 
 ARRAYS = [
     np.arange(24).reshape(2, 3, 4),
@@ -89,15 +89,13 @@ def test_scikit_learn_has_the_same_scores_on_the_backend(scientific):
     def scores(n_jobs):
         search = model_selection.GridSearchCV(svm.SVC(), {"C": [0.1, 1, 10], "gamma": [1e-3, 1e-4]}, n_jobs=n_jobs)
         model = pipeline.make_pipeline(preprocessing.StandardScaler(), linear_model.LogisticRegression())
-        forest = ensemble.RandomForestClassifier(20, random_state=0, n_jobs=n_jobs).fit(features[:400], labels[:400])
         return (
             search.fit(features, labels).cv_results_["mean_test_score"].tolist(),
             model_selection.cross_val_score(model, features, labels, n_jobs=n_jobs).tolist(),
-            forest.predict(features[400:]).tolist(),
         )
 
-    trusting = scientific.options(allow_pickle=True)
-    with joblib.parallel_config("essaim", swarm=trusting):
+    executor = scientific.options()
+    with joblib.parallel_config("essaim", swarm=executor):
         there = scores(-1)
-    assert next(trusting._calls) > 3, "the calls have run in this process"
+    assert next(executor._calls) > 3, "the calls have run in this process"
     assert there == scores(1)

@@ -161,22 +161,19 @@ POINTS = np.random.default_rng(0).normal(size=(200, 3))
 
 
 @pytest.mark.parametrize("kind", [spatial.KDTree, spatial.cKDTree, neighbors.KDTree, neighbors.BallTree])
-def test_search_trees_travel_as_pickles(scientific, kind):
+def test_search_trees_travel_only_to_the_calls(scientific, kind):
     def query(tree):
         return tree.query(POINTS + 0.1, 3)[1].tolist()
 
     assert scientific.submit(query, kind(POINTS)).result() == query(kind(POINTS))
-    assert query(scientific.options(allow_pickle=True).submit(kind, POINTS).result()) == query(kind(POINTS))
     with pytest.raises(BadResult, match=f"{kind.__name__}`, which can travel only as a pickle"):
-        scientific.options(allow_pickle=False).submit(kind, POINTS).result()
+        scientific.submit(kind, POINTS).result()
 
 
 def test_fitted_neighbors_travel(scientific):
     labels = POINTS[:, 0] > 0
-    there = scientific.options(allow_pickle=True).submit(neighbors.KNeighborsClassifier().fit, POINTS, labels).result()
     here = neighbors.KNeighborsClassifier().fit(POINTS, labels)
-    assert (scientific.submit(here.predict, POINTS).result() == there.predict(POINTS)).all()
-    assert (here.predict(POINTS) == there.predict(POINTS)).all()
+    assert (scientific.submit(here.predict, POINTS).result() == here.predict(POINTS)).all()
 
 
 LEGACY = {"binomial": [9, 0.5], "hypergeometric": [9, 7, 5], "multinomial": [9, [0.5, 0.5]], "negative_binomial": [9, 0.5]}

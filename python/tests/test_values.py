@@ -50,15 +50,16 @@ def kept_values(swarm):
     return {*os.listdir(folder), *(line for line in mapped if str(folder) in line)} - {".lock"}
 
 
-def test_a_result_is_passed_on_unread_and_its_file_ends_with_its_future(private, monkeypatch):
+@linux
+def test_a_result_is_passed_on_unread_and_its_file_ends_with_its_future(native, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(essaim._unpack, "_Unpickler", None)
-        last = private.submit(bump, private.submit(bump, private.submit(bytearray, 2 * MIB)))
-        assert list(private.map(max, [last, last])) == [2, 2]
+        last = native.submit(bump, native.submit(bump, native.submit(bytearray, 2 * MIB)))
+        assert list(native.map(max, [last, last])) == [2, 2]
     bump(last.result())
-    assert private.submit(max, last).result() == 3
+    assert native.submit(max, last).result() == 3
     del last
-    until(lambda: not kept_values(private))
+    until(lambda: not kept_values(native))
 
 
 def test_a_result_frees_its_disk_space_without_a_further_call_or_the_collector(private, request):
@@ -86,8 +87,9 @@ def test_a_call_gets_more_values_than_a_tree_has_blobs_and_returns_more_than_256
     assert is_same
 
 
+@linux
 def test_results_can_be_read_after_the_shutdown_and_a_damaged_one_is_an_error(key):
-    with Swarm(key, cpus=1) as swarm:
+    with Swarm(key, python="native", cpus=1) as swarm:
         whole, damaged, mapped = swarm.submit(bytes, 2 * MIB), swarm.submit(bytearray, 3 * MIB), swarm.map(bytes, [MIB])
     os.truncate(damaged._result.file.path, MIB)
     assert (whole.result(), list(mapped), type(damaged.exception())) == (bytes(2 * MIB), [bytes(MIB)], BadResult)

@@ -12,7 +12,6 @@ import enum
 import fractions
 import pathlib
 import pickle
-import sys
 import types
 
 from . import arrays, rebuild, trees
@@ -72,6 +71,18 @@ _FIELDS = {
     pathlib.PurePosixPath: lambda value: ("path", False, str(value)),
     types.SimpleNamespace: lambda value: ("namespace", vars(value)),
 }
+# The same for the types of modules that a call may not have imported.
+_NAMED_FIELDS = {
+    "ipaddress.IPv4Address": lambda value: ("address", str(value)),
+    "ipaddress.IPv4Network": lambda value: ("network", str(value)),
+    "ipaddress.IPv6Address": lambda value: ("address", str(value)),
+    "ipaddress.IPv6Network": lambda value: ("network", str(value)),
+    "statistics.NormalDist": lambda value: ("normal", value.mean, value.stdev),
+    "time.struct_time": lambda value: ("struct_time", tuple(value), value.tm_zone, value.tm_gmtoff),
+    "urllib.parse.ParseResult": lambda value: ("parsed_url", tuple(value)),
+    "urllib.parse.SplitResult": lambda value: ("split_url", tuple(value)),
+    "uuid.UUID": lambda value: ("uuid", value.int),
+}
 
 
 def encode(value, buffers):
@@ -96,21 +107,22 @@ def _other_fields(value):
     token = rebuild.tokens.get(kind)
     if isinstance(value, BaseException):
         _, (_, args, attributes) = rebuild.reduce_common(value)
-        return "exception", token or f"{kind.__module__}:{kind.__qualname__}", args, attributes | _attributes(value)
+        return "exception", token or f"{kind.__module__}:{kind.__qualname__}", args, attributes | attributes_of(value)
     if token and isinstance(value, enum.Enum):
         return "member", token, value.value
     if token and is_own(kind, rebuild.tokens):
         base = next((base for base in BASES if isinstance(value, base)), None)
-        return "instance", token, base and _CONTENT[base](value), _attributes(value)
-    if kind is getattr(sys.modules.get("uuid"), "UUID", None):
-        return "uuid", value.int
+        return "instance", token, base and _CONTENT[base](value), attributes_of(value)
+    if fields := _NAMED_FIELDS.get(f"{kind.__module__}.{kind.__qualname__}"):
+        return fields(value)
     reduced = arrays.reduce(value)
     if reduced is NotImplemented or reduced[0] in (arrays.global_generator, trees.tree):
         raise NotData(f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins."))
     return reduced[0].__name__, *reduced[1]
 
 
-def _attributes(value):
+def attributes_of(value):
+    """Returns the attributes of an instance, with those in its slots."""
     filled = {name: slot.__get__(value) for name, slot in slots(type(value)).items() if hasattr(value, name)}
     return {**getattr(value, "__dict__", {}), **filled}
 

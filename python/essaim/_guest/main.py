@@ -1,7 +1,6 @@
 """Entry points of the guest: `run` makes the calls of one chunk, and `prepare` the changes for a new image."""
 
 import builtins
-import enum
 import errno
 import gc
 import importlib
@@ -14,8 +13,8 @@ import traceback
 import warnings
 import zipimport
 
-from . import arrays, clock, copies, data, generators, initializer, notices, paths, process, rebuild, sections, seeds, settings
-from .streams import LONG_BYTES, Parts, Written, named, note
+from . import clock, copies, data, generators, graphs, initializer, notices, paths, process, rebuild, sections, seeds, settings
+from .streams import LONG_BYTES, Parts, Written, named
 
 # Data file with the packages that the host has sent as source.
 PACKAGES = "/essaim/packages.zip"
@@ -25,22 +24,15 @@ PRINTED = 1 << 20
 _stdout, _stderr = io.StringIO(), io.StringIO()
 
 
-class _ResultPickler(pickle.Pickler):
-    def reducer_override(self, value):
-        note(value)
-        if isinstance(value, type):
-            return (rebuild.sent_class, (rebuild.tokens[value],)) if value in rebuild.tokens else NotImplemented
-        if isinstance(value, enum.Enum):
-            return type(value), (value.value,)
-        reduced = rebuild.reduce_common(value)
-        return arrays.reduce(value) if reduced is NotImplemented else reduced
-
-
 class Output:
-    """Results of the calls of a chunk, as trees of `data`. With `as_pickles`, they can contain any object."""
+    """Results of the calls of a chunk, as trees of `data`, or with `as_graphs` of `graphs`.
 
-    def __init__(self, as_pickles, pickler=_ResultPickler):
+    With `as_pickles`, they can contain any object. Only a native call has a `pickler` for that.
+    """
+
+    def __init__(self, as_pickles, pickler=None, as_graphs=False):
         self._as_pickles, self._pickler = as_pickles, pickler
+        self._encode = graphs.encode if as_graphs else data.encode
         self.buffers = []
 
     def value(self, value, is_last):
@@ -54,7 +46,8 @@ class Output:
                 self._pickler(file := Written(may_change=not is_last), protocol=5).dump(value)
                 buffers.append(file)
                 return ["pickle", start, sorted(named)] if len(file) >= LONG_BYTES else ["pickle", start]
-            tree = data.encode(value, buffers)
+            # The host prints an exception, so its parts must not be shared.
+            tree = (data.encode if isinstance(value, BaseException) else self._encode)(value, buffers)
         except (data.NotData, RecursionError) as error:
             del buffers[start:]
             return ["refused", error.args[0] if isinstance(error, data.NotData) else "cycle or a very deep structure"]
@@ -181,7 +174,7 @@ def run():
     further section is a function with its arguments. Arguments are a tuple, or a copy of `copies`.
     """
     head, function, *rest = _read()
-    seed, numbers, state, as_pickles, filters, places, *_ = pickle.loads(head)
+    seed, numbers, state, as_graphs, filters, places, *_ = pickle.loads(head)
     notices.use_filters(filters)
     tree = paths.Tree(paths.Places(*places))
     settings.use(dict(state))
@@ -193,7 +186,7 @@ def run():
     call, arguments = calls(len(numbers), function, rest)
     # The input may be large, and these views keep it in memory.
     del head, function, rest
-    output = Output(as_pickles)
+    output = Output(False, as_graphs=as_graphs)
     values = make(call, arguments, seed, numbers, output)
     generators.report()
     _write({"values": values, **output.notices(tree)}, output.buffers)
