@@ -200,7 +200,7 @@ def test_a_worker_that_lies_is_outvoted(worker, start, tmp_path, capsys):
             assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
 
 
-@pytest.mark.parametrize("release", ["81c17053", "069a2dda", "69f0fbff"])
+@pytest.mark.parametrize("release", ["81c17053", "069a2dda", "69f0fbff", "d315d5d0"])
 def test_the_journal_of_a_release_is_read(release):
     with tarfile.open(Path(__file__).parents[2] / f"tests/compatibility/{release}/home.tar.gz") as archive:
         id = json.load(archive.extractfile("expected.json"))["map"]

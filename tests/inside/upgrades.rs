@@ -1,6 +1,9 @@
 //! Tests of homes that the releases have written (`tests/compatibility/make_sample.py`), and of a
 //! home of a later version.
 
+#[cfg(all(linux, target_arch = "x86_64"))]
+mod machines;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,7 +13,7 @@ use essaim_jobs::NodeId;
 use essaim_test_support::{Ran, Worker, World, root, run, spawn, tell, until, wait_for};
 use serde_json::Value;
 
-const RELEASES: [&str; 4] = ["ac0d169", "81c17053", "069a2dda", "69f0fbff"];
+const RELEASES: [&str; 5] = ["ac0d169", "81c17053", "069a2dda", "69f0fbff", "d315d5d0"];
 
 /// Files of a user of a release, and what that release has reported about them.
 struct Sample {
@@ -90,7 +93,7 @@ fn a_killed_job_ends_under_its_identifier_and_no_sealed_chunk_runs_again() {
 #[test]
 #[cfg(linux)]
 fn killed_jobs_that_need_abilities_end_with_their_outputs() {
-    for sample in ["069a2dda", "69f0fbff"].map(Sample::of) {
+    for sample in ["069a2dda", "69f0fbff", "d315d5d0"].map(Sample::of) {
         essaim_test_support::native::open_folder(&sample.world, "");
         let listed = sample.run("jobs", &[]).well().unfinished_jobs();
         for (job, id, output) in sample.jobs("with abilities") {
@@ -143,7 +146,7 @@ fn keys_settings_and_bans_are_kept() {
 
 #[test]
 fn the_swarm_file_installed_programs_and_the_account_are_kept() {
-    for sample in ["81c17053", "069a2dda", "69f0fbff"].map(Sample::of) {
+    for sample in ["81c17053", "069a2dda", "69f0fbff", "d315d5d0"].map(Sample::of) {
         assert_eq!(sample.run("run", &["echo", ":::", "a"]).well().stdout, b"a\n");
         let given = Home::open(&sample.home()).unwrap().account().total();
         assert!(given.values().any(|millis| *millis > 0), "{given:?}");
