@@ -38,10 +38,13 @@ fn files(folder: &Path) -> Vec<String> {
 fn a_name_that_a_program_chooses_reaches_no_device_no_stream_and_no_other_folder() {
     let world = World::new("chosen");
     let work = world.dir.path().join("work");
-    for name in ["CON", "nul.txt", "a:b", r"..\x", r"C:\x", r"\x", "x.", "x "] {
+    let names = ["CON", "nul.txt", "a:b", r"..\x", r"C:\x", r"\x", "x.", "x "];
+    for (number, name) in names.into_iter().enumerate() {
         for place in ["--collect out/deep=/", "--results out"] {
-            let words =
-                if place.contains('=') { place.into() } else { format!("{place} --collect /") };
+            let words = match place.contains('=') {
+                true => place.into(),
+                false => format!("{place}{number} --collect /"),
+            };
             let mut command = job(&world, &words, "scribe");
             command.args([":::", name]);
             if name.contains('\\') {

@@ -11,6 +11,8 @@ use crate::used_files::UsedFiles;
 
 /// Minimum number of digits of the chunk's number in the name of a result.
 pub const DIGITS: usize = 6;
+/// Extension of the folder with the files that a native chunk has written, and that no option names.
+pub const REST: &str = "files";
 
 /// Results that are in a folder before a run, by the numbers of their chunks.
 pub struct Earlier(BTreeMap<u32, Vec<PathBuf>>);
@@ -20,6 +22,7 @@ fn number_in(name: &str) -> Option<u32> {
     let (digits, rest) = name.split_at(name.bytes().take_while(u8::is_ascii_digit).count());
     let is_ours = matches!(rest, "" | ".stdout" | ".stderr" | ".err")
         || rest.starts_with('-')
+        || rest.strip_prefix('.') == Some(REST)
         || is_part(rest);
     digits.parse().ok().filter(|_| is_ours && (DIGITS..=DIGITS + 1).contains(&digits.len()))
 }
@@ -56,14 +59,22 @@ impl Earlier {
     /// Forgets the results with the number of a chunk.
     ///
     /// # Errors
-    /// Returns an error if one of them has none of the chunk's `names`, if these are known.
-    pub fn replace(&mut self, number: u32, names: Option<&[String; 4]>) -> Result<(), Error> {
+    /// Returns an error if one of them has none of the chunk's `names`, if these are known. Only a chunk
+    /// that `may_have_parts` has those.
+    pub fn replace(
+        &mut self,
+        number: u32,
+        names: Option<&[String; 4]>,
+        may_have_parts: bool,
+    ) -> Result<(), Error> {
         let paths = self.0.remove(&number).unwrap_or_default();
         let Some(names) = names else { return Ok(()) };
         let is_own = |path: &&PathBuf| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let extension = name.strip_prefix(&names[0]).unwrap_or_default();
             names.iter().any(|own| *own == name)
-                || name.strip_prefix(&names[0]).is_some_and(is_part)
+                || extension.strip_prefix('.') == Some(REST)
+                || may_have_parts && is_part(extension)
         };
         paths.iter().find(|path| !is_own(path)).map_or(Ok(()), |path| Err(mixed(path)))
     }
@@ -73,11 +84,7 @@ impl Earlier {
     /// # Errors
     /// Returns an error that names one.
     pub fn check_none_from(&self, first: u32) -> Result<(), Error> {
-        self.remaining(first).next().map_or(Ok(()), |path| Err(mixed(path)))
-    }
-
-    /// Returns the results with the number `first` or a higher one that no chunk has replaced.
-    pub fn remaining(&self, first: u32) -> impl Iterator<Item = &PathBuf> {
-        self.0.range(first..).flat_map(|(_, paths)| paths)
+        let mut rest = self.0.range(first..).flat_map(|(_, paths)| paths);
+        rest.next().map_or(Ok(()), |path| Err(mixed(path)))
     }
 }

@@ -223,7 +223,7 @@ impl Writes<'_> {
                 // The names of the chunks of a text are checked when their outputs arrive.
                 let names =
                     chunk.name.as_deref().map(|name| result_names(chunk.number, Some(name)));
-                earlier.replace(chunk.number, names.as_ref())?;
+                earlier.replace(chunk.number, names.as_ref(), true)?;
             }
             paths.add(self, &used, &chunk)?;
         }

@@ -117,7 +117,7 @@ fn the_command_gives_the_program_whole_records_of_any_file() {
     let checked = TestRunner::new(config).run(&cases, |(file, block, packer)| {
         let pack = |packer: Index| packed(packer.get::<&str>(&packers), &file.text);
         person.save(file.name, packer.map_or_else(|| file.text.clone(), pack));
-        file.check(&person.chunks(&format!("--block {block} {}", file.name), ""));
+        file.check(&person.chunks(&format!("--block {block} --header 0 {}", file.name), ""));
         Ok(())
     });
     checked.unwrap();

@@ -102,6 +102,17 @@ fn a_job_goes_on_only_with_the_files_that_it_has_read() {
 }
 
 #[test]
+fn a_second_run_replaces_the_files_among_its_results_and_keeps_no_others() {
+    let world = private();
+    let all = world.dir.path().join("all");
+    let job = |script| sh(&world, &["--results", all.to_str().unwrap()], script, &["a"]);
+    job("echo 1 >made").well();
+    job("echo 2 >made").well();
+    assert_eq!(fs::read_to_string(all.join("000000-a.files/made")).unwrap(), "2\n");
+    fails(&job("echo 3 >other"), &["made is no result of this run"]);
+}
+
+#[test]
 fn a_result_follows_its_input_to_another_place_unless_the_number_is_used() {
     let world = private();
     let draw = |end: &str, values: &[&str]| {

@@ -76,6 +76,8 @@ fn the_results_of_two_runs_are_not_mixed() {
     person.prints("--results all @args ::: a b c");
     assert_eq!((names(), std::fs::read(all.join("000000-a")).unwrap()), (4, b"args\na".to_vec()));
 
+    person.prints("--results doses @echo ::: 1.5");
+    refused("--results doses @echo ::: 1", "000000-1.5");
     person.save("text", "1\n2\n");
     person.prints("--results lines --lines 1 @echo text");
     refused("--results lines --lines 2 @echo text", "000001");

@@ -24,10 +24,8 @@ use super::files::{ChunkFiles, Contents};
 use super::labels::Labels;
 use super::sink::new_beside;
 use super::{OutputError, unreadable};
-use crate::earlier_results::{DIGITS, Earlier, mixed};
+use crate::earlier_results::{DIGITS, Earlier, REST, mixed};
 
-/// Extension of the folder with the files of a native chunk whose job has no output files.
-const REST: &str = "files";
 /// Maximum length of the chunk label in a file name, in bytes. File systems allow 255 bytes for the
 /// whole name.
 const MAX_LABEL_BYTES: usize = 200;
@@ -68,11 +66,6 @@ impl Folder {
         Ok(Folder { dir: dir.to_owned(), files, labels: Labels::default(), earlier })
     }
 
-    /// Notes the results of earlier runs that remain, after all chunks have been written.
-    pub fn finish(self) {
-        self.files.remarks.add_earlier(self.earlier.remaining(0));
-    }
-
     /// Writes the output of a chunk to the folder. Files with the same content stay as they are.
     pub fn write(
         &mut self,
@@ -83,7 +76,9 @@ impl Folder {
         let label = self.labels.of(segment).short_name(chunk);
         let files = &self.files;
         let names = result_names(segment.number(chunk), label.as_deref());
-        self.earlier.replace(segment.number(chunk), Some(&names)).map_err(OutputError::Refused)?;
+        self.earlier
+            .replace(segment.number(chunk), Some(&names), sealed.failure().is_some())
+            .map_err(OutputError::Refused)?;
         let [plain, stdout, stderr, message] = names.map(|name| self.dir.join(name));
         let has_files = !segment.manifest.out_files.is_empty();
         let output = if has_files { &stdout } else { &plain };

@@ -376,7 +376,7 @@ pub fn write_outputs(
         }
         (Target::Files(mut folder), _) => {
             let write = |segment: &_, chunk, sealed: &_| folder.write(segment, chunk, sealed);
-            each_output(segments, false, &remarks, write).map(|()| folder.finish())
+            each_output(segments, false, &remarks, write)
         }
     };
     live.iter().for_each(|live| live.locked().follow(None));
