@@ -310,7 +310,8 @@ def started_output(screen, chunks):
     with page.expect_response(lambda response: response.request.method == "POST" and response.url.endswith("/jobs")) as posted:
         screen.button("Start the job").click()
     expect(screen.tile("chunks done")).to_have_text(str(chunks))
-    return page.request.get(f"{posted.value.url}/{posted.value.json()['job']}/output", headers=posted.value.request.headers).text()
+    address = f"{posted.value.url}/{posted.value.json()['job']}/output"
+    return page.request.get(address, headers=posted.value.request.headers).text()
 
 
 @pytest.mark.parametrize("values", ["apple\npear\n42", "O'Hara D'Arcy 5\"", "red,apple\ngreen,pear\nblue,42"])
