@@ -235,8 +235,10 @@ fn a_conflict_fails_one_detached_command_and_the_files_of_the_others_arrive() {
     let ran = bench.run("attach", &[job.trim()]);
     assert_eq!(ran.status, 1, "{}", ran.stderr);
     assert!(ran.stderr.contains("command 2: y changed here"), "{}", ran.stderr);
-    let files = ["x", "y", "y.essaim-conflict-1", "z"].map(|name| bench.file(name));
-    assert_eq!(files, ["theirs\n", "mine\n", "theirs\n", "theirs\n"]);
+    assert_eq!(["x", "y", "z"].map(|name| bench.file(name)), ["theirs\n", "mine\n", "theirs\n"]);
+    let (_, rest) = ran.stderr.split_once("is kept in ").unwrap();
+    let kept = format!("{}{}", rest.lines().next().unwrap(), bench.project.join("y").display());
+    assert_eq!(fs::read_to_string(kept).unwrap(), "theirs\n");
 }
 
 #[test]
@@ -271,6 +273,38 @@ fn a_host_keeps_detached_jobs_until_they_are_fetched_unless_they_have_a_time() {
     assert_eq!(text(bench.run("attach", &[&step])), "step\n");
     bench.run("cancel", &[&limited]).well();
     bench.lab.is_left_clean("a");
+}
+
+#[test]
+fn no_secret_variable_is_on_the_disk_of_a_host_and_a_named_one_outlasts_its_restart() {
+    let bench = Bench::new(&["a"]);
+    let secrets =
+        [("NAMED_TOKEN", "made-up-1"), ("USED_TOKEN", "made-up-2"), ("OTHER_TOKEN", "made-up-3")];
+    fs::write(bench.project.join("show"), "sleep 3; env | grep -o 'made-u[p]-.' | sort; exit 1")
+        .unwrap();
+    let words = ["-n", "--detach", "--as-here", "-S", "a", "--env", "NAMED_TOKEN", "--"];
+    let mut command = bench.verb("exec", &words);
+    let job = text(run(command.args(["sh", "-c", ": $USED_TOKEN; sh show"]).envs(secrets), b""));
+    let mut search = Command::new("grep");
+    search.args(["-rl", "--devices=skip", "made-up-"]).arg(bench.lab.path("a/tmp"));
+    let found = run(&mut search, b"");
+    assert_eq!((found.status, String::from_utf8_lossy(&found.stdout)), (1, "".into()));
+
+    let worker = bench.worker("a").unwrap();
+    run(Command::new("kill").args(["-9", &worker.to_string()]), b"").well();
+    until("the worker is gone", || bench.worker("a").is_none());
+    let ran = bench.run("attach", &["--cpus", "0", job.trim()]);
+    assert_eq!(
+        (ran.status, &ran.stdout[..]),
+        (1, &b"made-up-1\nmade-up-2\n"[..]),
+        "{}",
+        ran.stderr
+    );
+    assert!(
+        ran.stderr.contains("OTHER_TOKEN") && !ran.stderr.contains("USED_TOKEN,"),
+        "{}",
+        ran.stderr
+    );
 }
 
 #[test]

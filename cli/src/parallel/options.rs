@@ -270,7 +270,7 @@ const ROWS: &[(&str, Effect)] = &[
     ("serve", Value(TEXT, |all, word| filled(word).map(|name| all.of_steps.push([b"--serve=", &name[..]].concat())))),
     ("with", Value(TEXT, |all, word| filled(word).map(|name| all.of_steps.push([b"--with=", &name[..]].concat())))),
 
-    // Without --onall, files, variables and functions travel by themselves, and a host that is down gets no jobs.
+    // Without --onall, files, functions and all variables but secrets travel by themselves, and a host that is down gets no jobs.
     ("env", Value(TEXT, |all, word| filled(word).map(|names| all.variables.push(names)))),
     ("bf basefile", Value(TEXT, |all, word| filled(word).map(|name| all.base_files.push(name)))),
     ("trc return tf transferfile", Value(TEXT, |all, word| filled(word).map(|_| all.transfers = true))),

@@ -3,6 +3,7 @@
 use std::cell::OnceCell;
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::env;
 use std::ffi::OsString;
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex};
@@ -14,6 +15,7 @@ use essaim_os::file::name_of_bytes;
 use essaim_run::{Series, SeriesEnd, SeriesStep};
 use essaim_service::Service;
 use essaim_service::report::{Event, Observer, Reporter};
+use essaim_view::secrets::is_secret_variable;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -112,6 +114,13 @@ impl<'a> Remote<'a> {
             words.extend((!has_swarm).then(|| "--swarm=public".into()));
         }
         words.extend(self.plan.options.of_steps.iter().map(|word| name_of_bytes(word)));
+        // All other variables travel by themselves, and so do functions.
+        let names =
+            self.plan.options.variables.iter().flat_map(|list| list.split(|byte| *byte == b','));
+        let is_secret =
+            |name: &&str| env::var(name).is_ok_and(|value| is_secret_variable(name, &value));
+        let secrets = names.filter_map(|name| str::from_utf8(name).ok()).filter(is_secret);
+        words.extend(secrets.map(|name| format!("--env={name}").into()));
         words.extend(["--", STARTER].map(Into::into));
         args::parse(words).map_err(|error| {
             Fail::new(error.to_string().trim_start_matches("error: ").trim_end(), "")

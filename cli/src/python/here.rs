@@ -47,7 +47,7 @@ impl Here {
             words: vec![program.to_owned()],
             served: request.served.clone(),
             software: request.read.clone(),
-            sends_secrets: false,
+            is_elsewhere: false,
         };
         let warnings = Arc::<Warnings>::default();
         let trace = Trace::begin(home, &survey, Reporter(Arc::clone(&warnings) as _))?;

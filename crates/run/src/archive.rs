@@ -10,7 +10,7 @@ use essaim_base::blob::HEAVY_BYTES;
 use essaim_jobs::archive::{Entry, INDEX_BYTES, Index};
 use essaim_jobs::bounds;
 use essaim_service::Storage;
-use essaim_service::report::Error;
+use essaim_service::report::{Error, Reporter};
 use essaim_store::{Draft, FileNumber};
 
 use super::files::{StoredInput, check_length, not_stored, unreadable};
@@ -49,7 +49,7 @@ impl Item {
 }
 
 /// Lists a folder with all its files and folders. `name` is the folder's path as seen by the
-/// program, and `open` opens a file. Links are followed.
+/// program, and `open` opens a file. Links are followed, and secrets are left out.
 ///
 /// # Errors
 /// Returns the errors of [`Listing::followed`] and of `open`.
@@ -57,8 +57,10 @@ pub fn list(
     folder: &Path,
     name: &str,
     open: &mut dyn FnMut(&Path) -> Result<StoredInput, Error>,
+    reporter: &Reporter,
 ) -> Result<Vec<Item>, Error> {
     let listing = Listing::followed(folder)?;
+    listing.report_withheld(reporter);
     if listing.is_empty() {
         return Ok(vec![Item::folder(name)]);
     }

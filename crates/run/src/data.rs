@@ -102,7 +102,7 @@ impl Data {
                 data.listed.push((format!("{name}/"), listing.bytes() - before));
                 continue;
             } else if file.is_dir() {
-                let inside = archive::list(file, &name, &mut open)?;
+                let inside = archive::list(file, &name, &mut open, reporter)?;
                 data.listed.push((format!("{name}/"), inside.iter().map(|item| item.len).sum()));
                 items.extend(inside);
                 packed.push((name, file));
@@ -119,6 +119,7 @@ impl Data {
                 items.push(Item::file(name, file, &input));
             }
         }
+        listing.report_withheld(reporter);
         items.sort_unstable_by(|one, other| one.path.cmp(&other.path));
         let spare_mounts = archive::count(&items)
             .and_then(|archives| bounds::MOUNTS.checked_sub(data.mounts.len() + archives));

@@ -166,7 +166,8 @@ impl Invocation {
         let mut software = Software::default();
         let mut native = None;
         let typed_variables = options.env.len();
-        options.env.extend(variables::of_shell(&more, &reporter)?);
+        let of_shell = variables::of_shell(&options, &more, &reporter)?;
+        options.env.extend(of_shell);
         check_words(&options)?;
         as_here::check(&options, &more)?;
         let mut as_here = None;

@@ -173,6 +173,7 @@ impl Plan {
             known: Default::default(),
             added: Default::default(),
             has_warned,
+            has_withheld: false,
         };
         let inputs = input::InputFiles { files: &files, own_files };
         let cut = input::cut(reporter, options, inputs, &method, &trial, home, &mut draft)?;
@@ -201,6 +202,7 @@ impl Plan {
             let words = [&[as_here.program.clone()][..], &args, &options.more.named].concat();
             let id = *as_here.run.insert(as_here::new_id());
             let survey = as_here::survey(words, &options.env, &options.more)?;
+            let survey = crate::Survey { is_elsewhere: options.detach, ..survey };
             let mut run = as_here::begin(home.dir(), id, &survey)?;
             if options.detach && !options.dry_run {
                 let words = [&args[..], &options.more.named].concat();

@@ -11,11 +11,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use essaim_jobs::output::archive_path;
 use essaim_jobs::tree::{Content, Kind, Tree, is_inner};
-use essaim_jobs::{BlobRef, bounds};
+use essaim_jobs::{BlobRef, Diagnostic, bounds, printable_line};
 use essaim_os::file::{FileId, identify, is_executable, with_slashes};
-use essaim_service::report::Error;
 use essaim_service::report::format::size;
+use essaim_service::report::{Error, Reporter};
 use essaim_store::Draft;
+use essaim_view::secrets::is_secret_entry;
 
 use super::files::{hash, metadata, name_for_program, unreadable};
 use super::tree_writer::{TreeWriter, text, too_many};
@@ -24,6 +25,8 @@ use super::tree_writer::{TreeWriter, text, too_many};
 const SMALL_BYTES: u64 = 64 << 10;
 /// Difference between the ages of two files for all chunks, in milliseconds. Those of one chunk fit in between.
 const AGE_GAP: u64 = 1_000_000;
+/// Maximum number of the secrets that a message names.
+const NAMED: usize = 8;
 /// Hint for a file that does not exist.
 const NO_FILE: &str = "--in takes a file or folder on this machine";
 
@@ -44,6 +47,8 @@ pub struct Listing {
     moved: BTreeSet<(String, String)>,
     /// Parts of the absolute path of the working folder, if the entries keep their places around it.
     here: Vec<String>,
+    /// Secrets that were found in folders, by the paths that the program would know.
+    secrets: BTreeMap<String, PathBuf>,
 }
 
 /// Large file of a tree.
@@ -92,6 +97,25 @@ impl Listing {
     pub fn around(here: &str) -> Listing {
         let moved = [(here.to_owned(), ".".to_owned())].into();
         Listing { here: resolved(&[], here), moved, ..Listing::default() }
+    }
+
+    /// Names the secrets that are left out of their folders, because nothing has named them. Returns true if there are any.
+    pub fn report_withheld(&self, reporter: &Reporter) -> bool {
+        let is_sent = |inner: &String| {
+            let mut later = self.entries.range(inner.clone()..).map(|(other, _)| other);
+            later.next().is_some_and(|other| Path::new(other).starts_with(inner))
+        };
+        let withheld = self.secrets.iter().filter(|(inner, _)| !is_sent(inner));
+        let paths: Vec<_> =
+            withheld.map(|(_, path)| printable_line(&path.to_string_lossy())).collect();
+        if !paths.is_empty() {
+            let more = if paths.len() > NAMED { " and more" } else { "" };
+            let paths = paths[..paths.len().min(NAMED)].join(", ") + more;
+            let message = format!("the program does not get what looks like a secret: {paths}");
+            let hint = "if it needs one, and you trust the machines, name its own path with --in";
+            reporter.warn(&Diagnostic::new(message, hint), "secrets-withheld");
+        }
+        !paths.is_empty()
     }
 
     /// Returns the path of the folder in which the program starts.
@@ -187,7 +211,10 @@ impl Listing {
             return self.insert(inner, path, None, Kind::Link(text(&kept)?));
         }
         let (id, about) = identify(path).map_err(|error| unreadable(path.as_os_str(), &error))?;
-        if about.is_file() {
+        if !above.is_empty() && is_secret_entry(path, &about) {
+            self.secrets.insert(inner.to_owned(), path.to_owned());
+            return Ok(());
+        } else if about.is_file() {
             return self.insert(
                 inner,
                 path,

@@ -11,6 +11,7 @@ use essaim_jobs::{Diagnostic, printable_line};
 use essaim_service::report::{Error, Reporter};
 use essaim_worker::native::path_among;
 
+use crate::as_here::secrets::Secrets;
 use crate::choices::{Choices, More};
 use crate::input::{InPaths, Method, has_value};
 use crate::options::RunOptions;
@@ -56,11 +57,16 @@ pub fn check_door(more: &More) -> Result<(), Error> {
     }
 }
 
-/// Returns the variables that `--env NAME` takes from the user's shell. Their values are plain text.
+/// Returns the variables that `--env NAME` takes from the user's shell, and with `--as-here` the secrets that the arguments
+/// name. Their values are plain text.
 ///
 /// # Errors
 /// Returns an error if a value is no text, or if no command line has started the run.
-pub fn of_shell(more: &More, reporter: &Reporter) -> Result<Vec<(String, String)>, Error> {
+pub fn of_shell(
+    options: &RunOptions,
+    more: &More,
+    reporter: &Reporter,
+) -> Result<Vec<(String, String)>, Error> {
     check_door(more)?;
     let mut variables = Vec::new();
     for name in &more.passed {
@@ -77,6 +83,10 @@ pub fn of_shell(more: &More, reporter: &Reporter) -> Result<Vec<(String, String)
                 reporter.warn(&Diagnostic::new(message, hint), "no-variable");
             }
         }
+    }
+    if more.is_as_here && more.is_of_command {
+        let secrets = Secrets::beside(&[&options.env[..], &variables].concat());
+        variables.extend(secrets.named_in(&options.args));
     }
     Ok(variables)
 }

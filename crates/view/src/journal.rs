@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::scope::{Grant, Scope};
-use crate::wire::{RawPath, Setting};
+use crate::wire::{RawPath, Setting, Variable};
 
 /// Name of the folder in a home.
 pub const FOLDER: &str = "views";
@@ -38,6 +38,8 @@ pub enum Record {
     Returned(Vec<RawPath>),
     /// The changes of the chunk with this number have been made.
     Settled(u32),
+    /// Variables of the command that only chunks on this machine get.
+    Secrets(Vec<Variable>),
 }
 
 /// File with records of the type `R`, and the position up to which they have been read.
@@ -147,6 +149,8 @@ pub struct Run {
     /// Key under which similar runs share what they have needed.
     pub kind: BlobId,
     pub scope: Scope,
+    /// Variables that only chunks on this machine get.
+    pub secrets: Vec<Variable>,
     pub withheld: BTreeSet<PathBuf>,
     pub returned: HashSet<PathBuf>,
     pub settled: HashSet<u32>,
@@ -163,6 +167,7 @@ impl Run {
             scope: Scope::new(setting.home.to_path_buf()),
             setting: *setting,
             kind,
+            secrets: Vec::new(),
             withheld: BTreeSet::new(),
             returned: HashSet::new(),
             settled: HashSet::new(),
@@ -187,6 +192,7 @@ impl Run {
         match record {
             Record::Begun(..) => {}
             Record::Granted(grants) => grants.into_iter().for_each(|grant| self.scope.add(grant)),
+            Record::Secrets(secrets) => self.secrets = secrets,
             Record::Withheld(path) => _ = self.withheld.insert(path.into()),
             Record::Returned(paths) => self.returned.extend(paths.into_iter().map(PathBuf::from)),
             Record::Settled(chunk) => _ = self.settled.insert(chunk),

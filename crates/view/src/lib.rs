@@ -23,7 +23,7 @@ pub mod pack;
 pub mod places;
 pub mod relay;
 pub mod scope;
-mod secrets;
+pub mod secrets;
 mod seen;
 pub mod sight;
 pub mod source;

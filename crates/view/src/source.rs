@@ -18,6 +18,7 @@ use crate::secrets::{START_BYTES, has_secret};
 use crate::seen::Seen;
 use crate::wire::{
     Answer, Content, ENTRIES, Entry, Fact, Facts, INLINE_BYTES, Question, RawPath, Refusal, Use,
+    VARIABLES,
 };
 use crate::{locked, places};
 
@@ -138,9 +139,13 @@ impl Source {
         })
     }
 
-    /// Returns the setting of the run, for a chunk on this machine. That needs nothing ahead.
+    /// Returns the setting of the run, for a chunk on this machine. That gets the secrets, too, and needs nothing ahead.
     pub fn setting(&self) -> Fact {
-        Fact::Setting(Box::new(self.run().setting.clone()))
+        let run = self.run();
+        let mut setting = run.setting.clone();
+        let room = VARIABLES.saturating_sub(setting.variables.len());
+        setting.variables.extend(run.secrets.iter().take(room).cloned());
+        Fact::Setting(Box::new(setting))
     }
 
     /// Opens a file for a chunk on this machine, as it was with some attributes.

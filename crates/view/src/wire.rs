@@ -34,6 +34,9 @@ pub const VARIABLE_BYTES: usize = 128 << 10;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Raw<const N: usize>(pub OsString);
 
+/// Name and value of an environment variable.
+pub type Variable = (Raw<VARIABLE_BYTES>, Raw<VARIABLE_BYTES>);
+
 /// Path on the author's machine, or a name in a folder.
 pub type RawPath = Raw<{ bounds::PATH_BYTES }>;
 
@@ -204,7 +207,7 @@ pub struct Setting {
     /// Permissions that new files do not get.
     pub umask: u16,
     #[serde(deserialize_with = "bounds::seq::<_, _, VARIABLES>")]
-    pub variables: Vec<(Raw<VARIABLE_BYTES>, Raw<VARIABLE_BYTES>)>,
+    pub variables: Vec<Variable>,
     /// Folders from which all changes come home.
     #[serde(deserialize_with = "bounds::seq::<_, _, VARIABLES>")]
     pub own: Vec<RawPath>,

@@ -22,6 +22,7 @@ mod memory;
 mod once;
 mod pipeline;
 mod placeholders;
+mod secrets;
 mod shells;
 mod software;
 mod space;

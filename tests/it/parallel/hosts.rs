@@ -232,10 +232,33 @@ fn the_private_swarm_helps_a_long_run_and_gets_no_secret() {
     let global = format!("--swarm {} --peer {}", world.swarm(), worker.address);
     let lab = Lab(Desk::with_options(world, &global, ""));
     // The jobs on this machine go on until one has run on another.
-    let job = "if [ -z \"$MY_TOKEN\" ]; then echo $WORD >helped; else until [ -e helped ]; do sleep 0.1; done; fi #";
+    let job = "if ! env | grep -q ^MY_TOKE; then echo $WORD >helped; else until [ -e helped ]; do sleep 0.1; done; fi #";
     let ran = lab
         .0
         .run(&format!("seq $(($(nproc) + 1)) | MY_TOKEN=t WORD=bee parallel '{job}'; cat helped"))
         .well();
     assert_eq!((&ran.stdout[..], &*ran.stderr), (&b"bee\n"[..], ""));
+}
+
+#[test]
+fn a_host_gets_only_the_secrets_that_are_named_and_a_failure_names_the_others() {
+    let Some(Lab(desk)) = &Lab::new("n1") else { return };
+    // The hosts of this test inherit all other variables.
+    let ran = |line: &str| {
+        let shown = "echo 'echo ${WHO_TOKEN-none} $MAX_TOKENS; exit $1' >show";
+        desk.run(&format!("{shown}; export WHO_TOKEN=made-up MAX_TOKENS=512; {line}"))
+    };
+    let quiet = ran("parallel sh show ::: 0").well();
+    assert_eq!((&quiet.stdout[..], &*quiet.stderr), (&b"none 512\n"[..], ""));
+    for named in [
+        "parallel --env PATH,WHO_TOKEN sh show ::: 0",
+        "parallel 'test $WHO_TOKEN; sh show' ::: 0",
+        "echo 'test $WHO_TOKEN; sh show 0' | parallel",
+        "inner() { test $WHO_TOKEN; }; f() { inner; sh show 0; }; export -f inner f; parallel f ::: 1",
+    ] {
+        assert_eq!(ran(named).well().stdout, b"made-up 512\n", "{named}");
+    }
+    let failed = ran("parallel sh show ::: 1 2");
+    fails(&failed, &["WHO_TOKEN", "--env"]);
+    assert_eq!(failed.stderr.matches("secret variables").count(), 1, "{}", failed.stderr);
 }

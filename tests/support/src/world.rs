@@ -108,6 +108,16 @@ impl World {
             .env("ESSAIM_SCRATCH", self.dir.path())
             .env("ESSAIM_UNCONFINED", "1")
             .env("NO_COLOR", "1");
+        // A failure on another machine would name the secrets of whoever runs the tests.
+        for (name, _) in std::env::vars_os() {
+            let upper = name.to_string_lossy().to_uppercase();
+            if ["TOKEN", "SECRET", "PASS", "KEY", "AUTH", "CREDENTIAL"]
+                .iter()
+                .any(|it| upper.contains(it))
+            {
+                command.env_remove(name);
+            }
+        }
         for name in ["ESSAIM_HOME", "ESSAIM_SWARM", "ESSAIM_PUBLIC", "ESSAIM_PYTHON"] {
             command.env_remove(name);
         }

@@ -131,6 +131,8 @@ pub enum Purpose {
     Fingerprint,
     /// Bytes that detect a typing error.
     Checksum,
+    /// Encryption of files on a member's disk.
+    Storage,
 }
 
 impl Purpose {
@@ -142,6 +144,7 @@ impl Purpose {
             Purpose::DhtKeys => "essaim 2026 swarm keys of the DHT v1",
             Purpose::Fingerprint => "essaim 2026 swarm fingerprint v1",
             Purpose::Checksum => "essaim 2026 swarm checksum of the text v1",
+            Purpose::Storage => "essaim 2027 swarm encryption of stored jobs v1",
         }
     }
 }
@@ -250,6 +253,12 @@ impl SwarmName {
             }
             None => key,
         }
+    }
+
+    /// Returns the key with which the members of a private swarm encrypt files. Returns `None` for a public swarm.
+    #[must_use]
+    pub fn storage_key(&self) -> Option<[u8; 32]> {
+        self.derive(Purpose::Storage)
     }
 
     /// Derives a secret from the name and the key of a private swarm. Returns `None` for a public

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use coordinator_free::Member;
 use coordinator_free::io::Input;
-use coordinator_free::message::{MESSAGE_BYTES, Message};
+use coordinator_free::message::Message;
 use essaim_base::blob::Pieces;
-use essaim_jobs::{BlobRef, ChunkIndex, JobId, Leaf, Manifest, NodeId, decode};
+use essaim_jobs::{BlobRef, ChunkIndex, JobId, Leaf, Manifest, NodeId};
 use essaim_store::{BlobCache, CachedBlob, CompleteBlob, KeptJob, KeptResult};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -25,7 +25,7 @@ use super::saving::delete;
 use crate::authoring::survey::record_request;
 use crate::job::JobState;
 use crate::lending::admission::admitted_options;
-use crate::lending::safekeeping::Header;
+use crate::lending::safekeeping::{Header, Unreadable};
 use crate::running::assets::Assets;
 use crate::running::source::{BlobSource, Holders, LARGE_BYTES};
 use crate::since_1970;
@@ -45,9 +45,8 @@ pub(super) struct Dormant {
 }
 
 impl Dormant {
-    /// Decodes the header of a job. Returns `None` if it is not valid, or not any more.
-    fn new(files: &Arc<KeptJob>, header: &[u8]) -> Option<Dormant> {
-        let header: Header = decode(header, 4 * MESSAGE_BYTES).ok()?;
+    /// Verifies the header of a job. Returns `None` if it is not valid, or not any more.
+    fn new(files: &Arc<KeptJob>, header: Header) -> Option<Dormant> {
         let swarm = header.announcement.manifest.body.swarm;
         let announcement = header.announcement.clone().verify(&swarm, since_1970()).ok()?;
         Some(Dormant { files: Arc::clone(files), announcement, header, results: Vec::new() })
@@ -127,7 +126,12 @@ impl DormantJobs {
         let mut found = Vec::new();
         for (files, header) in all {
             let files = Arc::new(files);
-            match Dormant::new(&files, &header) {
+            let header = match Header::decode(&header, &ctx.node.net.swarm()) {
+                // The node may return to that swarm.
+                Err(Unreadable::Locked) => continue,
+                header => header.ok(),
+            };
+            match header.and_then(|header| Dormant::new(&files, header)) {
                 Some(dormant) => found.push(dormant),
                 None => delete(files).await,
             }

@@ -29,8 +29,9 @@ fn save(ctx: &mut Context, job: JobId) {
     let number = state.number;
     let blobs = Arc::clone(&ctx.node.blobs);
     let engine = ctx.node.engine_tag.clone();
+    let swarm = ctx.node.net.swarm().clone();
     ctx.tasks.spawn_event(async move {
-        let saved = spawn_blocking(move || save.write(&blobs, &engine)).await.ok()?;
+        let saved = spawn_blocking(move || save.write(&blobs, &engine, &swarm)).await.ok()?;
         Some(TaskEvent::Saved { job, number, saved })
     });
 }
@@ -77,7 +78,8 @@ pub(super) async fn save_finally(ctx: &Context, state: &mut JobState) {
     let Some(save) = state.due_save(true) else { return };
     let blobs = Arc::clone(&ctx.node.blobs);
     let engine = ctx.node.engine_tag.clone();
-    let write = move || save.write(&blobs, &engine).error.map_or(Ok(()), Err);
+    let swarm = ctx.node.net.swarm().clone();
+    let write = move || save.write(&blobs, &engine, &swarm).error.map_or(Ok(()), Err);
     write_to_disk("a job of an absent author was not saved", write).await;
 }
 

@@ -1,6 +1,7 @@
 //! The author's command in a run whose chunks get its files on demand (`--as-here`).
 
 mod pack;
+pub mod secrets;
 mod trace;
 
 use std::path::{Path, PathBuf};

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
+use essaim_base::description::Description;
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_node::Segment;
 use essaim_service::report::format::count;
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::ExecFiles;
 use super::outputs::{self, Target};
 use super::streams::Streams;
-use crate::as_here::Trace;
+use crate::as_here::{Trace, secrets};
 use crate::output::{Contents, Loose, OutputError, Reader};
 
 /// Highest exit status for the failed steps of a series, as in GNU parallel.
@@ -133,6 +134,12 @@ impl Landing {
                         Err(error) => {
                             return Err(OutputError::Refused(self.error(error.of_step())));
                         }
+                    }
+                    if let Some(trace) =
+                        trace.as_ref().filter(|_| status != 0 && statuses.is_empty())
+                    {
+                        let sent = Description::of(&manifest).env;
+                        secrets::report_variables(&home, trace.id(), &sent, &reporter);
                     }
                     statuses.extend((status != 0).then_some(status));
                 }

@@ -27,6 +27,7 @@ use essaim_view::survey::Survey;
 
 use self::streams::Streams;
 use crate::as_here::Trace;
+use crate::as_here::secrets;
 use crate::choices::Choices;
 use crate::data::Data;
 use crate::failures::remedy;
@@ -98,7 +99,8 @@ impl Exec {
         let wrong = |message: &str, hint: &str| Err(Error::new(message, hint).wrong_use());
         let mut software = Software::default();
         let mut native = None;
-        options.env.extend(variables::of_shell(more, &reporter)?);
+        let of_shell = variables::of_shell(options, more, &reporter)?;
+        options.env.extend(of_shell);
         as_here::check(options, more)?;
         extras::check_checkpoint(options, more)?;
         let mut as_here = None;
@@ -142,6 +144,7 @@ impl Exec {
         let (targets, returns_rest) = sent.targets(&mut listing, options.is_native)?;
         if !more.is_as_here {
             files::warn_of_paths(&options.args, &listing, &reporter);
+            listing.report_withheld(&reporter);
         }
         let mut description =
             Description { as_here, ..choices.describe(program.name.clone(), native) };
@@ -215,7 +218,8 @@ impl Exec {
         let ExecFiles { inputs, outputs, logs } = &self.landing.named;
         let words =
             [std::slice::from_ref(&job.program), &options.args, inputs, outputs, logs].concat();
-        as_here::survey(words, &options.env, more).map(Some)
+        let survey = as_here::survey(words, &options.env, more)?;
+        Ok(Some(Survey { is_elsewhere: options.detach, ..survey }))
     }
 
     /// Returns the command line of the step, and the files that it returns.
@@ -326,12 +330,26 @@ impl Exec {
             }
         };
         last_word.withdraw();
+        let run = trace.as_ref().map(Trace::id);
+        let report_secrets = |machine: &str| {
+            if let Some(run) = run.filter(|_| !machine.starts_with(&service.me().short())) {
+                secrets::report_variables(
+                    service.home().dir(),
+                    run,
+                    &self.choices.env,
+                    &self.reporter,
+                );
+            }
+        };
         match end {
-            StepEnd::Output(_, file) => {
+            StepEnd::Output(machine, file) => {
                 let output = SealedOutput::of_step(file.path.as_ref())
                     .map_err(|error| unreadable(&error).of_step())?;
                 let status =
                     streams.finish(&output).map_err(|error| self.error(error.of_step()))?;
+                if status != 0 {
+                    report_secrets(&machine);
+                }
                 Ok(Some(StepOutput {
                     exec: self,
                     home,
@@ -342,6 +360,7 @@ impl Exec {
             }
             StepEnd::Failed(machine, note) => {
                 let is_shown = streams.fail().map_err(OutputError::of_step)?;
+                machine.as_deref().into_iter().for_each(report_secrets);
                 let error = self.error(failure(machine.as_deref(), &note));
                 let status = match note.exit_status() {
                     Some(status) if note.kind == FailureKind::Exit => status,

@@ -3,7 +3,7 @@
 //! Steps that run at the same time share a run, so that a worker learns each fact about the files once. A step begins a
 //! new run if no other one is running, or if it names a file that is newer than the present run.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
@@ -23,6 +23,7 @@ use essaim_view::survey::Survey;
 
 use super::streams::Streams;
 use super::{DETACHED_NAME_BYTES, Exec, ExecFiles, PATIENCE};
+use crate::as_here::secrets::{self, Secrets};
 use crate::as_here::{self, Trace};
 use crate::choices::Choices;
 use crate::files::not_stored;
@@ -39,6 +40,9 @@ const LAG: Duration = Duration::from_millis(20);
 pub struct Series {
     exec: Exec,
     survey: Survey,
+    secrets: Secrets,
+    /// True once a step has failed.
+    has_failed: Cell<bool>,
     latest: RefCell<Weak<RefCell<Shared>>>,
 }
 
@@ -120,8 +124,8 @@ impl SeriesChanges {
 impl Series {
     /// Checks the options that all steps have. `words` are those of a typical command.
     ///
-    /// With `are_hosts_named`, the steps run only on hosts that the user has named, and has a shell on. These get all
-    /// variables, and run their own software if they have no view.
+    /// With `are_hosts_named`, the steps run only on hosts that the user has named, and has a shell on. These run
+    /// their own software if they have no view.
     ///
     /// # Errors
     /// Returns an error if the options do not fit steps that run as here.
@@ -143,8 +147,15 @@ impl Series {
             DETACHED_NAME_BYTES,
         );
         let survey = as_here::survey(words, &exec.choices.env, &exec.choices.more)?;
-        let survey = Survey { sends_secrets: are_hosts_named, ..survey };
-        Ok(Series { exec, survey, latest: RefCell::default() })
+        let survey = Survey { is_elsewhere: true, ..survey };
+        let secrets = Secrets::beside(&exec.choices.env);
+        Ok(Series {
+            exec,
+            survey,
+            secrets,
+            has_failed: Cell::new(false),
+            latest: RefCell::default(),
+        })
     }
 
     /// Returns the run of a step, which has its paths.
@@ -206,7 +217,8 @@ impl Series {
         }
         let values =
             commands.iter().flat_map(|command| &command.values).filter_map(|value| value.to_str());
-        let scripts = commands.iter().map(|command| command.script.as_str());
+        let scripts: Vec<&str> = commands.iter().map(|command| command.script.as_str()).collect();
+        work.description.env.extend(self.secrets.named_in(&scripts));
         journal.name(values.chain(scripts)).map_err(not_stored)?;
         let slot = format!("PARALLEL_JOBSLOT=\\{SLOT}");
         work.description.argv =
@@ -222,11 +234,19 @@ impl Series {
     /// Returns an error if this machine's disk or a stream cannot be written.
     pub async fn run(&self, service: &Service, step: SeriesStep<'_>) -> Result<SeriesEnd, Error> {
         let shared = self.run_for(service, &step)?;
-        let (work, _) = self.exec.job(&service.home(), step.stdin)?;
+        let (mut work, _) = self.exec.job(&service.home(), step.stdin)?;
+        work.description.env.extend(self.secrets.named_in(&step.arguments));
+        let sent = work.description.env.clone();
+        let run = shared.borrow().trace.id();
+        let report_secrets = || {
+            if !self.has_failed.replace(true) {
+                secrets::report_variables(service.home().dir(), run, &sent, &self.exec.reporter);
+            }
+        };
         let order = StepOrder {
             name: step.name,
             step: Step { argv: step.arguments, ..Step::default() },
-            run: Some(shared.borrow().trace.id()),
+            run: Some(run),
             ..StepOrder::default()
         };
         let gone = || {
@@ -268,6 +288,9 @@ impl Series {
         let (machine, file) = match end {
             StepEnd::Output(machine, file) => (machine, file),
             StepEnd::Failed(machine, note) => {
+                if note.exit_status().is_some() {
+                    report_secrets();
+                }
                 let error = super::failure(machine.as_deref(), &note);
                 return Ok(SeriesEnd::Failed(machine, note, error));
             }
@@ -275,6 +298,9 @@ impl Series {
         let output = SealedOutput::of_step(file.path.as_ref())
             .map_err(|error| unreadable(&error).of_step())?;
         let status = streams.finish(&output).map_err(OutputError::of_step)?;
+        if status != 0 {
+            report_secrets();
+        }
         Ok(SeriesEnd::Exited(machine, status, SeriesChanges { shared, output }))
     }
 }

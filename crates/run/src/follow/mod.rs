@@ -230,6 +230,7 @@ async fn follow(
         course,
         divider,
         dividing: 0,
+        has_failed_elsewhere: false,
         failures: followed.failures,
         combines: followed.combines,
         notices: NoticeLog::new(told, me),
@@ -313,6 +314,8 @@ struct State<'a> {
     divider: Divider,
     /// Number of chunks that the jobs count as failed, but that are run in parts.
     dividing: u32,
+    /// True once a chunk has failed on another machine.
+    has_failed_elsewhere: bool,
     /// Failed chunks of the finished jobs.
     failures: Failures,
     combines: bool,
@@ -504,6 +507,16 @@ impl State<'_> {
                 let divides = |note: &FailureNote| {
                     note.kind == FailureKind::Limit && self.divider.divides(&Segment::of(opened))
                 };
+                if let Notice::Failed { worker, .. } | Notice::GivenUp { worker, .. } = &notice
+                    && *worker != me
+                    && !std::mem::replace(&mut self.has_failed_elsewhere, true)
+                {
+                    crate::as_here::secrets::report_of_job(
+                        opened,
+                        self.service,
+                        &self.notices.reporter,
+                    );
+                }
                 match (entry.kind, notice) {
                     (LaneKind::Input, Notice::GivenUp { note, .. }) if divides(&note) => {
                         self.dividing += 1;

@@ -117,6 +117,7 @@ pub struct OwnFiles<'a> {
     /// Large files that the draft has.
     pub added: std::collections::HashSet<BlobRef>,
     pub has_warned: bool,
+    pub has_withheld: bool,
 }
 
 impl OwnFiles<'_> {
@@ -143,6 +144,7 @@ impl OwnFiles<'_> {
             listing.add_data(input, &archive_path(&name_for_program(input.as_os_str())))?;
         }
         self.has_warned = self.has_warned || warn_of_moved(&listing, reporter);
+        self.has_withheld = self.has_withheld || listing.report_withheld(reporter);
         self.add_listed(&listing, draft, home)
     }
 

@@ -15,6 +15,7 @@ use essaim_os::place::{self, Kind};
 use crate::journal::{self, Journal, Record, Run};
 use crate::places::{self, Trail};
 use crate::scope::{Grant, Role};
+use crate::secrets::is_secret_file;
 use crate::wire::{RawPath, Setting};
 
 /// Command of a run, and its surroundings.
@@ -30,8 +31,8 @@ pub struct Survey {
     pub served: Vec<PathBuf>,
     /// Further folders with software.
     pub software: Vec<PathBuf>,
-    /// True if the variables that look like secrets travel, too.
-    pub sends_secrets: bool,
+    /// True if only other machines run the chunks.
+    pub is_elsewhere: bool,
 }
 
 /// Returns the grants that let a run reach a path, and give it a role.
@@ -105,7 +106,11 @@ impl Survey {
             variables: variables::of(self, typed_folder.unwrap_or(&self.folder)),
             own,
         };
-        let records = [Record::Begun(Box::new(setting), self.kind()), Record::Granted(all)];
+        let records = [
+            Record::Begun(Box::new(setting), self.kind()),
+            Record::Granted(all),
+            Record::Secrets(variables::secrets(self)),
+        ];
         Journal::of_run(of_essaim, id).append(&records)?;
         // One in 64 runs pays for a look at the whole folder.
         if id.0[0] < 4 {
@@ -143,11 +148,26 @@ impl Survey {
 impl Run {
     /// Lets the run read and change the paths among the words of a command.
     pub fn name<'a>(&mut self, words: impl Iterator<Item = &'a str>) -> io::Result<()> {
-        let paths = words.flat_map(|word| words::paths_in(word, &self.setting));
-        let mut all: Vec<Grant> = paths.flat_map(|path| self.naming(&path)).collect();
+        let mut all = Vec::new();
+        for path in words.flat_map(|word| words::paths_in(word, &self.setting)) {
+            all.extend(self.naming_secret(&path));
+            all.extend(words::with_matches(path).iter().flat_map(|path| self.naming(path)));
+        }
         all.sort_unstable_by(|one, other| (&one.0, one.1 as u8).cmp(&(&other.0, other.1 as u8)));
         all.dedup();
         if all.is_empty() { Ok(()) } else { self.add(Record::Granted(all)) }
+    }
+
+    /// Returns the grants for a secret file that a command spells out. The hidden entries of the home folder need `--serve`.
+    fn naming_secret(&self, path: &Path) -> Vec<Grant> {
+        if !path.file_name().is_some_and(is_secret_file) || !path.is_file() {
+            return Vec::new();
+        }
+        let all = grants(path, Role::Served);
+        let is_own = |(end, _): &Grant| {
+            self.scope.is_in_project(end) || self.naming(path).iter().any(|(named, _)| named == end)
+        };
+        if all.last().is_some_and(is_own) { all } else { Vec::new() }
     }
 
     /// Returns the grants for a path that a command names. A word such as `/` may mean something else.

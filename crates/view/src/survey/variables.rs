@@ -1,32 +1,39 @@
 //! Environment variables of the user's shell that a run gets.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use essaim_jobs::bounds::NAME_BYTES;
 
 use super::Survey;
 use crate::secrets::is_secret_variable;
-use crate::wire::{Raw, VARIABLE_BYTES, VARIABLES};
+use crate::wire::{Raw, VARIABLE_BYTES, VARIABLES, Variable};
 
 /// Variables that describe this machine or this login.
-const LOCAL: [&str; 13] = [
+const LOCAL: [&str; 18] = [
     "DISPLAY",
     "WAYLAND_DISPLAY",
     "XAUTHORITY",
     "XDG_RUNTIME_DIR",
     "TMPDIR",
-    "TMP",
-    "TEMP",
     "PWD",
     "OLDPWD",
     "HOSTNAME",
     "CUDA_VISIBLE_DEVICES",
     "ROCR_VISIBLE_DEVICES",
     "HIP_VISIBLE_DEVICES",
+    "SSH_AGENT_PID",
+    "SSH_AUTH_SOCK",
+    "SSH_CLIENT",
+    "SSH_CONNECTION",
+    "SSH_TTY",
+    "GPG_AGENT_INFO",
+    "GPG_TTY",
 ];
 /// Beginnings of the names of such variables.
-const LOCAL_FAMILIES: [&str; 6] = ["SSH_", "DBUS_", "XDG_SESSION", "SLURM_", "ESSAIM_", "GPG_"];
+const LOCAL_FAMILIES: [&str; 4] = ["DBUS_", "XDG_SESSION", "SLURM_", "ESSAIM_"];
+/// Variables that are local only if they name a folder. `TEMP=310` is a temperature.
+const LOCAL_FOLDERS: [&str; 2] = ["TMP", "TEMP"];
 /// Beginnings of the names of the variables that differ between two terminals of a user.
 const OF_TERMINAL: [&str; 18] = [
     "ALACRITTY_",
@@ -59,26 +66,41 @@ pub(super) fn is_of_terminal(name: &[u8]) -> bool {
     name == b"_" || OF_TERMINAL.iter().any(is_of_family)
 }
 
-/// Returns the variables of a run in a working folder, without the secret ones.
-pub(super) fn of(
-    survey: &Survey,
-    folder: &Path,
-) -> Vec<(Raw<VARIABLE_BYTES>, Raw<VARIABLE_BYTES>)> {
-    let travels = |(name, value): &&(OsString, OsString)| {
-        let name = name.to_string_lossy();
-        let is_local =
-            LOCAL.contains(&&*name) || LOCAL_FAMILIES.iter().any(|start| name.starts_with(start));
-        !is_local
-            && value.len() <= VARIABLE_BYTES
-            && (survey.sends_secrets || !is_secret_variable(&name, &value.to_string_lossy()))
+/// True if a variable means something on another machine, and fits into a message.
+fn is_portable(name: &OsStr, value: &OsStr) -> bool {
+    let name = name.to_string_lossy();
+    // The number of a task in an array is an input of the program.
+    let is_of_family = LOCAL_FAMILIES.iter().any(|start| name.starts_with(start))
+        && !name.starts_with("SLURM_ARRAY_");
+    let is_folder = LOCAL_FOLDERS.contains(&&*name) && Path::new(value).is_absolute();
+    !LOCAL.contains(&&*name) && !is_of_family && !is_folder && value.len() <= VARIABLE_BYTES
+}
+
+/// Returns those variables of a command that are portable, and are secrets or not.
+fn chosen(survey: &Survey, are_secrets: bool) -> impl Iterator<Item = &(OsString, OsString)> {
+    survey.variables.iter().filter(move |(name, value)| {
+        is_portable(name, value)
+            && is_secret_variable(&name.to_string_lossy(), &value.to_string_lossy()) == are_secrets
+    })
+}
+
+/// Returns the secrets among the variables of a run. They have values only if a chunk may run on this machine.
+pub(super) fn secrets(survey: &Survey) -> Vec<Variable> {
+    let secret = |(name, value): &(OsString, OsString)| {
+        (name.into(), if survey.is_elsewhere { Raw::default() } else { value.into() })
     };
+    chosen(survey, true).map(secret).collect()
+}
+
+/// Returns the variables of a run in a working folder, without the secret ones.
+pub(super) fn of(survey: &Survey, folder: &Path) -> Vec<Variable> {
     let variable = |(name, value): &(OsString, OsString)| match value.to_str() {
         Some(flags) if name == "MAKEFLAGS" || name == "MFLAGS" => {
             (name.into(), (&without_job_server(flags)).into())
         }
         _ => (name.into(), value.into()),
     };
-    let all = survey.variables.iter().filter(travels).map(variable).take(VARIABLES - 1);
+    let all = chosen(survey, false).map(variable).take(VARIABLES - 1);
     all.chain([("PWD".into(), folder.into())]).collect()
 }
 

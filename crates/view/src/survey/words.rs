@@ -12,7 +12,7 @@ const SEPARATORS: &str = " \t\n'\"`=<>|;&(),:@";
 /// Maximum number of the files for which one pattern stands.
 const MATCHES: usize = 100_000;
 
-/// Returns all that could be a path in a word, as absolute paths.
+/// Returns all that could be a path in a word, as absolute paths or patterns.
 pub(super) fn paths_in(word: &str, setting: &Setting) -> Vec<PathBuf> {
     let expanded = with_variables(word, setting);
     let quoted = ['\'', '"'].into_iter().flat_map(|quote| expanded.split(quote).skip(1).step_by(2));
@@ -31,7 +31,7 @@ pub(super) fn paths_in(word: &str, setting: &Setting) -> Vec<PathBuf> {
         Some(inner) => setting.home.join(inner),
         None => setting.folder.join(text),
     };
-    texts.into_iter().flat_map(|text| with_matches(absolute(text))).collect()
+    texts.into_iter().map(absolute).collect()
 }
 
 /// Replaces `$NAME` and `${NAME}` in a script by the values of the run's variables.
@@ -53,7 +53,7 @@ fn with_variables(word: &str, setting: &Setting) -> String {
 }
 
 /// Returns a path, or the existing ones for which it stands if it is a pattern with `*` or `?`.
-fn with_matches(path: PathBuf) -> Vec<PathBuf> {
+pub(super) fn with_matches(path: PathBuf) -> Vec<PathBuf> {
     let is_pattern = |part: &Component<'_>| part.as_os_str().to_string_lossy().contains(['*', '?']);
     if !path.components().any(|part| is_pattern(&part)) || path.exists() {
         return vec![path];

@@ -6,7 +6,6 @@ use essaim_os::file::{Attributes, set_mode};
 
 use super::{Author, read};
 use crate::scope::{Access, Scope};
-use crate::secrets::is_secret_variable;
 use crate::source::Source;
 use crate::wire::{Fact, Question, Refusal, Use};
 
@@ -101,12 +100,14 @@ fn a_named_path_comes_with_its_siblings_and_a_secret_only_by_its_own_name() {
         "/tmp",
         "~/.ssh/id_ed25519",
         "keys/id_ed25519",
-        ".env",
+        ".e*",
+        "~/.cache/huggingface/token",
         "~/.bashrc",
         "/*/*/*",
     ] {
         assert_eq!(extra(&[word], &[]), [""; 0], "{word}");
     }
+    assert_eq!(extra(&[". ./.env; make"], &[]), ["work/.env"]);
     assert_eq!(
         extra(&[], &["work/.env", "work/deploy/server.pem"]),
         ["work/.env", "work/deploy/server.pem"]
@@ -145,25 +146,6 @@ fn a_login_in_the_settings_of_git_stays_here() {
         read(&author.begin(&[]).1, &author.path("work/.git/config")),
         Err(Refusal::Withheld)
     );
-}
-
-#[test]
-fn variables_with_secrets_are_known_by_their_names_or_values() {
-    let secret = [
-        ("HF_TOKEN", ""),
-        ("AWS_SECRET_ACCESS_KEY", ""),
-        ("OPENAI_API_KEY", ""),
-        ("PGPASSWORD", ""),
-        ("DB", "pg://a:b@c/d"),
-    ];
-    let plain = [
-        ("TOKENIZERS_PARALLELISM", ""),
-        ("KEYBOARD", ""),
-        ("PATH", "/bin"),
-        ("REPO", "ssh://git@example.org/a"),
-    ];
-    assert!(secret.iter().all(|(name, value)| is_secret_variable(name, value)));
-    assert!(!plain.iter().any(|(name, value)| is_secret_variable(name, value)));
 }
 
 #[test]

@@ -86,7 +86,7 @@ impl Author {
             ("API_TOKEN", "secret".into()),
         ];
         let survey = Survey {
-            sends_secrets: false,
+            is_elsewhere: false,
             folder: self.home.join(folder).canonicalize().unwrap(),
             variables: variables.map(|(name, value)| (name.into(), value.into())).into(),
             words: words.iter().map(|word| (*word).to_owned()).collect(),
