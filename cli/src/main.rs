@@ -80,7 +80,9 @@ const USAGE: u8 = 2;
 /// after a wrong use, 124 if a job has exceeded its time limit, 130 after an interruption by the
 /// user, 141 if the reader of the output has closed the pipe, and 1 after any other failure.
 fn main() -> ExitCode {
-    with_main_stack(command)
+    let status = with_main_stack(command);
+    essaim_run::end_homecomings();
+    status
 }
 
 fn command() -> ExitCode {

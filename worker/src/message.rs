@@ -169,11 +169,13 @@ pub enum Report {
         #[serde(skip)]
         file: Handle,
     },
-    /// A native chunk has saved its progress.
+    /// A native chunk has saved its progress, or is about to fail.
     #[doc(hidden)]
     Checkpoint {
         /// Ticket number that identifies the chunk.
         ticket: u64,
+        /// True if the file is no checkpoint, but the chunk's *remains*: an output with the files that it has written.
+        has_failed: bool,
         /// Length of the file, in bytes.
         len: u64,
         /// Open file with the packed checkpoint, which crosses to another process separately.

@@ -65,6 +65,8 @@ pub struct JobState {
     pub postponed: Postponed,
     /// Checkpoints of the job's chunks, if they have any.
     pub checkpoints: Option<Arc<Checkpoints>>,
+    /// Files that the failed chunks of a native job have written. They travel to the author as checkpoints do.
+    pub remains: Option<Arc<Checkpoints>>,
     /// Age and sleep of the native chunks that run here.
     pub long_runs: LongRuns,
     /// True if the author has ever handed the job over to its peers.

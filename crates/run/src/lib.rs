@@ -57,6 +57,7 @@ mod view;
 mod writes;
 
 pub use essaim_service::report::{Error, ErrorKind, Event};
+pub use essaim_view::homecoming::end_homecomings;
 pub use essaim_view::survey::Survey;
 
 pub use self::as_here::Trace;

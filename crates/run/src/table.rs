@@ -77,8 +77,8 @@ pub static TABLE: &[Row] = rows! {
     /// Use your files and software, and bring changes home
     ///
     /// Each chunk starts in your working folder, with your shell's variables. It can read your
-    /// project, the paths that the command names, and your software, but no keys or tokens. If it
-    /// succeeds, its changes in the project and at those paths come home.
+    /// project, the paths that the command names, and your software, but no keys or tokens. Its
+    /// changes in the project and at those paths come home, all or none.
     "as-here": Switch [fits: |job| job.is_native,
         excludes: &["per-file", "data", "out-file", "collect", "return", "trc", "log", "cache"]],
         switch => |run, on| run.more.is_as_here = on;

@@ -131,10 +131,17 @@ pub fn chunks_with_checkpoints(home: &Path, job: JobId) -> Vec<u32> {
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 
-/// Deletes all checkpoints of a job.
+/// Returns the name under which the remains of a job's failed chunks are stored, in the way of checkpoints.
+pub fn remains_of(job: JobId) -> JobId {
+    JobId(blake3::derive_key("essaim 2027 remains v1", &job.0))
+}
+
+/// Deletes all checkpoints and remains of a job.
 pub fn remove_checkpoints(home: &Path, job: JobId) {
-    // After an error, they go when they are old.
-    let _ = fs::remove_dir_all(job_folder(home, job));
+    for name in [job, remains_of(job)] {
+        // After an error, they go when they are old.
+        let _ = fs::remove_dir_all(job_folder(home, name));
+    }
 }
 
 /// Deletes the old checkpoints of jobs that the home has no longer, neither as its own nor for an absent author.

@@ -97,8 +97,15 @@ impl SealedOutput {
     /// Opens the file with the output of a step. The file does not name its worker.
     #[doc(hidden)]
     pub fn of_step(path: &Path) -> io::Result<SealedOutput> {
-        let file = Arc::new(File::open(path)?);
-        let bytes = Blob::File { len: file.metadata()?.len(), file, offset: 0 };
+        SealedOutput::in_file(File::open(path)?)
+    }
+
+    /// Takes a whole file for the output of an unknown worker.
+    ///
+    /// # Errors
+    /// Returns the system's error.
+    pub fn in_file(file: File) -> io::Result<SealedOutput> {
+        let bytes = Blob::File { len: file.metadata()?.len(), file: Arc::new(file), offset: 0 };
         Ok(SealedOutput { bytes, worker: NodeId([0; 32]), failed: false, cpu: None })
     }
 

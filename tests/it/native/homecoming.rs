@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use essaim_test_support::{Process, Ran, process, run, until};
+use essaim_test_support::{Process, Ran, process, run, spawn, until};
 
 use super::machines::on_each_machine;
 use super::pipeline::Pipeline;
@@ -160,6 +160,13 @@ fn training(then: &str) -> String {
     format!("mkdir -p ckpt; cat ckpt/n 2>/dev/null && exit; echo 1000 >ckpt/n; {then}")
 }
 
+/// True if a home folder has a whole checkpoint.
+fn has_copy(home: &Path) -> bool {
+    let entries = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut chunks = entries(home.join("checkpoints")).flat_map(|job| entries(job.path()));
+    chunks.any(|chunk| chunk.path().join("list").exists())
+}
+
 #[test]
 fn the_checkpoint_of_a_step_comes_home_after_a_failure_and_after_ctrl_c() {
     for options in [&["--checkpoint", "ckpt", "--as-here"][..], &["--checkpoint", "ckpt"]] {
@@ -175,13 +182,10 @@ fn the_checkpoint_of_a_step_comes_home_after_a_failure_and_after_ctrl_c() {
         assert_eq!(pipeline.run(options, &training("exit 1")).status, 1);
         continues();
         let mut step = Process(pipeline.shell(options, &training("sleep 999")).spawn().unwrap());
-        let lists = format!("ls {}/checkpoints/*/*/list", pipeline.home().display());
-        let has_copy =
-            || run(std::process::Command::new("sh").args(["-c", &lists]), b"").status == 0;
-        until("the author has a copy", has_copy);
+        until("the author has a copy", || has_copy(&pipeline.home()));
         process::signal(step.0.id(), "INT");
         assert_eq!(step.0.wait().unwrap().code(), Some(130));
-        assert!(!has_copy());
+        assert!(!has_copy(&pipeline.home()));
         continues();
     }
 }
@@ -195,7 +199,62 @@ fn the_checkpoint_of_a_failed_chunk_comes_home() {
         let mut command = author(&world, &[&peer]);
         command.current_dir(&work).args(["--checkpoint", "ckpt", "--retries", "0"]).args(options);
         let ran = run(with_script(&mut command, &training("exit 1"), &["a"]), b"");
-        assert_eq!((ran.status, &ran.event("checkpoint")["chunk"]), (1, &0.into()));
+        assert_eq!(ran.status, 1);
         assert_eq!(fs::read_to_string(work.join("ckpt/n")).unwrap(), "1000\n");
+    }
+}
+
+#[test]
+fn the_files_of_a_chunk_that_has_failed_for_good_come_home_or_are_kept() {
+    let world = private();
+    let peer = worker(&world, &[]);
+    let work = open_folder(&world, "work").canonicalize().unwrap();
+    let script = "head -c 3M /dev/zero >$1.big; echo weights >$1.model; [ $1 = good ]";
+    for workers in [&[&peer][..], &[]] {
+        for halt in ["never", "now,fail=1"] {
+            let job = |options: &[&str]| {
+                let mut command = author(&world, workers);
+                command.current_dir(&work).args(["--halt", halt]).args(options);
+                let ran = run(with_script(&mut command, script, &["bad"]), b"");
+                assert_eq!(ran.status, 1);
+                ran
+            };
+            let kept = job(&["--return", "{}.model"]).event("remains")["path"].clone();
+            let kept = format!("{}{}/bad.model", kept.as_str().unwrap(), work.display());
+            assert_eq!(fs::read_to_string(kept).unwrap(), "weights\n");
+            assert_eq!(fs::read_dir(&work).unwrap().count(), 0);
+            job(&["--as-here"]);
+            assert_eq!(fs::read_to_string(work.join("bad.model")).unwrap(), "weights\n");
+            assert_eq!(work.join("bad.big").metadata().unwrap().len(), 3 << 20);
+            ["bad.model", "bad.big"]
+                .iter()
+                .for_each(|name| fs::remove_file(work.join(name)).unwrap());
+        }
+    }
+}
+
+#[test]
+fn an_interrupted_job_continues_with_its_checkpoint() {
+    for (options, is_attached) in
+        [(&["--as-here"][..], false), (&["--as-here"], true), (&[], false)]
+    {
+        let world = private();
+        let work = open_folder(&world, "work");
+        let mut command = author(&world, &[]);
+        command.current_dir(&work).args(["--checkpoint", "ckpt", "--timeout", "60s"]).args(options);
+        let script = "mkdir -p ckpt; if cat ckpt/n; then echo 2000 >ckpt/n; else echo 1000 >ckpt/n; sleep 999; fi";
+        let (mut job, _events) = spawn(with_script(&mut command, script, &["a"]));
+        until("the author has a copy", || has_copy(&world.dir.path().join("author")));
+        process::signal(job.id(), "INT");
+        job.wait().unwrap();
+        let mut attach = world.author("attach");
+        let again = if is_attached {
+            attach.arg(world.jobs(&world.dir.path().join("author"))[0]["job"].as_str().unwrap())
+        } else {
+            &mut command
+        };
+        assert_eq!(run(again, b"").well().stdout, b"1000\n", "{options:?}");
+        let last = fs::read_to_string(work.join("ckpt/n")).ok();
+        assert_eq!(last.as_deref(), (!options.is_empty()).then_some("2000\n"));
     }
 }

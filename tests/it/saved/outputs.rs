@@ -98,15 +98,14 @@ fn other_files_in_a_collected_folder_are_named() {
 }
 
 #[test]
-fn a_program_that_prints_nothing_on_other_machines_is_reported() {
+fn a_program_that_only_writes_a_file_on_another_machine_fails() {
     let person = Person::new();
     let peer = Worker::start(person.0.alone("join"));
     let mut command = person.0.author("run");
     command
-        .args(["--cpus", "0", "--peer", &peer.address])
+        .args(["--cpus", "0", "--trust", "own", "--peer", &peer.address])
         .arg(essaim_test_support::guest("scribe"));
-    let hint =
-        run(command.args([":::", "file"]), b"").well().event("no-output")["hint"].to_string();
+    let hint = run(command.args([":::", "file"]), b"").event("error")["hint"].to_string();
     assert!(hint.contains("--out-file"), "{hint}");
 }
 

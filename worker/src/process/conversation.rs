@@ -240,12 +240,17 @@ pub(super) fn sort(
         Report::Progress { .. } | Report::Log { .. } | Report::Asleep { .. } => {
             sorted.told.push(report);
         }
-        Report::Checkpoint { len, .. } => {
+        Report::Checkpoint { len, has_failed, .. } => {
             // Anything but a file could keep its reader waiting.
             let Some(sent) = process.node.get_mut().file().filter(is_regular) else {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "a missing checkpoint"));
             };
-            sorted.told.push(Report::Checkpoint { ticket, len, file: Handle::new(Arc::new(sent)) });
+            sorted.told.push(Report::Checkpoint {
+                ticket,
+                has_failed,
+                len,
+                file: Handle::new(Arc::new(sent)),
+            });
         }
         Report::Needs { bytes, .. } => {
             state.window[at].needed = bytes;

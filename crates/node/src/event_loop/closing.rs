@@ -74,7 +74,7 @@ impl EventLoop {
                 || reason == Some(Reason::Failed)
                 || !author.outputs.given_up().is_empty()
         });
-        if state.checkpoints.is_some() && !may_return && !are_wanted {
+        if state.description.native.is_some() && !may_return && !are_wanted {
             let home = self.ctx.node.home.clone();
             let remove = move || essaim_store::checkpoints::remove_checkpoints(&home, job);
             let _ = tokio::task::spawn_blocking(remove).await;

@@ -219,9 +219,10 @@ impl EventLoop {
                     self.tell_of_step(job, chunk, Pieces::default());
                 }
             }
-            PoolEvent::Checkpoint { number, chunk, file, len } => {
+            PoolEvent::Checkpoint { number, chunk, has_failed, file, len } => {
                 if let Some(state) = self.ctx.jobs.numbered(number)
-                    && let Some(checkpoints) = &state.checkpoints
+                    && let Some(checkpoints) =
+                        if has_failed { &state.remains } else { &state.checkpoints }
                 {
                     self.ctx.tasks.spawn(checkpoints.save(chunk.0, file, len));
                 }
@@ -401,7 +402,7 @@ impl EventLoop {
             TaskEvent::HandedOver { job, outcome } => self.on_handed_over(job, outcome).await,
             TaskEvent::Interrupted { job, chunk } => self.ctx.input(job, Input::Interrupted(chunk)),
             TaskEvent::Finished { number, finished } => {
-                outputs::on_finished(&mut self.ctx, number, finished)
+                outputs::on_finished(&mut self.ctx, number, finished);
             }
             TaskEvent::Parted { job } => self.end(job, None, None).await,
             TaskEvent::Stored { job, stored } => self.on_stored(job, stored).await,

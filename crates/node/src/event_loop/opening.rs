@@ -12,6 +12,7 @@ use essaim_jobs::native::layer_of;
 use essaim_jobs::step::STEPS_PER_JOB;
 use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed};
 use essaim_store::KeptJob;
+use essaim_store::checkpoints::remains_of;
 use essaim_worker::Author;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -191,6 +192,13 @@ impl EventLoop {
         });
         let payer = author.is_none().then_some(manifest.author);
         self.quota_owners.add(number, payer, near_bytes(&manifest));
+        let remains = (description.native.is_some() && !manifest.is_open()).then(|| {
+            let shelf = Arc::clone(&self.ctx.node.shelf);
+            let net = self.ctx.node.net.clone();
+            let remains =
+                Checkpoints::open(remains_of(job), manifest.chunks, shelf, net, watching.clone());
+            Arc::new(remains.for_author_alone())
+        });
         let (prefetch, checkpoints) =
             start_prefetch(&self.ctx, number, &manifest, &description, watching, payer, pack);
         let run = description
@@ -209,6 +217,7 @@ impl EventLoop {
             prefetch,
             postponed: Postponed::default(),
             checkpoints,
+            remains,
             long_runs: Default::default(),
             was_left: location.left,
             location,

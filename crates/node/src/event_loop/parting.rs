@@ -9,6 +9,7 @@ use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, JobId, Leaf};
 use super::context::{Context, TaskEvent};
 use super::status::printable;
 use crate::job::JobState;
+use crate::running::checkpoints::Checkpoints;
 use crate::running::reports::Finished;
 
 /// Lets the programs with checkpoints save their progress, and end.
@@ -35,22 +36,27 @@ pub(super) fn withhold(ctx: &Context, number: u32, results: &mut Vec<(ChunkIndex
     }
 }
 
-/// Returns the results of some chunks, unless one has failed whose checkpoint may still be on its way to the author. They then
-/// come back as an event.
+/// Returns the results of some chunks, unless one has failed whose checkpoint or remains may still be on their way to the
+/// author. They then come back as an event.
 pub(super) fn after_checkpoints(
     ctx: &Context,
     number: u32,
     finished: Finished,
 ) -> Option<Finished> {
     let failed = finished.results.iter().filter(|(_, leaf)| matches!(leaf, Leaf::Failed(_)));
-    let checkpoints = ctx.jobs.numbered(number).and_then(|state| state.checkpoints.clone());
     let failed: Vec<u32> = failed.map(|(chunk, _)| chunk.0).collect();
-    let Some(checkpoints) = checkpoints.filter(|_| !failed.is_empty()) else {
+    let state = ctx.jobs.numbered(number).into_iter();
+    let all = state.flat_map(|state| state.checkpoints.iter().chain(&state.remains));
+    let is_saving = |saves: &&Arc<Checkpoints>| failed.iter().any(|chunk| saves.has_saves(*chunk));
+    let saving: Vec<_> = all.filter(is_saving).cloned().collect();
+    if saving.is_empty() {
         return Some(finished);
-    };
+    }
     ctx.tasks.spawn_event(async move {
-        for chunk in failed {
-            checkpoints.saved(chunk).await;
+        for saves in saving {
+            for chunk in &failed {
+                saves.saved(*chunk).await;
+            }
         }
         Some(TaskEvent::Finished { number, finished })
     });

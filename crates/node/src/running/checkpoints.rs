@@ -113,6 +113,8 @@ pub struct Checkpoints {
     net: net::Handle,
     holders: watch::Receiver<Holders>,
     saves: Mutex<HashMap<u32, Arc<Saves>>>,
+    /// Number of the members beside the author's node that get each save.
+    keepers: usize,
 }
 
 impl Drop for Checkpoints {
@@ -131,7 +133,13 @@ impl Checkpoints {
         holders: watch::Receiver<Holders>,
     ) -> Checkpoints {
         shelf.jobs.locked().insert(job, Shelved { chunks, ..Shelved::default() });
-        Checkpoints { job, shelf, net, holders, saves: Mutex::default() }
+        Checkpoints { job, shelf, net, holders, saves: Mutex::default(), keepers: KEEPERS }
+    }
+
+    /// Lets only the author's node get the saves.
+    pub fn for_author_alone(mut self) -> Checkpoints {
+        self.keepers = 0;
+        self
     }
 
     fn store(&self, chunk: u32) -> ChunkCheckpoints {
@@ -182,7 +190,8 @@ impl Checkpoints {
 
     /// Sends a generation to those of its keepers that it is not `kept_by` yet.
     async fn spread(&self, chunk: u32, generation: &Generation, kept_by: &mut Vec<NodeId>) {
-        let lacking = self.peers(chunk, KEEPERS).into_iter().filter(|peer| !kept_by.contains(peer));
+        let lacking =
+            self.peers(chunk, self.keepers).into_iter().filter(|peer| !kept_by.contains(peer));
         let send = async |peer| self.send(peer, chunk, generation).await.map(|()| peer);
         let sent = join_all(lacking.map(send).collect::<Vec<_>>()).await;
         kept_by.extend(sent.into_iter().flatten());
@@ -195,7 +204,7 @@ impl Checkpoints {
         let this = Arc::clone(self);
         async move {
             let Ok(mut kept_by) = saves.kept_by.try_lock() else { return };
-            if this.peers(chunk, KEEPERS).iter().all(|peer| kept_by.contains(peer)) {
+            if this.peers(chunk, this.keepers).iter().all(|peer| kept_by.contains(peer)) {
                 return;
             }
             let store = this.store(chunk);
@@ -204,6 +213,11 @@ impl Checkpoints {
                 this.spread(chunk, latest, &mut kept_by).await;
             }
         }
+    }
+
+    /// True if this node may have begun a save of a chunk.
+    pub fn has_saves(&self, chunk: u32) -> bool {
+        self.saves.locked().contains_key(&chunk)
     }
 
     /// Waits until the saves of a chunk that have begun are over.

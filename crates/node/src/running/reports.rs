@@ -41,8 +41,15 @@ pub enum PoolEvent {
     Started { number: u32, chunk: ChunkIndex },
     /// A running chunk has written to its streams. `is_first` is as in [`Report::Log`].
     Logged { number: u32, chunk: ChunkIndex, pieces: Pieces, is_first: bool },
-    /// A native chunk has saved its progress. The first `len` bytes of the file are its packed checkpoint.
-    Checkpoint { number: u32, chunk: ChunkIndex, file: Arc<std::fs::File>, len: u64 },
+    /// A native chunk has saved its progress. The first `len` bytes of the file are its packed checkpoint, or
+    /// its remains if it `has_failed`.
+    Checkpoint {
+        number: u32,
+        chunk: ChunkIndex,
+        has_failed: bool,
+        file: Arc<std::fs::File>,
+        len: u64,
+    },
     /// All processes of a native chunk have slept for long, or one has woken up since.
     Asleep { number: u32, chunk: ChunkIndex, is_asleep: bool },
     /// The worker pool has finished chunks of one job.
@@ -205,11 +212,12 @@ impl Reporter {
                     let (number, chunk) = of_ticket(ticket);
                     done.push(PoolEvent::Logged { number, chunk, pieces, is_first });
                 }
-                Report::Checkpoint { ticket, len, file } => {
+                Report::Checkpoint { ticket, has_failed, len, file } => {
                     let (number, chunk) = of_ticket(ticket);
                     done.extend(file.into_file().map(|file| PoolEvent::Checkpoint {
                         number,
                         chunk,
+                        has_failed,
                         file,
                         len,
                     }));

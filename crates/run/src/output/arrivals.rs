@@ -26,6 +26,7 @@ use super::home::Home;
 use super::job_log::JobLog;
 use super::live::Logs;
 use super::loose::Loose;
+use crate::files::shell_word;
 
 /// Thread that handles the outputs as they arrive. Dropping the sender ends it. The sender waits
 /// until the thread has handled all earlier segments; `None` only waits.
@@ -88,23 +89,63 @@ impl Arrivals {
         let logged = self.log.as_mut().map_or(Ok(()), |log| log.add_fatal(segment, &mut labels));
         self.postpone(logged)?;
         self.save_logs(segment, &mut labels);
-        self.save_checkpoints(segment);
+        self.save_unfinished(segment);
         self.flush()
     }
 
-    /// Saves the checkpoints of the chunks that have failed, or that a failure has ended. An interrupted job keeps them, and
-    /// continues with them.
-    fn save_checkpoints(&self, segment: &Segment) {
+    /// Saves the files of the chunks that have failed, and the checkpoints of those and of the ones that a failure has ended.
+    /// An interrupted job continues with its checkpoints. The same command with a view is another job, and needs them in the
+    /// project. An error is only a warning: the failures matter more.
+    fn save_unfinished(&self, segment: &Segment) {
         let Some(loose) = &self.loose else { return };
         let job = segment.manifest.id();
         let began = UNIX_EPOCH + Duration::from_millis(segment.manifest.created_ms);
-        let has_failed = segment.outputs.runs().fatal().is_some();
-        for chunk in loose.chunks_with_checkpoints(job) {
-            if segment.outputs.get(chunk).map_or(has_failed, |output| output.failed) {
-                let name = format!("chunk {}", segment.number(chunk));
-                loose.rescue(job, chunk, began, &name, &self.reporter);
+        let fatal = segment.outputs.runs().fatal().map(|fatal| fatal.chunk);
+        for chunk in loose.chunks_with_saves(job) {
+            let output = segment.outputs.get(chunk);
+            if !output
+                .as_ref()
+                .map_or(fatal.is_some() || self.home.is_some(), |output| output.failed)
+            {
+                continue;
+            }
+            let number = segment.number(chunk);
+            let mut has_checkpoint = false;
+            if output.is_some() || fatal == Some(chunk) {
+                let saved =
+                    loose.with_remains(job, chunk, |all| self.save_remains(loose, number, all));
+                has_checkpoint = matches!(saved, Ok(Some(()))) && self.home.is_some();
+                if let Err(error) = saved.map_err(OutputError::of_step) {
+                    let (message, hint) = error.parts();
+                    let message = format!("after the failure of chunk {number}, {message}");
+                    self.reporter.warn(&Diagnostic::new(message, hint), "no-remains");
+                }
+            }
+            if !has_checkpoint {
+                loose.rescue(job, chunk, began, &format!("chunk {number}"), &self.reporter);
             }
         }
+    }
+
+    /// Makes the changes of a failed chunk with a view. The files of another one would look like results, and are set aside.
+    fn save_remains(
+        &self,
+        loose: &Loose,
+        chunk: u32,
+        remains: &SealedOutput,
+    ) -> Result<(), OutputError> {
+        if let Some(home) = &self.home {
+            return home.locked().bring_remains(remains);
+        }
+        if let Some(folder) = loose.set_aside(remains)? {
+            let message = format!(
+                "essaim: what the failed chunk {chunk} has written is kept in {}",
+                shell_word(&folder)
+            );
+            let fields = json!({ "chunk": chunk, "path": folder.to_string_lossy() });
+            self.reporter.report(message, "remains", fields);
+        }
+        Ok(())
     }
 
     /// Saves the log files of the chunks that have failed. An error is only a warning: the failures matter more.

@@ -12,11 +12,11 @@ use essaim_os::file::copy_range;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::SealedOutput;
 use essaim_view::changes::Changes;
-use essaim_view::homecoming::{Homecoming, Mark, complete_interrupted};
+use essaim_view::homecoming::{Homecoming, Mark, Rescued, complete_interrupted};
 use essaim_view::journal::Run;
 
 use super::missed::{listed, report_missed, spelled};
-use super::{OutputError, rejection, unreadable};
+use super::{OutputError, not_written, rejection, unreadable};
 use crate::files::{not_stored, shell_word};
 
 /// Run whose chunks come home.
@@ -26,6 +26,7 @@ pub struct Home {
     folder: PathBuf,
     pub id: BlobId,
     run: Run,
+    rescued: Rescued,
     /// Withheld paths of which the user has been told.
     told: BTreeSet<PathBuf>,
 }
@@ -61,7 +62,8 @@ pub fn complete_killed(home: &Path) -> Result<(), Error> {
 impl Home {
     /// Takes over a run that has just begun in the home folder of a node.
     pub fn new(folder: &Path, id: BlobId, run: Run) -> Home {
-        Home { folder: folder.to_owned(), id, run, told: BTreeSet::new() }
+        let rescued = Rescued::of_run(folder, id);
+        Home { folder: folder.to_owned(), id, run, rescued, told: BTreeSet::new() }
     }
 
     /// Opens a run in the home folder of a node.
@@ -91,15 +93,49 @@ impl Home {
         if self.run.settled.contains(&chunk) {
             return Ok(());
         }
-        let (changes, files) = &changes_in(output).map_err(|error| unreadable(&error))?;
-        let mut marks = Vec::from_iter(mark);
-        if *changes != Changes::default() {
-            marks.push(Mark::Settled(self.id, chunk));
-        } else if marks.is_empty() {
+        self.make(output, Some(Mark::Settled(self.id, chunk)), mark)
+    }
+
+    /// Makes the changes of a chunk that has failed. They do not settle it, as it may run again.
+    pub fn bring_remains(&mut self, remains: &SealedOutput) -> Result<(), OutputError> {
+        self.make(remains, None, None)
+    }
+
+    /// Makes the changes in an output. If it has any, they are `settled`. The `mark` is made in any case.
+    fn make(
+        &mut self,
+        output: &SealedOutput,
+        settled: Option<Mark>,
+        mark: Option<Mark>,
+    ) -> Result<(), OutputError> {
+        let (changes, files) = changes_in(output).map_err(|error| unreadable(&error))?;
+        let has_changes = changes != Changes::default();
+        if !has_changes && mark.is_none() {
             return Ok(());
         }
+        let marks = settled.into_iter().filter(|_| has_changes).chain(mark).collect();
+        self.commit(changes, &files, marks)
+    }
+
+    /// Saves the checkpoint of a chunk that may go on, and then replace it.
+    pub(super) fn bring_checkpoint(
+        &mut self,
+        changes: Changes,
+        files: &[Blob],
+    ) -> Result<(), OutputError> {
+        self.commit(changes.clone(), files, Vec::new())?;
+        self.rescued.add(&changes).map_err(not_written)
+    }
+
+    fn commit(
+        &mut self,
+        mut changes: Changes,
+        files: &[Blob],
+        marks: Vec<Mark>,
+    ) -> Result<(), OutputError> {
+        self.rescued.give_way_to(&mut changes);
         let write = &|index: usize, to: &_| copy(&files[index], to);
-        let homecoming = Homecoming { home: &self.folder, changes, write, marks };
+        let homecoming = Homecoming { home: &self.folder, changes: &changes, write, marks };
         let made = homecoming.in_run(&mut self.run);
         made.map_err(|cause| {
             rejection::of_view(&homecoming.reject(cause), &self.run.setting.folder)

@@ -1,19 +1,20 @@
 //! Files that come home although no view has recorded them, and no option has chosen their places: what a native program
 //! has written beside its output files, and the checkpoint of a chunk that has not come to its end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Component, Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use essaim_base::blob::Blob;
+use essaim_base::locking::Locking;
 use essaim_jobs::tree::{Kind, Tree};
 use essaim_jobs::{Diagnostic, JobId};
 use essaim_os::file::{Attributes, Form, Moment, umask};
 use essaim_service::report::Reporter;
 use essaim_store::SealedOutput;
-use essaim_store::checkpoints::{ChunkCheckpoints, chunks_with_checkpoints};
+use essaim_store::checkpoints::{ChunkCheckpoints, chunks_with_checkpoints, remains_of};
 use essaim_view::changes::{Change, Changes, Left, Time};
 use essaim_view::homecoming::Homecoming;
 use essaim_view::places::Trail;
@@ -22,8 +23,8 @@ use essaim_worker::native::saved_in;
 use essaim_worker::{Handle, Input, Stretch};
 use serde_json::json;
 
-use super::home::copy;
-use super::{OutputError, rejection, unreadable};
+use super::home::{Home, copy};
+use super::{Contents, OutputError, not_written, rejection, unreadable};
 
 /// Folder in which a command has begun, as a place for such files.
 #[derive(Debug)]
@@ -34,6 +35,8 @@ pub struct Loose {
     folder: PathBuf,
     /// Outputs of the command. It may write files with the same stem beside them.
     named: Vec<PathBuf>,
+    /// Run of a job with a view.
+    run: Option<Arc<Mutex<Home>>>,
 }
 
 /// Entries for this machine by their paths, each with the entry that it may replace, and with its content.
@@ -58,16 +61,21 @@ impl Entries {
         self
     }
 
-    /// Calls a function with the entries as changes.
-    fn as_changes<T>(&self, home: &Path, act: impl FnOnce(&Homecoming<'_>) -> T) -> T {
-        let change = |(path, (before, left, _)): (&PathBuf, &(_, Left, _))| Change {
-            path: path.into(),
-            before: *before,
-            after: Some(left.clone()),
-        };
-        let changes = &Changes { changes: self.0.iter().map(change).collect(), unsent: Vec::new() };
-        let files: Vec<&Blob> = self.0.values().filter_map(|(.., file)| file.as_ref()).collect();
-        let write = &|index: usize, to: &_| copy(files[index], to);
+    /// Returns the entries as changes, and the contents of their files.
+    fn into_changes(self) -> (Changes, Vec<Blob>) {
+        let mut changes = Changes::default();
+        let mut files = Vec::new();
+        for (path, (before, left, content)) in self.0 {
+            changes.changes.push(Change { path: (&path).into(), before, after: Some(left) });
+            files.extend(content);
+        }
+        (changes, files)
+    }
+
+    /// Calls a function with the entries on their way to their places.
+    fn on_their_way<T>(self, home: &Path, act: impl FnOnce(&Homecoming<'_>) -> T) -> T {
+        let (changes, files) = &self.into_changes();
+        let write = &|index: usize, to: &_| copy(&files[index], to);
         act(&Homecoming { home, changes, write, marks: Vec::new() })
     }
 }
@@ -76,7 +84,13 @@ impl Loose {
     /// `folder` may be empty, for the working folder. The `named` paths begin there.
     pub fn new<'a>(home: &Path, folder: &Path, named: impl Iterator<Item = &'a Path>) -> Loose {
         let named = named.map(|path| folder.join(path)).collect();
-        Loose { home: home.to_owned(), folder: real(folder), named }
+        Loose { home: home.to_owned(), folder: real(folder), named, run: None }
+    }
+
+    /// Returns the place for a job with a view.
+    pub fn of_run(home: &Path, run: Arc<Mutex<Home>>) -> Loose {
+        let folder = run.locked().working_folder().to_owned();
+        Loose { home: home.to_owned(), folder, named: Vec::new(), run: Some(run) }
     }
 
     fn scope(&self) -> Scope {
@@ -108,9 +122,9 @@ impl Loose {
         let entries = |is_wanted: &dyn Fn(&str) -> bool| {
             self.entries(&written.files, &tree, &modes, start, is_wanted)
         };
-        let made = entries(&is_rest).as_changes(&self.home, |rest| rest.within(&self.scope()));
+        let made = entries(&is_rest).on_their_way(&self.home, |rest| rest.within(&self.scope()));
         made.map_err(|cause| {
-            let rejection = entries(&|_| true).as_changes(&self.home, |all| all.reject(cause));
+            let rejection = entries(&|_| true).on_their_way(&self.home, |all| all.reject(cause));
             rejection::of_rest(&rejection, &self.folder)
         })
     }
@@ -155,9 +169,38 @@ impl Loose {
         entries.with_folders(|folder| mode_of(folder, 0o777))
     }
 
-    /// Returns the chunks of a job that have checkpoints in the node's home.
-    pub fn chunks_with_checkpoints(&self, job: JobId) -> Vec<u32> {
-        chunks_with_checkpoints(&self.home, job)
+    /// Returns the chunks of a job that have checkpoints or remains in the node's home.
+    pub fn chunks_with_saves(&self, job: JobId) -> BTreeSet<u32> {
+        let names = [job, remains_of(job)].into_iter();
+        names.flat_map(|name| chunks_with_checkpoints(&self.home, name)).collect()
+    }
+
+    /// Calls `save` for the remains of a failed chunk, if it has any, and removes them unless that fails.
+    ///
+    /// # Errors
+    /// Returns the error of `save`, or that of the disk.
+    pub fn with_remains<T>(
+        &self,
+        job: JobId,
+        chunk: u32,
+        save: impl FnOnce(&SealedOutput) -> Result<T, OutputError>,
+    ) -> Result<Option<T>, OutputError> {
+        let stored = ChunkCheckpoints::of(&self.home, remains_of(job), chunk);
+        let read = stored.joined().and_then(|file| file.map(SealedOutput::in_file).transpose());
+        let Some(remains) = read.map_err(|error| unreadable(&error))? else { return Ok(None) };
+        let saved = save(&remains)?;
+        stored.remove();
+        Ok(Some(saved))
+    }
+
+    /// Keeps all files in an output of a native program in a folder of their own, and returns that.
+    ///
+    /// # Errors
+    /// Returns an error if they cannot be read or written.
+    pub fn set_aside(&self, output: &SealedOutput) -> Result<Option<PathBuf>, OutputError> {
+        let Contents { files, tree, modes } = Contents::of(output, true)?;
+        let all = self.entries(&files, &tree, &modes, "", &|_| true);
+        all.on_their_way(&self.home, |all| all.set_aside()).map_err(not_written)
     }
 
     /// Saves the latest checkpoint of a chunk, if it has one, and says so. It replaces only files that have not changed since
@@ -176,7 +219,13 @@ impl Loose {
         };
         let saved = match self.checkpoint(job, chunk, began.into()) {
             Ok(None) => return true,
-            Ok(Some(entries)) => entries.as_changes(&self.home, bring),
+            Ok(Some(entries)) => match &self.run {
+                Some(run) => {
+                    let (changes, files) = entries.into_changes();
+                    run.locked().bring_checkpoint(changes, &files)
+                }
+                None => entries.on_their_way(&self.home, bring),
+            },
             Err(error) => Err(unreadable(&error)),
         };
         let Err(error) = saved.map_err(OutputError::of_step) else {

@@ -260,7 +260,7 @@ impl Destination {
         let log = |path| JobLog::open(path, options.appends_log, continued, &reporter);
         let log = options.job_log.as_deref().map(log).transpose()?;
         let loose = self.native_home.map(|folder| match &home {
-            Some(home) => Loose::new(&folder, home.locked().working_folder(), iter::empty()),
+            Some(home) => Loose::of_run(&folder, Arc::clone(home)),
             None => Loose::new(&folder, &files.base, iter::empty()),
         });
         let saves_rest = options.folder.is_none();

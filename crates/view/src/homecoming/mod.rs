@@ -6,6 +6,7 @@
 
 mod drafts;
 mod plan;
+mod rescued;
 mod rights;
 #[cfg(all(test, unix))]
 mod tests;
@@ -15,6 +16,7 @@ use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::RwLock;
 use std::time::{Duration, SystemTime};
 
 use essaim_os::file::{Form, set_mode, symlink};
@@ -27,6 +29,10 @@ use crate::journal::{Record, Run};
 use crate::scope::Scope;
 
 pub use self::plan::Mark;
+pub use self::rescued::Rescued;
+
+/// Lock that the threads of this process share while they make changes.
+static WORKING: RwLock<()> = RwLock::new(());
 
 /// Reason why the changes of a chunk are not made.
 #[derive(Debug)]
@@ -98,6 +104,7 @@ impl Homecoming<'_> {
         if allowed.is_empty() {
             return Plan::of_marks(self.marks.clone()).carry_out(self.home);
         }
+        let _working = WORKING.read();
         let (_note, _turn, plan) = self.commit(allowed)?;
         plan.carry_out(self.home)
     }
@@ -160,30 +167,39 @@ impl Homecoming<'_> {
         Ok(())
     }
 
-    /// Keeps the files of changes that are not made.
+    /// Keeps the files of changes that are not made for some reason.
     pub fn reject(&self, cause: Cause) -> Rejection {
-        let now = SystemTime::now();
-        let keep = || {
-            let mut unsaved = Unsaved::new(self.home);
-            let mut places = Vec::new();
-            let mut seen = HashSet::new();
-            for (change, index) in self.changes.with_indices() {
-                let Some(left) = change.after.as_ref().filter(|_| has_draft(change)) else {
-                    continue;
-                };
-                let place = unsaved.place(&change.path, matches!(left, Left::Tail { .. }))?;
-                if seen.insert(place.clone()) {
-                    places.push((place, left, index));
-                }
-            }
-            // All folders are there by now, so no path leads through one of the links.
-            for (place, left, index) in places {
-                self.create(&place, left, index, now)?;
-            }
-            Ok(unsaved.keep())
-        };
-        Rejection { cause, unsaved: keep() }
+        Rejection { cause, unsaved: self.set_aside() }
     }
+
+    /// Writes the files of the changes to a new folder in the home, at their paths. Returns it, unless there are none.
+    ///
+    /// # Errors
+    /// Returns the system's error.
+    pub fn set_aside(&self) -> io::Result<Option<PathBuf>> {
+        let _working = WORKING.read();
+        let now = SystemTime::now();
+        let mut unsaved = Unsaved::new(self.home);
+        let mut places = Vec::new();
+        let mut seen = HashSet::new();
+        for (change, index) in self.changes.with_indices() {
+            let Some(left) = change.after.as_ref().filter(|_| has_draft(change)) else { continue };
+            let place = unsaved.place(&change.path, matches!(left, Left::Tail { .. }))?;
+            if seen.insert(place.clone()) {
+                places.push((place, left, index));
+            }
+        }
+        // All folders are there by now, so no path leads through one of the links.
+        for (place, left, index) in places {
+            self.create(&place, left, index, now)?;
+        }
+        Ok(unsaved.keep())
+    }
+}
+
+/// Waits for the changes that other threads are making, and lets no further ones begin. A process calls this before it ends.
+pub fn end_homecomings() {
+    std::mem::forget(WORKING.write());
 }
 
 /// Completes the changes of the commands that were killed while they made them, and removes the drafts of those that were

@@ -257,7 +257,12 @@ impl<'a> Saver<'a> {
             return Ok(false);
         }
         let (file, len) = packed?;
-        let report = Report::Checkpoint { ticket: self.ticket, len, file: Default::default() };
+        let report = Report::Checkpoint {
+            ticket: self.ticket,
+            has_failed: false,
+            len,
+            file: Default::default(),
+        };
         send_file(self.node, &frame::frame(&Message::Reports(vec![report]))?, &file)?;
         self.copied = before;
         self.is_heard_of = true;

@@ -1,17 +1,19 @@
 //! End of a native chunk: the failure for which its exit status stands, and the files that join its output.
 
 use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
 use std::path::Path;
 use std::process::ExitStatus;
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use essaim_os::channel::ToParent;
 use essaim_os::file::AtOffset;
 use essaim_os::native::{send_file, was_terminated};
 use essaim_os::process::{describe_end, shell_status};
-use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec};
+use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec, Tail};
 
 use super::host::Place;
 use super::watch::Streams;
@@ -117,6 +119,40 @@ pub(super) struct Delivery<'a> {
 }
 
 impl Delivery<'_> {
+    /// Sends the remains of a chunk that has failed with some `streams`. `output` joins its files to other streams, by
+    /// another delivery. The file for them lies in the folder `temporary`.
+    pub(super) fn remains(
+        &self,
+        streams: &mut Streams,
+        temporary: &Path,
+        output: impl FnOnce(Streams, &Delivery<'_>) -> Result<Output, Failure>,
+    ) {
+        let send = || {
+            let file = Arc::new(tempfile::tempfile_in(temporary)?);
+            let parts = Arc::clone(&file);
+            // The length of the file shows an error.
+            let drain = Box::new(move |_, bytes: Bytes| drop((&*parts).write_all(&bytes)));
+            let stdout = Collector::new(u64::MAX, Some(drain));
+            let empty = Streams { stdout, stderr: Tail::default(), errors: None };
+            let made = output(empty, &Delivery { heavy_bytes: u64::MAX, ..*self });
+            let made = made.map_err(|failure| io::Error::other(failure.note().message))?;
+            (&*file).write_all(&made.bytes)?;
+            let len = made.passed + made.bytes.len() as u64;
+            if file.metadata()?.len() != len {
+                return Err(ErrorKind::StorageFull.into());
+            } else if len == 0 {
+                return Ok(());
+            }
+            let ticket = self.ticket;
+            let report =
+                Report::Checkpoint { ticket, has_failed: true, len, file: Default::default() };
+            send_file(self.node, &frame::frame(&Message::Reports(vec![report]))?, &file)
+        };
+        if let Err(error) = send() {
+            streams.remark(&format!("the files of the failed program cannot be kept: {error}"));
+        }
+    }
+
     /// Adds a range of a file to an output.
     pub(super) fn add(
         &self,

@@ -298,22 +298,39 @@ impl Runner {
         if shell_status(status) == Some(watch::TOO_LONG) && is_full() {
             return Err(watch::no_room(disk_bytes, streams.stderr.text()));
         }
+        let heavy_bytes = if chunk.step.is_some() { NEAR_BYTES } else { bounds::HEAVY_BYTES };
+        let delivery = &Delivery { node: &self.node, ticket, heavy_bytes };
+        let is_written = |path: &String| self.scratch.folder.join(archive_path(path)).exists();
         if let Some(step) = chunk.step.as_ref().filter(|_| !serves)
             && let Some(code) = ending::of_step(&job, &self.commands.host, status, &mut streams)
         {
             // The author's side reports a missing output, after all that the step has printed.
             let job = job.to_mut();
-            job.out_files.retain(|path| self.scratch.folder.join(path).exists());
+            job.out_files.retain(is_written);
             job.keeps_rest |= step.returns_rest;
-            return self.output(job, ticket, streams, Some(code), &unfinished);
+            return self.output(job, delivery, streams, Some(code), &unfinished);
         } else if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
+            if job.keeps_rest && chunk.step.is_none() {
+                job.to_mut().out_files.retain(is_written);
+                // Its logs travel by themselves.
+                let has_files = |(files, _): (outputs::Files, _)| {
+                    files
+                        .keys()
+                        .any(|path| job.extras.logs.iter().all(|log| archive_path(log) != *path))
+                };
+                if outputs::find(&self.scratch, &job).is_ok_and(has_files) {
+                    let output =
+                        |streams, to: &Delivery<'_>| self.output(&job, to, streams, None, &[]);
+                    delivery.remains(&mut streams, &self.commands.temporary, output);
+                }
+            }
             return Err(ending::failure(&job, &self.commands.host, status, streams.stderr.text()));
         } else if let Some(hint) =
             advice::of_refusal(&streams.stderr.text(), &job, &self.commands.host.allowance)
         {
             streams.remark(&hint);
         }
-        self.output(&job, ticket, streams, None, &unfinished)
+        self.output(&job, delivery, streams, None, &unfinished)
     }
 
     /// Prepares the working folder for a chunk that begins in its folder `start`.
@@ -346,7 +363,7 @@ impl Runner {
     fn output(
         &self,
         job: &ProgramSpec,
-        ticket: u64,
+        delivery: &Delivery<'_>,
         mut streams: Streams,
         status: Option<u8>,
         unfinished: &[PathBuf],
@@ -389,8 +406,6 @@ impl Runner {
         let ending = status.map(|status| (ENDING, streams.ending(status)));
         let in_memory: Vec<(&str, Vec<u8>)> = modes.into_iter().chain(ending).collect();
         let Streams { stdout, stderr, .. } = streams;
-        let heavy_bytes = if status.is_some() { NEAR_BYTES } else { bounds::HEAVY_BYTES };
-        let delivery = Delivery { node: &self.node, ticket, heavy_bytes };
         let add = |output: &mut Collector, path: &str, len| {
             if let Some((_, bytes)) = in_memory.iter().find(|(name, _)| *name == path) {
                 return add_bytes(output, bytes);

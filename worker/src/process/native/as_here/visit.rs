@@ -78,6 +78,14 @@ impl Root {
         if let Root::Mirror(root, _) = self { below(root, path) } else { path.to_owned() }
     }
 
+    /// Returns the chunk's own folder for temporary files.
+    fn temporary<'a>(&self, site: &'a Site) -> &'a Path {
+        match self {
+            Root::Overlay { .. } => Path::new("/dev/shm"),
+            Root::Mirror(..) => &site.rules.temporary,
+        }
+    }
+
     /// Reads a file as the chunk has found it.
     fn read_original(&self, path: &Path, at: u64, len: u32) -> io::Result<Vec<u8>> {
         match self {
@@ -274,10 +282,7 @@ impl Visit<'_> {
                 mirror.prepare(&folder.join(path), Need::Target).map_err(internal)?;
             }
         }
-        let temporary = match room.root {
-            Root::Overlay { .. } => Path::new("/dev/shm"),
-            Root::Mirror(..) => &site.rules.temporary,
-        };
+        let temporary = room.root.temporary(site);
         let saver = Saver::begin(&job, chunk, &folder, temporary, self.node)?;
         let mut program =
             room.confined.start(command, self.program(), &devices).map_err(not_started)?;
@@ -339,9 +344,16 @@ impl Visit<'_> {
             self.chunk.step.as_ref().and_then(|_| ending::of_step(job, host, status, &mut streams));
         let mut search = Search::new(self.setting, room.began);
         let found = self.search(&room.root, &mut search);
+        let delivery =
+            Delivery { node: self.node, ticket: self.chunk.ticket, heavy_bytes: NEAR_BYTES };
+        let is_found = found.is_ok();
         match found.map_err(|error| (Failure::of_disk(&error), error)) {
             Err((full @ Failure::NoRoom { .. }, _)) => return Err(full),
             _ if code.is_none() && !status.code().is_some_and(|code| job.ok.contains(code)) => {
+                if is_found && self.chunk.step.is_none() {
+                    let output = |streams, to: &Delivery<'_>| output(&search, streams, None, to);
+                    delivery.remains(&mut streams, room.root.temporary(self.site), output);
+                }
                 return Err(ending::failure(job, host, status, streams.stderr.text()));
             }
             Err((_, error)) => {
@@ -375,7 +387,7 @@ impl Visit<'_> {
         {
             return Err(ending::unfinished(&change.path.to_string_lossy(), streams.stderr.text()));
         }
-        self.output(&search, streams, code)
+        output(&search, streams, code, &delivery)
     }
 
     /// Finds all changes of the program, also among its temporary files.
@@ -405,40 +417,38 @@ impl Visit<'_> {
         let (reason, remedy) = no_view(self.site.commands.host.support);
         streams.remark(&format!("a machine gets your project by relative paths only, and runs its own software, except what --with sends: {reason}; {remedy}"));
     }
+}
 
-    /// Joins what the program has printed, its changes, and its standard error. A step has an exit `status`.
-    fn output(
-        &self,
-        search: &Search<'_>,
-        mut streams: Streams,
-        status: Option<u8>,
-    ) -> Result<Output, Failure> {
-        let has_changes = search.found != Default::default();
-        let changes = has_changes.then(|| (CHANGES, encode(&search.found)));
-        let ending = status.map(|status| (ENDING, streams.ending(status)));
-        let in_memory: Vec<(&str, Vec<u8>)> = changes.into_iter().chain(ending).collect();
-        let Streams { stdout, stderr, .. } = streams;
-        let delivery =
-            Delivery { node: self.node, ticket: self.chunk.ticket, heavy_bytes: NEAR_BYTES };
-        let add = |output: &mut Collector, path: &str, _| {
-            let file = path
-                .strip_prefix(CHANGED)
-                .and_then(|index| search.files.get(index.parse::<usize>().ok()?));
-            let Some((file, range)) = file else {
-                let mut all = in_memory.iter().filter(|(name, _)| *name == path);
-                return all.try_for_each(|(_, bytes)| add_bytes(output, bytes));
-            };
-            delivery.add(output, file, range.clone()).map_err(|error| {
-                let message = format!("a changed file cannot be read: {error}");
-                ChunkError::OutFile { message, stderr: stderr.text() }
-            })
+/// Joins what a program has printed, its changes, and its standard error. A step has an exit `status`.
+fn output(
+    search: &Search<'_>,
+    mut streams: Streams,
+    status: Option<u8>,
+    delivery: &Delivery<'_>,
+) -> Result<Output, Failure> {
+    let has_changes = search.found != Default::default();
+    let changes = has_changes.then(|| (CHANGES, encode(&search.found)));
+    let ending = status.map(|status| (ENDING, streams.ending(status)));
+    let in_memory: Vec<(&str, Vec<u8>)> = changes.into_iter().chain(ending).collect();
+    let Streams { stdout, stderr, .. } = streams;
+    let add = |output: &mut Collector, path: &str, _| {
+        let file = path
+            .strip_prefix(CHANGED)
+            .and_then(|index| search.files.get(index.parse::<usize>().ok()?));
+        let Some((file, range)) = file else {
+            let mut all = in_memory.iter().filter(|(name, _)| *name == path);
+            return all.try_for_each(|(_, bytes)| add_bytes(output, bytes));
         };
-        let files = search
-            .files
-            .iter()
-            .enumerate()
-            .map(|(index, (_, range))| (format!("{CHANGED}{index}"), range.end - range.start));
-        let others = in_memory.iter().map(|(name, bytes)| ((*name).to_owned(), bytes.len() as u64));
-        Ok(with_archive(stdout, files.chain(others).collect(), None, add, stderr.bytes())?)
-    }
+        delivery.add(output, file, range.clone()).map_err(|error| {
+            let message = format!("a changed file cannot be read: {error}");
+            ChunkError::OutFile { message, stderr: stderr.text() }
+        })
+    };
+    let files = search
+        .files
+        .iter()
+        .enumerate()
+        .map(|(index, (_, range))| (format!("{CHANGED}{index}"), range.end - range.start));
+    let others = in_memory.iter().map(|(name, bytes)| ((*name).to_owned(), bytes.len() as u64));
+    Ok(with_archive(stdout, files.chain(others).collect(), None, add, stderr.bytes())?)
 }
