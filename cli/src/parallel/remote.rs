@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
+use essaim_jobs::{FailureKind, FailureNote};
 use essaim_os::file::name_of_bytes;
 use essaim_run::{Series, SeriesEnd, SeriesStep};
 use essaim_service::Service;
@@ -37,8 +38,19 @@ const FIRST_COUNT: Duration = Duration::from_millis(100);
 const LAST_COUNT: Duration = Duration::from_secs(3);
 /// Number of the runs of a job that may fail without its fault, as when a file changes while it is fetched.
 const RUNS: u32 = 5;
+/// Number of the runs of a job that may find no room on a disk. The second has a machine for itself, so a third would be in vain.
+const RUNS_WITHOUT_ROOM: u32 = 2;
 /// Maximum number of the warnings of one kind.
 const WARNINGS: usize = 5;
+
+/// Returns the number of the runs that a job gets if they fail in this way.
+fn runs_after(note: &FailureNote) -> u32 {
+    match note.kind {
+        _ if note.limit.is_some() => 1,
+        FailureKind::DiskFull => RUNS_WITHOUT_ROOM,
+        _ => RUNS,
+    }
+}
 
 /// Observer that passes on only the first different warnings of each kind. Thousands of jobs can have the same.
 struct Firsts(Reporter, Mutex<HashMap<String, Vec<serde_json::Value>>>);
@@ -233,7 +245,7 @@ impl<'a> Remote<'a> {
                 SeriesEnd::Exited(machine, status, changes) => {
                     (Some(machine), Ending::Status(status), Some(changes))
                 }
-                SeriesEnd::Failed(_, note, _) if note.limit.is_none() && run < RUNS => continue,
+                SeriesEnd::Failed(_, note, _) if run < runs_after(&note) => continue,
                 SeriesEnd::Failed(machine, note, error) => {
                     let ending = note.exit_status().map_or(Ending::OWN_FAILURE, |status| {
                         Ending::Status((status as u8).max(1))
