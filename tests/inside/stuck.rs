@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
+use essaim_test_support::native::fails;
 use essaim_test_support::{Ran, cannot_run, in_shell, noise, process, run, script, spawn, until};
 
 use crate::hosts::{Lab, SSH};
@@ -38,10 +39,24 @@ impl Bench {
         Some(Bench::with_login(&format!("unshare --mount sh -c '{mount}' \"$HOSTS/a/tmp\" env -i")))
     }
 
+    /// Gives all commands the same key, so that their logins are for the same worker.
+    fn paired(mut self) -> Bench {
+        let world = &mut self.0.0;
+        let key = run(world.bare("swarm").args(["new", "lab"]), b"").well().stdout;
+        let file = world.file("lab.swarm", key).display().to_string();
+        let unpaired = std::mem::replace(world, essaim_test_support::World::new("unused"));
+        *world = unpaired.in_swarm(file);
+        self
+    }
+
     fn verb(&self, verb: &str, words: &[&str]) -> Command {
         let mut command = self.0.verb(verb);
         command.args(words).current_dir(self.0.path("project"));
         command
+    }
+
+    fn run(&self, verb: &str, words: &[&str]) -> Ran {
+        run(&mut self.verb(verb, words), b"")
     }
 
     /// Returns a command that runs a script on the host, in a view.
@@ -49,6 +64,10 @@ impl Bench {
         let mut command = self.verb("exec", &["-n", "--as-here", "--cpus", "0", "-S", "a"]);
         command.args(options).args(["--", "sh", "-c", script]);
         command
+    }
+
+    fn printed(&self, options: &[&str], script: &str) -> String {
+        text(run(&mut self.step(options, script), b""))
     }
 
     fn parallel(&self, host: &str, script: &str, values: &[String]) -> Ran {
@@ -89,6 +108,20 @@ impl Bench {
         let ids = ids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         ids.filter(|id| words(*id).contains("--node=") && words(*id).contains(&home)).collect()
     }
+
+    /// Returns the files on the host that contain a text.
+    fn copies(&self, text: &str) -> String {
+        let found = run(Command::new("grep").args(["-rlas", text]).arg(self.0.path("a/tmp")), b"");
+        String::from_utf8(found.stdout).unwrap()
+    }
+
+    /// Ends the host's workers as a power cut does: no process cleans up after another.
+    fn cut_power(&self) {
+        let all: Vec<u32> = self.0.processes("a").into_iter().flat_map(family).collect();
+        all.iter().for_each(|id| _ = process::signal(*id, "STOP"));
+        kill(self.nodes());
+        kill(all);
+    }
 }
 
 impl Drop for Bench {
@@ -120,7 +153,9 @@ fn kill(processes: Vec<u32>) {
 #[test]
 fn a_worker_answers_while_the_end_of_a_step_waits_for_its_author() {
     let bench = Bench::with_login("env -i TOKIO_WORKER_THREADS=1");
-    let (mut step, _events) = spawn(&mut bench.step(&[], "sleep 900.418; true"));
+    // The first two commands fetch all files that the rest needs.
+    let script = "sleep 0; sh -c 'kill -9 $$'; sleep 900.418; true";
+    let (mut step, _events) = spawn(&mut bench.step(&[], script));
     let sleeper = bench.wait_for_process("sleep\x00900.418\0");
     // The parent of the shell reports the end of the chunk.
     let reporter = process::parent(sleeper).and_then(process::parent).unwrap();
@@ -138,6 +173,72 @@ fn a_worker_answers_while_the_end_of_a_step_waits_for_its_author() {
     assert!(step.wait().unwrap().success());
     let logins = fs::read_to_string(bench.0.path("words")).unwrap();
     assert_eq!(logins.lines().count(), 1, "the worker has ceased to answer");
+}
+
+/// Lets the worker of a step hang, and its author end. Checks that the next step runs, and ends that worker.
+fn hang_and_go_on(bench: &Bench) {
+    assert_eq!(bench.printed(&[], "echo first"), "first\n");
+    let hung = bench.worker();
+    process::signal(hung, "STOP");
+    until("it hangs", || process::has_stopped(hung));
+    kill(bench.nodes());
+    assert_eq!(bench.printed(&[], "echo second"), "second\n");
+    until("the worker has ended", || !process::is_running(hung));
+}
+
+#[test]
+fn the_next_login_replaces_a_worker_that_hangs() {
+    hang_and_go_on(&Bench::new().paired());
+}
+
+#[test]
+fn a_login_with_another_key_ends_a_worker_that_hangs() {
+    hang_and_go_on(&Bench::new());
+}
+
+/// Leaves a script that prints `result` to the host, and waits until the host has stored that. Returns the job.
+fn detach(bench: &Bench) -> String {
+    let job = bench.printed(&["--detach"], "sleep 2; echo result-$((6 * 7)); date +%N");
+    until("the result is on the host's disk", || bench.copies("result-42").contains("/kept/"));
+    job.trim().to_owned()
+}
+
+/// Returns the line by which the stored run of [`detach`] differs from any other.
+fn stored_run(bench: &Bench) -> String {
+    let mut search = Command::new("grep");
+    search.args(["-rhaoszP", r"result-42\n\d{9}\n"]).arg(bench.0.path("a/tmp"));
+    text(run(&mut search, b"")).split('\0').next().unwrap().to_owned()
+}
+
+#[test]
+fn the_successor_of_a_worker_that_hangs_has_its_results() {
+    let bench = Bench::new();
+    let job = detach(&bench);
+    let stored = stored_run(&bench);
+    let hung = bench.worker();
+    process::signal(hung, "STOP");
+    assert_eq!(text(bench.run("attach", &[&job])), stored);
+    assert!(!process::is_running(hung));
+}
+
+#[test]
+fn after_a_power_cut_a_host_keeps_the_results_of_detached_jobs_and_no_other_files() {
+    let bench = Bench::new();
+    let job = detach(&bench);
+    let stored = stored_run(&bench);
+    bench.write("data", [b"patient-4711\n".to_vec(), noise(2 << 20)].concat());
+    let mut step = bench.step(&[], "cp data copy; sleep 900");
+    // This makes the project a folder with software, which hosts keep.
+    let (step, _events) = spawn(step.env("PYTHONPATH", bench.0.path("project")));
+    until("the host has the file and its copy", || {
+        let copies = bench.copies("patient-4711");
+        copies.contains("/blobs/") && copies.contains("/copy")
+    });
+    bench.cut_power();
+    drop(step);
+    assert_eq!(bench.printed(&[], "echo back"), "back\n");
+    assert_eq!(bench.copies("patient-4711"), "");
+    assert_eq!(text(bench.run("attach", &[&job])), stored);
 }
 
 /// Writes files of 10 MiB that differ, and returns their names.
@@ -169,6 +270,20 @@ fn the_input_of_a_job_gives_way_to_its_output() {
 }
 
 #[test]
+fn a_job_whose_output_finds_no_room_fails_by_name_after_two_runs() {
+    let Some(bench) = Bench::with_disk("30m") else { return };
+    bench.write("old", "whole");
+    let script = "echo began >&2; head -c {} /dev/urandom >old";
+    let ran = run(
+        bench.verb("--quiet", &["parallel", "-u", "-S", "1/a", script]).args([":::", "18M"]),
+        b"",
+    );
+    fails(&ran, &["cannot keep the output", "No space left", "hint:"]);
+    assert!((1..=2).contains(&ran.stderr.matches("began").count()), "{}", ran.stderr);
+    assert_eq!(bench.read("old"), b"whole");
+}
+
+#[test]
 fn no_process_in_the_background_keeps_a_file_that_its_command_has_inherited() {
     let bench = Bench::new();
     let file = bench.0.path("jobserver");
@@ -185,4 +300,25 @@ fn no_process_in_the_background_keeps_a_file_that_its_command_has_inherited() {
     let mut step = in_shell(&with_file, &bench.step(&[], "true"));
     run(step.current_dir(bench.0.path("project")), b"").well();
     assert_eq!(holders(bench.nodes().into_iter().flat_map(family).collect()), [""; 0]);
+}
+
+#[test]
+fn the_idle_node_of_a_step_leaves_a_named_home_to_any_command_and_a_busy_one_does_not() {
+    let bench = Bench::new();
+    let after_step = |mut command: Command| {
+        bench.printed(&[], "true");
+        text(run(&mut command, b""))
+    };
+    let job = after_step(bench.step(&["--detach"], "echo detached"));
+    assert_eq!(after_step(bench.verb("attach", &[job.trim()])), "detached\n");
+    let job = after_step(
+        bench.verb("--quiet", &["parallel", "--detach", "-S", "a", "sleep", ":::", "900"]),
+    );
+    after_step(bench.verb("cancel", &[job.trim()]));
+    assert_eq!(after_step(bench.0.count("a", 1)).trim(), "0");
+
+    let (mut step, _events) = spawn(&mut bench.step(&[], "sleep 900.417"));
+    bench.wait_for_process("sleep\x00900.417\0");
+    fails(&run(&mut bench.step(&["--detach"], "true"), b""), &["another essaim is running"]);
+    assert_eq!(step.try_wait().unwrap(), None);
 }
