@@ -89,12 +89,11 @@ fn a_program_that_writes_files_instead_of_output() {
     let world = World::new("uses");
     let write = |path| {
         let mut command = world.alone("run");
-        run(command.args(["--cpus", "1"]).arg(guest("scribe")).args([":::", path]), b"").well()
+        run(command.args(["--cpus", "1"]).arg(guest("scribe")).args([":::", path]), b"")
     };
-    let lost = write("result");
-    assert_eq!(lost.stdout, b"");
-    let hint = "hint: --out-file and --collect keep files; it can also write to /dev/stdout";
-    assert!(lost.stderr.contains(hint), "{}", lost.stderr);
+    let unsaved = write("result");
+    assert_eq!((unsaved.status, &unsaved.stdout[..]), (1, &b""[..]));
+    assert!(unsaved.stderr.contains("no option saves: `/result`"), "{}", unsaved.stderr);
     let saved = world.dir.path().join("saved");
     let out_file = format!("{}=/result", saved.display());
     let mut command = world.alone("run");
@@ -102,7 +101,7 @@ fn a_program_that_writes_files_instead_of_output() {
     let kept = run(command.args([":::", "result"]), b"").well();
     assert_eq!(std::fs::read(saved).unwrap(), b"result");
     assert!(!kept.stderr.contains("hint"), "{}", kept.stderr);
-    let printed = write("dev/stdout");
+    let printed = write("dev/stdout").well();
     assert_eq!(printed.stdout, b"dev/stdout");
     assert!(!printed.stderr.contains("hint"), "{}", printed.stderr);
 }
