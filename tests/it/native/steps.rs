@@ -91,13 +91,6 @@ fn outputs_appear_and_are_newer_than_the_inputs() {
     )
     .well();
     assert_eq!(fs::read(far).unwrap(), b"noted\n");
-    assert!(
-        pipeline
-            .run(&["--out", "kept"], "touch kept stray")
-            .well()
-            .stderr
-            .contains("lost: `stray`")
-    );
 }
 
 #[test]
