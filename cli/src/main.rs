@@ -92,6 +92,10 @@ fn command() -> ExitCode {
     if let Some(line) = args::parallel_line::Line::of(&words) {
         return parallel::main(&line);
     }
+    if let Some(answered) = python::secrets::answer_if_asked(&words) {
+        return answered
+            .map_or_else(|fail| Console::default().report_error(&fail), |()| ExitCode::SUCCESS);
+    }
     raise_file_limit();
     let (order, words) = match remote_worker::order(words) {
         Ok(started) => started,

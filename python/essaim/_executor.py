@@ -7,13 +7,14 @@ import dataclasses
 import functools
 import hashlib
 import itertools
+import os
 import secrets
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeAlias, TypeVar, overload
 
-from . import _check, _copies
+from . import _check, _copies, _secrets
 from ._calls import Item, Mapped, Settings
 from ._check import Outcome
 from ._copies import Copy
@@ -61,6 +62,17 @@ def _name(function: Callable) -> str:
     return f"{getattr(function, '__name__', type(function).__name__)!s:.50}"
 
 
+def _withheld(own: str, named: frozenset[str], peer: str) -> str:
+    """Returns a remark on the variables that a failed call with `as_here` has lacked on a peer. `own` is this machine."""
+    if peer.partition("@")[0] == own.partition("@")[0]:
+        return ""
+    names = sorted(name for name in _secrets.among_variables(os.environ) - named if not name.startswith("ESSAIM_"))
+    if not names:
+        return ""
+    hint = f'if the call needs one, and you trust the machines, name it: env={{"{names[0]}": os.environ["{names[0]}"]}}'
+    return f"\nThat machine gets none of these secret variables: {', '.join(names)}\n  hint: {hint}"
+
+
 class Executor(concurrent.futures.Executor):
     """Submits calls to a swarm, with certain options. `Swarm` is one, and `Swarm.options` returns further ones."""
 
@@ -80,6 +92,8 @@ class Executor(concurrent.futures.Executor):
         # Volunteers may run the calls of the sandbox, in any swarm.
         has_pickles, has_graphs = allow_pickle and session.is_native, allow_pickle and not session.is_native
         unpacker = Unpacker(session.packer.classes, has_pickles, session.notices, options.files, has_graphs)
+        if served is not None:
+            unpacker.remark = functools.partial(_withheld, session.dispatcher.node["peer"], frozenset(options.env))
         files, grows = session.data_files(options), not self._options.memory
         self._settings = Settings(options, files, session.packer, unpacker, grows, served=served)
         self._seed = secrets.token_bytes(16) if options.seed is None and not options.cache else b"%d" % (options.seed or 0)

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 from types import ModuleType
 
-from . import _imported, _system
+from . import _imported, _secrets, _system
 from ._errors import CannotSend
 from ._files import check_length
 from ._interpreters import Interpreter
@@ -150,8 +150,10 @@ def package_files(packages: Iterable[str]) -> Iterator[tuple[str, bytes]]:
             # Many packages look their version up there.
             for file in sorted(place.parent.glob(f"{package}-*.dist-info/METADATA")):
                 yield file.relative_to(place.parent).as_posix(), file.read_bytes()
-            for file in _files([place]):
-                if not file.name.endswith(_COMPILED):
+            files = list(_files([place]))
+            secrets = _secrets.among_files(str(file) for file in files if file.suffix != ".py" and not _is_installed(file))
+            for file in files:
+                if not file.name.endswith(_COMPILED) and str(file) not in secrets:
                     name = f"{package}/{file.relative_to(place).as_posix()}" if place.is_dir() else file.name
                     check_length(file.stat().st_size, f"the file {file}")
                     yield name, imported.get(str(file.absolute())) or file.read_bytes()

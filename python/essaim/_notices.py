@@ -164,7 +164,7 @@ class Notices:
         for name, calls in list(report.get("notes", {}).get("variable", {}).items())[:MOST]:
             if name in os.environ and not OF_MACHINE.fullmatch(name):
                 text = f"a call has read the environment variable `{name}`, which was not sent"
-                hint = f'unless it is a secret, name it: Swarm(env={{"{name}": os.environ["{name}"]}})'
+                hint = f'if the machines may read it, name it: Swarm(env={{"{name}": os.environ["{name}"]}})'
                 yield list(calls), functools.partial(self.differs, f"{text}\n  hint: {hint}")
         for subject, calls in list(report.get("notes", {}).get("global", {}).items())[:MOST]:
             module, _, name = subject.partition(" ")

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import io
+import itertools
 import os
 import stat
 import tempfile
@@ -19,7 +20,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from . import _files, _system
+from . import _files, _secrets, _system
 from ._errors import CannotSend, tell
 from ._files import DataFile
 from ._guest.paths import OWN, is_below
@@ -80,13 +81,27 @@ def _has_synced(handle: int) -> bool:
     return True
 
 
-def _entries(path: str, has_files: bool, above: tuple[tuple[int, int], ...] = ()) -> Iterator[_Entry]:
-    """Lists a file or a folder. Follows links, except those that lead nowhere or to a folder that contains them."""
+@functools.lru_cache(maxsize=1_024)
+def _tell_of_secret(path: str) -> None:
+    tell(f"{path!r} looks like a secret, and is not sent\n  hint: if the machines may read it, add it to `files`")
+
+
+def _without_secrets(found: list[tuple[str, _Entry]], named: Sequence[str]) -> Iterator[_Entry]:
+    """Returns the entries of a folder, except for the secrets that are not `named`. The folder itself comes first."""
+    secrets = _secrets.among_files((path for path, _ in found[1:]), hash(tuple(found)))
+    for path in sorted(secrets.difference(named)):
+        _tell_of_secret(path)
+    inside = tuple(path + os.sep for path in secrets)
+    return (entry for path, entry in found if path not in secrets and not path.startswith(inside))
+
+
+def _entries(path: str, has_files: bool, above: tuple[tuple[int, int], ...] = ()) -> Iterator[tuple[str, _Entry]]:
+    """Lists a file or a folder by paths. Follows links, except those that lead nowhere or to a folder that contains them."""
     about = os.stat(path)
     if stat.S_ISDIR(about.st_mode):
         # Some network drives of Windows give all folders the number 0.
         if (identity := (about.st_dev, about.st_ino)) not in above or not about.st_ino:
-            yield _folder(path)
+            yield path, _folder(path)
             for entry in list(os.scandir(path)):
                 if entry.is_dir() or (has_files and entry.is_file()):
                     yield from _entries(entry.path, has_files, (*above, identity))
@@ -94,7 +109,7 @@ def _entries(path: str, has_files: bool, above: tuple[tuple[int, int], ...] = ()
                     _tell_of_unsent(path)
     elif stat.S_ISREG(about.st_mode):
         _files.check_file(about.st_size + (8 << 10), path)
-        yield _Entry(_system.guest_path(path), about.st_size, _version(path, about))
+        yield path, _Entry(_system.guest_path(path), about.st_size, _version(path, about))
     else:
         raise CannotSend(f"{path} is neither a file nor a folder", "copy its content into a file")
 
@@ -104,10 +119,10 @@ def _listing(files: Sequence[str], outputs: Sequence[str]) -> list[_Entry]:
     folders = [path if os.path.isdir(path) else os.path.dirname(path) for path in outputs]
     found.update(map(_folder, folders))
     for path in [*files, *filter(os.path.isdir, outputs)]:
-        for entry in _entries(path, path in files):
-            found.add(entry)
-            if len(found) > _MOST:
-                raise CannotSend(f"with {path}, there are more than {_MOST:,} files and folders", "name fewer in each map")
+        listed = list(itertools.islice(_entries(path, path in files), _MOST + 1))
+        found.update(_without_secrets(listed, files) if path in files else (entry for _, entry in listed))
+        if max(len(found), len(listed)) > _MOST:
+            raise CannotSend(f"with {path}, there are more than {_MOST:,} files and folders", "name fewer in each map")
     entries = sorted(found)
     # An archive names only the folders that are empty.
     pairs = zip(entries, [*entries[1:], _Entry("")])

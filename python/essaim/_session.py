@@ -48,7 +48,9 @@ class Session:
             self.store.close(keep=False)
             raise
         packer.values.is_private = self.dispatcher.node["private"]
-        self._reader = _settings.Reader(packer, self.is_native, self.dispatcher.node["private"])
+        node = self.dispatcher.node
+        is_alone = bool(node["offline"] or (self.is_native and node.get("alone")))
+        self._reader = _settings.Reader(packer, self.is_native, node["private"], is_alone)
         # Dispatchers by their homes. A job can be attached only in the home that has submitted it.
         self._dispatchers = {self.dispatcher.node["home"]: self.dispatcher}
         self._futures: weakref.WeakSet[Future] = weakref.WeakSet()

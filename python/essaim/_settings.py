@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from . import _contents
+from . import _contents, _secrets
 from ._errors import CannotSend
 from ._guest import settings
 from ._guest.settings import Values
@@ -41,10 +41,12 @@ _INHERITED = _inherited()
 
 
 @functools.lru_cache(maxsize=1)
-def _set_variables(_key: object) -> Values:
+def _set_variables(_key: object, keeps_secrets: bool) -> Values:
     """Returns the environment variables that the program has set, and that mean something on another machine."""
     changed = settings.changed(dict(os.environ), _INHERITED)
-    return {name: value for name, value in changed.items() if value is not None and not OF_MACHINE.fullmatch(name)}
+    found = {name: value for name, value in changed.items() if value is not None and not OF_MACHINE.fullmatch(name)}
+    withheld = () if keeps_secrets else _secrets.among_variables(found)
+    return {name: value for name, value in found.items() if name not in withheld}
 
 
 def _is_numpy_seeded() -> bool:
@@ -70,10 +72,15 @@ class _Known(NamedTuple):
 
 
 class Reader:
-    """Settings for one `Swarm`. Only the user's own machines get the environment variables that the program has set."""
+    """Settings for one `Swarm`.
 
-    def __init__(self, packer: Packer, is_native: bool, is_private: bool) -> None:
-        self._packer, self._is_native, self._is_trusted = packer, is_native, is_native or is_private
+    Only the user's own machines get the environment variables that the program has set, and the secrets among them stay here.
+    `is_alone` is true if no other machine can run a call.
+    """
+
+    def __init__(self, packer: Packer, is_native: bool, is_private: bool, is_alone: bool = False) -> None:
+        self._packer, self._is_native, self._is_alone = packer, is_native, is_alone
+        self._is_trusted = is_native or is_private or is_alone
         self._known: dict[str, _Known] = {}
 
     def now(self, options: Options) -> tuple[tuple[str, bytes | str], ...]:
@@ -98,7 +105,8 @@ class Reader:
 
     def _present(self, env: Mapping[str, str]) -> Iterator[tuple[str, Values]]:
         # To decode all variables takes longer than to submit a call.
-        variables = _set_variables(tuple(vars(os.environ).get("_data", os.environ).items())) if self._is_trusted else {}
+        key = tuple(vars(os.environ).get("_data", os.environ).items()) if self._is_trusted else None
+        variables = _set_variables(key, self._is_alone) if self._is_trusted else {}
         variables = {name: value for name, value in variables.items() if name not in env}
         # A native process starts with `env`.
         yield "os", variables if self._is_native else variables | dict(env)

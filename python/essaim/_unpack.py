@@ -65,6 +65,8 @@ class Unpacker:
         self.classes, self.notices, self._sent = classes, notices or Notices(), sent
         self.allows_pickle, self.allows_graphs = allows_pickle, allows_graphs
         self.printer = Printer()
+        # Returns further lines for the traceback of an exception from a peer.
+        self.remark: Callable[[str], str] = lambda peer: ""
 
     def outcomes(
         self, output: bytes | Value, count: int, peer: str, native: Mapping[int, tuple[str, Outcome]] = {}, defers: bool = False
@@ -147,7 +149,8 @@ class Unpacker:
                     if isinstance(error, OSError) and names and names[0] in errno.errorcode.values():
                         error.errno = getattr(errno, names[0])
                         error.args = (error.errno, *error.args[1:])
-                    object.__setattr__(error, "__cause__", RemoteTraceback(f"on {peer}\n{printable(frames).rstrip()}"))
+                    text = f"on {peer}\n{printable(frames).rstrip()}{self.remark(peer)}"
+                    object.__setattr__(error, "__cause__", RemoteTraceback(text))
                     return Outcome(None, error)
                 case ["refused", str(name)]:
                     message = f"a result contains a `{printable(name, 100)}`, which can travel only as a pickle"

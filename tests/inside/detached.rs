@@ -179,7 +179,7 @@ fn a_detached_command_finds_the_project_as_it_was_and_its_changes_come_home() {
 }
 
 #[test]
-fn attach_ends_as_the_command_has_and_saves_only_the_logs_of_a_failed_one() {
+fn attach_ends_as_the_command_has_and_saves_the_files_of_a_failed_one() {
     let bench = Bench::new(&["a"]);
     let script =
         "sleep 1; echo run >>$M/log; echo half >out; echo why >reason; echo sorry >&2; exit 7";
@@ -188,7 +188,7 @@ fn attach_ends_as_the_command_has_and_saves_only_the_logs_of_a_failed_one() {
     assert_eq!(ran.status, 7, "{}", ran.stderr);
     assert!(ran.stderr.contains("sorry\n"), "{}", ran.stderr);
     assert_eq!((bench.file("reason"), bench.log().len()), ("why\n".into(), 1));
-    assert!(!bench.project.join("out").exists());
+    assert_eq!(bench.file("out"), "half\n");
 }
 
 #[test]

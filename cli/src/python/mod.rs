@@ -9,6 +9,7 @@ mod followed;
 mod frames;
 mod here;
 mod install;
+pub mod secrets;
 mod step;
 
 use std::collections::BTreeMap;

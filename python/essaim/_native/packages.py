@@ -20,6 +20,7 @@ from importlib.machinery import all_suffixes
 from pathlib import Path
 from typing import NamedTuple
 
+from .. import _secrets
 from .._errors import tell
 from . import interpreter, layers
 from .layers import File
@@ -213,7 +214,9 @@ def _files_of(root: str, is_own: bool = False) -> Iterator[File]:
         return not is_private and not path.endswith("/essaim/interpreter")
 
     archives = [] if os.path.exists(root) else [str(one) for one in Path(root).parents if one.is_file()]
-    return layers.listed(archives[0] if archives else root, is_wanted)
+    files = list(layers.listed(archives[0] if archives else root, is_wanted))
+    secrets = _secrets.among_files(file.path for file in files if is_own and not file.path.endswith((".py", ".pyc")))
+    return (file for file in files if file.path not in secrets)
 
 
 def _own_files(root: str) -> list[File]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import json
 import os
 import shlex
 import shutil
@@ -88,12 +89,13 @@ class Executor(RemoteExecutor):
         self._command = [command, "exec", *hosts, *options]
         is_as_here = not settings.declared_only
         if is_as_here:
-            _check_as_here(command)
             self.logger.info(_AS_HERE)
         # A Snakefile can set variables for its commands. Lists of this machine's folders would be wrong elsewhere.
         changed = dict(os.environ.items() - _FIRST_VARIABLES.items())
         variables = {name: value for name, value in changed.items() if not name.endswith(("PATH", "TMPDIR", "_HOME"))}
-        self._steps = Steps(self.workflow, variables | self.envvars(), is_as_here, "--no-software" not in options)
+        variables |= self.envvars()
+        secrets = _secrets_among(command, variables)
+        self._steps = Steps(self.workflow, variables, secrets, is_as_here, "--no-software" not in options)
         self._running: set[subprocess.Popen[bytes]] = set()
         self._is_cancelled = False
         self._steps.refuse(self.workflow.dag.needrun_jobs())
@@ -183,10 +185,13 @@ class Executor(RemoteExecutor):
             process.wait()
 
 
-def _check_as_here(command: str) -> None:
-    """Raises an error if the command `essaim` is too old for `--as-here`."""
-    if b"--as-here" not in subprocess.run([command, "exec", "--help"], capture_output=True).stdout:
-        raise WorkflowError(f"essaim: {command} has no option --as-here\n  hint: upgrade it, or add --essaim-declared-only")
+def _secrets_among(command: str, variables: dict[str, str]) -> list[str]:
+    """Returns the names of the variables that the command `essaim` takes for secrets. Raises an error if it is too old."""
+    texts = {name: value.encode(errors="replace").decode() for name, value in variables.items()}
+    answer = subprocess.run([command, "find-secrets"], input=json.dumps({"variables": texts}).encode(), capture_output=True)
+    if answer.returncode:
+        raise WorkflowError(f"essaim: {command} is older than this plugin\n  hint: upgrade it")
+    return list(json.loads(answer.stdout))
 
 
 async def _prepare(job: Any) -> None:

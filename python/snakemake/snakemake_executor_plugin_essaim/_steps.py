@@ -72,7 +72,7 @@ class Step:
     inputs: list[str]
     stdin: bytes
     folder: str | None
-    variables: dict[str, str] | None
+    variables: dict[str, str]
 
 
 @dataclass
@@ -90,11 +90,14 @@ class _Program:
 class Steps:
     """Translator of the jobs of a workflow, with the environment `variables` that it has declared.
 
+    The values of the `secrets` among them are in no step's input, which a host may write to its disk.
     If `finds_software` is true, a step sends the environments in the `PATH` that have its commands.
     """
 
-    def __init__(self, workflow: Any, variables: dict[str, str], is_as_here: bool, finds_software: bool) -> None:
-        self._workflow, self._variables = workflow, variables
+    def __init__(
+        self, workflow: Any, variables: dict[str, str], secrets: list[str], is_as_here: bool, finds_software: bool
+    ) -> None:
+        self._workflow, self._variables, self._secrets = workflow, variables, secrets
         self._is_as_here, self._finds_software = is_as_here, finds_software
         self._methods = workflow.deployment_settings.deployment_method
 
@@ -169,7 +172,10 @@ class Steps:
             inputs = [file for file in inputs if not is_flagged(file, "sourcecache_entry")]
             words.append(f"--env=ESSAIM_SNAKEMAKE={{environment}}{sys.executable}")
         words += [f"--with={it}" for it in environments]
-        words += [f"--env={name}={value}" for name, value in self._variables.items()]
+        # Every user of this machine can read a command line. Only the functions of bash have other names.
+        words += [
+            f"--env={name}" if name.isidentifier() else f"--env={name}={value}" for name, value in self._variables.items()
+        ]
         words += [f"--out={path}" for path in _distinct(outputs, program.folder)]
         words += [f"--log={path}" for path in _distinct(logs, program.folder)]
         return Step(
@@ -178,7 +184,7 @@ class Steps:
             stdin=program.stdin,
             folder=program.folder,
             # essaim serves the software to which its own variables lead.
-            variables=_software.variables_with(modules) if modules else None,
+            variables={**(_software.variables_with(modules) if modules else os.environ), **self._variables},
         )
 
     def _guard(self, job: Any) -> str:
@@ -226,7 +232,7 @@ class Steps:
             "start": place(workflow.workdir_init),
             "own": [] if self._is_as_here else [place(os.path.join(it, ".snakemake")) for it in [workflow.workdir_init, "."]],
             "downloads": _sources.downloads(workflow),
-            "facts": [Facts.of(one, root, made, list(self._variables)) for one in members],
+            "facts": [Facts.of(one, root, made, [it for it in self._variables if it not in self._secrets]) for one in members],
             "hidden": hidden,
             "interpreter": has_software and not job.is_group() and (job.is_script or job.is_wrapper),
         }

@@ -110,5 +110,5 @@ fn a_folder_travels_without_the_secrets_that_nothing_names() {
     let mut sandboxed = world.author("run");
     sandboxed.args(["--data", "in"]).arg(guest("cat")).args([":::", "in/prod.env"]);
     let ran = run(sandboxed.current_dir(world.dir.path()), b"");
-    assert!(ran.stdout.is_empty() && ran.stderr.contains("looks like a secret"), "{ran:?}");
+    assert!(ran.stdout == b"errno 44\n" && ran.stderr.contains("looks like a secret"), "{ran:?}");
 }
