@@ -16,14 +16,18 @@ ip link set lo up && ip link add lan type veth peer name far && ip address add 1
 ip link set lan up && ip link set far up && ip route add default dev lan && exec "$@"
 """
 PROGRAM = """
-import sys
+import sys, time
 from essaim import Swarm
 
 def table(name): return open(f"/proc/net/{name}").read().splitlines()
-with Swarm(public=sys.argv[1] == "True", cpus=1) as swarm:
+def has_sent(): return any(int(line.split(":")[1].split()[9]) for line in table("dev")[2:])
+public = sys.argv[1] == "True"
+with Swarm(public=public, cpus=1) as swarm:
     assert list(swarm.map(abs, [-1, -2])) == [1, 2]
     sockets = sum(len(table(name)) - 1 for name in ["tcp", "udp"])
-print(sockets > 0, sum(int(line.split(":")[1].split()[9]) for line in table("dev")[2:]) > 0)
+    while public and not has_sent():
+        time.sleep(0.05)
+print(sockets > 0, has_sent())
 """
 
 
@@ -38,8 +42,12 @@ def _no_swarm(monkeypatch):
 def test_only_a_public_swarm_opens_a_port_or_sends_a_packet(_no_swarm, tmp_path, public):
     if subprocess.run(["sh", "-c", "unshare -rn true"], capture_output=True).returncode:
         pytest.skip("optional: `unshare -rn` gives no network namespace")
-    # Without a cache, the interpreter is prepared, too.
-    environment = os.environ | ({} if public else {"XDG_CACHE_HOME": str(tmp_path)})
+    # The settings of the other tests keep nodes on loopback.
+    (tmp_path / "essaim.toml").touch()
+    environment = os.environ | {"ESSAIM_CONFIG": str(tmp_path / "essaim.toml")}
+    if not public:
+        # Without a cache, the interpreter is prepared, too.
+        environment["XDG_CACHE_HOME"] = str(tmp_path)
     command = ["unshare", "-rn", "sh", "-c", NETWORK, "sh", sys.executable, "-c", PROGRAM, str(public)]
     done = subprocess.run(command, capture_output=True, text=True, env=environment)
     assert done.stdout == f"{public} {public}\n", done.stderr
