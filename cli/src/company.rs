@@ -3,8 +3,9 @@
 use essaim_jobs::Diagnostic;
 use essaim_net::SwarmName;
 
+use crate::args::parallel_line::Line;
 use crate::args::service::{ServiceAction, ServiceArgs};
-use crate::args::{Command, Global, Join};
+use crate::args::{self, Command, Global, Join};
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::node::{Company, NodeOptions, WAYS};
@@ -52,6 +53,22 @@ pub fn settle(console: Console, global: &Global, command: &Command) -> Result<No
         _ => {}
     }
     Ok(options)
+}
+
+/// Checks the options before the verb `parallel`, which are those of its steps.
+///
+/// # Errors
+/// Returns the errors of [`settle`].
+pub fn check_line(line: &Line) -> Result<(), Fail> {
+    if line.global.is_empty() {
+        return Ok(());
+    }
+    let step = ["exec", "--", "true"].map(Into::into);
+    // Wrong settings matter only once the run needs another machine.
+    let Ok(cli) = args::parse([&["essaim".into()], &line.global[..], &step].concat()) else {
+        return Ok(());
+    };
+    settle(line.console, &cli.global, &cli.command).map(drop)
 }
 
 /// Returns the options for `essaim join`, if the user has named no swarm.

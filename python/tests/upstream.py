@@ -72,7 +72,7 @@ def archive(root: Path, file: Path) -> bytes:
 
 
 def main(root: Path, limit: int, patterns: list[str]) -> None:
-    with Swarm(secrets.token_hex(8), python="scientific", cpus=1, memory="3GiB", timeout=120, retries=0) as swarm:
+    with Swarm(secrets.token_hex(8), public=True, python="scientific", cpus=1, memory="3GiB", timeout=120, retries=0) as swarm:
         for file in sorted(path.relative_to(root) for pattern in patterns for path in root.glob(pattern)):
             # A module among the arguments becomes part of the image.
             library = importlib.import_module(".".join(file.parts[: file.parts.index("tests")]))

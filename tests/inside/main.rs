@@ -10,6 +10,7 @@ mod claims;
 #[cfg(linux)]
 mod cluster;
 mod collusion;
+mod company;
 #[cfg(target_os = "linux")]
 mod detached;
 mod doors;

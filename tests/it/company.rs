@@ -84,6 +84,11 @@ fn what_needs_other_machines_is_refused_with_both_ways() {
         refused(essaim(&world, line).args(["--swarm", "lab"]), 2, &["lab.swarm", "--public"]);
         refused(essaim(&world, line).env("ESSAIM_SWARM", "lab"), 2, &["lab.swarm", "--public"]);
     }
+    for (line, status) in
+        [("--swarm=lab parallel echo ::: a", 255), ("--swarm=lab exec -- true", 2)]
+    {
+        refused(&mut essaim(&world, line), status, &["lab.swarm", "--public"]);
+    }
 }
 
 #[test]
@@ -122,6 +127,7 @@ fn a_saved_job_goes_on_here_and_reaches_strangers_only_if_asked() {
     let mut lender = Worker::start(essaim(&world, "join --public"));
     refused(essaim(&world, "attach").arg(&id), 1, &["strangers", "--public"]);
     assert_eq!(lender.interrupt()["chunks_run"], 0);
+    refused(essaim(&world, "attach --cpus 0").arg(&id), 2, &["--public"]);
     let output = run(essaim(&world, "attach").arg(&id), b"").well().stdout;
     assert_eq!(output.trim_ascii(), b"kept");
 }

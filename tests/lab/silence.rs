@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use essaim_test_support::{Worker, root, run, spawn, wait_for};
+use essaim_test_support::{Worker, root, run, script, spawn, wait_for, with_path};
 use tempfile::TempDir;
 
 use crate::begin_with;
@@ -103,6 +103,21 @@ fn without_an_option_no_command_sends_a_packet_or_opens_a_port() {
     assert!(sockets.len() == 1 && sockets[0].contains(": 0100007F:"), "only the page: {sockets:?}");
     assert_eq!(run(&mut cafe.essaim(0, "run primes 0..1000"), b"").well().stdout, b"168\n");
     assert_eq!(cafe.sent(0), 0);
+}
+
+#[test]
+fn a_job_on_hosts_searches_for_nobody_else() {
+    let Some(_turn) = begin_with(namespace::missing) else { return };
+    let cafe = Cafe::new(2);
+    let _stranger = cafe.lend(1);
+    // The host is the same machine, so nothing has to leave it.
+    let bin = cafe.dir.path().join("bin");
+    let ssh = "#!/bin/sh\nwhile [ \"$1\" != -- ]; do shift; done\nHOME=${0%/*} TMPDIR=${0%/*} sh -c \"$3\"";
+    script(bin.join("ssh"), ssh);
+    std::os::unix::fs::symlink(essaim_test_support::essaim(), bin.join("essaim")).unwrap();
+    let mut job = with_path(cafe.essaim(0, "run -S n1 --cpus 0 primes 0..200_000_000"), bin);
+    assert_eq!(run(&mut job, b"").well().stdout, b"11078937\n");
+    assert_eq!(cafe.machines[0].traffic().sent, 0);
 }
 
 #[test]

@@ -63,10 +63,15 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
                     let is_native = manifest.is_native() && options.swarm.is_private();
                     let terms = native.terms_for(Description::of(manifest).extras.gpus > 0);
                     let options = &options.with_native(is_native.then_some(terms));
-                    if let Ok(Some(saved)) = SavedJob::find(&home, job.id())
-                        && let Some(kept) = kept_results(console, options, &home, &saved).await
-                    {
-                        at_peers = kept.report(console);
+                    if let Ok(Some(saved)) = SavedJob::find(&home, job.id()) {
+                        if options.is_offline()
+                            && machine.cpus == 0
+                            && saved.sealed()?.len() < manifest.chunks.into()
+                        {
+                            return Err(node::no_cores());
+                        }
+                        let kept = kept_results(console, options, &home, &saved).await;
+                        at_peers = kept.map_or(0, |kept| kept.report(console));
                     }
                     match left_to {
                         // The user has left the job to the hosts, and not to this machine.

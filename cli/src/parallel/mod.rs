@@ -70,7 +70,7 @@ const SETTINGS_BYTES: u64 = 1 << 20;
 
 /// Runs a command line, and returns its exit status.
 pub fn main(line: &Line) -> ExitCode {
-    match run(line) {
+    match crate::company::check_line(line).and_then(|()| run(line)) {
         Ok(status) => status.into(),
         Err(fail) if fail.kind() == ErrorKind::OutputClosed => line.console.report_error(&fail),
         Err(fail) => {

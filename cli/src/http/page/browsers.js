@@ -80,7 +80,8 @@ export function Browsers() {
     ${data.link && html`<${Invitation} link=${data.link} />`}
     <p class="soft">
       Any phone or computer that opens the link works on your jobs. Whoever has it can read their programs and inputs.
-      By default, the link is announced on BitTorrent's public DHT, where anybody can see your IP address.
+      Computers in other networks find it after <code>essaim invite --internet</code>, on BitTorrent's public DHT, where
+      anybody can see your IP address.
     </p>
     ${data.tabs.length > 0 && html`<${Table} label="Volunteers" columns=${COLUMNS} rows=${data.tabs}
       rowKey=${(/** @type {Tab} */ tab) => tab.tab} />`}
