@@ -95,7 +95,6 @@ fn what_needs_other_machines_is_refused_with_both_ways() {
 fn a_job_is_not_given_to_a_running_node_that_lends_to_strangers() {
     let world = user();
     let mut lender = Worker::start(essaim(&world, "join --public"));
-    settings(&world, &format!("peer = ['{}']", lender.address));
     assert_eq!(run(&mut essaim(&world, "run primes 0..1000"), b"").well().stdout, b"168\n");
     assert_eq!(lender.interrupt()["chunks_run"], 0);
 }
