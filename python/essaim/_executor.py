@@ -91,7 +91,7 @@ class Executor(concurrent.futures.Executor):
             options = dataclasses.replace(options, files=(), outputs=())
         # Volunteers may run the calls of the sandbox, in any swarm.
         has_pickles, has_graphs = allow_pickle and session.is_native, allow_pickle and not session.is_native
-        unpacker = Unpacker(session.packer.classes, has_pickles, session.notices, options.files, has_graphs)
+        unpacker = Unpacker(session.packer.classes, has_pickles, session.notices, options.files, has_graphs, options.discard)
         if served is not None:
             unpacker.remark = functools.partial(_withheld, session.dispatcher.node["peer"], frozenset(options.env))
         files, grows = session.data_files(options), not self._options.memory
@@ -297,6 +297,7 @@ class Executor(concurrent.futures.Executor):
             about |= {"home": dispatcher.node["home"], "swarm": dispatcher.node["swarm"], "native": session.is_native}
             about |= {name: getattr(settings.options, name) for name in ["files", "outputs"]}
             about |= {"allow_pickle": settings.unpacker.allows_pickle, "graphs": settings.unpacker.allows_graphs}
+            about |= {"keeps_files": not settings.unpacker.discards}
             journal = Journal.create(id, about) if items and settings.served is None else None
             if journal:
                 # The map may outlive this process.

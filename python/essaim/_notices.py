@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import Any
 
 from . import _system
-from ._errors import DifferenceWarning, printable
+from ._errors import DifferenceWarning, SwarmError, printable
 from ._guest import logs, lookups, quiet
 from ._guest.notices import MOST, Filter
 from ._guest.paths import is_below
@@ -27,6 +27,8 @@ from ._settings import OF_MACHINE
 _LENGTH = 4_000
 # Maximum number of warnings about the paths in one folder, and of all warnings that are remembered.
 _PER_FOLDER, _REMEMBERED = 10, 10_000
+# Beginning of a path that `tempfile` has chosen. Programs leave such files behind without needing them.
+_OF_TEMPFILE = re.compile(r"/tmp/tmp\w{8}")
 _SEND = "name it in Swarm(files=[…])"
 _FETCH = "name it, or its folder, in Swarm(outputs=[…])"
 _SEND_OR_FETCH = "if the call reads your file, name it in Swarm(files=[…]); to save changes, in Swarm(outputs=[…])"
@@ -138,6 +140,15 @@ class Notices:
                 hint = "install that version here, or compare some results with the option check=10"
                 self.differs(f"{package} has version {here} here, and {there} in the sandbox\n  hint: {hint}")
 
+    def take_losses(self, report: Mapping[str, Any]) -> dict[object, Exception]:
+        """Removes the notes about files that have no way here from the report of a chunk. Returns the errors of their calls."""
+        lost = report.get("notes", {}).get("lost", {})
+        errors: dict[object, Exception] = {}
+        for path in [path for path in lost if not _OF_TEMPFILE.match(path)]:
+            text, hint = self._described("lost", path, ())
+            errors |= dict.fromkeys(lost.pop(path), SwarmError(text, f"{hint}; discard=True throws such files away"))
+        return errors
+
     def show(
         self, report: Mapping[str, Any], sent: Sequence[str], rebuilt: Callable[[Any], object]
     ) -> Iterator[tuple[object, Warning]]:
@@ -192,23 +203,27 @@ class Notices:
         file = source if source and os.path.basename(source) == file else f"<{file.strip('<>')}>"
         warnings.warn_explicit(warning, type(warning), file, line, module, self._registry)
 
-    def _of_path(self, kind: str, path: str, sent: Sequence[str]) -> None:
+    def _described(self, kind: str, path: str, sent: Sequence[str]) -> tuple[str, str]:
+        """Returns the text and the hint for a note about a path."""
         # A sandbox without the options `files` and `outputs` works in its root folder.
         top = _system.host_path("/" + path.lstrip("/").partition("/")[0])
         is_relative = kind == "lost" and path.startswith("/") and not has_root(path)
         is_relative = is_relative and _system.is_local(top) and not os.path.isdir(top)
-        (text, hint), group = _PATHS[kind], (kind, os.path.dirname(path))
+        (text, hint), name = _PATHS[kind], _system.host_path(path[is_relative:_LENGTH])
+        if kind == "missed" and is_below(path, map(_system.guest_path, sent)):
+            hint = _TOO_LATE
+        elif kind == "missed" and (model := re.match(r".*/huggingface/hub/[^/]+", name)):
+            hint = f"name the folder of the model: Swarm(files=[{model[0]!r}])"
+        elif kind == "lost" and _system.is_local(name) and os.path.isfile(os.path.expanduser(name)):
+            hint = _SEND_OR_FETCH
+        if self._is_native and kind != "maybe-listed":
+            hint += "; or let calls use your files as they do here, with Swarm(as_here=True)"
+        return text.format(repr(name)), hint
+
+    def _of_path(self, kind: str, path: str, sent: Sequence[str]) -> None:
+        group = kind, os.path.dirname(path)
         if self._per_folder[group] < _PER_FOLDER:
-            name = _system.host_path(path[is_relative:_LENGTH])
-            if is_below(path, map(_system.guest_path, sent)):
-                hint = _TOO_LATE if kind == "missed" else hint
-            elif kind == "missed" and (model := re.match(r".*/huggingface/hub/[^/]+", name)):
-                hint = f"name the folder of the model: Swarm(files=[{model[0]!r}])"
-            elif kind == "lost" and _system.is_local(name) and os.path.isfile(os.path.expanduser(name)):
-                hint = _SEND_OR_FETCH
-            if self._is_native and kind != "maybe-listed":
-                hint += "; or let calls use your files as they do here, with Swarm(as_here=True)"
-            text = text.format(repr(name))
+            text, hint = self._described(kind, path, sent)
             if self._per_folder[group] == _PER_FOLDER - 1 and f"{text}\n  hint: {hint}" not in self._told:
                 text += "; no further files of this folder are reported"
             self._per_folder[group] += self.differs(f"{text}\n  hint: {hint}")

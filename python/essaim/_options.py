@@ -83,6 +83,8 @@ class Options:
     live : bool, default False
         True if the lines that calls print appear at once, on standard error. They are not checked, and come again if a call
         runs again. A redirected standard output still gets its text with the results.
+    discard : bool, default False
+        True if the files that calls write outside `outputs` are thrown away. Otherwise, such a call fails.
     """
 
     # Maximum of `memory`, in GiB.
@@ -107,6 +109,7 @@ class Options:
     wrong_below: float | None = None
     gpus: float = 0
     live: bool = False
+    discard: bool = False
 
     def changed(self, changes: Mapping[str, object]) -> Options:
         """Returns these options with some others. Raises `TypeError` or `ValueError` if one is wrong."""
@@ -135,6 +138,7 @@ class Options:
             ("gpus", new.gpus in range(65) or _is_share(new.gpus) and new.gpus >= 0.01, "up to 64, or a part such as 0.5"),
             ("speculate", isinstance(new.speculate, bool), "True or False"),
             ("live", isinstance(new.live, bool), "True or False"),
+            ("discard", isinstance(new.discard, bool), "True or False"),
         ]:
             if not is_right:
                 raise ValueError(f"the option `{name}` must be {rule}, and not {getattr(new, name)!r:.200}")
@@ -198,6 +202,7 @@ class HereOptions(NativeOptions):
             ("cache", "essaim cannot tell if an earlier result still holds"),
             ("speculate", "a batch runs only once at a time"),
             ("live", "what a call prints comes with its result"),
+            ("discard", "what a call writes comes home"),
         ]:
             if getattr(self, name):
                 raise ValueError(f"the option `{name}` does not go with `as_here`: {reason}\n  hint: leave it out")

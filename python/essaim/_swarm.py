@@ -356,7 +356,8 @@ class Swarm(Executor):
                     "if no volunteer has worked on it, attach it from Swarm(allow_pickle=True); otherwise run it again",
                 )
             classes, files = dict.fromkeys(about["classes"]), about.get("files", ())
-            unpacker = Unpacker(classes, about["allow_pickle"], session.notices, files, about.get("graphs", False))
+            has_graphs, discards = about.get("graphs", False), not about.get("keeps_files")
+            unpacker = Unpacker(classes, about["allow_pickle"], session.notices, files, has_graphs, discards)
             results = Results(unpacker, is_stream=False)
             results.total, results.is_kept = about["calls"], True
             calls = Mapped(about["function"], self._settings, Context(), b"", 1, None, results)

@@ -31,6 +31,7 @@ class CallOptions(TypedDict, total=False):
     speculate: bool
     gpus: float
     live: bool
+    discard: bool
 
 
 class SwarmOptions(CallOptions, total=False):

@@ -14,7 +14,7 @@ import operator
 import sys
 import traceback
 from collections.abc import Callable, Mapping, Sequence
-from typing import IO, NamedTuple
+from typing import IO, Any, NamedTuple
 
 from . import _check, _system
 from ._check import Outcome
@@ -61,9 +61,10 @@ class Unpacker:
         notices: Notices | None = None,
         sent: Sequence[str] = (),
         allows_graphs: bool = False,
+        discards: bool = False,
     ) -> None:
         self.classes, self.notices, self._sent = classes, notices or Notices(), sent
-        self.allows_pickle, self.allows_graphs = allows_pickle, allows_graphs
+        self.allows_pickle, self.allows_graphs, self.discards = allows_pickle, allows_graphs, discards
         self.printer = Printer()
         # Returns further lines for the traceback of an exception from a peer.
         self.remark: Callable[[str], str] = lambda peer: ""
@@ -81,7 +82,7 @@ class Unpacker:
             if type(report["values"]) is not list or len(report["values"]) != count:
                 raise ValueError(f"it does not have {count} results")
             decoder = Decoder(len(output), buffers, self._sent_class, self._sent_classes)
-            errors = dict(self.notices.show(report, self._sent, lambda tree: self._exception(tree, decoder, peer)))
+            errors = self._errors(report, lambda tree: self._exception(tree, decoder, peer))
         except Exception as error:
             message = f"the output of {peer} is malformed: {_described(error)}"
             return [Outcome(None, BadResult(message, 'if the machine lies, trust="quorum" checks all results'))] * count
@@ -133,8 +134,13 @@ class Unpacker:
         with contextlib.suppress(Exception):
             has_notes = isinstance(output, Value) or b'"notes"' in output
             report = split_report(output)[1] | {"warnings": [], "logs": []} if has_notes else {}
-            for error in {error for _, error in self.notices.show(report, self._sent, lambda tree: None)}:
+            for error in set(self._errors(report, lambda tree: None).values()):
                 tell(str(error))
+
+    def _errors(self, report: Mapping[str, Any], rebuilt: Callable[[Any], object]) -> dict[object, Exception]:
+        """Shows the warnings in a report. Returns the errors that its calls get, by their positions, or at -1 for all."""
+        losses = self.notices.take_losses(report)
+        return dict(self.notices.show(report, self._sent, rebuilt)) | ({} if self.discards else losses)
 
     def _exception(self, tree: object, decoder: Decoder, peer: str) -> Exception | None:
         error = self._outcome(tree, decoder, peer).value if type(tree) is list and tree[:1] != ["graph"] else None

@@ -115,7 +115,7 @@ def test_a_reading_of_the_clock_is_reported_once(swarm, function):
 
 def test_the_last_warning_about_a_folder_says_that_no_more_follow(swarm):
     with pytest.warns(DifferenceWarning, match="does not reach") as seen:
-        list(swarm.map(lambda n: open(f"/tmp/lost-{n}", "w").close(), range(30)))
+        list(swarm.map(lambda n: open(f"/tmp/tmp{n:08}", "w").close(), range(30)))
     assert ["no further" in str(one.message) for one in seen] == [False] * 9 + [True]
 
 

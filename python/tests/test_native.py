@@ -26,7 +26,7 @@ import pytest
 from conftest import linux, new_key, until, write
 
 import essaim
-from essaim import BadResult, CallFailed, CannotSend, DifferenceWarning, Swarm
+from essaim import BadResult, CallFailed, CannotSend, DifferenceWarning, Swarm, SwarmError
 from essaim._connection import command
 from essaim._guest import sections
 from essaim._native import layers, status
@@ -196,14 +196,14 @@ def test_files_are_read_and_written_by_relative_and_by_absolute_paths(native, tm
     assert found == [work("x", ""), work("y", str(tmp_path))]
 
 
-def test_a_file_that_is_missed_or_lost_gives_a_warning(native, tmp_path, monkeypatch):
+def test_a_file_that_is_missed_gives_a_warning_and_one_that_is_lost_an_error(native, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write(tmp_path, {"here.txt": ""})
     with pytest.warns(DifferenceWarning, match="here.txt.*only on this machine"):
         assert not native.submit(os.path.exists, "here.txt").result()
     with pytest.warns(DifferenceWarning, match="only on this machine|has more in it"):
         assert not native.submit(glob.glob, f"{tmp_path}/*.txt").result()
-    with pytest.warns(DifferenceWarning, match="new.txt.*does not reach"):
+    with pytest.raises(SwarmError, match="new.txt.*does not reach"):
         native.submit(Path("new.txt").write_text, "x").result()
 
 

@@ -216,10 +216,11 @@ def test_copies_and_the_home_folder_work(swarm, folder, monkeypatch):
 
 @pytest.mark.parametrize("files", [[], ["in"]])
 @pytest.mark.parametrize("path", ["out.txt", "results/out.txt", "/tmp/essaim-lost.txt", "in/a.txt", "in/new.txt", "{}/new"])
-def test_a_write_that_is_lost_is_reported(swarm, folder, path, files):
-    with pytest.warns(DifferenceWarning) as seen:
+@pytest.mark.filterwarnings("ignore::essaim.DifferenceWarning")
+def test_a_call_fails_if_what_it_writes_has_no_way_here_unless_that_is_asked(swarm, folder, path, files):
+    with pytest.raises(SwarmError, match=f"written .*{os.path.basename(path)}.*\n.*outputs=.*discard=True"):
         swarm.options(files=files).submit(write, path.format(folder)).result()
-    assert any(re.search(f"written .*{os.path.basename(path)}.*\n.*outputs=", str(one.message)) for one in seen)
+    assert swarm.options(files=files, discard=True).submit(write, path.format(folder)).exception() is None
 
 
 @pytest.mark.parametrize(
@@ -253,9 +254,10 @@ def test_a_look_at_an_output_is_reported_only_if_it_was_there_before(swarm):
         saving.submit(ensure, "out/a/b/c").result()
 
 
-def test_a_lost_write_is_reported_although_nobody_reads_the_results():
-    with pytest.warns(DifferenceWarning, match="written '.*usr.+lost'"), Swarm(cpus=1) as swarm:
+def test_a_lost_write_is_reported_although_nobody_reads_the_results(capsys):
+    with Swarm(cpus=1) as swarm:
         swarm.map(write, ["/usr/lost"])
+    assert re.search("written '.*usr.+lost'", capsys.readouterr().err)
 
 
 def test_other_differences_of_files_are_reported(swarm):

@@ -233,7 +233,7 @@ pub struct JobArgs {
     ///
     /// The job keeps its own --timeout, --retries, --halt and --keep. Other limits except --wall,
     /// the chunk size, the checks, and all that --no-cache lists must be the same; otherwise a new
-    /// job starts. An unchanged command continues its job without this option.
+    /// job starts. Without --as-here, an unchanged command continues its job by itself.
     #[arg(long)]
     pub resume: bool,
     /// Leave the job to other machines, and print its name

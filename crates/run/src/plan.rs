@@ -134,6 +134,7 @@ impl Plan {
             seed,
             limits,
             native: invocation.native.clone(),
+            as_here: invocation.as_here.clone(),
             has_trees,
             ..ProgramSpec::default()
         };

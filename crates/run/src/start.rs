@@ -24,6 +24,7 @@ use super::lanes::{Jobs, LaneKind};
 use super::options::RunOptions;
 use super::output::{Destination, Logs};
 use super::plan::Plan;
+use super::stored::check_unedited;
 use super::template::JobTemplate;
 use super::trial::ThreadCount;
 
@@ -97,7 +98,7 @@ impl Plan {
         }
         let chunks = draft.chunks();
         let bytes = draft.bytes();
-        let rule = match options.resume {
+        let rule = match template.resumes() {
             true => Continuing::Always,
             false if may_continue && options.more.is_of_command => Continuing::IfSame,
             false => Continuing::Never,
@@ -107,6 +108,10 @@ impl Plan {
             .await?;
         if job.again {
             notes.store(&reporter, home.dir(), job.id);
+            // With a view, the job has a run of its own.
+            let earlier = Description::of(&job.manifest);
+            check_unedited(home.dir(), &job.manifest, || job.outputs.sealed().len())?;
+            to = to.map(|to| to.bringing_home(home.dir(), &earlier)).transpose()?;
         }
         let fields = json!({
             "job": job.id.to_string(),
@@ -167,6 +172,9 @@ impl Plan {
     pub fn needs_own_job(&self) -> Option<&'static str> {
         if self.template.is_streamed {
             Some("an input that is still being read cannot be compared")
+        } else if self.template.description.as_here.is_some() && !self.template.options.resume {
+            // Its results may have been removed since. A shell would run all commands again, too.
+            Some("with --as-here, only --resume or `essaim attach` continues a job")
         } else if self.template.options.detach && !self.template.reuse {
             // The output of such a job can be collected only once.
             Some("--detach with --no-cache starts a job of its own")

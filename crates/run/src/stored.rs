@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use essaim_base::description::Description;
-use essaim_jobs::Diagnostic;
 use essaim_jobs::as_here::AsHere;
+use essaim_jobs::{Diagnostic, Manifest};
 use essaim_node::{
     ChunkLabels, Fold, Segment, bound_fields, bound_lines, doubt, earlier_bound, mounted,
     own_bound, sandbox, spec,
@@ -99,7 +99,8 @@ impl Attaching {
     ) -> Result<Run, Error> {
         let Attaching { output, is_new, to, reporter, failure } = self;
         let description = Description::of(&files.row().manifest.body);
-        check_unedited(service.home().dir(), &files, description.as_here.as_ref())?;
+        let finished = || files.open().map_or(0, |(_, outputs)| outputs.sealed().len());
+        check_unedited(service.home().dir(), &files.row().manifest.body, finished)?;
         let of_steps = step_reader(service, &files, is_new, &reporter, failure)?;
         let to =
             to.with_files_of(files.row())?.bringing_home(service.home().dir(), &description)?;
@@ -133,18 +134,21 @@ impl Attaching {
 }
 
 /// Checks that the remaining chunks of a job would get the same files of this machine as the finished ones.
-fn check_unedited(home: &Path, job: &JobFiles, as_here: Option<&AsHere>) -> Result<(), Error> {
-    let run = as_here.and_then(|job| job.run);
+pub(crate) fn check_unedited(
+    home: &Path,
+    job: &Manifest,
+    finished: impl FnOnce() -> u64,
+) -> Result<(), Error> {
+    let run = AsHere::of(job).and_then(|job| job.run);
     let Some(file) = run.and_then(|run| blocking(|| first_edit(home, run))) else { return Ok(()) };
-    let chunks = u64::from(job.row().manifest.body.chunks);
-    if job.open().is_ok_and(|(_, outputs)| outputs.sealed().len() == chunks) {
+    if finished() == u64::from(job.chunks) {
         return Ok(());
     }
     let id = job.id().short();
     let file = essaim_jobs::printable_line(&file.to_string_lossy());
     let message = format!("job {id} cannot go on: {file} has changed since the job read it");
     let hint = format!(
-        "run the job's command again, to get all results with the new version; `essaim results {id}` \
+        "run the job's command without --resume, to get all results with the new version; `essaim results {id}` \
          prints those of the old one"
     );
     Err(Error::new(message, hint))

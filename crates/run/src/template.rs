@@ -44,6 +44,11 @@ pub struct JobTemplate {
 }
 
 impl JobTemplate {
+    /// True if `--resume` applies. The jobs of a stream with a view must all belong to one run.
+    pub(crate) fn resumes(&self) -> bool {
+        self.options.resume && !(self.is_streamed && self.description.as_here.is_some())
+    }
+
     /// Creates a job that is ready to be submitted. `draft` contains the chunks. `first_chunk` is
     /// the number of the first chunk for the program.
     pub fn submission(&self, mut draft: Draft, first_chunk: u32) -> NewJob {

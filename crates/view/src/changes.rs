@@ -71,10 +71,31 @@ impl Changes {
         self.changes.iter().map(with_index)
     }
 
-    /// Returns the times of the files that are removed or replaced. A new file with such a time is one of them, which has moved.
-    pub(crate) fn vacated(&self) -> HashSet<Time> {
-        let before = self.changes.iter().filter_map(|change| change.before);
-        before.filter(|old| old.form == Form::File).map(|old| Time::Set(old.modified)).collect()
+    /// Returns what is known of the files that are removed or replaced.
+    pub(crate) fn vacated(&self) -> Vacated {
+        let mut vacated = Vacated::default();
+        for Change { before, after, .. } in &self.changes {
+            if let Some(old) = before.filter(|old| old.form == Form::File) {
+                vacated.times.insert(Time::Set(old.modified));
+                vacated.has_removal |= after.is_none();
+            }
+        }
+        vacated
+    }
+}
+
+/// Files of the user that a chunk has removed or replaced.
+#[derive(Debug, Default)]
+pub(crate) struct Vacated {
+    times: HashSet<Time>,
+    has_removal: bool,
+}
+
+impl Vacated {
+    /// True if a new file in a cache may be all that is left of one of them: it has moved there, and has kept its time, or
+    /// it was packed into it.
+    pub(crate) fn may_be_in(&self, path: &Path, time: Time, home: &Path) -> bool {
+        self.times.contains(&time) || self.has_removal && places::may_have_data(path, home)
     }
 }
 
@@ -259,12 +280,12 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Adds the files of the user that the chunk has moved into a cache. All other changes must have been found.
+    /// Adds the files in caches that may have the content of a file of the user. All other changes must have been found.
     pub fn add_moved(&mut self) -> io::Result<()> {
         let vacated = self.found.vacated();
         for (path, place, now) in std::mem::take(&mut self.cached) {
             let time = Time::Set(now.modified);
-            if vacated.contains(&time) {
+            if vacated.may_be_in(&path, time, &self.setting.home) {
                 self.files.push((place, 0..now.len));
                 self.push(&path, None, Some(Left::File { mode: now.mode, time }))?;
             }

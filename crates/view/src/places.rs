@@ -33,6 +33,29 @@ pub const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
 /// Beginnings of the names under which programs keep their own state there, from one run to the next.
 const SCRATCH: [&str; 4] =
     ["pytest-of-", "torchinductor_", "node-compile-cache", "v8-compile-cache"];
+/// First words of the names of the folders in `~/.cache` that their programs fill again.
+const REFILLED: [&str; 20] = [
+    "R",
+    "babl",
+    "black",
+    "ccache",
+    "dconf",
+    "fontconfig",
+    "gegl",
+    "go",
+    "gstreamer",
+    "huggingface",
+    "inkscape",
+    "matplotlib",
+    "mesa",
+    "node",
+    "numba",
+    "pip",
+    "sccache",
+    "snakemake",
+    "torch",
+    "uv",
+];
 /// Folders in which programs look without need, as for the sockets of services.
 const PROBED: [&str; 4] = ["/run", "/var/run", "/var/cache", "/var/lock"];
 /// Folder in one of them that has the user's disks.
@@ -129,6 +152,16 @@ pub fn is_routine_write(path: &Path, home: &Path) -> bool {
         || path.iter().any(is_cache)
         || path.starts_with(home.join(".java/fonts"))
         || temporary_entry(path).is_some_and(is_scratch)
+}
+
+/// True if a path is among the caches, in a place that a user may have chosen for data.
+pub fn may_have_data(path: &Path, home: &Path) -> bool {
+    let folder = path.strip_prefix(home.join(".cache")).ok().and_then(|inner| inner.iter().next());
+    let is_refilled = |name: &OsStr| {
+        let word = bytes_of_name(name).split(|byte| b"-_.".contains(byte)).next();
+        REFILLED.iter().any(|known| Some(known.as_bytes()) == word)
+    };
+    path.starts_with("/dev/shm") || folder.is_some_and(|name| !is_refilled(name))
 }
 
 /// Returns the entry of a folder for temporary files at or below which a path lies.

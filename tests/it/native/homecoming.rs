@@ -55,6 +55,82 @@ fn a_file_that_is_moved_to_where_it_cannot_come_home_stays_on_each_machine() {
 }
 
 #[test]
+fn a_file_that_is_packed_into_a_cache_and_then_removed_stays_on_each_machine() {
+    on_each_machine(|machine| {
+        let [home, work] = ["ada", "ada/work"].map(|name| open_folder(&machine.world, name));
+        let home = home.canonicalize().unwrap();
+        for cache in ["attic", "matplotlib"] {
+            fs::write(work.join("thesis"), "the only copy").unwrap();
+            let script = format!("mkdir -p ~/.cache/{cache}; cat $1 >~/.cache/{cache}/it; rm $1");
+            fs::write(work.join("job.sh"), script).unwrap();
+            let mut command = machine.command("run", &["--as-here"]);
+            command.current_dir(&work).env("HOME", &home);
+            let ran = run(command.args(["sh", "--", "job.sh", "{}", ":::", "thesis"]), b"");
+            if cache == "attic" {
+                assert_eq!(unsaved(&ran, &home.join(".cache/attic/it")), "the only copy");
+            } else {
+                ran.well();
+            }
+            assert_eq!(work.join("thesis").exists(), cache == "attic");
+        }
+    });
+}
+
+#[test]
+fn chunks_that_append_to_one_file_or_fill_one_cache_do_not_conflict() {
+    on_each_machine(|machine| {
+        let work = open_folder(&machine.world, "work");
+        fs::write(work.join("log"), "0\n").unwrap();
+        let mut command = machine.command("run", &["--as-here"]);
+        let script = "echo $1 >>log; mkdir -p .pytest_cache; echo $1 >.pytest_cache/last";
+        run(with_script(command.current_dir(&work), script, &["a", "b", "c"]), b"").well();
+        let log = fs::read_to_string(work.join("log")).unwrap();
+        let mut lines = Vec::from_iter(log.lines());
+        lines.sort_unstable();
+        assert_eq!(lines, ["0", "a", "b", "c"]);
+    });
+}
+
+#[test]
+fn the_place_that_a_refusal_names_can_be_served() {
+    on_each_machine(|machine| {
+        let [home, work] = ["ada", "ada/work"].map(|name| open_folder(&machine.world, name));
+        let home = home.canonicalize().unwrap();
+        fs::write(work.join("job.sh"), "mkdir -p ~/.tool/own; echo $1 >~/.tool/own/state").unwrap();
+        let with = |options: &[&str]| {
+            let mut command = machine.command("run", &["--as-here"]);
+            command.current_dir(&work).env("HOME", &home).args(options);
+            run(command.args(["sh", "--", "job.sh", "{}", ":::", "a"]), b"")
+        };
+        let place = home.join(".tool");
+        fails(&with(&[]), &[&format!("add `--serve {}`", place.display())]);
+        with(&["--serve", place.to_str().unwrap()]).well();
+        assert_eq!(fs::read_to_string(place.join("own/state")).unwrap(), "a\n");
+    });
+}
+
+#[test]
+fn resume_runs_only_the_unfinished_chunks_of_a_job_with_a_view() {
+    let world = private();
+    let work = open_folder(&world, "work");
+    let script = "echo $1 >>$1.log; if [ $1 = b ] && [ ! -e go ]; then sleep 999; fi";
+    let line = |options: &[&str]| {
+        let mut command = author(&world, &[]);
+        command.current_dir(&work).args(["--as-here", "--timeout", "60s"]).args(options);
+        with_script(&mut command, script, &["a", "b"]);
+        command
+    };
+    let (mut job, _events) = spawn(&mut line(&[]));
+    until("the first chunk has come home", || work.join("a.log").exists());
+    process::signal(job.id(), "INT");
+    job.wait().unwrap();
+    fs::write(work.join("go"), "").unwrap();
+    run(&mut line(&["--resume"]), b"").well();
+    let logs = ["a.log", "b.log"].map(|name| fs::read_to_string(work.join(name)).unwrap());
+    assert_eq!(logs, ["a\n", "b\n"]);
+}
+
+#[test]
 fn a_new_file_that_stays_in_the_folder_for_temporary_files_comes_home_on_each_machine() {
     on_each_machine(|machine| {
         let work = open_folder(&machine.world, "work");

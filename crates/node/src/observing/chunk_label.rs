@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use essaim_jobs::as_here::AsHere;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
 use essaim_jobs::tree::TablePage;
 use essaim_jobs::{BlobRef, ChunkInput, NodeId, bounds, printable_line};
@@ -85,11 +86,11 @@ impl ChunkLabels {
         self.segment.number(chunk)
     }
 
-    /// True if the job's program is a native one.
+    /// True if a new job takes this one's results only with `--cache`.
     #[doc(hidden)]
     #[must_use]
-    pub fn is_native(&self) -> bool {
-        self.segment.manifest.is_native()
+    pub fn needs_cache_option(&self) -> bool {
+        self.segment.manifest.is_native() && AsHere::of(&self.segment.manifest).is_none()
     }
 
     /// Returns the number of chunks in the job.

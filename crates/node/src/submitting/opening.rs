@@ -1,15 +1,18 @@
 //! Submission of new jobs, and continuation of saved ones.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use essaim_base::blob::{Blob, HEAVY_BYTES};
 use essaim_base::description::Purpose;
+use essaim_jobs::as_here::AsHere;
 use essaim_jobs::bounds::{self};
 use essaim_jobs::{
     AuthorId, Keypair, Limits, Manifest, ManifestError, Mount, Signed, ability, encode,
 };
 use essaim_net as net;
 use essaim_store::{CacheKey, Code, Demands, Draft, Inputs, JobRow, SavedJob, StoreError};
+use essaim_view::survey::are_alike;
 use essaim_worker::{DataFile, Input, Stretch};
 use futures::future::Either;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -68,8 +71,9 @@ impl Node {
         let is_same = |saved: &SavedJob| {
             let row = saved.row();
             let other = &saved.row().manifest.body;
-            let same_work =
-                cache_key(other) == cache_key(manifest) && other.pages == manifest.pages;
+            let moved = in_run_of(other, manifest, self.home.dir());
+            let same_work = cache_key(other) == cache_key(moved.as_ref().unwrap_or(manifest))
+                && other.pages == manifest.pages;
             !row.remote
                 && same_work
                 && Limits { millis: limits.millis, ..other.options.limits } == limits
@@ -277,6 +281,17 @@ impl Node {
         });
         self.open(saved, author, false).await.map(|job| Either::Left(Job { reused, ..job }))
     }
+}
+
+/// Returns the manifest that a `new` job with a view would have in the run of an `old` one, if their runs are alike.
+fn in_run_of(old: &Manifest, new: &Manifest, home: &Path) -> Option<Manifest> {
+    let own = AsHere::of(new)?;
+    let run =
+        AsHere::of(old)?.run.filter(|run| own.run.is_some_and(|own| are_alike(home, [own, *run])));
+    let (name, value) = AsHere { run: Some(run?), ..own }.variable();
+    let mut moved = new.clone();
+    moved.env.iter_mut().find(|(other, _)| other.as_str() == name)?.1 = value.try_into().ok()?;
+    Some(moved)
 }
 
 /// Returns the optional abilities that a job with the program `program` needs.

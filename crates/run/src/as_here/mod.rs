@@ -133,12 +133,14 @@ pub fn survey(
     variables: &[(String, String)],
     more: &More,
 ) -> Result<Survey, Error> {
-    if let Some(path) = more.served.iter().find(|path| path.symlink_metadata().is_err()) {
+    // The command may create the path itself.
+    let has_folder = |path: &Path| path.parent().is_none_or(|up| Path::new(".").join(up).is_dir());
+    if let Some(path) = more.served.iter().find(|path| !has_folder(path)) {
         let message = format!(
             "--serve {}: there is no such file or folder",
             printable_line(&path.to_string_lossy())
         );
-        return Err(Error::new(message, "name one that exists here").wrong_use());
+        return Err(Error::new(message, "name one in a folder that exists here").wrong_use());
     }
     let mut survey = Survey::of_this_process(words, more.served.clone()).map_err(|error| {
         Error::new(format!("cannot find the working folder: {error}"), "change to one that exists")

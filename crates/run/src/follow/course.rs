@@ -113,8 +113,7 @@ impl Course {
         let stream = self.stream.as_mut()?;
         let chunks = draft.chunks();
         let bytes = draft.bytes();
-        let rule =
-            if stream.template.options.resume { Continuing::Always } else { Continuing::Never };
+        let rule = if stream.template.resumes() { Continuing::Always } else { Continuing::Never };
         let work = (chunks > 0).then(|| stream.template.submission(draft, self.next_chunk));
         stream.bytes += bytes;
         self.stream.take_if(|_| is_last);

@@ -102,7 +102,7 @@ impl NoticeLog {
                 } else {
                     let keeps = labels
                         .as_ref()
-                        .is_some_and(|labels| labels.is_native() && labels.chunks() > 1);
+                        .is_some_and(|labels| labels.needs_cache_option() && labels.chunks() > 1);
                     let keeps = if keeps {
                         "with --cache, the finished chunks do not run again"
                     } else {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use essaim_jobs::printable_line;
 use essaim_service::report::Error;
 use essaim_view::homecoming::{Cause, Rejection};
+use essaim_view::places::is_fixed;
 
 use super::OutputError;
 use super::missed::{listed, spelled};
@@ -15,17 +16,15 @@ use crate::files::shell_word;
 pub(super) fn of_view(rejection: &Rejection, folder: &Path) -> OutputError {
     let names = |paths: &[PathBuf]| names(paths, folder);
     let (message, hint) = match &rejection.cause {
-        Cause::Refused(paths) => {
-            let mut ways = paths.iter().take(1).flat_map(|first| first.ancestors());
-            let existing = ways.find(|path| path.exists()).unwrap_or(folder);
-            (
-                format!("the program has changed what cannot come home: {}", names(paths)),
-                format!(
-                    "let it write into your project, or add `--serve {}`",
-                    shell_word(existing)
-                ),
-            )
-        }
+        Cause::Refused(paths) => (
+            format!("the program has changed what cannot come home: {}", names(paths)),
+            match paths.first().and_then(|path| to_serve(path)) {
+                Some(path) => {
+                    format!("let it write into your project, or add `--serve {}`", shell_word(path))
+                }
+                None => "let it write elsewhere, or run this command without essaim".to_owned(),
+            },
+        ),
         Cause::Conflict(paths) => (
             format!(
                 "{} changed here, or by another chunk, while a chunk changed it, too",
@@ -36,6 +35,12 @@ pub(super) fn of_view(rejection: &Rejection, folder: &Path) -> OutputError {
         Cause::NotWritten(path, error) => return of_disk(rejection, path, error),
     };
     unmade(rejection, &message, &hint)
+}
+
+/// Returns the narrowest path with which `--serve` allows a change at `path`, if there is one.
+fn to_serve(path: &Path) -> Option<&Path> {
+    let has_folder = |entry: &&Path| entry.parent().is_some_and(Path::exists);
+    path.ancestors().find(has_folder).filter(|_| !is_fixed(path))
 }
 
 /// Returns the error for files that no option names, and that were to be saved in `folder`.

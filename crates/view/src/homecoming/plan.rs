@@ -60,6 +60,12 @@ fn is_still(found: Attributes, now: Attributes) -> bool {
         && (now.form == Form::Folder || now == Attributes { changed: now.changed, ..found })
 }
 
+/// True if a path is in one of the caches that Python and its tools keep in a project.
+fn is_in_cache(path: &Path) -> bool {
+    let caches = ["__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"];
+    path.iter().any(|name| caches.iter().any(|cache| name == *cache))
+}
+
 impl Staged<'_> {
     /// True if the place, which has the entry `now`, is as the chunk has found it, or has what the chunk has left.
     fn fits(&self, now: Option<Attributes>) -> bool {
@@ -76,6 +82,8 @@ impl Staged<'_> {
             (Some(Left::Tail { .. }), _) => now.form == Form::File,
             _ if *before == Some(now) || are_folders => true,
             (Some(Left::Folder { .. }), _) => now.form == Form::Folder,
+            // The last writer wins, as among processes here.
+            (Some(Left::File { .. }), _) if is_in_cache(path) => now.form == Form::File,
             (Some(Left::Link(target)), _) => {
                 fs::read_link(&**path).is_ok_and(|old| old == **target)
             }

@@ -25,8 +25,10 @@ pub(super) fn allowed<'a>(
     let mut allowed = Vec::new();
     let mut seen = HashSet::new();
     for (change, index) in changes.with_indices() {
-        let is_moved =
-            matches!(change.after, Some(Left::File { time, .. }) if vacated.contains(&time));
+        let is_moved = matches!(
+            change.after,
+            Some(Left::File { time, .. }) if vacated.may_be_in(&change.path, time, &scope.home)
+        );
         if seen.insert(&*change.path) && is_allowed(&judge, change) {
             allowed.push((change, index));
         } else if is_moved || !is_needless(change, &scope.home) {

@@ -145,6 +145,17 @@ impl Survey {
     }
 }
 
+/// True if two runs of a home have the same folders and variables, beside those of their terminals.
+pub fn are_alike(home: &Path, runs: [BlobId; 2]) -> bool {
+    let [one, other] = runs.map(|id| {
+        let Setting { folder, umask, mut variables, own, .. } = Run::open(home, id)?.setting;
+        variables.retain(|(name, _)| !variables::is_of_terminal(name.0.as_encoded_bytes()));
+        variables.sort_by(|(one, _), (other, _)| one.0.cmp(&other.0));
+        Some(encode(&(folder, umask, variables, own)))
+    });
+    one.is_some() && one == other
+}
+
 impl Run {
     /// Lets the run read and change the paths among the words of a command.
     pub fn name<'a>(&mut self, words: impl Iterator<Item = &'a str>) -> io::Result<()> {
