@@ -2,8 +2,10 @@
 //! to doubt that the options cut it as the user expects.
 
 use std::ffi::OsStr;
+use std::io;
 use std::num::NonZeroU64;
 
+use bytes::Bytes;
 use essaim_base::blob::Blob;
 use essaim_base::saved::format::{self, Format, SAMPLE_BYTES};
 use essaim_base::saved::heading::{self, may_have_names};
@@ -15,10 +17,21 @@ use essaim_jobs::split::{Items, Records};
 use essaim_service::report::Error;
 
 use super::MAX_CHUNK_BYTES;
-use super::stdin::telling_start;
 use crate::cutting::Layout;
 use crate::files::{shown, unreadable};
 use crate::options::Header;
+
+/// Maximum length of the beginning that shows the format of a text, in bytes. It has any heading.
+pub const MAX_TELLING_BYTES: u64 = 16 << 20;
+
+/// Returns the beginning of a text, with as much of a long first record as shows its format.
+pub fn telling_start(text: &Blob) -> io::Result<Bytes> {
+    let mut start = text.read(0, SAMPLE_BYTES)?;
+    while (start.len() as u64) < text.len().min(MAX_TELLING_BYTES) && format::needs_more(&start) {
+        start = text.read(0, 4 * start.len())?;
+    }
+    Ok(start)
+}
 
 /// Ways to run a file that is no text.
 const NO_TEXT: &str = "--per-file gives the program each file as a whole, and --format lines cuts \

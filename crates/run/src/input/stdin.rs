@@ -24,6 +24,7 @@ use essaim_store::{self as store, Draft, FileNumber};
 use tokio::sync::mpsc;
 
 use super::chunker::{Chunker, Quotes};
+use super::form::{MAX_TELLING_BYTES, telling_start};
 use crate::cutting::Layout;
 use crate::files::{OpenInput, not_stored};
 
@@ -31,8 +32,6 @@ use crate::files::{OpenInput, not_stored};
 const PIECE_BYTES: usize = 64 << 10;
 /// Maximum input length of the first job, in bytes, if standard input has not ended.
 const MAX_FIRST_BYTES: u64 = 64 << 20;
-/// Maximum length of the beginning that shows the format of a text, in bytes. It has any heading.
-const MAX_TELLING_BYTES: u64 = 16 << 20;
 /// Maximum time spent reading standard input before the first job is submitted. The time starts
 /// with the first byte. An input that ends by then becomes an ordinary job.
 const FIRST_TIME: Duration = Duration::from_millis(500);
@@ -73,15 +72,6 @@ pub struct FirstPart {
     began: Option<Instant>,
     /// Error that occurred while reading the input.
     trouble: Option<Error>,
-}
-
-/// Returns the beginning of a text, with as much of a long first record as shows its format.
-pub fn telling_start(text: &Blob) -> io::Result<Bytes> {
-    let mut start = text.read(0, format::SAMPLE_BYTES)?;
-    while (start.len() as u64) < text.len().min(MAX_TELLING_BYTES) && format::needs_more(&start) {
-        start = text.read(0, 4 * start.len())?;
-    }
-    Ok(start)
 }
 
 /// Reads the beginning of standard input into a file of the job in preparation. If it `is_examined`,
