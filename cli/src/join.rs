@@ -15,6 +15,7 @@ use crate::http::Listener;
 use crate::invite::volunteer::Held;
 use crate::join_messages;
 use crate::node::{self, Company, NodeOptions};
+use crate::node_reports;
 use crate::resident::{Resident, Until};
 use crate::slurm::{Allocation, Submitted};
 
@@ -131,11 +132,11 @@ pub async fn terms(console: Console, join: &Join) -> (Terms, Until) {
     let mut terms = join.terms();
     let allocation = Allocation::of_this_process(console).await.unwrap_or_default();
     let allotted = allocation.cores.map(|cores| cores.min(terms.cpus));
-    terms.cpus = node::cores(console, join.cpus.or(allotted).unwrap_or(terms.cpus));
+    terms.cpus = node_reports::cores(console, join.cpus.or(allotted).unwrap_or(terms.cpus));
     // The node and its compilers need memory, too.
     let allotted = allocation.memory_bytes.map(|bytes| bytes / 4 * 3);
     terms.memory_bytes =
-        node::memory(console, join.memory.or(allotted).unwrap_or(terms.memory_bytes));
+        node_reports::memory(console, join.memory.or(allotted).unwrap_or(terms.memory_bytes));
     let left = join.cluster.lifetime.into_iter().chain(allocation.left).min();
     (terms, Until { end: left.map(|left| began + left), idle: join.cluster.idle_exit })
 }

@@ -31,6 +31,7 @@ mod native;
 mod new;
 mod node;
 mod node_failure;
+mod node_reports;
 mod pair;
 mod parallel;
 mod peers;

@@ -10,7 +10,8 @@ use serde_json::json;
 
 use super::console::Console;
 use super::fail::{Fail, with_hint};
-use super::node::{self, NodeOptions};
+use super::node::NodeOptions;
+use super::node_reports;
 use super::swarm_change;
 
 /// Name of the private swarm that the first pairing creates.
@@ -79,8 +80,8 @@ async fn give(console: Console, options: &NodeOptions, file: &Path) -> Result<Sw
     let message = format!(
         "essaim: run this command on the other machine, within ten minutes:\n    essaim pair {code}\n  \
          if it does not find this machine:\n    essaim pair {code} {}{}",
-        node::peer_option(offer.addresses()),
-        node::address_list(console, &addresses)
+        node_reports::peer_option(offer.addresses()),
+        node_reports::address_list(console, &addresses)
     );
     console.report(message, "code", json!({ "code": code, "addresses": addresses }));
     offer.give(&swarm, file).await.map_err(failed)?;

@@ -19,7 +19,8 @@ use super::console::{Console, print, print_text};
 use super::fail::{Fail, with_hint};
 use super::format::{coarse_duration, count, size};
 use super::invite::{self, Wish};
-use super::node::{NodeOptions, WAYS, report_unreached};
+use super::node::{NodeOptions, WAYS};
+use super::node_reports::report_unreached;
 use super::peer_label::{label_of, learn_from_net, peer_label, peer_name};
 use super::{at_peers, homes};
 

@@ -20,7 +20,8 @@ use super::format::{coarse_duration, count, exact_duration, size};
 use super::http::{self, Listener, Owner, Visits};
 use super::interrupts::Interrupts;
 use super::invite::{self, Link};
-use super::node::{self, NodeOptions};
+use super::node::NodeOptions;
+use super::node_reports;
 use super::peer_label::{peer_label, peer_name};
 
 /// Time for which a leaving node tells programs on its control socket how their jobs have ended.
@@ -111,15 +112,15 @@ impl Resident<'_> {
         let node = options.start(home, sandbox, terms).await?;
         // Scripts may send a request or a signal as soon as the node reports that it has joined.
         let service = Service::start(node.clone(), &options.swarm, Some(options.network()));
-        let service = service.inspect_err(|_| node::report_gaps(console, &node))?;
+        let service = service.inspect_err(|_| node_reports::report_gaps(console, &node))?;
         invite::start(console, &service, options.gate(), options.internet.is_some());
         let interrupts = Interrupts::listen();
         if node.terms().whose == Whose::Anyones {
             report_start(console, options, &node);
         }
-        node::report_gaps(console, &node);
+        node_reports::report_gaps(console, &node);
         if options.volunteering.is_none() {
-            node::report_unreached(console, node.net());
+            node_reports::report_unreached(console, node.net());
         }
         Ok(Resident { service, node, link: None, console, options, interrupts })
     }
@@ -222,7 +223,7 @@ fn report_start(console: Console, options: &NodeOptions, node: &Node) {
             format!(
                 "\n  if another machine does not find it: essaim run {}{} …",
                 swarm_option(&options.swarm),
-                node::peer_option(&own)
+                node_reports::peer_option(&own)
             ),
         ),
     };
@@ -232,7 +233,7 @@ fn report_start(console: Console, options: &NodeOptions, node: &Node) {
         count(u64::from(cpus), "core"),
         size(memory_bytes),
         home.display(),
-        node::address_list(console, &addresses)
+        node_reports::address_list(console, &addresses)
     );
     let fields = json!({
         "peer": id.to_string(),

@@ -20,7 +20,8 @@ use super::{Global, Join, Out, Reduce, Run, SandboxArg, ThisMachine, WhenArg, de
 use crate::command_line::command_line;
 use crate::console::Console;
 use crate::fail::Fail;
-use crate::node::{self, Company, Machine, NodeOptions};
+use crate::node::{Company, Machine, NodeOptions};
+use crate::node_reports;
 
 impl Global {
     /// Returns the settings for a command's messages.
@@ -272,7 +273,7 @@ impl ThisMachine {
     /// Returns the part of this machine that works on the jobs. Reports if it has fewer cores, or
     /// lacks a path that native programs may need.
     pub fn resolved(&self, console: Console) -> Machine {
-        let mut cpus = node::cores(console, self.cpus.unwrap_or_else(all_cpus));
+        let mut cpus = node_reports::cores(console, self.cpus.unwrap_or_else(all_cpus));
         if self.native.native
             && cpus > 0
             && let Err(missing) = self.native.check_paths()

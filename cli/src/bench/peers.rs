@@ -26,6 +26,7 @@ use crate::fail::Fail;
 use crate::format::count;
 use crate::interrupts::Interrupts;
 use crate::node::{self, NodeOptions};
+use crate::node_reports;
 use crate::peer_label::peer_label;
 use crate::peers::{find_lenders, no_lenders};
 
@@ -66,7 +67,7 @@ pub async fn measure(
     let machine = node::Machine { cpus: cores, lends: false, sandbox: Kind::Process };
     let node = options.start(home, machine.sandbox, machine.terms()).await?;
     let service = Service::start(node.clone(), &options.swarm, None)?;
-    node::report_unreached(console, node.net());
+    node_reports::report_unreached(console, node.net());
     let node = &node;
     let scratch = dir.path();
     let trial = Trial { node, service: &service, options, bench, scratch, cores, progress };

@@ -12,7 +12,8 @@ use essaim_store::{Home, HomeError, Repair, SavedJob, free_bytes};
 use super::Check;
 use crate::fail::{Fail, with_hint};
 use crate::format::{count, size};
-use crate::node::{self, NodeOptions};
+use crate::node::NodeOptions;
+use crate::node_reports;
 
 /// Minimum free disk space recommended for storing jobs, in bytes.
 const LITTLE_SPACE: u64 = 1 << 30;
@@ -37,7 +38,7 @@ pub fn dir(options: &NodeOptions) -> Result<(PathBuf, Option<Check>), Fail> {
         return Ok((first.clone(), None));
     }
     if let Ok(home) = Home::visit_default()
-        && let Some(Diagnostic { message, hint }) = node::replaced(&home)
+        && let Some(Diagnostic { message, hint }) = node_reports::replaced(&home)
     {
         return Ok((home.dir().to_owned(), Some(Check::warning("home", message, hint))));
     }

@@ -1,7 +1,7 @@
 //! `--onall` and `--nonall`: one login on each host, which runs all jobs there, with its own files and software.
 //!
 //! The host reads a script for `sh` from its standard input, and behind it an archive with the files of `--basefile`.
-//! So no variable's value stands in a command line.
+//! That keeps the values of variables out of command lines.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -176,8 +176,8 @@ fn shell_with(names: &[Word]) -> Result<Word, Fail> {
                 "export it first; a function of bash needs `export -f`",
             ));
         }
-        exports.extend(variable.iter().flat_map(|it| [b"export ", &it[..], b"; "].concat()));
-        functions.extend(function.iter().flat_map(|it| [&it[..], b" "].concat()));
+        exports.extend(variable.iter().flat_map(|name| [b"export ", &name[..], b"; "].concat()));
+        functions.extend(function.iter().flat_map(|name| [&name[..], b" "].concat()));
     }
     Ok(match functions.is_empty() {
         true => [&exports[..], b"exec \"${SHELL:-sh}\""].concat(),

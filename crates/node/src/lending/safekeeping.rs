@@ -47,7 +47,7 @@ const ENCRYPTED: u8 = 0;
 
 /// Reason why a [`Header`] cannot be read.
 pub enum Unreadable {
-    /// It is encrypted with the key of another swarm.
+    /// The header is encrypted with the key of another swarm.
     Locked,
     Malformed,
 }
