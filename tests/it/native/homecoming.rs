@@ -1,7 +1,7 @@
 //! Nothing that a program has written is thrown away: it comes home, or the command fails and says where it is.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use essaim_test_support::{Process, Ran, process, run, spawn, until};
@@ -81,6 +81,7 @@ fn chunks_that_append_to_one_file_or_fill_one_cache_do_not_conflict() {
     on_each_machine(|machine| {
         let work = open_folder(&machine.world, "work");
         fs::write(work.join("log"), "0\n").unwrap();
+        fs::set_permissions(work.join("log"), fs::Permissions::from_mode(0o666)).unwrap();
         let mut command = machine.command("run", &["--as-here"]);
         let script = "echo $1 >>log; mkdir -p .pytest_cache; echo $1 >.pytest_cache/last";
         run(with_script(command.current_dir(&work), script, &["a", "b", "c"]), b"").well();

@@ -14,7 +14,6 @@ use std::sync::{Arc, mpsc as threads};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use essaim_base::blob::Blob;
 use essaim_base::saved::format;
 use essaim_jobs::split::Block;
