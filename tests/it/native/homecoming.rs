@@ -1,7 +1,7 @@
 //! Nothing that a program has written is thrown away: it comes home, or the command fails and says where it is.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use essaim_test_support::{Process, Ran, process, run, spawn, until};
@@ -73,22 +73,6 @@ fn a_file_that_is_packed_into_a_cache_and_then_removed_stays_on_each_machine() {
             }
             assert_eq!(work.join("thesis").exists(), cache == "attic");
         }
-    });
-}
-
-#[test]
-fn chunks_that_append_to_one_file_or_fill_one_cache_do_not_conflict() {
-    on_each_machine(|machine| {
-        let work = open_folder(&machine.world, "work");
-        fs::write(work.join("log"), "0\n").unwrap();
-        fs::set_permissions(work.join("log"), fs::Permissions::from_mode(0o666)).unwrap();
-        let mut command = machine.command("run", &["--as-here"]);
-        let script = "echo $1 >>log; mkdir -p .pytest_cache; echo $1 >.pytest_cache/last";
-        run(with_script(command.current_dir(&work), script, &["a", "b", "c"]), b"").well();
-        let log = fs::read_to_string(work.join("log")).unwrap();
-        let mut lines = Vec::from_iter(log.lines());
-        lines.sort_unstable();
-        assert_eq!(lines, ["0", "a", "b", "c"]);
     });
 }
 

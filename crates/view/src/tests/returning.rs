@@ -205,6 +205,18 @@ fn nothing_changes_if_a_file_has_changed_here_too_and_both_versions_stay() {
 }
 
 #[test]
+fn the_last_chunk_that_writes_to_a_cache_of_python_wins() {
+    let author = Author::new();
+    let (mut run, _) = author.begin(&[]);
+    fs::create_dir(author.path("work/.pytest_cache")).unwrap();
+    let changes = vec![change(&author, "work/.pytest_cache/nodeids", FILE)];
+    for text in ["first", "last"] {
+        send(&author, &mut run, changes.clone(), text).unwrap();
+    }
+    assert_eq!(fs::read_to_string(author.path("work/.pytest_cache/nodeids")).unwrap(), "last");
+}
+
+#[test]
 fn a_file_that_was_edited_or_added_here_is_not_removed() {
     let author = Author::new();
     let (mut run, _) = author.begin(&[]);

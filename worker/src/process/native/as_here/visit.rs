@@ -141,9 +141,7 @@ impl Visit<'_> {
     /// Creates the folders of the chunk, and confines this process.
     fn enter(&self, devices: &[PathBuf]) -> Result<Room, Failure> {
         let Site { rules, commands, .. } = self.site;
-        // A part of a chunk's checkpoint may have come home before the chunk.
-        let notes_appends = self.chunk.step.is_some() || self.job.lasting.checkpoint.is_empty();
-        let rules = &Rules { notes_appends, ..rules.clone() };
+        let rules = &Rules { notes_appends: self.chunk.step.is_some(), ..rules.clone() };
         let support = commands.host.support;
         let own = rules.folder.join("own");
         let of_disk = |error| Failure::of_disk(&error);
