@@ -23,8 +23,8 @@ fn a_chunk_finds_nothing_of_the_one_before() {
     let world = World::new("fresh");
     for sandbox in ["process", "none"] {
         let mut command = world.alone("run");
-        command.args(["--cpus", "1", "--block", "1", "--sandbox", sandbox]).arg(guest("fresh"));
-        let ran = run(command.args(["0..50", "--", "1"]), b"").well();
+        command.args(["--cpus", "1", "--block", "1", "--discard", "--sandbox", sandbox]);
+        let ran = run(command.arg(guest("fresh")).args(["0..50", "--", "1"]), b"").well();
         assert_eq!(String::from_utf8(ran.stdout).unwrap(), "fresh\n".repeat(50), "{sandbox}");
     }
 }

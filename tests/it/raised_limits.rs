@@ -99,7 +99,7 @@ fn a_chunk_that_was_refused_memory_and_went_on_runs_again_with_more() {
         [("here", "--cpus 1".into()), ("peer", format!("--cpus 0 --peer {}", worker.address))]
     {
         let with = |memory: &str| {
-            let options = format!("{place} --arg0 {name} --no-reduce --memory {memory}");
+            let options = format!("{place} --arg0 {name} --no-reduce --discard --memory {memory}");
             printed(runs(&world, &options, "::: a m f"))
         };
         assert_eq!(with("8704KiB"), ("all cut cut ".into(), 0), "{name}");

@@ -141,7 +141,8 @@ fn a_machine_that_has_joined_draws_the_picture() {
     let (_worker, events) = spawn(&mut other.shell(join));
     let joined = wait_for(&events, "joined");
     yours.finds(&[joined["addresses"][0].as_str().unwrap()]);
-    yours.runs(&elsewhere(job));
+    // Without cores, this machine cannot check the results of the only other one.
+    yours.runs(&elsewhere(job).replace("--public", "--public --trust own"));
     yours.has_picture("mandelbrot.png");
 }
 

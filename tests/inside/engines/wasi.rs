@@ -89,7 +89,7 @@ fn check_in(world: &World, options: &[&str], script: &str) -> Vec<u64> {
     let lines: Vec<_> = lines.map(|line| line.split_once(" = ").unwrap_or((line, ""))).collect();
     let expressions: Vec<_> = lines.iter().map(|(expression, _)| *expression).collect();
     let mut command = world.alone("run");
-    command.current_dir(world.dir.path()).args(options);
+    command.current_dir(world.dir.path()).arg("--discard").args(options);
     command.arg(world.file("script.wat", program(&expressions))).args([":::", "a"]);
     let printed = run(&mut command, b"").well().stdout;
     let values: Vec<u64> = printed.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();

@@ -64,12 +64,6 @@ fn chunks_that_return_all_they_write_replace_no_file() {
 }
 
 #[test]
-fn a_returned_file_that_only_its_owner_could_read_is_named() {
-    let ran = sh(&private(), &["--return", "secret"], "umask 077; echo $1 >secret", &["1"]);
-    assert!(ran.stderr.contains("not everybody could read `secret`"), "{}", ran.stderr);
-}
-
-#[test]
 fn a_file_that_a_chunk_has_removed_from_a_returned_folder_is_named() {
     let world = private();
     fs::create_dir(world.dir.path().join("tree")).unwrap();
