@@ -48,7 +48,8 @@ fn main() {
     let program =
         essaim_kernels::build(Path::new(env!("CARGO_TARGET_TMPDIR")), "plain", "").unwrap();
     let mut run = essaim("run");
-    run.args(["--no-cache", "--cpus", "0", "--peer", joined["addresses"][0].as_str().unwrap()])
+    run.args(["--no-cache", "--cpus", "0", "--trust", "own"])
+        .args(["--peer", joined["addresses"][0].as_str().unwrap()])
         .arg(program)
         .arg(":::");
     let mut run = run.args(std::iter::repeat_n(CHUNK, CHUNKS as usize)).spawn().unwrap();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use essaim::net::parse_listen;
-use essaim::swarm::{Config, Swarm};
+use essaim::swarm::{Config, Swarm, Trust};
 use tokio::time::timeout;
 
 use essaim_test_support::{PATIENCE, Worker, World, guest};
@@ -28,7 +28,7 @@ async fn a_new_worker_ends_all_waiting_jobs() {
     };
     let swarm = Swarm::join(config).await.unwrap();
     let program = swarm.program(guest("echo")).await.unwrap();
-    let submit = |number| swarm.map::<_, u64>(&program, [number]).in_order();
+    let submit = |number| swarm.map::<_, u64>(&program, [number]).trust(Trust::Own).in_order();
     let waiting: Vec<_> = (0..jobs).map(submit).collect();
     let patience = PATIENCE + Duration::from_secs(jobs);
     let mut status = swarm.node().status();

@@ -280,11 +280,11 @@ fn a_worker_whose_disk_is_full_continues_once_there_is_space() {
     // Compiled programs are kept in the home, which first has space for one.
     let worker = Worker::start(join);
     let mut first = world.alone("run");
-    first.args(["--cpus", "0", "--peer", &worker.address]).arg(guest("swell"));
+    first.args(["--cpus", "0", "--trust", "own", "--peer", &worker.address]).arg(guest("swell"));
     run(first.args([":::", "x"]), b"").well();
     disk.fill(1 << 10);
     let mut command = world.bare("run");
-    job(&mut command, &worker, &world.dir.path().join("author"));
+    job(command.args(["--trust", "own"]), &worker, &world.dir.path().join("author"));
     let (mut child, events) = spawn(command.arg("--json").stdout(Stdio::piped()));
     wait_for(&events, "submitted");
     // Without space for one more output, the worker stops.
