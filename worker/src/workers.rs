@@ -121,6 +121,22 @@ impl Workers {
         }
     }
 
+    /// Works as [`Processes::pause`] does. Threads run no native chunks.
+    #[must_use]
+    pub fn pause(&self, job: u64) -> Vec<u64> {
+        match self {
+            Workers::Threads(_) => Vec::new(),
+            Workers::Processes(processes) => processes.pause(job),
+        }
+    }
+
+    /// Lets the chunks of a paused job start again.
+    pub fn resume(&self, job: u64) {
+        if let Workers::Processes(processes) = self {
+            processes.resume(job);
+        }
+    }
+
     /// Returns the resource for which all chunks of a job have been waiting, if other jobs have it.
     #[must_use]
     pub fn shortage(&self, job: u64) -> Option<Shortage> {

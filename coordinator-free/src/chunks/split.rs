@@ -25,6 +25,16 @@ pub(crate) struct Stragglers {
 }
 
 impl Chunks {
+    /// True if the chunks are too short to be worth a pause of the worker.
+    fn are_short(&self) -> bool {
+        (1..SHORT_MICROS).contains(&self.chunk_micros())
+    }
+
+    /// True if the worker has chunks that must not be copied, and that go to other members unless they have started.
+    pub(crate) fn must_know_starts(&self) -> bool {
+        !self.may_copy && !self.are_short() && !self.flight.is_empty()
+    }
+
     /// Takes up to `wanted` waiting chunks from the tail of the queue, except those in `forbidden`.
     /// Also returns those of them that the worker has to give back. The chunks stay held.
     pub(crate) fn split(
@@ -52,8 +62,7 @@ impl Chunks {
         let mut given = intervals::last_spans(&given, GRANT_SPANS);
         self.queue = self.queue.difference(&given);
         let mut stop = Vec::new();
-        // The worker may be just starting a chunk, and would finish a short one before it is stopped.
-        let may_recall = self.may_copy || !(1..SHORT_MICROS).contains(&self.chunk_micros());
+        let may_recall = self.may_copy || !self.are_short();
         if given.len() < wanted && self.waiting_owned > 0 && may_recall {
             for (chunk, flight) in self.flight.iter().rev() {
                 if given.len() == wanted || given.spans().len() == GRANT_SPANS {

@@ -139,6 +139,13 @@ impl Member {
         self.ctx.is_dispatched()
     }
 
+    /// True if a chunk could run twice unless this member knows of each start. The worker should then start no chunk from
+    /// before the member's next input until its outputs are carried out.
+    #[must_use]
+    pub fn must_know_starts(&self) -> bool {
+        self.chunks.must_know_starts()
+    }
+
     /// Returns the current workload of this member.
     #[must_use]
     pub fn load(&self) -> Load {

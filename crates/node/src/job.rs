@@ -109,6 +109,8 @@ pub struct JobState {
     pub ready: bool,
     /// True if this node has run chunks of the job.
     pub has_run: bool,
+    /// True while the worker starts no chunk of the job, because its state machine may be giving some away.
+    pub is_paused: bool,
     /// True if this node keeps as much for the job's author as it can. It runs no further chunks
     /// until the author has collected some results.
     pub is_full: bool,

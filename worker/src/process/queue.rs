@@ -11,6 +11,7 @@ mod eviction;
 mod headroom;
 mod memory;
 mod owner;
+mod pauses;
 mod shortage;
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -22,6 +23,7 @@ use compiling::Compiling;
 use essaim_jobs::Role;
 use essaim_wasi::{Author, Chunk, Input, ProgramSpec};
 use eviction::{Eviction, Logged};
+use pauses::Pauses;
 
 use super::compile::Cancel;
 use super::handle::Handle;
@@ -76,6 +78,7 @@ pub(super) struct Queue {
     pub(super) learned: HashMap<u64, u64>,
     /// State of each GPU for native chunks.
     pub(super) gpus: Vec<GpuState>,
+    pub(super) pauses: Pauses,
     pub(super) waiting: usize,
     pub(super) workers: Vec<WorkerState>,
     pub(super) quit: bool,
@@ -403,6 +406,7 @@ impl Queue {
             .filter(|(other, state)| *other != worker && core.serves(state.author()))
             .map(|(_, other)| other);
         let open = self.fitting(others, self.workers[worker].taken(), now);
+        let open = open.filter(|lane| !lane.front().is_some_and(|item| self.pauses.hold(item)));
         let has_gpus = |lane: &&Lane<Service, Item>| {
             lane.front().is_none_or(|item| self.free_gpus(worker, item, now).is_some())
         };
@@ -603,6 +607,9 @@ impl Queue {
             taken.push(item);
         }
         self.waiting -= taken.len();
+        for item in taken.iter().filter(|item| item.spec.native.is_some()) {
+            self.pauses.note_start(item);
+        }
         let Item { job, ref spec, role, .. } = taken[0];
         let spec = Arc::clone(spec);
         let chunks = taken.iter().map(|item| item.chunk.clone()).collect();

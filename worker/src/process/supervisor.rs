@@ -101,6 +101,7 @@ impl Processes {
                 let mut queue = self.shared.queue();
                 queue.jobs.remove(&job);
                 queue.learned.remove(&job);
+                queue.pauses.end(job);
                 queue.suspend_compilers();
                 drop(queue);
                 // An idle process may have the data files of the job.
@@ -165,6 +166,22 @@ impl Processes {
         let queue = self.shared.queue();
         let loading = queue.programs.get(&program).filter(|loading| loading.compiled.is_none())?;
         Some(Compilation { percent: Some(loading.cancel.percent()) })
+    }
+
+    /// Lets no further chunk of a job start until [`Processes::resume`]. Returns the ticket numbers of its native chunks
+    /// that have started since the last call.
+    #[must_use]
+    pub fn pause(&self, job: u64) -> Vec<u64> {
+        self.shared.queue().pauses.begin(job)
+    }
+
+    /// Lets the chunks of a job start again.
+    pub fn resume(&self, job: u64) {
+        let mut queue = self.shared.queue();
+        queue.pauses.end(job);
+        if !queue.ready.is_empty() {
+            self.shared.changed.notify_all();
+        }
     }
 
     /// Returns the resource for which all chunks of a job have been waiting, if other jobs have it.

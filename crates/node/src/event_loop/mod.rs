@@ -366,7 +366,7 @@ impl EventLoop {
             if self.ctx.jobs.len() > MAX_JOBS {
                 on_heap(|| self.catch_up(&mut events, &mut commands)).await;
             }
-            self.ctx.jobs.tick(self.ctx.node.now());
+            self.ctx.tick();
             self.carry_out_all().await;
             while self.steps.advance(&mut self.ctx) {
                 self.carry_out_all().await;
@@ -539,6 +539,7 @@ impl EventLoop {
             ended.extend(
                 self.carry_out(job).instrument(spans::job(job)).await.map(|end| (job, end)),
             );
+            self.ctx.resume(job);
         }
         for (job, (reason, statement)) in ended {
             self.end(job, Some(reason), statement).await;

@@ -237,6 +237,7 @@ impl EventLoop {
             traffic: Traffic::default(),
             ready: false,
             has_run: false,
+            is_paused: false,
             is_full: false,
             author,
         };

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use essaim_jobs::logs::{Piece, Pieces, STDERR};
+use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::{AuthorId, Limits};
 
 use super::*;
@@ -101,10 +102,15 @@ impl Machine {
     ) -> usize {
         let limits = Limits { memory_bytes, ..Limits::default() };
         let spec = Arc::new(ProgramSpec { limits, author, ..ProgramSpec::default() });
+        self.submit_with(&spec, count, needs)
+    }
+
+    fn submit_with(&mut self, spec: &Arc<ProgramSpec>, count: usize, needs: Duration) -> usize {
+        let author = spec.author;
         for _ in 0..count {
             let ticket = self.chunks.len() as u64;
             let chunk = Chunk::new(ticket, 0, String::new());
-            let spec = Arc::clone(&spec);
+            let spec = Arc::clone(spec);
             let item = Item {
                 job: 0,
                 spec,
@@ -240,6 +246,21 @@ fn jobs_of_a_minute_beside_one_of_two_hours_take_less_than_twice_their_time() {
     // The long chunk was suspended, and not started again.
     let ran = machine.chunks[long].ran;
     assert!(ran >= Duration::from_secs(1_030), "{ran:?}");
+}
+
+#[test]
+fn a_paused_job_starts_no_chunk_and_learns_once_of_those_that_have_started() {
+    let mut machine = Machine::new(1);
+    let native = Some(Native::new(Origin::Worker, "sh".into()));
+    let spec = Arc::new(ProgramSpec { native, ..ProgramSpec::default() });
+    machine.submit_with(&spec, 3, STEP);
+    machine.run(STEP);
+    assert_eq!(machine.queue.pauses.begin(0), [0]);
+    machine.run(10 * STEP);
+    assert_eq!((machine.queue.waiting, machine.queue.pauses.begin(0)), (2, Vec::new()));
+    machine.queue.pauses.end(0);
+    machine.run(10 * STEP);
+    assert_eq!(machine.queue.pauses.begin(0), [1, 2]);
 }
 
 #[test]

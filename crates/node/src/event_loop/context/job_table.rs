@@ -262,12 +262,6 @@ impl JobTable {
         }
     }
 
-    /// Passes an event to the state machines of all jobs of this node.
-    pub fn input_all(&mut self, now: Duration, input: impl Fn() -> Input) {
-        self.open.values_mut().for_each(|state| state.member.handle(now, input()));
-        self.touched.extend(self.open.keys());
-    }
-
     /// Returns the jobs whose state machines have handled something since the last call.
     pub fn take_touched(&mut self) -> BTreeSet<JobId> {
         std::mem::take(&mut self.touched)
@@ -278,13 +272,17 @@ impl JobTable {
         self.open.values().filter_map(|state| state.member.deadline()).min()
     }
 
-    /// Handles the expired timers of all jobs.
-    pub fn tick(&mut self, now: Duration) {
-        for (job, state) in &mut self.open {
-            if state.member.deadline().is_some_and(|at| at <= now) {
-                state.member.tick(now);
-                self.touched.insert(*job);
-            }
+    /// Returns the jobs that have expired timers.
+    pub fn due(&self, now: Duration) -> Vec<JobId> {
+        let is_due = |state: &JobState| state.member.deadline().is_some_and(|at| at <= now);
+        self.open.iter().filter(|(_, state)| is_due(state)).map(|(job, _)| *job).collect()
+    }
+
+    /// Handles the expired timers of a job.
+    pub fn tick(&mut self, now: Duration, job: JobId) {
+        if let Some(state) = self.open.get_mut(&job) {
+            state.member.tick(now);
+            self.touched.insert(job);
         }
     }
 }
