@@ -97,7 +97,7 @@ def test_the_owners_page_invites_shows_browsers_and_revokes(world, context, scre
         [GUESTS / "cat.wat", "--data", "data", ":::", "data/a.txt", "data/deep/b.txt", "data/none", "dev/null"],
         [GUESTS / "library.wat", "--invoke", "print", *VALUES],
         [GUESTS / "seek.wat", "--ok", "1", ":::", "xa", "b", "xc"],
-        [GUESTS / "thrifty.wat", "--no-reduce", "--memory", "16MiB", ":::", "m", "a", "f"],
+        [GUESTS / "thrifty.wat", "--no-reduce", "--discard", "--memory", "16MiB", ":::", "m", "a", "f"],
         [GUESTS / "through.wat", "--per-file", "text", "x.bin"],
     ],
     ids=lambda words: Path(words[0]).stem,
