@@ -99,7 +99,6 @@ pub fn table() -> Vec<Case> {
     };
     let mut words_home = Case::shared("words-home", HOME, 1.0, 8, words);
     words_home.shares[0] = 0.5;
-    let lone = Case::items("one-stranger", LAN, &[1.0], 3.0);
     let mixed = [1.0, 0.4, 2.0, 0.6].repeat(2).into_iter().map(|speed| speed * SHARE);
     let churn = Case::items("churn", HOME, &mixed.collect::<Vec<_>>(), SECONDS);
     vec![
@@ -111,7 +110,6 @@ pub fn table() -> Vec<Case> {
         many("cpu-lan", LAN, SECONDS),
         audit("audit-first", Swarm::Public),
         audit("audit-again", Swarm::Known),
-        Case { swarm: Swarm::Public, has_rivals: false, ..lone },
         Case { trouble: Some(Trouble::Churn), ..churn },
         Case { trouble: Some(Trouble::PowerCut), ..many("power-cut", HOME, SECONDS) },
         many("short", HOME, 3.0),

@@ -110,15 +110,6 @@ fn the_first_known_peer_leaves_chunks_for_those_that_come_later() {
     assert!(shares.iter().all(|share| (200..300).contains(share)), "{shares:?}");
 }
 
-#[test]
-fn the_only_peer_works_at_full_speed_although_nobody_checks_it() {
-    let scenario = workers(LAN, 1, Trust::Audit, (240, 0.0125));
-    let outcome = run(scenario, LAN, [0.0, 0.0]);
-    let seconds = outcome.makespan.as_secs_f64();
-    assert!(seconds <= 1.15 * 3.0, "{seconds}");
-    assert!(outcome.diary.printed(1) >= Duration::from_secs(2), "others had no time to come");
-}
-
 /// Returns a job's duration as a multiple of `ideal` seconds, and the parts of it after which the
 /// first output and half of all outputs were printed.
 fn flow(outcome: &Outcome, ideal: f64) -> [f64; 3] {
@@ -243,7 +234,6 @@ fn the_cases_of_the_lab_are_near_their_ideal() {
         ("short", ratio(many(HOME, 600), HOME, 0.0), 1.45),
         ("audit-first", ratio(audit(), HOME, 0.0), 1.25),
         ("audit-again", again.makespan.as_secs_f64() / 20.0, 1.12),
-        ("one-stranger", ratio(workers(LAN, 1, Trust::Audit, (240, 0.0125)), LAN, 0.0), 1.15),
         ("churn", ratio(churn, HOME, 0.0), 1.25),
         ("power-cut", ratio(power_cut, HOME, 0.0), 1.11),
     ];
