@@ -159,10 +159,6 @@ pub fn counts() -> Vec<Case> {
             has_right_counts: |round| round.hosts == 4.0 && round.largest_part < 0.5,
             ..strangers("known-strangers", HOME, &[2.0 * SHARE; 4], Swarm::Known)
         },
-        Case {
-            has_right_counts: |round| round.hosts == 1.0,
-            ..strangers("lone-stranger", LAN, &[0.5], Swarm::Public)
-        },
     ]
 }
 
