@@ -117,8 +117,9 @@ def test_a_call_does_not_overwrite_a_file_that_has_changed_here(here):
     future, deadline = here.submit(replace), time.monotonic() + 60
     while not future.done() and time.monotonic() < deadline:
         Path("both").write_text("of the user")
-    assert isinstance(error := future.exception(), SwarmError) and "both.essaim-conflict-1" in str(error)
-    assert [text_of(name) for name in sorted(os.listdir())] == ["of the user", "of the call"]
+    assert isinstance(error := future.exception(), SwarmError) and "both changed here" in str(error)
+    assert [text_of(name) for name in os.listdir()] == ["of the user"]
+    assert text_of(error.message.rpartition("is kept in ")[2] + os.path.abspath("both")) == "of the call"
 
 
 @with_view

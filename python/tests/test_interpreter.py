@@ -79,7 +79,7 @@ def test_sqlite_has_files_and_extensions(swarm):
         database.close()
         return sqlite3.connect("/tmp/notes.db").execute("select text, sqrt(9), '[7]' ->> 0 from notes('bee')").fetchall()
 
-    assert swarm.submit(query).result() == [("honey bee", 3.0, 7)]
+    assert swarm.options(discard=True).submit(query).result() == [("honey bee", 3.0, 7)]
 
 
 @pytest.mark.parametrize("way", ["cache", "sort", "attribute", "repr", "json", "pickle", "compile"])
@@ -151,4 +151,4 @@ def test_a_package_finds_its_own_files(swarm):
         sys.path.append("/tmp")
         return importlib.import_module("hive").note
 
-    assert swarm.submit(read).result() == "honey"
+    assert swarm.options(discard=True).submit(read).result() == "honey"

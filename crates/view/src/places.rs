@@ -161,7 +161,9 @@ pub fn may_have_data(path: &Path, home: &Path) -> bool {
         let word = bytes_of_name(name).split(|byte| b"-_.".contains(byte)).next();
         REFILLED.iter().any(|known| Some(known.as_bytes()) == word)
     };
-    path.starts_with("/dev/shm") || folder.is_some_and(|name| !is_refilled(name))
+    // The plugin for Snakemake names that folder in `TMPDIR`.
+    path.starts_with("/dev/shm") && !path.starts_with("/dev/shm/tmp")
+        || folder.is_some_and(|name| !is_refilled(name))
 }
 
 /// Returns the entry of a folder for temporary files at or below which a path lies.

@@ -60,8 +60,8 @@ _ACTIVATE = (
     'export PATH="$CONDA_PREFIX/bin:$PATH"; '
     'for it in "$CONDA_PREFIX"/etc/conda/activate.d/*.sh; do if [ -e "$it" ]; then . "$it"; fi; done; '
 )
-# The view has no such variable. Its /dev/shm is the step's own temporary folder, which lies on the disk.
-_TEMPORARY = 'export TMPDIR="${TMPDIR:-/dev/shm}"; '
+# The view has no such variable. Its /dev/shm is the step's own, and lies on the disk. essaim throws this folder away.
+_TEMPORARY = '[ -n "${TMPDIR-}" ] || { export TMPDIR=/dev/shm/tmp; command -p mkdir $TMPDIR; }; '
 
 
 @dataclass
