@@ -16,8 +16,8 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Instant;
 
 use bytes::Bytes;
-use essaim::build::SIMD;
 use essaim_kernels::{KERNELS, Kernel};
+use essaim_run::compile::SIMD;
 use essaim_worker::{
     Chunk, Engine, EngineConfig, Mode, ProgramId, ProgramSpec, Report, Request, Role, Sandbox,
     Workers,

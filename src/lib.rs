@@ -19,25 +19,10 @@
 //! | --- | --- |
 //! | [`swarm`] | join a swarm, map a program over values, and read typed results |
 //! | [`run`] | jobs as the command `essaim run` has them: files, splitting, output files, events |
-//! | [`build`] | compile a Rust program to WebAssembly |
 //! | [`sandbox`] | processes that contain the programs of others |
-//!
-//! The other public modules are the layers beneath these. They are hidden from this documentation,
-//! and what a release has exported from them keeps working. Any other hidden name may change.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 
-pub mod build;
-mod released;
 pub mod run;
 pub mod sandbox;
 pub mod swarm;
-
-#[doc(hidden)]
-pub use released::{blob, control, machine, net, node, remote, report, saved, service, store};
-
-#[doc(hidden)]
-#[deprecated = "use `essaim::node`"]
-pub mod peer {
-    pub use crate::node::{Node as Peer, *};
-}

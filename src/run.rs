@@ -18,6 +18,3 @@
 
 pub use essaim_node::Bound;
 pub use essaim_run::{Error, ErrorKind, Event, JobSpec, JobView, News, Options, Run};
-
-#[doc(hidden)]
-pub use crate::released::run::*;

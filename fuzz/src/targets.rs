@@ -11,14 +11,10 @@ use std::time::Duration;
 use blob_exchange::{Exchange, Input, Layout, Tuning};
 use bytes::Bytes;
 use coordinator_free::message::{MESSAGE_BYTES, Message};
-use essaim::blob::{Blob, PieceError, Pieces};
-use essaim::control::{Request, Response};
-use essaim::net::{Advert, decoders};
-use essaim::node::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Bundle, Collected, Direct};
-use essaim::saved::format::Format;
-use essaim::saved::packing::Packing;
-use essaim::saved::{table, text};
-use essaim::store::{SealedOutput, Written};
+use essaim_base::blob::{Blob, PieceError, Pieces};
+use essaim_base::saved::format::Format;
+use essaim_base::saved::packing::Packing;
+use essaim_base::saved::{table, text};
 use essaim_guest::codec;
 use essaim_jobs::split::{Block, TextSplitter};
 use essaim_jobs::tree::{Kind, TablePage, Tree};
@@ -26,6 +22,10 @@ use essaim_jobs::{
     BlobRef, IntervalSet, Manifest, NodeId, Page, Receipt, Results, Signed, TerminalFilter,
     archive, bounds, decode, encode,
 };
+use essaim_net::{Advert, decoders};
+use essaim_node::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Bundle, Collected, Direct};
+use essaim_service::control::{Request, Response};
+use essaim_store::{SealedOutput, Written};
 use essaim_view::changes::Changes;
 use essaim_view::places::is_plain;
 use essaim_view::wire::{ANSWER_BYTES, Answer, INQUIRY_BYTES, Inquiry, Question};
@@ -378,7 +378,7 @@ fn router_answer(bytes: &[u8]) {
 
 /// Fuzzes the decoder of a browser's messages.
 fn tab_message(bytes: &[u8]) {
-    bounded(bytes.len(), || essaim::node::TabReply::decode(bytes).is_some());
+    bounded(bytes.len(), || essaim_node::TabReply::decode(bytes).is_some());
     bounded(bytes.len(), || essaim_node::card::Word::read(bytes).is_some());
 }
 

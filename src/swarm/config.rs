@@ -4,11 +4,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use essaim_base::machine::{all_cpus, half_memory, loopback_place};
-use essaim_net::{AddrError, Internet, MachineName, PeerAddr, SwarmName};
+use essaim_net::{AddrError, Internet, MachineName, Multiaddr, PeerAddr, SwarmName};
 use essaim_node::sandbox::{self, Kind};
 use essaim_node::{self as node, Node, StartError, Terms, Whose};
 use essaim_store::Home;
-use libp2p::Multiaddr;
 
 use super::Error;
 

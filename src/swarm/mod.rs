@@ -57,8 +57,7 @@ mod results;
 
 use std::sync::Arc;
 
-use essaim_net::SwarmName;
-use essaim_node::{Node, StartError};
+use essaim_node::Node;
 use essaim_run::{self as run, Choices, Given, JobSpec, Jobs, Lane, Run, Settings};
 use essaim_service::Service;
 use essaim_service::remote::Ssh;
@@ -74,13 +73,19 @@ pub use config::Config;
 pub use error::Error;
 #[doc(no_inline)]
 pub use essaim_guest::Bytes;
+pub use essaim_jobs::split::SplitError;
 pub use essaim_jobs::{
     Diagnostic, FailureKind, FailureNote, JobId, Limit, NodeId, Resource, Trust,
 };
+pub use essaim_net::{
+    AddrError, Internet, MachineName, Multiaddr, PeerAddr, SwarmName, parse_listen,
+};
 pub use essaim_node::sandbox::Kind;
-pub use essaim_node::{Progress, Whose};
+pub use essaim_node::{Progress, StartError, SubmitError, Whose};
 pub use essaim_run::Finished;
 pub use essaim_run::compile::BuildError;
+pub use essaim_store::StoreError;
+pub use essaim_worker::ProgramError;
 pub use feed::Feed;
 pub use map::Map;
 pub use program::{Program, Source};
@@ -253,19 +258,6 @@ impl Swarm {
             orders.closed().await;
         });
         Ok(run)
-    }
-
-    /// Returns the node that runs in this process.
-    #[must_use]
-    pub fn node(&self) -> &Node {
-        &self.shared.node
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "use `Swarm::node`"]
-    #[must_use]
-    pub fn peer(&self) -> &Node {
-        self.node()
     }
 
     /// Leaves the swarm. Unfinished jobs are cancelled, and the peers that work on them are

@@ -8,7 +8,6 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use coordinator_free::message::{Heartbeat, Message};
-use essaim::node::wire::{Announcement, AuthorLocation, Collected, Direct, Ownership};
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::step::Entry;
 use essaim_jobs::tree::TreeRef;
@@ -16,6 +15,7 @@ use essaim_jobs::{
     BlobId, BlobRef, ChunkInput, Leaf, Manifest, Mount, Page, Receipt, Results, Signed, WireError,
     bounds, decode, encode,
 };
+use essaim_node::wire::{Announcement, AuthorLocation, Collected, Direct, Ownership};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -6,11 +6,6 @@ use coordinator_free::Invitation;
 use coordinator_free::message::{
     Ban, Close, Contact, Heartbeat, Load, Message, Reason, Record, Seal,
 };
-use essaim::control::{JobSummary, LendingRequest, Request, Response};
-use essaim::net::{Advert, decoders};
-use essaim::node::wire::{
-    Added, Announcement, AuthorLocation, Bundle, Collected, Direct, Ownership,
-};
 use essaim_guest::codec;
 use essaim_jobs::archive::{Entry, Index};
 use essaim_jobs::logs::{Piece, Pieces};
@@ -23,6 +18,11 @@ use essaim_jobs::{
     JobOptions, Keypair, Leaf, Limits, Manifest, Mount, NodeId, OutFile, Page, Receipt, Results,
     Role, Signed, encode,
 };
+use essaim_net::{Advert, decoders};
+use essaim_node::wire::{
+    Added, Announcement, AuthorLocation, Bundle, Collected, Direct, Ownership,
+};
+use essaim_service::control::{JobSummary, LendingRequest, Request, Response};
 
 use super::targets::TARGETS;
 

@@ -2,12 +2,14 @@
 //! process. It has a `main` of its own, which must begin with `sandbox::init`.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test")]
 
+use std::path::Path;
 use std::time::Duration;
 
-use essaim::net::parse_listen;
-use essaim::node::StartError;
-use essaim::swarm::{Config, Error, Kind, Swarm, Whose};
+use essaim::swarm::{Config, Error, Kind, StartError, Swarm, Whose, parse_listen};
+use essaim_node::JobSnapshot;
+use essaim_service::{blocking, control};
 use essaim_test_support::{cannot_run, guest, process, until};
+use tokio::runtime::Handle;
 
 fn main() {
     essaim::sandbox::init();
@@ -31,8 +33,9 @@ fn main() {
 
 async fn programs_run_in_processes_of_this_executable() {
     let dir = tempfile::tempdir().unwrap();
+    let home = dir.path().join("home");
     let config = |whose, sandbox| Config {
-        home: Some(dir.path().join("home")),
+        home: Some(home.clone()),
         swarm: format!("host-{}", std::process::id()).parse().unwrap(),
         public: true,
         listen: parse_listen("127.0.0.1:0").unwrap(),
@@ -53,14 +56,20 @@ async fn programs_run_in_processes_of_this_executable() {
         assert!(echoed.into_iter().eq(0..20));
         let stuck =
             swarm.map::<_, String>(&program, ["x"]).timeout(Duration::from_secs(3_600)).in_order();
-        let mut status = swarm.node().status();
-        status.wait_for(|status| status.jobs.iter().any(|job| job.running > 0)).await.unwrap();
+        let runs = |job: &JobSnapshot| job.members.iter().any(|node| node.running > 0);
+        until("the chunk runs", || open_jobs(&home).iter().any(runs));
         assert_eq!(sandboxes(), expected, "{sandbox:?}");
         drop(stuck);
-        status.wait_for(|status| status.jobs.is_empty()).await.unwrap();
+        until("the job ends", || open_jobs(&home).is_empty());
         swarm.shutdown().await;
         until("all sandbox processes end", || children().is_empty());
     }
+}
+
+/// Returns the state of the jobs in which the node in a home takes part.
+fn open_jobs(home: &Path) -> Vec<JobSnapshot> {
+    let snapshot = blocking(|| Handle::current().block_on(control::snapshot(home)));
+    snapshot.unwrap().unwrap().jobs
 }
 
 /// Returns the number of children of this process that run the same executable.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use essaim::net::{self, Config, Event, Events, Handle, Verdict};
-use essaim::node::wire::Direct;
 use essaim_jobs::{NodeId, decode};
+use essaim_net::{self as net, Config, Event, Events, Handle, Verdict};
+use essaim_node::wire::Direct;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 

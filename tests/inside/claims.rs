@@ -4,9 +4,10 @@ use std::fs;
 use std::process::Stdio;
 
 use coordinator_free::message::Reason;
-use essaim::node::{Cause, Config, Job, LendingLimit, Node, Submission, Terms};
-use essaim::store::{Draft, Home};
-use essaim_jobs::{JobOptions, Limits, Role};
+use essaim_base::description::Description;
+use essaim_jobs::Limits;
+use essaim_node::{Cause, Config, Job, LendingLimit, NewJob, Node, Terms};
+use essaim_store::{Draft, Home, SavedJob};
 use essaim_test_support::{Events, PATIENCE, Process, World, essaim, guest, process, spawn, until};
 use essaim_worker::Sandbox;
 use essaim_worker::process::{Launch, ProcessConfig};
@@ -81,23 +82,11 @@ impl Lender {
     fn submit(&self, program: &str, chunks: u8) -> Job {
         let mut draft = Draft::new(self.node.home()).unwrap();
         (0..chunks).for_each(|number| draft.push_inline(&[number]).unwrap());
-        let work = Submission {
-            name: program.into(),
-            program: fs::read(guest(program)).unwrap().into(),
-            role: Role::Map,
-            first_chunk: 0,
-            argv: Vec::new(),
-            values: 0,
-            invoke: None,
-            env: Vec::new(),
-            draft,
-            data: Vec::new(),
-            out_files: Vec::new(),
-            options: JobOptions::default(),
-            resume: false,
-            reuse: false,
-        };
-        self.runtime.block_on(self.node.submit(work)).unwrap()
+        let description = Description { name: program.into(), ..Description::default() };
+        let program = fs::read(guest(program)).unwrap().into();
+        let work = NewJob { description, program, draft, reuse: false };
+        let submitted = self.node.submit_or_attach(work, None::<fn(&SavedJob) -> bool>);
+        self.runtime.block_on(submitted).unwrap()
     }
 
     /// Returns the maximum and the current number of lent cores, as the node's status shows them.
@@ -131,7 +120,7 @@ fn an_own_job_ends_on_a_paused_node_while_a_strangers_chunk_stands_still() {
 
 #[test]
 fn an_own_job_uses_more_cores_than_are_lent_and_a_strangers_job_does_not() {
-    let cores = usize::from(essaim::machine::all_cpus());
+    let cores = usize::from(essaim_base::machine::all_cpus());
     assert!(cores >= 2, "this test needs two cores");
     let lender = Lender::start(8);
     let small = lender.node.claim_cores(1);

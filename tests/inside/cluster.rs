@@ -18,7 +18,7 @@ fn a_machine_that_cannot_compile_does_not_join() {
     script(dies.clone(), &text);
     let mut broken = config.clone();
     broken.launch.program = dies;
-    let check = |config| essaim::sandbox::check(&essaim_worker::Sandbox::Processes(config));
+    let check = |config| essaim_node::sandbox::check(&essaim_worker::Sandbox::Processes(config));
     assert!(check(config).is_ok());
-    assert!(matches!(check(broken), Err(essaim::node::StartError::Sandbox(_))));
+    assert!(matches!(check(broken), Err(essaim_node::StartError::Sandbox(_))));
 }

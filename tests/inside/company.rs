@@ -1,16 +1,18 @@
 //! Tests of who takes part in the jobs of a host program.
 
-use essaim::swarm::{Config, Swarm};
-use essaim_net::SwarmName;
-use essaim_test_support::{World, guest};
+use std::net::TcpStream;
+
+use essaim::swarm::{Config, Swarm, SwarmName, parse_listen};
+use essaim_test_support::{World, free_address, guest};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_host_program_meets_strangers_only_if_it_is_public() {
     let world = World::new("company");
+    let address = free_address();
     let config = || Config {
         home: Some(world.dir.path().join("host")),
         swarm: SwarmName::default(),
-        listen: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
+        listen: parse_listen(&address).unwrap(),
         mdns: false,
         cpus: 1,
         ..Config::default()
@@ -18,7 +20,8 @@ async fn a_host_program_meets_strangers_only_if_it_is_public() {
     let alone = Swarm::join(config()).await.unwrap();
     let program = alone.program(guest("slow")).await.unwrap();
     let outputs: Vec<String> = alone.map(&program, ["here"]).await.unwrap();
-    assert_eq!((outputs, alone.node().net().addresses()), (vec!["here\n".to_owned()], Vec::new()));
+    assert_eq!(outputs, ["here\n"]);
+    assert!(TcpStream::connect(&address).is_err(), "the port is open");
     alone.shutdown().await;
 
     let named = Config { swarm: world.swarm().parse().unwrap(), ..config() };
@@ -29,6 +32,6 @@ async fn a_host_program_meets_strangers_only_if_it_is_public() {
     }
     let home = Some(world.dir.path().join("public"));
     let public = Swarm::join(Config { public: true, home, ..named }).await.unwrap();
-    assert_eq!(public.node().net().addresses().len(), 1);
+    TcpStream::connect(&address).unwrap();
     public.shutdown().await;
 }

@@ -5,11 +5,11 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use essaim::net::{SwarmName, parse_listen};
-use essaim::node::outcomes;
-use essaim::store::{Home, SavedJob};
 use essaim::swarm::{Config, Swarm};
 use essaim_jobs::{JobId, JobOptions, Trust};
+use essaim_net::{SwarmName, parse_listen};
+use essaim_node::outcomes;
+use essaim_store::{Home, SavedJob};
 use essaim_test_support::{Worker, World, copy_env, guest, run, spawn};
 use serde_json::{Value, json};
 
@@ -167,7 +167,8 @@ async fn host_program() {
 fn send(home: &Path, spec: &Value) -> Value {
     let mut events = String::new();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let mut node = essaim::control::connect(home, &json!({ "run": spec })).await.unwrap();
+        let mut node =
+            essaim_service::control::connect(home, &json!({ "run": spec })).await.unwrap();
         tokio::io::AsyncReadExt::read_to_string(&mut node, &mut events).await.unwrap();
     });
     serde_json::from_str(events.lines().last().unwrap()).unwrap()

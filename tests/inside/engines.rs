@@ -7,10 +7,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use essaim::blob::Blob;
-use essaim::store::{CacheKey, Draft, Home, JobRow, Output, SavedJob};
+use essaim_base::blob::Blob;
 use essaim_jobs::{AuthorId, JobId, Manifest, NodeId, Signed};
 use essaim_store::Demands;
+use essaim_store::{CacheKey, Draft, Home, JobRow, Output, SavedJob};
 use essaim_test_support::{Ran, World, guest, run};
 
 /// Returns the name of the last engine that could give a chunk the memory of the one before.

@@ -4,10 +4,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use essaim::node::wire::{Announcement, AuthorLocation, Direct};
 use essaim_jobs::bounds::Text;
 use essaim_jobs::manifest::VERSION;
 use essaim_jobs::{BlobRef, Keypair, Manifest, Signed, encode};
+use essaim_node::wire::{Announcement, AuthorLocation, Direct};
 use serde_json::Value;
 
 use crate::bare_net::BareNode;

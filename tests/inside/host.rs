@@ -5,19 +5,29 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use essaim::net::parse_listen;
-use essaim::swarm::{Config, Error, Event, FailureKind, Finished, Results, Swarm, Trust};
+use essaim::swarm::{
+    Config, Error, Event, FailureKind, Finished, Results, Swarm, Trust, parse_listen,
+};
 
-use essaim_test_support::{Worker, World, example, guest, spawn, tell, until, wait_for};
+use essaim_node::JobSnapshot;
+use essaim_service::{blocking, control};
+use essaim_test_support::{
+    Worker, World, example, free_address, guest, spawn, tell, until, wait_for,
+};
+use tokio::runtime::Handle;
 
 /// Returns the home folder of the node that runs in the test's process.
-fn home(world: &World) -> PathBuf {
+pub fn home(world: &World) -> PathBuf {
     world.dir.path().join("host")
 }
 
 /// Joins the swarm with a node in this process, which has `cpus` threads and knows `workers`.
 pub async fn join(world: &World, cpus: u16, workers: &[&Worker]) -> Swarm {
-    let config = Config {
+    Swarm::join(config(world, cpus, workers)).await.unwrap()
+}
+
+fn config(world: &World, cpus: u16, workers: &[&Worker]) -> Config {
+    Config {
         home: Some(home(world)),
         swarm: world.swarm().parse().unwrap(),
         public: true,
@@ -26,8 +36,14 @@ pub async fn join(world: &World, cpus: u16, workers: &[&Worker]) -> Swarm {
         mdns: false,
         cpus,
         ..Config::default()
-    };
-    Swarm::join(config).await.unwrap()
+    }
+}
+
+/// Returns the state of the jobs in which the node in the test's process takes part.
+fn open_jobs(world: &World) -> Vec<JobSnapshot> {
+    let home = home(world);
+    let snapshot = blocking(|| Handle::current().block_on(control::snapshot(&home)));
+    snapshot.unwrap().unwrap().jobs
 }
 
 /// True if the node that runs in the test's process has no saved job.
@@ -87,8 +103,7 @@ async fn unordered_outputs_come_when_ready_and_dropping_the_stream_ends_the_job(
     until("the worker's processes are idle", || {
         worker.sandboxes().iter().all(|(_, state)| *state != 'R')
     });
-    let mut own = swarm.node().status();
-    own.wait_for(|status| status.jobs.is_empty()).await.unwrap();
+    until("the host program drops the job", || open_jobs(&world).is_empty());
     until("the home has no job", || has_no_jobs(&world));
     swarm.shutdown().await;
 }
@@ -100,8 +115,9 @@ async fn a_host_program_lends_no_core_to_others() {
     let command = world.at(&worker_home, "join");
     let worker = Worker::start(command);
     assert_eq!(tell(&world, "pause", &worker_home)["paused"], true);
-    let swarm = join(&world, 2, &[&worker]).await;
-    let host = swarm.node().net().addresses()[0].to_string();
+    let host = free_address();
+    let listen = parse_listen(&host).unwrap();
+    let swarm = Swarm::join(Config { listen, ..config(&world, 2, &[&worker]) }).await.unwrap();
     let mut command = world.alone("run");
     command
         .args(["--json", "--cpus", "0", "--peer", &host, "--peer", &worker.address])
@@ -239,10 +255,10 @@ async fn leaving_the_swarm_ends_running_jobs() {
     // Each stream yields its end, in any order and even if it is no longer read.
     let under_way: Vec<_> =
         (0..16).map(|_| swarm.map::<_, String>(&program, ["now"]).in_order()).collect();
-    let mut own = swarm.node().status();
-    own.wait_for(|status| status.jobs.len() == 16 && status.jobs.iter().any(|job| job.running > 0))
-        .await
-        .unwrap();
+    until("all jobs are open, and one runs", || {
+        let jobs = open_jobs(&world);
+        jobs.len() == 16 && jobs.iter().flat_map(|job| &job.members).any(|node| node.running > 0)
+    });
     swarm.shutdown().await;
     for mut results in under_way {
         let end = results.next().await;

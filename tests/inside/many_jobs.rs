@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use essaim::net::parse_listen;
-use essaim::swarm::{Config, Swarm, Trust};
-use tokio::time::timeout;
+use essaim::swarm::{Config, Swarm, Trust, parse_listen};
+use tokio::time::{sleep, timeout};
 
-use essaim_test_support::{PATIENCE, Worker, World, guest};
+use essaim_service::control;
+use essaim_test_support::{PATIENCE, Worker, World, free_address, guest};
 
 /// Number of waiting jobs, unless the variable `ESSAIM_TEST_JOBS` names another. Their topics have
 /// more than the 16 KiB that gossipsub accepts by default, and they do not fit into one greeting.
@@ -17,11 +17,13 @@ async fn a_new_worker_ends_all_waiting_jobs() {
     let jobs = std::env::var("ESSAIM_TEST_JOBS").map_or(JOBS, |jobs| jobs.parse().unwrap());
     // A long name makes long topics.
     let world = World::new(&"many".repeat(14));
+    let home = world.dir.path().join("author");
+    let address = free_address();
     let config = Config {
-        home: Some(world.dir.path().join("author")),
+        home: Some(home.clone()),
         swarm: world.swarm().parse().unwrap(),
         public: true,
-        listen: parse_listen("/ip4/127.0.0.1/tcp/0").unwrap(),
+        listen: parse_listen(&address).unwrap(),
         mdns: false,
         cpus: 0,
         ..Config::default()
@@ -31,17 +33,24 @@ async fn a_new_worker_ends_all_waiting_jobs() {
     let submit = |number| swarm.map::<_, u64>(&program, [number]).trust(Trust::Own).in_order();
     let waiting: Vec<_> = (0..jobs).map(submit).collect();
     let patience = PATIENCE + Duration::from_secs(jobs);
-    let mut status = swarm.node().status();
-    let are_open = status.wait_for(|status| status.jobs.len() as u64 == jobs);
-    drop(timeout(patience, are_open).await.unwrap().unwrap());
+    let open_jobs = async || {
+        let saved = control::jobs(&home).await.unwrap().unwrap();
+        saved.iter().filter(|job| job.followed).count() as u64
+    };
+    let are_open = async {
+        while open_jobs().await < jobs {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(patience, are_open).await.unwrap();
 
     let mut join = world.alone("join");
-    join.arg("--peer").arg(swarm.node().net().addresses()[0].to_string());
+    join.arg("--peer").arg(&address);
     let _worker = Worker::start(join);
     for (number, mut results) in (0..).zip(waiting) {
-        let result = timeout(patience, results.next()).await;
-        let left = status.borrow().jobs.len();
-        let result = result.unwrap_or_else(|_| panic!("{left} of {jobs} jobs do not end"));
+        let Ok(result) = timeout(patience, results.next()).await else {
+            panic!("{} of {jobs} jobs do not end", open_jobs().await);
+        };
         assert_eq!(result.unwrap().unwrap(), number);
     }
     swarm.shutdown().await;

@@ -1,7 +1,7 @@
 //! Tests of the abilities that a job needs of its workers.
 
-use essaim::node::wire::{Announcement, AuthorLocation, Direct};
 use essaim_jobs::{BlobRef, Keypair, Signed, encode};
+use essaim_node::wire::{Announcement, AuthorLocation, Direct};
 use essaim_test_support::{Worker, World, guest, spawn};
 
 use crate::bare_net::BareNode;

@@ -1,6 +1,6 @@
 //! Test of the name that a node gives to its machine.
 
-use essaim::net::MachineName;
+use essaim_net::MachineName;
 use essaim_test_support::{World, spawn, wait_for};
 use serde_json::{Value, json};
 

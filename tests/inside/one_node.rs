@@ -8,7 +8,7 @@ async fn the_command_sees_and_cancels_the_job_of_a_host_program() {
     let swarm = crate::host::join(&world, 1, &[]).await;
     let spec = essaim::run::JobSpec::new(guest("stuck")).values(["x"]).option("timeout", "1h");
     let limited = spec.clone().option("wall", "1ms");
-    let home = swarm.node().home().dir();
+    let home = &crate::host::home(&world);
     let job = swarm.run(spec).await.unwrap();
     assert_eq!(world.jobs(home)[0]["state"], "followed");
     run(world.at(home, "cancel").arg(job.job().short()), b"").well();

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coordinator_free::message::{Close, Message, Reason};
-use essaim::blob::Blob;
-use essaim::net::Config;
-use essaim::node::wire::{Announcement, Direct};
+use essaim_base::blob::Blob;
 use essaim_jobs::{BlobId, BlobRef, JobId, Keypair, NodeId, Signed, encode};
+use essaim_net::Config;
+use essaim_node::wire::{Announcement, Direct};
 use essaim_test_support::{Worker, World, guest, run, tell, until};
 
 use crate::bare_net::{BareNode, bare_net};

@@ -3,9 +3,9 @@
 use std::process::Stdio;
 
 use coordinator_free::message::Message;
-use essaim::net::{Event, Topic};
-use essaim::node::wire::Direct;
 use essaim_jobs::{JobId, NodeId, decode};
+use essaim_net::{Event, Topic};
+use essaim_node::wire::Direct;
 
 use crate::bare_net::BareNode;
 use essaim_test_support::{Worker, World, guest, spawn};

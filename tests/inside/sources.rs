@@ -14,10 +14,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use essaim::blob::{Blob, PieceError, Pieces};
-use essaim::net::Config;
-use essaim::store::CompleteBlob;
+use essaim_base::blob::{Blob, PieceError, Pieces};
 use essaim_jobs::{BlobRef, IntervalSet};
+use essaim_net::Config;
+use essaim_store::CompleteBlob;
 
 use crate::bare_net::{BareNode, bare_net};
 use essaim_test_support::{Ran, Worker, World, guest, noise, run, spawn, submitted, tell, until};

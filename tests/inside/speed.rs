@@ -3,9 +3,9 @@
 use std::process::Stdio;
 
 use coordinator_free::message::Message;
-use essaim::net::Event;
-use essaim::node::wire::{Added, Direct};
 use essaim_jobs::{JobId, encode};
+use essaim_net::Event;
+use essaim_node::wire::{Added, Direct};
 use serde_json::Value;
 
 use crate::bare_net::BareNode;

@@ -8,8 +8,8 @@ use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 use std::thread;
 
-use essaim::remote::Order;
 use essaim::swarm::{Config, Swarm};
+use essaim_service::remote::Order;
 use essaim_test_support::{
     Ran, Worker, World, essaim, guest, process, run, script, spawn, tell, until,
 };
@@ -272,7 +272,7 @@ fn a_rust_program_starts_workers_on_hosts() {
 #[ignore = "the test above runs it, with another PATH"]
 async fn host_program() {
     assert!(std::env::var_os("HOSTS").is_some(), "the real ssh must not run");
-    let listen = essaim::net::parse_listen("127.0.0.1:0").unwrap();
+    let listen = essaim_net::parse_listen("127.0.0.1:0").unwrap();
     let config = Config { listen, mdns: false, cpus: 0, ..Config::default() };
     assert!(Swarm::join_with_hosts(config.clone(), ["-oops"]).await.is_err());
     let swarm = Swarm::join_with_hosts(config, ["dead", "one"]).await.unwrap();

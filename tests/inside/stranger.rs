@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use coordinator_free::Invitation;
 use coordinator_free::message::{Load, Message, Record};
-use essaim::net::{self, Config, Event, Events, Handle, SwarmName, Topic};
-use essaim::node::wire::{ANNOUNCEMENT_BYTES, Announcement, AuthorLocation, Direct};
 use essaim_jobs::manifest::VERSION;
 use essaim_jobs::{
     AuthorId, BlobRef, ChunkSet, FailureKind, FailureNote, JobId, JobOptions, Keypair, Leaf,
     Manifest, Mount, NodeId, Receipt, Results, Role, Signed, decode, encode,
 };
+use essaim_net::{self as net, Config, Event, Events, Handle, SwarmName, Topic};
+use essaim_node::wire::{ANNOUNCEMENT_BYTES, Announcement, AuthorLocation, Direct};
 use tokio::time::interval;
 
 /// Creates the first announcement of a job. Its author is at the node `node`, which has the given

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use essaim::store::Home;
 use essaim_jobs::NodeId;
+use essaim_store::Home;
 use essaim_test_support::{Ran, Worker, World, root, run, spawn, tell, until, wait_for};
 use serde_json::Value;
 

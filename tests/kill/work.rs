@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
 
-use essaim::store::{Home, HomeError, SavedJob};
+use essaim_store::{Home, HomeError, SavedJob};
 use essaim_test_support::until;
 use rand::RngExt;
 use rand::rngs::SmallRng;

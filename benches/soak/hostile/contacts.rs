@@ -5,9 +5,9 @@ use std::net::Ipv4Addr;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use essaim::net::{Multiaddr, Topic};
-use essaim::node::wire::{ADDRESSES, Announcement};
 use essaim_jobs::{BlobId, BlobRef, Keypair, NodeId, encode};
+use essaim_net::{Multiaddr, Topic};
+use essaim_node::wire::{ADDRESSES, Announcement};
 use futures::StreamExt;
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::dummy;

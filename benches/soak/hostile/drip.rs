@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use essaim::net::decoders::encode_blob_request;
-use essaim::net::{DIRECT_BYTES, Event, Multiaddr, SLOWEST, SwarmName, Topic};
+use essaim_net::decoders::encode_blob_request;
+use essaim_net::{DIRECT_BYTES, Event, Multiaddr, SLOWEST, SwarmName, Topic};
 use futures::{AsyncReadExt, AsyncWriteExt, StreamExt};
 use libp2p::core::Endpoint;
 use libp2p::core::transport::PortUse;

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coordinator_free::message::Message;
-use essaim::net::{Advert, BLOBS_PROVIDED, DIRECT_BYTES, GOSSIP_BYTES, Handle, Topic};
-use essaim::node::wire::Direct;
 use essaim_jobs::bounds::BLOB_BYTES;
 use essaim_jobs::{BlobId, BlobRef, JobId, encode};
+use essaim_net::{Advert, BLOBS_PROVIDED, DIRECT_BYTES, GOSSIP_BYTES, Handle, Topic};
+use essaim_node::wire::Direct;
 use tokio::time::sleep;
 
 use super::contacts::announcement;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use essaim::blob::Blob;
-use essaim::net::{self, SLOWEST};
+use essaim_base::blob::Blob;
 use essaim_jobs::BlobRef;
+use essaim_net::{self as net, SLOWEST};
 use tokio::time::timeout;
 
 use super::{Count, Field, KEY_LIFE};

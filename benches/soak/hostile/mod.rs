@@ -18,9 +18,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use essaim::net::{self, Events, Handle, Topic, Verdict};
-use essaim::node::wire::{ANNOUNCEMENT_BYTES, Announcement};
 use essaim_jobs::{NodeId, decode};
+use essaim_net::{self as net, Events, Handle, Topic, Verdict};
+use essaim_node::wire::{ANNOUNCEMENT_BYTES, Announcement};
 use essaim_test_support::{Process, process};
 use futures::FutureExt;
 use futures::future::{LocalBoxFuture, join_all};

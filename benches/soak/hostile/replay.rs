@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use essaim::net::{Event, Topic};
-use essaim::node::wire::{Announcement, Direct};
 use essaim_jobs::encode;
+use essaim_net::{Event, Topic};
+use essaim_node::wire::{Announcement, Direct};
 
 use super::{Count, Field, every, honest_job};
 

@@ -2,7 +2,7 @@
 //! the core, the worker, the network and the store.
 //!
 //! [`Node::start`] starts a node, whose event loop does everything from then on. A
-//! node lends its cores to all jobs of the swarm, or only to its own ([`Whose`]); [`Node::submit`]
+//! node lends its cores to all jobs of the swarm, or only to its own ([`Whose`]); [`Node::submit_or_attach`]
 //! opens a job.
 //!
 //! Each folder uses only those below it in this table:
@@ -28,7 +28,6 @@ mod lending;
 mod log_book;
 mod observing;
 mod questions;
-mod released;
 mod running;
 pub mod sandbox;
 mod segment;
@@ -98,7 +97,6 @@ pub use observing::timeline::{StepRun, Timeline};
 pub use observing::work_report::{WorkReport, WorkShare, WorkerUse, past_work};
 #[doc(hidden)]
 pub use questions::{Ask, HostLogs, OfHost, Question, logs_at};
-pub use released::Submission;
 pub use running::assets::spec;
 pub use segment::Segment;
 pub use submitting::opening::{NOTICES, mounted, saved_progress};

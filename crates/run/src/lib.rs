@@ -83,7 +83,7 @@ pub use self::remembered::chosen_block;
 pub use self::settings::{Settings, words};
 pub use self::socket::answer;
 pub use self::spec::{JobSpec, Options};
-pub use self::start::{follow, start, start_chosen};
+pub use self::start::{follow, start_chosen};
 pub use self::table::TABLE;
 #[doc(hidden)]
 pub use self::tree_writer::TreeWriter;

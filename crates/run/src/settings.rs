@@ -87,28 +87,6 @@ impl Settings {
         run.iter().find(|(key, _)| current(key) == name).map(|(_, value)| value)
     }
 
-    /// Returns all options of a job in a swarm.
-    ///
-    /// # Errors
-    /// Returns an error if an option does not exist or has a wrong value, or if the job has
-    /// several kinds of input.
-    pub fn complete(&self, spec: JobSpec, swarm: &SwarmName) -> Result<RunOptions, Error> {
-        released(self.choose(spec, Given::default(), swarm)?)
-    }
-
-    /// Returns all options of a job whose input is `input`, and not that of its spec.
-    ///
-    /// # Errors
-    /// Returns the errors of [`Settings::complete`].
-    pub fn complete_for(
-        &self,
-        input: InputOptions,
-        spec: JobSpec,
-        swarm: &SwarmName,
-    ) -> Result<RunOptions, Error> {
-        released(self.choose_for(input, spec, Given::default(), swarm)?)
-    }
-
     /// True if a job with the options `given` has a native program.
     #[must_use]
     pub fn is_native(&self, given: &Options) -> bool {
@@ -160,7 +138,10 @@ impl Settings {
 
 impl Settings {
     /// Returns all options of a job in a swarm. Those that are `given` come before those of its spec.
-    /// Fails as [`Settings::complete`] does.
+    ///
+    /// # Errors
+    /// Returns an error if an option does not exist or has a wrong value, or if the job has
+    /// several kinds of input.
     #[doc(hidden)]
     pub fn choose(&self, spec: JobSpec, given: Given, swarm: &SwarmName) -> Result<Choices, Error> {
         let inputs = spec.inputs.iter().map(Into::into).collect();
@@ -234,12 +215,6 @@ impl Given {
         }
         Ok(())
     }
-}
-
-/// Returns the options that the releases have. These cannot name a variable without its value.
-fn released(run: Choices) -> Result<RunOptions, Error> {
-    crate::variables::check_door(&run.more)?;
-    Ok(run.released)
 }
 
 /// Checks that a run can earn a bound on its wrong results.
@@ -367,9 +342,9 @@ fn value_words(lists: &[Vec<String>]) -> Result<Vec<OsString>, Error> {
 mod tests {
     use super::*;
 
-    fn complete(settings: &str, spec: JobSpec) -> Result<RunOptions, Error> {
+    fn complete(settings: &str, spec: JobSpec) -> Result<Choices, Error> {
         let settings = Settings { path: Some("s.toml".into()), table: settings.parse().unwrap() };
-        settings.complete(spec, &SwarmName::default())
+        settings.choose(spec, Given::default(), &SwarmName::default())
     }
 
     #[test]

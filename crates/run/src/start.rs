@@ -21,7 +21,6 @@ use super::handle::{Channels, Run};
 use super::input;
 use super::invocation::Invocation;
 use super::lanes::{Jobs, LaneKind};
-use super::options::RunOptions;
 use super::output::{Destination, Logs};
 use super::plan::Plan;
 use super::stored::check_unedited;
@@ -32,11 +31,6 @@ use super::trial::ThreadCount;
 ///
 /// # Errors
 /// Returns the errors of [`Invocation::new`], [`Plan::on`] and [`Plan::submit`].
-pub async fn start(service: &Service, options: RunOptions) -> Result<Run, Error> {
-    start_chosen(service, options.into()).await
-}
-
-/// Works as [`start`] does, with all options.
 pub async fn start_chosen(service: &Service, choices: Choices) -> Result<Run, Error> {
     let (reporter, channels) = Channels::new();
     let invocation = blocking(|| Invocation::of(choices, reporter))?.build().await?;

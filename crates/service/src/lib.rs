@@ -27,7 +27,7 @@ use essaim_jobs::{JobId, NodeId};
 use essaim_net::SwarmName;
 use essaim_node::{
     Bottleneck, Engagement, Excerpt, Finding, Job, LogReader, NewJob, Node, Person, StepEnd,
-    StepNews, Submission, SubmitError, Timeline, WorkReport,
+    StepNews, SubmitError, Timeline, WorkReport,
 };
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -193,8 +193,15 @@ impl Service {
     ///
     /// # Errors
     /// Returns an error if the job breaks a bound or cannot be stored, or if the node is leaving.
-    pub async fn submit(&self, work: Submission, rule: Continuing) -> Result<Opened, Error> {
-        self.open(work.try_into()?, rule).await
+    pub async fn open(&self, work: NewJob, rule: Continuing) -> Result<Opened, Error> {
+        match &self.host {
+            Some(host) => host.submit(work, rule, self.cores).await,
+            None => {
+                let (parcel, _draft) = blocking(|| messages::pack(work))?;
+                let opening = Opening::Submit(Box::new(parcel), rule);
+                client::open(self.about.home.as_ref(), opening, self.cores).await
+            }
+        }
     }
 
     /// Continues an unfinished job in the node's home.
@@ -346,21 +353,6 @@ impl Service {
         match &self.host {
             Some(host) => reply_of(&host.answer(call).await),
             None => client::ask(self.about.home.as_ref(), &call).await,
-        }
-    }
-}
-
-impl Service {
-    /// Submits a job, or continues an unfinished one with the same work.
-    #[doc(hidden)]
-    pub async fn open(&self, work: NewJob, rule: Continuing) -> Result<Opened, Error> {
-        match &self.host {
-            Some(host) => host.submit(work, rule, self.cores).await,
-            None => {
-                let (parcel, _draft) = blocking(|| messages::pack(work))?;
-                let opening = Opening::Submit(Box::new(parcel), rule);
-                client::open(self.about.home.as_ref(), opening, self.cores).await
-            }
         }
     }
 

@@ -136,7 +136,7 @@ fn files_are_the_same_everywhere() {
 #[test]
 fn a_program_in_rust_is_deterministic() {
     let folder = example("montecarlo");
-    let built = essaim::build::build(&folder, essaim::build::SIMD, true, None, drop);
+    let built = essaim_run::compile::build(&folder, essaim_run::compile::SIMD, true, None, drop);
     let built = tokio::runtime::Runtime::new().unwrap().block_on(built).unwrap();
     let program = fs::read(built).unwrap();
     let plain = in_all_ways(&program, PLAIN, 4);

@@ -1,8 +1,8 @@
 //! Tests of native jobs that are offered without the right to do so.
 
-use essaim::node::wire::{Announcement, AuthorLocation, Direct};
 use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::{BlobRef, JobId, Keypair, Signed, Trust, ability, encode};
+use essaim_node::wire::{Announcement, AuthorLocation, Direct};
 use essaim_test_support::http::Server;
 use essaim_test_support::native::{fails, private};
 use essaim_test_support::{Worker, World, guest, run};

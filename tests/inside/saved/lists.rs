@@ -1,6 +1,6 @@
 //! Test of the manifests that lists lead to.
 
-use essaim::store::{Home, HomeError, SavedJob};
+use essaim_store::{Home, HomeError, SavedJob};
 use essaim_test_support::saved::Person;
 use essaim_test_support::{spawn, submitted, until};
 

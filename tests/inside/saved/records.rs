@@ -3,7 +3,7 @@
 
 use std::num::NonZeroU64;
 
-use essaim::saved::format::Format;
+use essaim_base::saved::format::Format;
 use essaim_jobs::split::{Block, TextSplitter};
 use proptest::collection::vec;
 use proptest::prelude::*;

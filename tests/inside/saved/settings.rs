@@ -1,6 +1,6 @@
 //! The key file.
 
-use essaim::net::SwarmName;
+use essaim_net::SwarmName;
 use essaim_test_support::saved::{Person, forms};
 
 #[test]

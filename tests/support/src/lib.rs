@@ -39,6 +39,12 @@ pub use world::World;
 /// True if this run of cargo includes the package of the command.
 pub const IS_COMMAND_BUILT: bool = cfg!(feature = "command");
 
+/// Returns an address on loopback whose port is free at the moment, for a node that cannot tell its own.
+#[must_use]
+pub fn free_address() -> String {
+    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+}
+
 /// Returns `len` bytes that cannot be compressed.
 #[must_use]
 pub fn noise(len: usize) -> Vec<u8> {
