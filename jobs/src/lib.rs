@@ -44,6 +44,7 @@ pub mod step;
 pub mod terminal;
 #[doc(hidden)]
 pub mod tree;
+pub mod version;
 pub mod wire;
 
 pub use chunk::{ChunkInput, FileName, Page};
@@ -60,4 +61,5 @@ pub use receipt::{Leaf, Receipt, Results};
 pub use role::{Role, Roles};
 pub use sign::{Keypair, Signable, SignatureCache, SignatureError, Signed, Verified};
 pub use terminal::TerminalFilter;
+pub use version::{PROTOCOL, Version};
 pub use wire::{WireError, decode, encode};
