@@ -23,7 +23,7 @@ use essaim_jobs::{
     archive, bounds, decode, encode,
 };
 use essaim_net::{Advert, decoders};
-use essaim_node::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Bundle, Collected, Direct};
+use essaim_node::wire::{ANNOUNCEMENT_BYTES, Announcement, Bundle, Collected, Direct};
 use essaim_service::control::{Request, Response};
 use essaim_store::{SealedOutput, Written};
 use essaim_view::changes::Changes;
@@ -118,7 +118,6 @@ fn message(bytes: &[u8]) {
 /// Fuzzes the decoder of direct messages between two nodes.
 fn direct(bytes: &[u8]) {
     let _ = Direct::other_version(bytes);
-    wire::<Added>(bytes, MESSAGE_BYTES);
     wire::<Direct>(bytes, MESSAGE_BYTES + ANNOUNCEMENT_BYTES);
 }
 

@@ -9,7 +9,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use coordinator_free::message::{Heartbeat, Message};
 use essaim_jobs::manifest::Arg;
-use essaim_jobs::step::Entry;
+use essaim_jobs::step::{Entry, Preview};
 use essaim_jobs::tree::TreeRef;
 use essaim_jobs::{
     BlobId, BlobRef, ChunkInput, Leaf, Manifest, Mount, Page, Receipt, Results, Signed, WireError,
@@ -46,8 +46,19 @@ fn lengths(message: &mut Direct) -> Lengths<'_> {
         Direct::Keep { job: _, number: _, blobs } => blobs.iter_mut().map(of_blob).collect(),
         Direct::Kept { job: _, number: _, without: _ }
         | Direct::Standby { job: _, reason: _, message: _, hint: _ }
+        | Direct::Fellows { job: _, fellows: _ }
+        | Direct::Files { .. }
+        | Direct::Endless { .. }
+        | Direct::Watch { job: _ }
+        | Direct::Logs { job: _, excerpts: _ }
+        | Direct::Stepping { job: _, chunk: _, pieces: _ }
         | Direct::Owner(Signed { body: Ownership { swarm: _, node: _ }, .. }) => Vec::new(),
         Direct::Member { job: _, message } => of_member(message),
+        Direct::Step { job: _, chunk: _, entry } => of_step(entry),
+        Direct::Made { job: _, chunk: _, preview } => {
+            let Preview { output, head: _, tail: _ } = preview;
+            vec![of_blob(output)]
+        }
     }
 }
 

@@ -19,9 +19,7 @@ use essaim_jobs::{
     Role, Signed, encode,
 };
 use essaim_net::{Advert, decoders};
-use essaim_node::wire::{
-    Added, Announcement, AuthorLocation, Bundle, Collected, Direct, Ownership,
-};
+use essaim_node::wire::{Announcement, AuthorLocation, Bundle, Collected, Direct, Ownership};
 use essaim_service::control::{JobSummary, LendingRequest, Request, Response};
 
 use super::targets::TARGETS;
@@ -41,7 +39,7 @@ pub fn all() -> Vec<(&'static str, Vec<Vec<u8>>)> {
 fn of(name: &str) -> Vec<Vec<u8>> {
     match name {
         "message" => messages().iter().map(encode).collect(),
-        "direct" => directs().iter().map(encode).chain(added().iter().map(encode)).collect(),
+        "direct" => directs().iter().map(encode).collect(),
         "announcement" => [0, 1, 40].map(|data| encode(&announcement(data))).into(),
         "manifest" => [0, 1, 40].map(|data| encode(&manifest(data))).into(),
         "page" => pages(),
@@ -313,27 +311,22 @@ pub fn step() -> step::Entry {
     step::Entry { step, input: input.clone(), tree: TreeRef { tree: input, blobs: 1, bytes: 9 } }
 }
 
-fn added() -> [Added; 5] {
-    let end = Bytes::from_static(b"end");
-    let preview = step::Preview { output: BlobRef::of(b"one"), head: end.clone(), tail: end };
-    let pieces = Pieces(vec![Piece { stream: 1, at: 7, bytes: Bytes::from_static(b"line") }]);
-    [
-        Added::Files { job: JOB, is_unbounded: true, input_bytes: 1 << 40, grows: false },
-        Added::Step { job: JOB, chunk: ChunkIndex(1), entry: Box::new(step()) },
-        Added::Stepping { job: JOB, chunk: ChunkIndex(1), pieces },
-        Added::Made { job: JOB, chunk: ChunkIndex(1), preview },
-        Added::Endless { job: JOB },
-    ]
-}
-
 fn directs() -> Vec<Direct> {
     let blobs = vec![BlobRef::of(b"one"), BlobRef::of(b"two")];
     let member = |message| Direct::Member { job: JOB, message: Box::new(message) };
+    let end = Bytes::from_static(b"end");
+    let preview = step::Preview { output: BlobRef::of(b"one"), head: end.clone(), tail: end };
+    let pieces = Pieces(vec![Piece { stream: 1, at: 7, bytes: Bytes::from_static(b"line") }]);
     let mut directs = vec![
         Direct::Announce(Box::new(announcement(1))),
         Direct::Keep { job: JOB, number: 1, blobs },
         Direct::Kept { job: JOB, number: 1, without: vec![0, 1] },
         Direct::Owner(Signed::sign(Ownership { swarm: [1; 32], node: NODE }, &key())),
+        Direct::Files { job: JOB, is_unbounded: true, input_bytes: 1 << 40, grows: false },
+        Direct::Step { job: JOB, chunk: ChunkIndex(1), entry: Box::new(step()) },
+        Direct::Stepping { job: JOB, chunk: ChunkIndex(1), pieces },
+        Direct::Made { job: JOB, chunk: ChunkIndex(1), preview },
+        Direct::Endless { job: JOB },
     ];
     directs.extend(messages().into_iter().step_by(3).map(member));
     directs

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use coordinator_free::message::Message;
 use essaim_jobs::{JobId, encode};
 use essaim_net::Event;
-use essaim_node::wire::{Added, Direct};
+use essaim_node::wire::Direct;
 use serde_json::Value;
 
 use crate::bare_net::BareNode;
@@ -64,8 +64,8 @@ fn an_author_tells_a_new_member_where_the_others_are() {
     worker.logs(&["ran number="]);
     newcomer.says(author, encode(&Direct::Member { job, message: Box::new(Message::Look) }));
     let fellows = newcomer.until(|event| match event {
-        Event::Direct { message, .. } => match Added::read(&message)? {
-            Added::Fellows { fellows, .. } => Some(fellows),
+        Event::Direct { message, .. } => match Direct::read(&message).ok()? {
+            Direct::Fellows { fellows, .. } => Some(fellows),
             _ => None,
         },
         _ => None,

@@ -1,5 +1,5 @@
-//! Messages for announcing jobs, handing over blobs and declining work. The core defines the
-//! messages between the members of a job.
+//! Messages between nodes: announcements, custody of blobs, notices, logs and steps. The core defines
+//! the messages by which the members of a job share its work.
 
 use std::time::Duration;
 
@@ -36,8 +36,6 @@ pub const STANDBY_MESSAGE_BYTES: usize = 1_024;
 pub const FELLOWS: usize = 64;
 /// Maximum number of network addresses of one member in a message.
 pub const FELLOW_ADDRESSES: usize = 8;
-/// First byte of an [`Added`] message. No variant of [`Direct`] has this index.
-const ADDED: u8 = 6;
 /// Name under which announcements are counted.
 pub(crate) const ANNOUNCE: &str = "announce";
 /// Maximum size of an encoded job announcement, in bytes.
@@ -279,12 +277,6 @@ pub enum Direct {
     /// Proof of the author to whom the sender belongs. A worker sends it to the author's node of a
     /// job.
     Owner(Signed<Ownership>),
-}
-
-/// Message from one node to another that the release `81c17053` lacks, and ignores.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Added {
     /// Addresses of other members of a job, from the author's node.
     Fellows {
         /// Identifier of the job.
@@ -318,7 +310,6 @@ pub enum Added {
         excerpts: Vec<Excerpt>,
     },
     /// Entry of a step, from the author's node of an open job. It travels ahead of each order to run the step.
-    #[doc(hidden)]
     Step {
         /// Identifier of the job.
         job: JobId,
@@ -328,7 +319,6 @@ pub enum Added {
         entry: Box<Entry>,
     },
     /// News that a step is running at the sender, for the author's node.
-    #[doc(hidden)]
     Stepping {
         /// Identifier of the job.
         job: JobId,
@@ -338,7 +328,6 @@ pub enum Added {
         pieces: Pieces,
     },
     /// Preview of a long output of a placed step, for the author's node.
-    #[doc(hidden)]
     Made {
         /// Identifier of the job.
         job: JobId,
@@ -348,7 +337,6 @@ pub enum Added {
         preview: Preview,
     },
     /// News that the native chunks of a job have no time limit, from the author's node.
-    #[doc(hidden)]
     Endless {
         /// Identifier of the job.
         job: JobId,
@@ -363,34 +351,6 @@ pub struct Fellow {
     /// Network addresses of the member, in the multiaddress format.
     #[serde(deserialize_with = "bounds::seq::<_, _, FELLOW_ADDRESSES>")]
     pub addresses: Vec<Text<ADDRESS_BYTES>>,
-}
-
-impl Added {
-    /// Returns the name under which the message is counted.
-    pub(crate) fn kind(&self) -> &'static str {
-        match self {
-            Added::Fellows { .. } => "fellows",
-            Added::Files { .. } => "files",
-            Added::Watch { .. } => "watch",
-            Added::Logs { .. } => "logs",
-            Added::Step { .. } => "step",
-            Added::Stepping { .. } => "stepping",
-            Added::Made { .. } => "made",
-            Added::Endless { .. } => "endless",
-        }
-    }
-
-    /// Encodes the message for the stream that carries [`Direct`] messages.
-    #[must_use]
-    pub fn encode(&self) -> Vec<u8> {
-        encode(&(ADDED, self))
-    }
-
-    /// Decodes a message from another node. Returns `None` if it is of another kind, or malformed.
-    #[must_use]
-    pub fn read(message: &[u8]) -> Option<Added> {
-        decode(message.strip_prefix(&[ADDED])?, DIRECT_BYTES).ok()
-    }
 }
 
 /// Returns the version of an announcement's manifest, if it is not the usual one. The bytes are an
@@ -411,6 +371,14 @@ impl Direct {
             Direct::Member { message, .. } => message.kind(),
             Direct::Standby { .. } => "standby",
             Direct::Owner(_) => "owner",
+            Direct::Fellows { .. } => "fellows",
+            Direct::Files { .. } => "files",
+            Direct::Watch { .. } => "watch",
+            Direct::Logs { .. } => "logs",
+            Direct::Step { .. } => "step",
+            Direct::Stepping { .. } => "stepping",
+            Direct::Made { .. } => "made",
+            Direct::Endless { .. } => "endless",
         }
     }
 
@@ -425,9 +393,17 @@ impl Direct {
     pub(crate) fn job(&self) -> Option<JobId> {
         match self {
             Direct::Announce(announcement) => Some(announcement.location.body.job),
-            Direct::Keep { job, .. } | Direct::Kept { job, .. } | Direct::Member { job, .. } => {
-                Some(*job)
-            }
+            Direct::Keep { job, .. }
+            | Direct::Kept { job, .. }
+            | Direct::Member { job, .. }
+            | Direct::Fellows { job, .. }
+            | Direct::Files { job, .. }
+            | Direct::Watch { job, .. }
+            | Direct::Logs { job, .. }
+            | Direct::Step { job, .. }
+            | Direct::Stepping { job, .. }
+            | Direct::Made { job, .. }
+            | Direct::Endless { job, .. } => Some(*job),
             Direct::Standby { job, .. } => *job,
             Direct::Owner(_) => None,
         }

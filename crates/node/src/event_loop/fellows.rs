@@ -10,7 +10,7 @@ use essaim_store::write_helpers;
 
 use super::context::Context;
 use crate::job::AuthorSide;
-use crate::wire::{Added, FELLOW_ADDRESSES, FELLOWS, Fellow};
+use crate::wire::{Direct, FELLOW_ADDRESSES, FELLOWS, Fellow};
 use crate::write_to_disk;
 
 /// Maximum number of a job's members that the next node in this home dials at its start.
@@ -55,7 +55,7 @@ pub(super) fn described(peers: &[PeerInfo], members: &BTreeSet<NodeId>) -> Vec<F
 fn tell(ctx: &Context, job: JobId, to: NodeId, fellows: &[Fellow]) {
     let fellows: Vec<Fellow> = fellows.iter().filter(|fellow| fellow.node != to).cloned().collect();
     if !fellows.is_empty() {
-        ctx.node.post_added(to, &Added::Fellows { job, fellows });
+        ctx.node.post(to, &Direct::Fellows { job, fellows });
     }
 }
 

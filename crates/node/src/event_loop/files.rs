@@ -20,7 +20,7 @@ use crate::job::{DefaultLimits, JobState};
 use crate::running::input_watch::HINT;
 use crate::running::table::FETCHES;
 use crate::tuning::TUNING;
-use crate::wire::Added;
+use crate::wire::Direct;
 use crate::write_to_disk;
 
 /// Maximum number of the members of a job that are remembered as told.
@@ -89,9 +89,9 @@ pub(super) fn inform(ctx: &mut Context, job: JobId, member: NodeId) {
             told.clear();
         }
         told.insert(member, Instant::now());
-        ctx.node.post_added(member, &Added::Files { job, is_unbounded, input_bytes, grows });
+        ctx.node.post(member, &Direct::Files { job, is_unbounded, input_bytes, grows });
         if is_endless {
-            ctx.node.post_added(member, &Added::Endless { job });
+            ctx.node.post(member, &Direct::Endless { job });
         }
     }
 }

@@ -30,7 +30,7 @@ use crate::running::prefetch::LostInput;
 use crate::running::reports::PoolEvent;
 use crate::running::source::BlobError;
 use crate::spans;
-use crate::wire::{ANNOUNCE, ANNOUNCEMENT_BYTES, Added, Announcement, Direct};
+use crate::wire::{ANNOUNCE, ANNOUNCEMENT_BYTES, Announcement, Direct};
 
 impl EventLoop {
     pub(super) async fn on_event(&mut self, event: Event) {
@@ -84,43 +84,6 @@ impl EventLoop {
     }
 
     async fn on_direct(&mut self, from: NodeId, message: &[u8]) {
-        let added = Added::read(message);
-        if let Some(added) = &added {
-            self.ctx.node.count(Direction::Received, added.kind(), message.len());
-        }
-        match added {
-            Some(Added::Fellows { job, fellows }) => {
-                return fellows::on_fellows(&self.ctx, from, job, fellows).await;
-            }
-            Some(Added::Files { job, is_unbounded, input_bytes, grows }) => {
-                return files::on_facts(
-                    &mut self.ctx,
-                    from,
-                    job,
-                    DefaultLimits { is_unbounded, grows, is_endless: false },
-                    Some(input_bytes),
-                );
-            }
-            Some(Added::Endless { job }) => {
-                let defaults = DefaultLimits { is_endless: true, ..DefaultLimits::default() };
-                return files::on_facts(&mut self.ctx, from, job, defaults, None);
-            }
-            Some(Added::Watch { job }) => return self.logs.on_watch(&self.ctx, from, job),
-            Some(Added::Logs { job, excerpts }) => {
-                return self.logs.on_excerpts(&self.ctx, from, job, &excerpts);
-            }
-            Some(Added::Step { job, chunk, entry }) if message.len() <= ENTRY_BYTES => {
-                let id = StepId { job, chunk };
-                return stepping::on_entry(&self.ctx, from, id, *entry, message.len());
-            }
-            Some(Added::Stepping { job, chunk, pieces }) => {
-                return self.steps.on_running(&self.ctx, from, StepId { job, chunk }, pieces);
-            }
-            Some(Added::Made { job, chunk, preview }) => {
-                return self.steps.on_made(&self.ctx, from, StepId { job, chunk }, preview);
-            }
-            Some(Added::Step { .. }) | None => {}
-        }
         match Direct::read(message) {
             Ok(direct) => {
                 self.ctx.node.count(Direction::Received, direct.kind(), message.len());
@@ -160,6 +123,31 @@ impl EventLoop {
                 diagnoses::on_standby_notice(&mut self.ctx, from, job, reason.as_str(), text);
             }
             Direct::Owner(statement) => self.accounts.on_owner(&self.ctx, from, &statement),
+            Direct::Fellows { job, fellows } => {
+                fellows::on_fellows(&self.ctx, from, job, fellows).await;
+            }
+            Direct::Files { job, is_unbounded, input_bytes, grows } => {
+                let defaults = DefaultLimits { is_unbounded, grows, is_endless: false };
+                files::on_facts(&mut self.ctx, from, job, defaults, Some(input_bytes));
+            }
+            Direct::Endless { job } => {
+                let defaults = DefaultLimits { is_endless: true, ..DefaultLimits::default() };
+                files::on_facts(&mut self.ctx, from, job, defaults, None);
+            }
+            Direct::Watch { job } => self.logs.on_watch(&self.ctx, from, job),
+            Direct::Logs { job, excerpts } => {
+                self.logs.on_excerpts(&self.ctx, from, job, &excerpts);
+            }
+            Direct::Step { .. } if bytes > ENTRY_BYTES => debug!(bytes, "a step is too long"),
+            Direct::Step { job, chunk, entry } => {
+                stepping::on_entry(&self.ctx, from, StepId { job, chunk }, *entry, bytes);
+            }
+            Direct::Stepping { job, chunk, pieces } => {
+                self.steps.on_running(&self.ctx, from, StepId { job, chunk }, pieces);
+            }
+            Direct::Made { job, chunk, preview } => {
+                self.steps.on_made(&self.ctx, from, StepId { job, chunk }, preview);
+            }
         }
     }
 

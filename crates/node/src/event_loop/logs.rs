@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::context::Context;
 use crate::job::JobState;
 use crate::log_book::{ChunkRun, Excerpt, FAILED_RUNS, LogBook, LogReader, RunState};
-use crate::wire::Added;
+use crate::wire::Direct;
 use crate::write_to_disk;
 
 /// Time for which a member sends logs after a request, and time after which the author's node repeats that.
@@ -168,7 +168,7 @@ impl Logs {
                 .into_iter()
                 .filter(|member| asked.insert(*member))
             {
-                ctx.node.post_added(member, &Added::Watch { job });
+                ctx.node.post(member, &Direct::Watch { job });
             }
             // Nobody tells of the runs that have ended while nobody was reading.
             let is_over = |run: &ChunkRun| author.outputs.get(run.chunk).is_some();
@@ -211,5 +211,8 @@ fn send(ctx: &Context, state: &JobState, excerpts: Vec<Excerpt>) -> usize {
     else {
         return 0;
     };
-    ctx.node.post_added(author, &Added::Logs { job: state.location.job, excerpts })
+    let bytes = Direct::Logs { job: state.location.job, excerpts }.counted(&ctx.node.net);
+    let len = bytes.len();
+    ctx.node.post_bytes(author, bytes);
+    len
 }

@@ -11,7 +11,7 @@ use essaim_jobs::{ChunkIndex, JobId, Leaf, NodeId};
 
 use super::context::Context;
 use crate::job::JobState;
-use crate::wire::Added;
+use crate::wire::Direct;
 
 /// Length of the beginning of each stream that is passed on while a step runs, in bytes. It travels again with the output.
 const LIVE_BYTES: u64 = 4 << 20;
@@ -49,7 +49,7 @@ pub(super) fn send_entries(ctx: &Context, job: JobId, to: NodeId, message: &Mess
     };
     for chunk in chunks.iter() {
         if let Some(entry) = state.prefetch.entries.get(chunk) {
-            ctx.node.post_added(to, &Added::Step { job, chunk, entry: Box::new(entry) });
+            ctx.node.post(to, &Direct::Step { job, chunk, entry: Box::new(entry) });
         }
     }
 }
@@ -92,7 +92,7 @@ pub(super) fn tell(
     // The streams of a checked step are shown only after its check.
     pieces.0.retain(|piece| piece.at < LIVE_BYTES && state.member.is_placed());
     if !has_printed || !pieces.0.is_empty() {
-        ctx.node.post_added(author, &Added::Stepping { job, chunk, pieces });
+        ctx.node.post(author, &Direct::Stepping { job, chunk, pieces });
     }
     None
 }
@@ -113,6 +113,6 @@ pub(super) fn send_preview(ctx: &Context, job: JobId, chunk: ChunkIndex, leaf: &
     if output.len >= Preview::LEAST_BYTES
         && let Some(preview) = preview()
     {
-        ctx.node.post_added(author, &Added::Made { job, chunk, preview });
+        ctx.node.post(author, &Direct::Made { job, chunk, preview });
     }
 }

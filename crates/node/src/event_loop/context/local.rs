@@ -18,7 +18,7 @@ use crate::failure::Alarm;
 use crate::lending::admission::Admission;
 use crate::running::input_watch::InputWatch;
 use crate::views::Views;
-use crate::wire::{Added, Direct, Ownership};
+use crate::wire::{Direct, Ownership};
 
 /// Network, storage, worker pool and settings of this node.
 pub struct LocalNode {
@@ -99,15 +99,6 @@ impl LocalNode {
     /// repeated or may be lost.
     pub fn post(&self, to: NodeId, message: &Direct) {
         self.post_bytes(to, message.counted(&self.net));
-    }
-
-    /// Works as [`LocalNode::post`] does, for an added message. Returns its length in bytes.
-    pub fn post_added(&self, to: NodeId, message: &Added) -> usize {
-        let bytes = message.encode();
-        let len = bytes.len();
-        self.count(Direction::Sent, message.kind(), len);
-        self.post_bytes(to, bytes);
-        len
     }
 
     /// Adds a message of `bytes` bytes to the counts of its kind.
