@@ -12,7 +12,7 @@ import struct
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from ._calls import Item, Settings
 from ._copies import Copy
@@ -21,9 +21,6 @@ from ._guest import copies, sections
 from ._inputs import Results, in_file
 from ._pack import Packed
 from ._values import Value
-
-if TYPE_CHECKING:
-    from ._session import Session
 
 # Maximum number of the files of an early call. The node sends some of many files as one, which needs them all.
 _FILES = 16
@@ -49,10 +46,20 @@ def preview(file: Value, head: bytes, tail: bytes, settings: Settings) -> Previe
 
 
 class Dependent:
-    """Call that waits for futures. `send` gives the dispatcher an item. For the dispatcher's thread."""
+    """Call that waits for futures. For the dispatcher's thread.
 
-    def __init__(self, session: Session, settings: Settings, send: Callable[[Item], None], future: Future[Any], call: Packed):
-        self._session, self._settings, self._send, self._future, self._call = session, settings, send, future, call
+    `watch` gives the session a future, and `send` gives the dispatcher an item.
+    """
+
+    def __init__(
+        self,
+        watch: Callable[[Future[Any]], None],
+        settings: Settings,
+        send: Callable[[Item], None],
+        future: Future[Any],
+        call: Packed,
+    ):
+        self._watch, self._settings, self._send, self._future, self._call = watch, settings, send, future, call
         # Future of the early call, the future that it has not waited for, and the file that it takes for that one's result.
         self._attempt: tuple[Future[Any], Any, Value] | None = None
 
@@ -64,7 +71,7 @@ class Dependent:
         if copy.error is not None or len(copy.files) > _FILES:
             return False
         attempt: Future[Any] = Future()
-        self._session.watch(attempt)
+        self._watch(attempt)
         # A future keeps its callbacks, and the attempt would keep the output's file.
         weak = weakref.ref(attempt)
         self._future.add_done_callback(lambda _: (attempt := weak()) and attempt.cancel())

@@ -158,7 +158,7 @@ class Executor(concurrent.futures.Executor):
             if not call.futures:
                 dispatcher.post(dispatcher.submit, *how, Item(future, call, native))
                 return future
-            waiting = Dependent(session, settings, functools.partial(dispatcher.submit, *how), future, call)
+            waiting = Dependent(session.watch, settings, functools.partial(dispatcher.submit, *how), future, call)
             dispatcher.inputs.wait(call.futures, session.packer, lambda: not future.done(), waiting.finish, waiting.start_early)
         return future
 

@@ -123,7 +123,7 @@ class Packer:
         file = Cutter(self.values if cuts else None)
         pickler = self.pickler(file, self, takes_futures)
         pickler.roots += roots
-        pickler.state = State(self) if is_lasting else None
+        pickler.state = self._new_state() if is_lasting else None
         pickler.send(value)
         data, steps = pickled(file.take()), [] if is_lasting else self.steps(pickler)
         packed = pickler.packed(pickle.dumps(Call(guest_variables.loaded, steps, data), 5) if steps else data)
@@ -132,11 +132,14 @@ class Packer:
     def pack_stored(self, value: object) -> tuple[Packed, State | None]:
         """Pickles an object of `put`, and then the state that it takes along, with one memo."""
         pickler = self.pickler(file := io.BytesIO(), self, False)
-        state = pickler.state = State(self)
+        state = pickler.state = self._new_state()
         pickler.send(value)
-        pickler.state = State(self)
+        pickler.state = self._new_state()
         pickler.send(state.remember())
         return pickler.packed(file.getvalue()), state if state.owners or state.inner else None
+
+    def _new_state(self) -> State:
+        return State(self.variables, lambda value: self.pack(value, is_lasting=True))
 
     def steps(self, pickler: Pickler) -> list:
         """Returns the steps that set the changed variables of a pickler's objects, and adds their needs to the pickler."""

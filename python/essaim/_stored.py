@@ -9,16 +9,14 @@ from __future__ import annotations
 import enum
 import types
 import warnings
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from . import _classes
 from ._errors import CannotSend, DifferenceWarning
 from ._guest.rebuild import Absent
-
-if TYPE_CHECKING:
-    from ._pack import Packer
+from ._variables import Variables
 
 
 @dataclass
@@ -50,10 +48,14 @@ class Owner:
 
 
 class State:
-    """State of the program that travels by value in the pickle of one object."""
+    """State of the program that travels by value in the pickle of one object.
 
-    def __init__(self, packer: Packer) -> None:
-        self._packer = packer
+    `pack` raises `CannotSend` for a value that cannot travel.
+    """
+
+    def __init__(self, variables: Variables, pack: Callable[[object], object]) -> None:
+        self._variables = variables
+        self._pack = pack
         self.owners: dict[int, Owner] = {}
         # References to the other objects of `put` in this one.
         self.inner: list[object] = []
@@ -73,16 +75,16 @@ class State:
 
     def remember(self) -> list[object]:
         """Takes the present state for that of the pickle. Returns the list of the owners for the guest."""
-        self._packer.variables.forget()
+        self._variables.forget()
         for owner in self.owners.values():
             for name in owner.values:
                 value = owner.variables.get(name, Absent)
                 owner.first[name] = self._digest(value), value
-        self._packer.variables.forget()
+        self._variables.forget()
         return [(owner.sent, dict(owner.values), owner.names and sorted(owner.names)) for owner in self.owners.values()]
 
     def _digest(self, value: object) -> int:
-        return 0 if value is Absent else self._packer.variables.survey(value).digest
+        return 0 if value is Absent else self._variables.survey(value).digest
 
     def changes(self, owner: Owner) -> Iterator[tuple[str, object]]:
         """Returns the names and the present values of the variables that have changed."""
@@ -102,7 +104,7 @@ class State:
 
     def _refusal(self, value: object) -> str:
         try:
-            self._packer.pack(value, is_lasting=True)
+            self._pack(value)
         except CannotSend as error:
             return error.message
         return ""
