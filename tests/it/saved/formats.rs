@@ -136,7 +136,6 @@ fn a_file_that_is_no_text_is_refused_unless_the_user_says_how_to_cut_it() {
         (b"\x89PNG\r\n\x1a\n\0\0", "PNG"),
         (b"\xff\xd8\xff\xe0\0\x10", "JPEG"),
         (b"\xff\xfea\0\n\0", "UTF-16"),
-        (b"a\0b\0\n\0c\0\n\0", "UTF-16"),
     ] {
         person.save("file", start);
         person.is_refused("--lines 1 @through file", &[name, "--per-file", "--format lines"]);

@@ -14,6 +14,12 @@ fn every_form_of_a_list_gives_the_same_values_and_file_names() {
         assert_eq!(person.prints("@echo :::: list"), clean, "{}", form.escape_ascii());
         assert_eq!(person.prints("--per-file --tag @echo --files-from list"), "Zoë\t1\na b\t2\n");
     }
+    person.save("list", clean.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>());
+    person.is_refused("@echo :::: list", &["line 1", "zero byte", "--encoding utf-16le"]);
+    person.is_refused("@echo --files-from list", &["zero bytes", "--encoding utf-16le"]);
+    assert_eq!(person.prints("--encoding utf-16le @echo :::: list"), clean);
+    person.save("list", format!("{clean}\x1a"));
+    person.is_refused("@echo :::: list", &["list", "Ctrl-Z"]);
     person.save("list", "\n  Zoë \t\n \n\"a b\"\n");
     assert_eq!(person.prints("--per-file @echo --files-from list"), "1\n2\n");
     person.save("list", "Files:\nZoë\n");

@@ -94,7 +94,6 @@ pub fn forms(clean: &str) -> Vec<Vec<u8>> {
         format!("\u{feff}{windows}").into(),
         wide(&format!("\u{feff}{windows}"), u16::to_le_bytes),
         wide(&format!("\u{feff}{clean}"), u16::to_be_bytes),
-        wide(&windows, u16::to_le_bytes),
     ]
 }
 

@@ -2,44 +2,47 @@
 
 use std::io;
 
-use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8};
 use essaim_jobs::Diagnostic;
 
 /// Byte order mark in UTF-8.
 pub const MARK: &[u8] = b"\xef\xbb\xbf";
-/// Byte with which old programs for DOS and Windows end a text.
-const END_OF_FILE: u8 = 0x1a;
-/// Number of bytes in which a line end of UTF-16 is searched.
-const SAMPLE_BYTES: usize = 4 << 10;
+const CTRL_Z: u8 = 0x1a;
+const SAVE_AS_UTF_8: &str = "save the file as UTF-8";
 
 /// Returns a saved text with `\n` as its only line end, and without byte order marks.
 ///
-/// The result is UTF-8 if the text has a mark or is UTF-16, or if `encoding` is given. Any other
-/// bytes stay as they are: file names need not be UTF-8.
+/// The result is UTF-8 if the text has a mark, or if `encoding` is given. Any other bytes stay as
+/// they are: file names need not be UTF-8.
 ///
 /// # Errors
-/// Returns an error if the text is UTF-32, or has bytes that its encoding does not allow.
+/// Returns an error if the text has bytes that its encoding does not allow, or ends with Ctrl-Z.
 pub fn decode(saved: Vec<u8>, encoding: Option<&'static Encoding>) -> Result<Vec<u8>, Diagnostic> {
-    if is_utf32(&saved) {
-        return Err(Diagnostic::new("it is saved as UTF-32", "save it as UTF-8"));
-    }
     let marked = Encoding::for_bom(&saved).map(|(encoding, _)| encoding);
-    let text = match marked.or(encoding).or_else(|| utf16(&saved)) {
-        Some(encoding) if encoding != UTF_8 => to_utf8(&saved, encoding)?,
-        _ => saved,
-    };
-    Ok(with_line_feeds(text))
+    let text = with_line_feeds(match marked.or(encoding) {
+        Some(encoding) => to_utf8(&saved, encoding)?.into_bytes(),
+        None => saved,
+    });
+    if text.ends_with(&[CTRL_Z]) {
+        let hint = "DOS marks the end of a file so: delete that last character";
+        return Err(Diagnostic::new("it ends with Ctrl-Z", hint));
+    }
+    Ok(text)
 }
 
-/// Decodes a text that must be UTF-8 in the end. Otherwise works as [`decode`] does.
+/// Decodes a text that is UTF-8 unless it has a mark. Otherwise works as [`decode`] does.
 ///
 /// # Errors
-/// Returns the errors of [`decode`], and an error if the result is not UTF-8.
+/// Returns the errors of [`decode`], and an error if the text has a zero byte.
 pub fn decode_string(saved: Vec<u8>) -> Result<String, Diagnostic> {
-    String::from_utf8(decode(saved, None)?).map_err(|error| {
-        let line = line_at(error.as_bytes(), error.utf8_error().valid_up_to());
-        Diagnostic::new(format!("line {line} is not UTF-8"), "save the file as UTF-8")
-    })
+    let text = decode(saved, None)?;
+    if let Some(zero) = memchr::memchr(0, &text) {
+        let line = line_at(&text, zero);
+        let message =
+            format!("line {line} has a zero byte, as in UTF-32, or in UTF-16 without a mark");
+        return Err(Diagnostic::new(message, SAVE_AS_UTF_8));
+    }
+    to_utf8(&text, UTF_8)
 }
 
 /// Reads a short text file as any editor may have saved it.
@@ -63,72 +66,39 @@ pub fn trim(text: &[u8]) -> &[u8] {
     str::from_utf8(text).map_or(text.trim_ascii(), |text| text.trim().as_bytes())
 }
 
-/// True if a text that begins with these bytes has more than one byte for a line end.
+/// True if a text begins with the mark of an encoding that has more than one byte for a line end.
 #[must_use]
 pub fn is_wide(start: &[u8]) -> bool {
-    let is_marked = Encoding::for_bom(start).is_some_and(|(encoding, _)| encoding != UTF_8);
-    is_marked || is_utf32(start) || utf16(start).is_some()
+    Encoding::for_bom(start).is_some_and(|(encoding, _)| encoding != UTF_8)
 }
 
-fn is_utf32(start: &[u8]) -> bool {
-    start.starts_with(b"\xff\xfe\0\0") || start.starts_with(b"\0\0\xfe\xff")
-}
-
-/// Recognises UTF-16 without a mark: it has a line end, and mostly characters of ASCII.
-fn utf16(start: &[u8]) -> Option<&'static Encoding> {
-    let pairs = start[..start.len().min(SAMPLE_BYTES)].as_chunks::<2>().0;
-    let fits = |unit: fn([u8; 2]) -> u16| {
-        let units = || pairs.iter().copied().map(unit);
-        let plain = units().filter(|unit| matches!(unit, 9 | 10 | 13 | 32..127)).count();
-        plain > 1 && 4 * plain >= 3 * pairs.len() && units().any(|unit| matches!(unit, 10 | 13))
-    };
-    let little = fits(u16::from_le_bytes).then_some(UTF_16LE);
-    little.or_else(|| fits(u16::from_be_bytes).then_some(UTF_16BE))
-}
-
-fn to_utf8(mut saved: &[u8], encoding: &'static Encoding) -> Result<Vec<u8>, Diagnostic> {
-    let mut decoder = encoding.new_decoder_without_bom_handling();
-    let mut text = Vec::with_capacity(saved.len());
-    let mut piece = [0; 4_096];
-    loop {
-        let (result, read, written) =
-            decoder.decode_to_utf8_without_replacement(saved, &mut piece, true);
-        saved = &saved[read..];
-        text.extend_from_slice(&piece[..written]);
-        match result {
-            DecoderResult::InputEmpty => return Ok(text),
-            DecoderResult::OutputFull => {}
-            DecoderResult::Malformed(..) => {
-                let line = line_at(&text, text.len());
-                let name = encoding.name();
-                let message = format!("line {line} is not {name}");
-                return Err(Diagnostic::new(message, "save the file as UTF-8"));
-            }
-        }
+fn to_utf8(saved: &[u8], encoding: &'static Encoding) -> Result<String, Diagnostic> {
+    let (text, has_errors) = encoding.decode_with_bom_removal(saved);
+    if has_errors {
+        let line = line_at(text.as_bytes(), text.find(char::REPLACEMENT_CHARACTER).unwrap_or(0));
+        let message = format!("line {line} is not {}", encoding.name());
+        return Err(Diagnostic::new(message, SAVE_AS_UTF_8));
     }
+    Ok(text.into_owned())
 }
 
 /// Replaces each line end by `\n`, and removes the byte order mark from each line. Joined files
-/// have several marks, and a text that was converted twice has `\r\r\n`.
+/// have several marks.
 #[must_use]
 pub fn with_line_feeds(mut text: Vec<u8>) -> Vec<u8> {
-    let end = text.len() - usize::from(text.last() == Some(&END_OF_FILE));
+    let end = text.len();
     let mut from = 0;
     let mut to = 0;
     while from < end {
-        while text[from..end].starts_with(MARK) {
+        while text[from..].starts_with(MARK) {
             from += MARK.len();
         }
-        let len = memchr::memchr2(b'\n', b'\r', &text[from..end]).unwrap_or(end - from);
+        let len = memchr::memchr2(b'\n', b'\r', &text[from..]).unwrap_or(end - from);
         text.copy_within(from..from + len, to);
         from += len;
         to += len;
         if from < end {
-            from += match text[from..end] {
-                [b'\r', b'\r', b'\n', ..] => 3,
-                [b'\r', b'\n', ..] => 2,
-                _ => 1,
-            };
+            from += if text[from..].starts_with(b"\r\n") { 2 } else { 1 };
             text[to] = b'\n';
             to += 1;
         }
@@ -147,13 +117,12 @@ mod tests {
         let wide = |text: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
             text.encode_utf16().flat_map(bytes).collect()
         };
-        let mut forms = vec![format!("{clean}\x1a").into_bytes()];
-        for end in ["\n", "\r\n", "\r", "\r\r\n"] {
-            for mark in ["", "\u{feff}"] {
-                let text = mark.to_owned() + &clean.replace('\n', end);
-                forms.extend([wide(&text, u16::to_le_bytes), wide(&text, u16::to_be_bytes)]);
-                forms.push(text.into_bytes());
-            }
+        let mut forms = Vec::new();
+        for end in ["\n", "\r\n", "\r"] {
+            let plain = clean.replace('\n', end);
+            let marked = format!("\u{feff}{plain}");
+            forms.extend([wide(&marked, u16::to_le_bytes), wide(&marked, u16::to_be_bytes)]);
+            forms.extend([plain.into_bytes(), marked.into_bytes()]);
         }
         for form in forms {
             assert_eq!(decode_string(form.clone()).unwrap(), clean, "{}", form.escape_ascii());
@@ -165,14 +134,23 @@ mod tests {
     }
 
     #[test]
-    fn names_that_end_with_zero_bytes_are_not_utf16() {
-        assert_eq!(decode(b"a\0b\0".to_vec(), None).unwrap(), b"a\0b\0");
+    fn no_encoding_is_guessed() {
+        let unmarked = b"a\0b\0\n\0c\0\n\0";
+        assert_eq!(decode(unmarked.to_vec(), None).unwrap(), unmarked);
+        assert_eq!(decode(unmarked.to_vec(), Some(encoding_rs::UTF_16LE)).unwrap(), b"ab\nc\n");
     }
 
     #[test]
-    fn a_damaged_text_is_refused() {
-        let error = |saved: &[u8]| decode(saved.to_vec(), None).unwrap_err().message;
-        assert_eq!(error(b"\xff\xfea\0\n\0b"), "line 2 is not UTF-16LE");
-        assert_eq!(error(b"\xff\xfe\0\0a\0\0\0"), "it is saved as UTF-32");
+    fn a_text_that_cannot_be_read_is_refused_with_the_cause() {
+        for (saved, cause) in [
+            (&b"\xff\xfea\0\n\0b"[..], "line 2 is not UTF-16LE"),
+            (b"\xef\xbb\xbfa\nZo\xeb\n", "line 2 is not UTF-8"),
+            (b"\xff\xfe\0\0a\0\0\0", "line 1 has a zero byte, as in UTF-32"),
+            (b"a\0\n\0", "UTF-16 without a mark"),
+            (b"a\r\n\x1a", "it ends with Ctrl-Z"),
+        ] {
+            let message = decode_string(saved.to_vec()).unwrap_err().message;
+            assert!(message.contains(cause), "{message}");
+        }
     }
 }

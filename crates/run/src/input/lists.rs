@@ -167,8 +167,9 @@ pub fn file_names(
         return Err(Error::new(message, "without --null, each line is a name").wrong_use());
     }
     if !options.null && list.text.contains(&0) {
-        let message = format!("the names in {shown} end with zero bytes");
-        return Err(Error::new(message, "add --null").wrong_use());
+        let message = format!("{shown} has zero bytes");
+        let hint = "if they end its names, add --null; for UTF-16, add --encoding utf-16le";
+        return Err(Error::new(message, hint).wrong_use());
     }
     if list.entries().filter(|(_, name)| !name.is_empty()).nth(MAX_CHUNKS as usize).is_some() {
         let message = format!("{shown} has too many names: a job has at most {MAX_CHUNKS}");

@@ -383,8 +383,8 @@ impl Reader<'_> {
             return Ok(());
         }
         if row.cells.iter().any(|cell| cell.contains(&0)) {
-            let hint =
-                "--null reads values that end with zero bytes, and --encoding utf-16 such a text";
+            let hint = "--null reads values that end with zero bytes, and --encoding utf-16le or \
+                        utf-16be reads UTF-16 without a mark; save UTF-32 as UTF-8";
             if is_needed {
                 return Err(list.wrong(row.line, "it has a zero byte", hint));
             }
