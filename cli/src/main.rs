@@ -60,7 +60,8 @@ use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use essaim_base::machine::{all_cpus, check_threads};
-use essaim_jobs::{TerminalFilter, printable};
+use essaim_base::terminal_filter::TerminalFilter;
+use essaim_jobs::printable;
 use essaim_os::process::{raise_file_limit, with_main_stack};
 use essaim_os::signal::survive_long_files;
 use essaim_service::Service;

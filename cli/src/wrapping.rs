@@ -1,33 +1,28 @@
 //! Breaks messages between words. Commands stay on one line, so that they can be pasted.
 
-use console::measure_text_width;
+use textwrap::core::{Word, display_width};
+use textwrap::{Options, WordSeparator, WordSplitter};
 
 /// Breaks the lines of a text that are wider than `width` columns. Further lines begin with the indentation of the
 /// first one, and with `more`. In the row of a table, they begin below a cell instead.
 pub fn wrap(text: &str, width: usize, more: &str) -> String {
     let broken = |line: &str| {
-        let indent = &line[..line.len() - line.trim_start_matches(' ').len()];
-        let hanging = cell_start(line, width).unwrap_or(indent.len() + more.len());
-        let mut broken = indent.to_owned();
-        let mut column = indent.len();
-        for (at, word) in words(&line[indent.len()..]).enumerate() {
-            let len = measure_text_width(word);
-            if at > 0 && column + 1 + len > width {
-                if word.is_empty() {
-                    continue;
-                }
-                broken.truncate(broken.trim_end_matches(' ').len());
-                // A long path or command may fit only without the indentation of a cell.
-                column = if hanging + len > width { indent.len() + more.len() } else { hanging };
-                broken.extend(["\n", &" ".repeat(column)]);
-            } else if at > 0 {
-                broken.push(' ');
-                column += 1;
-            }
-            broken.push_str(word);
-            column += len;
+        if display_width(line) <= width {
+            return line.to_owned();
         }
-        broken
+        let content = line.trim_start_matches(' ');
+        let indent = &line[..line.len() - content.len()];
+        // A long path or command may fit only without the indentation of a cell.
+        let widest = words(content).map(|word| word.width).max().unwrap_or(0);
+        let cell = cell_start(line, width).filter(|cell| cell + widest <= width);
+        let hanging = " ".repeat(cell.unwrap_or(indent.len() + more.len()));
+        let options = Options::new(width)
+            .initial_indent(indent)
+            .subsequent_indent(&hanging)
+            .word_separator(WordSeparator::Custom(words))
+            .word_splitter(WordSplitter::NoHyphenation)
+            .break_words(false);
+        textwrap::fill(content, options)
     };
     text.split('\n').map(broken).collect::<Vec<_>>().join("\n")
 }
@@ -36,22 +31,23 @@ pub fn wrap(text: &str, width: usize, more: &str) -> String {
 fn cell_start(line: &str, width: usize) -> Option<usize> {
     let starts = line.char_indices().take(width / 3 + 1).filter(|(_, letter)| *letter != ' ');
     let before = starts.map(|(at, _)| &line[..at]).filter(|text| text.trim_start().ends_with("  "));
-    before.map(measure_text_width).last()
+    before.map(display_width).last()
 }
 
-/// Splits a line at spaces, except between backticks, and in a command that is the line or follows a colon.
-fn words(line: &str) -> impl Iterator<Item = &str> {
+/// Splits a line behind spaces, except between backticks, and in a command that is the line or follows a colon.
+fn words(line: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {
     let starts = std::iter::once(0).chain(line.match_indices(": ").map(|(at, _)| at + 2));
     let is_command =
         |at: &usize| ["essaim ", "cd ", "sudo "].iter().any(|start| line[*at..].starts_with(start));
     let command = { starts }.find(is_command).unwrap_or(line.len());
     let mut at = 0;
     let mut is_code = false;
-    line.split(move |letter: char| {
+    let ends_word = move |letter: char| {
         at += letter.len_utf8();
         is_code ^= letter == '`';
-        letter == ' ' && !is_code && at <= command
-    })
+        letter == ' ' && !line[at..].starts_with(' ') && !is_code && at <= command
+    };
+    Box::new(line.split_inclusive(ends_word).map(Word::from))
 }
 
 #[cfg(test)]

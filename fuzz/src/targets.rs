@@ -15,12 +15,13 @@ use essaim_base::blob::{Blob, PieceError, Pieces};
 use essaim_base::saved::format::Format;
 use essaim_base::saved::packing::Packing;
 use essaim_base::saved::{table, text};
+use essaim_base::terminal_filter::TerminalFilter;
 use essaim_guest::codec;
 use essaim_jobs::split::{Block, TextSplitter};
 use essaim_jobs::tree::{Kind, TablePage, Tree};
 use essaim_jobs::{
-    BlobRef, IntervalSet, Manifest, NodeId, Page, Receipt, Results, Signed, TerminalFilter,
-    archive, bounds, decode, encode,
+    BlobRef, IntervalSet, Manifest, NodeId, Page, Receipt, Results, Signed, archive, bounds,
+    decode, encode,
 };
 use essaim_net::{Advert, decoders};
 use essaim_node::wire::{ANNOUNCEMENT_BYTES, Announcement, Bundle, Collected, Direct};

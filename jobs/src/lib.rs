@@ -41,7 +41,6 @@ pub mod software;
 pub mod split;
 #[doc(hidden)]
 pub mod step;
-pub mod terminal;
 #[doc(hidden)]
 pub mod tree;
 pub mod version;
@@ -60,6 +59,5 @@ pub use output::OutFile;
 pub use receipt::{Leaf, Receipt, Results};
 pub use role::{Role, Roles};
 pub use sign::{Keypair, Signable, SignatureCache, SignatureError, Signed, Verified};
-pub use terminal::TerminalFilter;
 pub use version::{PROTOCOL, Version};
 pub use wire::{WireError, decode, encode};

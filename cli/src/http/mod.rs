@@ -6,7 +6,6 @@
 
 mod api;
 mod elsewhere;
-mod extension;
 mod guard;
 mod monitor;
 mod open;

@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use essaim_os::file::rename;
+use walkdir::{DirEntry, WalkDir};
 
 use super::jobs::Job;
 use super::options::{Options, Origin, Source, Word, path};
@@ -32,16 +33,11 @@ fn as_name(value: &[u8]) -> Word {
     if value == b".." { b"\\..".to_vec() } else { value.iter().flat_map(escaped).collect() }
 }
 
-/// Adds the standard outputs of the jobs whose files are in a folder, or below it.
-fn add_saved(folder: &Path, all: &mut BTreeSet<PathBuf>) {
-    if folder.join("seq").is_file() {
-        all.extend(Some(folder.join("stdout")).filter(|out| out.is_file()));
-    }
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            add_saved(&entry.path(), all);
-        }
-    }
+/// Returns the standard outputs of the jobs whose files are in a folder, or below it.
+fn saved_in(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let paths = WalkDir::new(folder).into_iter().flatten().map(DirEntry::into_path);
+    let is_output = |path: &PathBuf| path.ends_with("stdout") && path.is_file();
+    paths.filter(is_output).filter(|output| output.with_file_name("seq").is_file())
 }
 
 /// Facts for a path that has no placeholders.
@@ -50,12 +46,10 @@ const NO_FACTS: Facts<'static> = Facts { values: &[], number: 0, slot: 0, total:
 impl Results {
     /// Returns the standard outputs that earlier runs have saved in the folder.
     fn earlier(&self) -> BTreeSet<PathBuf> {
-        let mut all = BTreeSet::new();
         let folder = path(&self.template.fill(NO_FACTS));
         let mut columns = BTreeSet::from([b"1".to_vec()]);
         columns.extend(self.names.iter().map(|name| as_name(name)).filter(|name| !name.is_empty()));
-        columns.iter().for_each(|column| add_saved(&folder.join(path(column)), &mut all));
-        all
+        columns.iter().flat_map(|column| saved_in(&folder.join(path(column)))).collect()
     }
 
     /// Returns the same jobs, which end with an error if the folder has results that none of them replaces.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use essaim_base::saved::whole::{self, SHORT_BYTES};
-use essaim_jobs::TerminalFilter;
+use essaim_base::terminal_filter::TerminalFilter;
 use essaim_service::Service;
 use essaim_service::control::{self, LendingRequest};
 use essaim_store::{Home, HomeError};

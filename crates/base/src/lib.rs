@@ -11,4 +11,5 @@ pub mod locking;
 pub mod machine;
 pub mod private_files;
 pub mod saved;
+pub mod terminal_filter;
 pub mod timers;

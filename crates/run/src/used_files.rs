@@ -13,6 +13,7 @@ use essaim_jobs::bounds;
 use essaim_os::file::{FileId, caseless, identify, identify_open, is_pipe, refusal};
 use essaim_service::report::Error;
 use serde::{Deserialize, Serialize};
+use walkdir::WalkDir;
 
 /// Maximum number of symbolic links that are followed in one path, as in Linux.
 const MAX_LINKS: u8 = 40;
@@ -64,25 +65,24 @@ pub struct UsedFiles {
 impl UsedFiles {
     /// Adds a file that the command reads, or all files in a folder. Links are followed.
     pub fn add_read(&mut self, path: &Path, purpose: Purpose) {
-        let mut left = vec![path.to_owned()];
         let mut folders = HashSet::new();
         // A job with more data files is refused in any case.
         let most = self.existing.len() + bounds::DATA_FILES;
-        while let Some(path) = left.pop()
+        let mut walk = WalkDir::new(path).follow_links(true).into_iter();
+        while let Some(entry) = walk.next()
             && self.existing.len() <= most
         {
-            match identify(&path) {
-                Ok((id, about)) if about.is_dir() && folders.insert(id) => {
-                    left.extend(
-                        fs::read_dir(path)
-                            .into_iter()
-                            .flatten()
-                            .flatten()
-                            .map(|entry| entry.path()),
-                    );
+            let found = match &entry {
+                Ok(entry) => entry.path(),
+                Err(error) => error.path().unwrap_or(path),
+            };
+            match identify(found) {
+                // Several links can lead to one folder.
+                Ok((id, about)) if about.is_dir() && entry.is_ok() && !folders.insert(id) => {
+                    walk.skip_current_dir();
                 }
                 Ok((id, about)) => self.add_existing(id, &about, purpose),
-                Err(_) => drop(self.named.insert(caseless(full_path(&path)), purpose)),
+                Err(_) => drop(self.named.insert(caseless(full_path(found)), purpose)),
             }
         }
     }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use essaim_base::{machine, private_files};
 use essaim_jobs::JobId;
 use essaim_os::file::{bytes_on_disk, try_lock};
+use walkdir::{DirEntry, WalkDir};
 
 use super::http_files::UPLOADS;
 use super::layout::{BLOBS, COMPILED, HASHES, HTTP, JOBS, KEPT, LOGS, PAST, STORE, jobs_in};
@@ -167,13 +168,12 @@ pub fn cached_bytes(home: &Path, job: JobId) -> u64 {
 
 /// Returns the regular files in a folder and its subfolders, with their sizes. Follows no links.
 fn files(folder: &Path) -> Vec<(PathBuf, u64)> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    let found = entries.flat_map(|entry| match entry.metadata() {
-        Ok(about) if about.is_dir() => files(&entry.path()),
-        Ok(about) if about.is_file() => vec![(entry.path(), bytes_on_disk(&entry.path(), &about))],
-        _ => Vec::new(),
-    });
-    found.collect()
+    let entries = WalkDir::new(folder).min_depth(1).into_iter().flatten();
+    let with_size = |file: DirEntry| {
+        let bytes = bytes_on_disk(file.path(), &file.metadata().ok()?);
+        Some((file.into_path(), bytes))
+    };
+    entries.filter(|entry| entry.file_type().is_file()).filter_map(with_size).collect()
 }
 
 fn size(folder: &Path) -> u64 {

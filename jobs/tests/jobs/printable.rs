@@ -1,6 +1,6 @@
 //! Property tests of the functions that make outside text safe for a terminal.
 
-use essaim_jobs::{TerminalFilter, printable, printable_line};
+use essaim_jobs::{printable, printable_line};
 use proptest::prelude::*;
 
 /// Returns texts with many special characters.
@@ -56,22 +56,6 @@ proptest! {
 
     #[test]
     fn plain_text_stays_as_it_is(text in "[ -~à-öø-ÿα-ω一-龥]*") {
-        prop_assert_eq!(printable(&text), text.clone());
-        prop_assert_eq!(TerminalFilter::default().filter(text.as_bytes()), text);
-    }
-
-    #[test]
-    fn a_terminal_receives_only_text_and_colours(text in text(), bytes: Vec<u8>, at: usize) {
-        let output = [text.as_bytes(), &bytes, text.as_bytes()].concat();
-        let shown = TerminalFilter::default().filter(&output);
-        prop_assert!(!shown.contains(|c: char| c.is_control() && !"\x1b\n\t".contains(c)));
-        for sequence in shown.split('\x1b').skip(1) {
-            let end = sequence.trim_start_matches(|c: char| "[0123456789;:".contains(c));
-            prop_assert!(sequence.starts_with('[') && end.starts_with('m'), "{shown:?}");
-        }
-        let (one, two) = output.split_at(at % (output.len() + 1));
-        let mut filter = TerminalFilter::default();
-        let pieces = filter.filter(one) + &filter.filter(two);
-        prop_assert_eq!(pieces, shown, "the pieces do not matter");
+        prop_assert_eq!(printable(&text), text);
     }
 }

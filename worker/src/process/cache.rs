@@ -14,6 +14,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use essaim_os::file::{identify_open, rename, try_lock, try_lock_shared, unlock};
 use essaim_os::private;
+use walkdir::WalkDir;
 
 use crate::engine;
 use crate::message::ProgramId;
@@ -199,11 +200,10 @@ impl Cache {
     /// of the engine. Only files with the extension `ending` count. Other processes may remove
     /// files meanwhile.
     fn files(&self, ending: &str) -> Vec<(PathBuf, SystemTime, u64)> {
-        let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-        let files = entries(&self.root).flat_map(|folder| entries(&folder.path()));
+        let files = WalkDir::new(&self.root).min_depth(2).max_depth(2).into_iter().flatten();
         let files = files.filter_map(|file| {
             let about = file.metadata().ok()?;
-            Some((file.path(), about.modified().ok()?, about.len()))
+            Some((file.into_path(), about.modified().ok()?, about.len()))
         });
         files.filter(|(path, ..)| path.extension().is_some_and(|is| is == ending)).collect()
     }

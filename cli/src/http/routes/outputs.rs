@@ -13,6 +13,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use essaim_base::blob::{Blob, PIECE};
+use essaim_base::saved::format::extension;
 use essaim_jobs::printable_line;
 use essaim_node::Segment;
 use essaim_store::SealedOutput;
@@ -23,7 +24,6 @@ use utoipa::IntoParams;
 use super::chunks::index_of;
 use super::fold::fold;
 use super::{Binary, ChunkPath, JobPath, Shared};
-use crate::http::extension;
 use crate::http::problem::Problem;
 use crate::web::preview::Preview;
 
@@ -213,7 +213,7 @@ fn unreadable(error: &io::Error) -> Problem {
 async fn download(name: &str, reader: Reader) -> Result<Response, Problem> {
     let mut pieces = Box::pin(reader.pieces().fuse());
     let first = pieces.next().await.transpose()?;
-    let ending = extension::of(first.as_deref().unwrap_or_default());
+    let ending = extension(first.as_deref().unwrap_or_default());
     let name = if name.contains('.') { name.to_owned() } else { format!("{name}.{ending}") };
     let pieces = stream::iter(first.map(Ok)).chain(pieces);
     let body = Body::from_stream(pieces.map_err(|_| io::Error::other("an output is missing")));

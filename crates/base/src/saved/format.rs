@@ -48,44 +48,81 @@ const FORMATS: [(Format, &str, &str, &[&str]); 7] = [
 /// Extensions of compressed files.
 const PACKED: [&str; 8] = ["gz", "bgz", "zst", "zstd", "bz2", "xz", "lzma", "lz"];
 
-/// Binary formats, each with bytes that its files have at an offset.
-const BINARY: [(usize, &[u8], &str); 21] = [
-    (0, b"PAR1", "a Parquet file"),
-    (0, b"ARROW1", "an Arrow file"),
-    (0, b"Obj\x01", "an Avro file"),
-    (0, b"PK\x03\x04", "a zip archive, or a workbook such as xlsx"),
-    (0, b"\xd0\xcf\x11\xe0", "a workbook or document of Microsoft Office"),
-    (0, b"7z\xbc\xaf", "a 7z archive"),
-    (0, b"Rar!\x1a", "a RAR archive"),
-    (0, b"\x04\x22\x4d\x18", "compressed with LZ4"),
-    (0, b"\x1f\x9d", "packed by `compress`"),
-    (257, b"ustar", "a tar archive"),
-    (0, b"\x89PNG", "a PNG picture"),
-    (0, b"\xff\xd8\xff", "a JPEG picture"),
-    (0, b"GIF8", "a GIF picture"),
-    (0, b"II*\0", "a TIFF picture"),
-    (0, b"MM\0*", "a TIFF picture"),
-    (0, b"RIFF", "a picture, a sound or a film"),
-    (4, b"ftyp", "a picture, a sound or a film"),
-    (0, b"SQLite format 3", "an SQLite database"),
-    (0, b"\x89HDF", "an HDF5 file"),
-    (0, b"\x93NUMPY", "a NumPy array"),
-    (0, b"BAM\x01", "a BAM file"),
+/// Extension of a file whose format is not known exactly.
+const UNKNOWN: &str = "out";
+const PDF: &[u8] = b"%PDF-";
+
+/// Binary formats, each with bytes that its files have at an offset, its name, and its extension.
+const BINARY: [(usize, &[u8], &str, &str); 21] = [
+    (0, b"PAR1", "a Parquet file", "parquet"),
+    (0, b"ARROW1", "an Arrow file", "arrow"),
+    (0, b"Obj\x01", "an Avro file", "avro"),
+    (0, b"PK\x03\x04", "a zip archive, or a workbook such as xlsx", "zip"),
+    (0, b"\xd0\xcf\x11\xe0", "a workbook or document of Microsoft Office", UNKNOWN),
+    (0, b"7z\xbc\xaf", "a 7z archive", "7z"),
+    (0, b"Rar!\x1a", "a RAR archive", "rar"),
+    (0, b"\x04\x22\x4d\x18", "compressed with LZ4", "lz4"),
+    (0, b"\x1f\x9d", "packed by `compress`", UNKNOWN),
+    (257, b"ustar", "a tar archive", "tar"),
+    (0, b"\x89PNG", "a PNG picture", "png"),
+    (0, b"\xff\xd8\xff", "a JPEG picture", "jpg"),
+    (0, b"GIF8", "a GIF picture", "gif"),
+    (0, b"II*\0", "a TIFF picture", "tif"),
+    (0, b"MM\0*", "a TIFF picture", "tif"),
+    (0, b"RIFF", "a picture, a sound or a film", UNKNOWN),
+    (4, b"ftyp", "a picture, a sound or a film", UNKNOWN),
+    (0, b"SQLite format 3", "an SQLite database", "sqlite"),
+    (0, b"\x89HDF", "an HDF5 file", "h5"),
+    (0, b"\x93NUMPY", "a NumPy array", "npy"),
+    (0, b"BAM\x01", "a BAM file", UNKNOWN),
 ];
 
 /// Describes a file that is no text, such as `a PNG picture`. `start` are its first bytes.
 #[must_use]
 pub fn binary(start: &[u8]) -> Option<&'static str> {
-    if start.starts_with(b"%PDF-") {
+    if start.starts_with(PDF) {
         return Some("a PDF document");
     }
     if Packing::of(start).is_some() {
         return Some("compressed twice");
     }
+    known_binary(start).map(|(name, _)| name)
+}
+
+/// Returns the name and the extension of the binary format of a file that begins with `start`.
+fn known_binary(start: &[u8]) -> Option<(&'static str, &'static str)> {
     // A text can begin with the same letters.
     let has = |at: usize, magic| start.get(at..).is_some_and(|rest| rest.starts_with(magic));
-    let found = BINARY.iter().find(|(at, magic, _)| has(*at, magic) && start.contains(&0));
-    found.map(|(.., name)| *name)
+    let found = BINARY.iter().find(|(at, magic, ..)| has(*at, magic) && start.contains(&0));
+    found.map(|(.., name, extension)| (*name, *extension))
+}
+
+/// Returns the extension for a file that begins with `start`. It is never one that a browser or a
+/// system would run.
+#[must_use]
+pub fn extension(start: &[u8]) -> &'static str {
+    let start = &start[..start.len().min(SAMPLE_BYTES)];
+    if let Some((_, extension)) = known_binary(start) {
+        return extension;
+    }
+    match Packing::of(start) {
+        Some(Packing::Gzip) => "gz",
+        Some(Packing::Zstd) => "zst",
+        Some(Packing::Bzip2) => "bz2",
+        Some(Packing::Xz) => "xz",
+        None if start.starts_with(PDF) => "pdf",
+        None if start.starts_with(b"P6\n") => "ppm",
+        None if start.is_empty() || !is_text(start) => UNKNOWN,
+        None if has_json_over_lines(start) => "json",
+        None => match Format::of(OsStr::new(""), start) {
+            Format::Raw | Format::Lines => "txt",
+            Format::JsonLines if !start.trim_ascii_end().contains(&b'\n') => "json",
+            format => {
+                let found = FORMATS.iter().find(|(known, ..)| *known == format);
+                found.map_or(UNKNOWN, |(.., extensions)| extensions[0])
+            }
+        },
+    }
 }
 
 /// True if a file that begins with `start` is a text in an encoding that extends ASCII. A text has
@@ -292,12 +329,9 @@ impl Format {
             Format::Fastq => Records::Fastq,
         }
     }
-}
 
-impl Format {
     /// Works as [`Format::of`] does, for a text that goes on behind `start`. If `start` ends before
     /// its second row, that text may be a table. Rows are safe places to cut any text.
-    #[doc(hidden)]
     pub fn of_part(name: &OsStr, start: &[u8]) -> Format {
         let format = Format::of(name, start);
         let is_unknown = format == Format::Lines && Format::of_name(name).is_none();
@@ -352,6 +386,25 @@ mod tests {
             assert!(!found.is_empty() && found.iter().all(|it| *it == format), "{found:?}");
         }
         assert!(!needs_more(b"one\n") && !needs_more(b"@ann\n@bob\n"));
+    }
+
+    #[test]
+    fn an_extension_fits_the_content_and_is_never_that_of_a_page() {
+        for (start, fitting) in [
+            (&b"\x89PNG\r\n\x1a\n\0"[..], "png"),
+            (b"\x1f\x8b\x08\0", "gz"),
+            (b"a,b\r\n\"1,\n5\",2\r\n3", "csv"),
+            (b"bee\t3\n5\"\t2\n", "tsv"),
+            (b"{\"a\": [1,\n2,", "json"),
+            (b"{\"a\": 1}\n", "json"),
+            (b"{\"a\":1,\"b\":2}\n{\"a\":1,\"b\":2}\n", "jsonl"),
+            (b"one, two\nthree\n\xc3", "txt"),
+            (b"<!doctype html><script>", "txt"),
+            (b"a\0b", "out"),
+            (b"", "out"),
+        ] {
+            assert_eq!(extension(start), fitting, "{}", start.escape_ascii());
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal, Write};
 
 use bytes::Bytes;
 use essaim_base::blob::Blob;
-use essaim_jobs::TerminalFilter;
+use essaim_base::terminal_filter::TerminalFilter;
 use essaim_jobs::logs::{Piece, Pieces, STDERR, STDOUT};
 use essaim_jobs::output::STDERR_BYTES;
 use essaim_service::report::{Error, Reporter, Writer};

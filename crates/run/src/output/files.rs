@@ -19,6 +19,7 @@ use essaim_node::{ChunkLabels, Segment};
 use essaim_os::file::{hand_on, identify, persist, set_executable, set_mode, symlink};
 use essaim_service::report::Error;
 use essaim_store::SealedOutput;
+use walkdir::{DirEntry, WalkDir};
 
 use super::remarks::Remarks;
 use super::sink::new_beside;
@@ -388,12 +389,9 @@ fn place_inside(folder: &Path, path: &str) -> Result<PathBuf, OutputError> {
 }
 
 /// Returns the paths of all files below a folder. Follows no links.
-fn files_below(folder: &Path) -> Box<dyn Iterator<Item = PathBuf>> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    Box::new(entries.flat_map(|entry| match entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-        true => files_below(&entry.path()),
-        false => Box::new(std::iter::once(entry.path())),
-    }))
+pub(super) fn files_below(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = WalkDir::new(folder).min_depth(1).into_iter().flatten();
+    entries.filter(|entry| !entry.file_type().is_dir()).map(DirEntry::into_path)
 }
 
 fn replace(path: &Path, content: &Blob, is_private: bool) -> Result<(), OutputError> {

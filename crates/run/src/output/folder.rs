@@ -20,7 +20,7 @@ use essaim_os::file::refusal;
 use essaim_service::report::Error;
 use essaim_store::SealedOutput;
 
-use super::files::{ChunkFiles, Contents};
+use super::files::{ChunkFiles, Contents, files_below};
 use super::labels::Labels;
 use super::sink::new_beside;
 use super::{OutputError, unreadable};
@@ -40,10 +40,7 @@ pub struct Folder {
 
 /// Returns a file below the folder of a chunk that is none of its `own`.
 fn other_file(folder: &Path, own: &BTreeSet<PathBuf>) -> Option<PathBuf> {
-    fs::read_dir(folder).ok()?.flatten().find_map(|entry| match entry.file_type() {
-        Ok(kind) if kind.is_dir() => other_file(&entry.path(), own),
-        _ => Some(entry.path()).filter(|path| !own.contains(path)),
-    })
+    files_below(folder).find(|path| !own.contains(path))
 }
 
 impl Folder {

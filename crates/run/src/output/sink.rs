@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, IsTerminal, LineWriter, Write};
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::TerminalFilter;
+use essaim_base::terminal_filter::TerminalFilter;
 use essaim_os::file::{is_of_this_process, is_pipe, persist, successor, sync_open};
 use essaim_service::report::{Error, Reporter, Writer};
 use tempfile::NamedTempFile;
