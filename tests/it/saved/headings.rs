@@ -125,3 +125,12 @@ fn a_plain_heading_may_stand_above_a_long_cell() {
     let chunk = format!("id,text\n{row}").into_bytes();
     assert!(person.chunks("--header : --lines 1 books.csv", "") == vec![chunk; 3]);
 }
+
+#[test]
+fn the_lines_of_a_heading_are_counted_as_the_table_is_cut() {
+    let person = Person::new();
+    for end in ["\n", "\r\n", "\r", "\r\r\n"] {
+        person.save("t.csv", "My title\nname,city,n\nBo,Oslo,4\nCy,Rome,5\n".replace('\n', end));
+        person.is_refused("--header : --lines 1 @through t.csv", &["--header 2 gives"]);
+    }
+}

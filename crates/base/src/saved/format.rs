@@ -307,9 +307,9 @@ impl Format {
         found.map(|(_, _, name, _)| *name).filter(|name| !name.is_empty())
     }
 
-    /// Returns the kind of records in a text of this format that begins with `start`.
+    /// Returns the byte at which the lines end in a text of this format that begins with `start`.
     #[must_use]
-    pub fn records(self, start: &[u8]) -> Records {
+    pub fn line_end(self, start: &[u8]) -> u8 {
         // Old programs for the Mac end lines with `\r`. Their quoted cells can contain `\n`.
         let count = |end| memchr::memchr_iter(end, start).count();
         let is_mac = match self {
@@ -319,12 +319,20 @@ impl Format {
             }
             _ => count(b'\r') > 1 && count(b'\n') == 0,
         };
-        let line_end = if is_mac { b'\r' } else { b'\n' };
+        if is_mac { b'\r' } else { b'\n' }
+    }
+
+    /// Returns the kind of records in a text of this format that begins with `start`.
+    #[must_use]
+    pub fn records(self, start: &[u8]) -> Records {
+        let line_end = self.line_end(start);
         match self {
             Format::Raw => Records::lines(),
             Format::Lines | Format::JsonLines => Records::Items(Items::Delimited(vec![line_end])),
             Format::Csv | Format::Tsv => Records::Table { line_end },
-            Format::Fasta if is_mac => Records::Between { end: vec![line_end], start: vec![b'>'] },
+            Format::Fasta if line_end == b'\r' => {
+                Records::Between { end: vec![line_end], start: vec![b'>'] }
+            }
             Format::Fasta => Records::Fasta,
             Format::Fastq => Records::Fastq,
         }

@@ -125,7 +125,12 @@ impl TextOptions {
         let records = self.records.clone().unwrap_or_else(|| format.records(&start));
         let is_table = matches!(records, Records::Table { .. });
         let is_plain = self.records.is_some() || format == Format::Raw;
-        let start = if is_plain { Vec::new() } else { with_line_feeds(start.to_vec()) };
+        let mut start = if is_plain { Vec::new() } else { start.to_vec() };
+        // The lines of a heading are counted as the text is cut.
+        if format.line_end(&start) == b'\n' {
+            start.retain(|byte| *byte != b'\r');
+        }
+        let start = with_line_feeds(start);
         // The quotations in a novel can look like cells with several lines.
         let has_columns = is_table
             && (self.format.or(Format::of_name(name)).is_some()
