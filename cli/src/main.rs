@@ -266,12 +266,12 @@ async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) ->
     };
     let is_here = machine.cpus > 0 || !hosts.is_empty();
     native::check_rights(console, &rights.terms().allowance, rights.native, is_here);
-    let mut run = run.choices(&options.swarm_with(&hosts))?;
-    run.more.repeated = repeated;
-    run.more.is_live = is_live;
-    let mut terms = rights.terms_for(run.more.gpus > 0);
+    let mut run = run.run_options(&options.swarm_with(&hosts))?;
+    run.repeated = repeated;
+    run.is_live = is_live;
+    let mut terms = rights.terms_for(run.gpus > 0);
     // Whoever lets chunks read an environment has it on each machine.
-    run.more.installed.extend(terms.allowance.read.iter().cloned());
+    run.installed.extend(terms.allowance.read.iter().cloned());
     terms.kept = match repeated {
         Some(chunk) if run.is_native => {
             Some(native::kept_folder(console, terms.scratch.as_deref(), chunk)?)

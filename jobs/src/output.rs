@@ -18,6 +18,9 @@ pub const STDERR: &str = "/dev/stderr";
 /// Path of the permissions in the archive of a native program's output: an encoded list with the path and the mode of each file
 /// and folder that has not the usual ones.
 pub const MODES: &str = "/dev/modes";
+/// Path of an empty entry in the archive of an output: the program has read the random bytes or the wall clock
+/// ([`Seed::marks_outputs`](crate::Seed::marks_outputs)). Checks compare the entry, as they compare all of an output.
+pub const SEEDED: &str = "/dev/seeded";
 /// Maximum number of bytes kept from the end of a program's standard error.
 pub const STDERR_BYTES: usize = 4_096;
 /// Last bytes of each output with an archive.

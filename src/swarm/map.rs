@@ -8,7 +8,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use essaim_jobs::{Halt, Trust};
-use essaim_run::{Choices, RunOptions};
+use essaim_run::RunOptions;
 use essaim_store::Draft;
 use futures::TryStreamExt;
 use serde::de::DeserializeOwned;
@@ -61,46 +61,46 @@ impl<O> Map<O> {
     /// Sets the rule for checking results from other people's machines. Without a setting, it is
     /// [`Trust::Audit`], and [`Trust::Own`] in a private swarm.
     pub fn trust(mut self, trust: Trust) -> Self {
-        self.options.choices.trust = trust;
+        self.options.run.trust = trust;
         self
     }
 
     /// Sets the number of peers that must agree on each output, from 1 to 8. The default is 1: the
     /// rule set by [`trust`](Map::trust) decides.
     pub fn copies(mut self, copies: u8) -> Self {
-        self.options.choices.copies = copies;
+        self.options.run.copies = copies;
         self
     }
 
     /// Sets the maximum processor time of a chunk. The default is 60 seconds.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.options.choices.limits.millis = timeout.as_millis().try_into().unwrap_or(u64::MAX);
+        self.options.run.limits.millis = timeout.as_millis().try_into().unwrap_or(u64::MAX);
         self
     }
 
     /// Sets the maximum memory of a chunk, in bytes. The default is 512 MiB.
     pub fn memory(mut self, bytes: u64) -> Self {
-        self.options.choices.limits.memory_bytes = bytes;
-        self.options.choices.more.limits_memory = true;
+        self.options.run.limits.memory_bytes = bytes;
+        self.options.run.limits_memory = true;
         self
     }
 
     /// Sets the maximum number of retries for a failed chunk. Each retry runs at another peer. The
     /// default is 1.
     pub fn retries(mut self, retries: u32) -> Self {
-        self.options.choices.retries = retries;
+        self.options.run.retries = retries;
         self
     }
 
     /// Appends command-line arguments for the program.
     pub fn args(mut self, args: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.options.choices.args.extend(args.into_iter().map(Into::into));
+        self.options.run.args.extend(args.into_iter().map(Into::into));
         self
     }
 
     /// Adds an environment variable for the program.
     pub fn env(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        self.options.choices.env.push((name.into(), value.into()));
+        self.options.run.env.push((name.into(), value.into()));
         self
     }
 
@@ -114,7 +114,7 @@ impl<O> Map<O> {
     /// Disables the result cache for the job. Every chunk runs, even if an earlier job of this home
     /// has run an equal one, and no output is cached.
     pub fn no_cache(mut self) -> Self {
-        self.options.choices.cache = false;
+        self.options.run.cache = false;
         self
     }
 
@@ -148,7 +148,7 @@ impl<O> Map<O> {
     /// ```
     pub fn open(self) -> (Feed, Results<Event>) {
         let Map { shared, runtime, program, inputs, mut options, .. } = self;
-        options.choices.halt = Halt::Never;
+        options.run.halt = Halt::Never;
         let next = inputs.as_ref().map_or(0, |draft| draft.chunks() as usize);
         let (pushed, arriving) = mpsc::channel(feed::WAITING);
         let feed = Feed { inputs: pushed, are_parts: program.has_split(), next };
@@ -166,23 +166,23 @@ impl<O> Map<O> {
         runtime: Handle,
         program: Program,
         inputs: Result<Draft, Error>,
-        defaults: &Choices,
+        defaults: &RunOptions,
     ) -> Map<O> {
         // The settings on a command's input, output and variables do not concern a map.
-        let mut choices = Choices::from(RunOptions::new(PathBuf::new()));
-        choices.limits = defaults.limits;
-        choices.strict = defaults.strict;
-        choices.ok = defaults.ok;
-        choices.trust = defaults.trust;
-        choices.copies = defaults.copies;
-        choices.retries = defaults.retries;
-        choices.cache = defaults.cache;
-        choices.keep = KEEP;
-        choices.more.wrong_below = defaults.more.wrong_below;
-        choices.more.limits_memory = defaults.more.limits_memory;
+        let mut run = RunOptions::new(PathBuf::new());
+        run.limits = defaults.limits;
+        run.strict = defaults.strict;
+        run.ok = defaults.ok;
+        run.trust = defaults.trust;
+        run.copies = defaults.copies;
+        run.retries = defaults.retries;
+        run.cache = defaults.cache;
+        run.keep = KEEP;
+        run.wrong_below = defaults.wrong_below;
+        run.limits_memory = defaults.limits_memory;
         // Each output is decoded in memory.
-        choices.more.limits_output = true;
-        let options = Options { choices, data: Vec::new() };
+        run.limits_output = true;
+        let options = Options { run, data: Vec::new() };
         Map { shared, runtime, program, inputs, options, output: PhantomData }
     }
 

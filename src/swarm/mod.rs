@@ -58,7 +58,7 @@ mod results;
 use std::sync::Arc;
 
 use essaim_node::Node;
-use essaim_run::{self as run, Choices, Given, JobSpec, Jobs, Lane, Run, Settings};
+use essaim_run::{self as run, Given, JobSpec, Jobs, Lane, Run, RunOptions, Settings};
 use essaim_service::Service;
 use essaim_service::remote::Ssh;
 use essaim_service::report::{self, Observer, Reporter};
@@ -114,7 +114,7 @@ struct Shared {
     /// The user's settings, as they were when the node started.
     settings: Settings,
     /// Options of a job whose host program sets none.
-    defaults: Choices,
+    defaults: RunOptions,
     /// True if the node is leaving the swarm.
     leaving: watch::Sender<bool>,
 }
@@ -248,7 +248,7 @@ impl Swarm {
     pub async fn run(&self, spec: JobSpec) -> Result<Run, run::Error> {
         let options = self.shared.settings.choose(spec, Given::default(), &self.shared.swarm)?;
         let mut swarm = SwarmRef::new(Arc::clone(&self.shared));
-        let run = run::start_chosen(&self.shared.lane.service, options).await?;
+        let run = run::start(&self.shared.lane.service, options).await?;
         let orders = run.orders().clone();
         self.runtime.spawn(async move {
             tokio::select! {

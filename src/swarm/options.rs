@@ -8,7 +8,7 @@ use essaim_base::blob::HEAVY_BYTES;
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::{BlobRef, Mount, bounds};
 use essaim_node::NewJob;
-use essaim_run::Choices;
+use essaim_run::RunOptions;
 use essaim_store::Draft;
 
 use super::{Error, Program};
@@ -16,7 +16,7 @@ use super::{Error, Program};
 /// Options of a job.
 #[derive(Clone, Debug)]
 pub struct Options {
-    pub choices: Choices,
+    pub run: RunOptions,
     pub data: Vec<(String, PathBuf)>,
 }
 
@@ -36,10 +36,10 @@ impl Options {
             .iter()
             .map(|(name, path)| mount(name, path, &mut draft))
             .collect::<Result<_, _>>()?;
-        let mut description = self.choices.describe(program.name.clone(), None);
+        let mut description = self.run.describe(program.name.clone(), None);
         description.data = data;
         description.options.reduces = reduces;
-        let work = self.choices.job(description, program.bytes.clone().into(), draft);
+        let work = self.run.job(description, program.bytes.clone().into(), draft);
         Ok((program, work))
     }
 }

@@ -12,7 +12,7 @@ use essaim_node::sandbox::Kind as Sandbox;
 use essaim_node::{Admission, Hours, People, Terms, When, Whose};
 use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
 use essaim_run::{
-    Choices, Given, InputOptions, JobSpec, Options, OutputOptions, ReducePlace, Settings, TABLE,
+    Given, InputOptions, JobSpec, Options, OutputOptions, ReducePlace, RunOptions, Settings, TABLE,
 };
 use essaim_worker::native::Terms as NativeTerms;
 
@@ -166,7 +166,7 @@ impl Run {
     ///
     /// # Errors
     /// Returns an error if the settings cannot be read.
-    pub fn choices(self, swarm: &SwarmName) -> Result<Choices, Fail> {
+    pub fn run_options(self, swarm: &SwarmName) -> Result<RunOptions, Fail> {
         let given = self.given()?;
         let Run { input, program_options: setup, job, .. } = self;
         let input = InputOptions {
@@ -189,7 +189,7 @@ impl Run {
         run.detach = job.detach;
         run.dry_run = job.dry_run;
         run.command = command_line();
-        run.more.is_of_command = true;
+        run.is_of_command = true;
         Ok(run)
     }
 

@@ -10,7 +10,7 @@ use essaim_base::saved::text::{decode_string, is_wide};
 use essaim_jobs::archive::INDEX_BYTES;
 use essaim_jobs::bounds::DATA_FILES;
 use essaim_net::SwarmName;
-use essaim_run::{Choices, ExecFiles, InputOptions, JobSpec, Row, Settings, TABLE};
+use essaim_run::{ExecFiles, InputOptions, JobSpec, Row, RunOptions, Settings, TABLE};
 use essaim_worker::native::in_path_of;
 
 use super::ThisMachine;
@@ -190,7 +190,7 @@ impl Exec {
     ///
     /// # Errors
     /// Returns an error if there is no command, or if the options do not fit it.
-    pub fn choices(&self, swarm: &SwarmName) -> Result<Choices, Fail> {
+    pub fn run_options(&self, swarm: &SwarmName) -> Result<RunOptions, Fail> {
         let Some((program, args)) = self.command.split_first() else {
             return Err(Fail::new(
                 "there is no command",
@@ -208,22 +208,22 @@ impl Exec {
         let of_run = settings.table.get_mut("run").and_then(|run| run.as_table_mut());
         of_run.into_iter().for_each(|run| run.retain(|name, _| SETTINGS.contains(&name)));
         let spec = JobSpec::new(program.clone()).args(args.to_vec());
-        let mut choices = settings.choose_for(InputOptions::default(), spec, given, swarm)?;
-        choices.more.is_of_command = true;
-        choices.detach = self.detach;
-        choices.more.installed.extend(self.machine.native.allow_read.iter().cloned());
+        let mut run = settings.choose_for(InputOptions::default(), spec, given, swarm)?;
+        run.is_of_command = true;
+        run.detach = self.detach;
+        run.installed.extend(self.machine.native.allow_read.iter().cloned());
         // A compiler that is sent alone would miss its parts.
         if let Some(name) = program.file_name().and_then(|name| name.to_str())
-            && !choices.more.is_as_here
+            && !run.is_as_here
             && program
                 .parent()
                 .is_some_and(|folder| SYSTEM.iter().any(|system| folder == Path::new(system)))
-            && in_path_of(&choices.env, name)
+            && in_path_of(&run.env, name)
                 .is_some_and(|found| found.canonicalize().ok() == program.canonicalize().ok())
         {
-            choices.program = name.into();
+            run.program = name.into();
         }
-        Ok(choices)
+        Ok(run)
     }
 
     /// Returns the files of the step.

@@ -13,9 +13,7 @@ use essaim_base::machine::all_cpus;
 use essaim_bench::report::{Machine, Report, Workload};
 use essaim_bench::{Options, Progress, html, workloads};
 use essaim_jobs::{Diagnostic, printable_line};
-use essaim_run::{
-    Choices, Invocation, Purpose, RunOptions, check_writable, find_program, read_files,
-};
+use essaim_run::{Invocation, Purpose, RunOptions, check_writable, find_program, read_files};
 use indicatif::ProgressBar;
 use serde::Serialize;
 
@@ -140,8 +138,8 @@ async fn prepared(console: Console, node: &NodeOptions, run: &Run) -> Result<Run
         return Err(Fail::new("`essaim bench` has no page for --http", hint).wrong_use());
     }
     let program = programs::locate(console, node, run.program.clone())?;
-    let Choices { released: options, more } = run.clone().choices(&node.swarm)?;
-    if more.wrong_below.is_some() {
+    let options = run.clone().run_options(&node.swarm)?;
+    if options.wrong_below.is_some() {
         let hint = "leave it out; `essaim run` shows what the bound costs";
         return Err(Fail::new("`essaim bench` earns no bound for --wrong-below", hint).wrong_use());
     }

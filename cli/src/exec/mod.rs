@@ -51,10 +51,10 @@ pub fn step(
 async fn run(console: Console, options: &NodeOptions, args: &args::Exec) -> Result<u8, Fail> {
     survive_long_files();
     let mut node = StepNode::of(console, options, args)?;
-    let choices = args.choices(&node.swarm())?;
-    let memory_bytes = choices.limits.memory_bytes;
-    let has_gpus = choices.more.gpus > 0;
-    let step = Exec::new(choices, &args.files()?, args.step.clone(), console.reporter())?;
+    let run = args.run_options(&node.swarm())?;
+    let memory_bytes = run.limits.memory_bytes;
+    let has_gpus = run.gpus > 0;
+    let step = Exec::new(run, &args.files()?, args.step.clone(), console.reporter())?;
     let mut stdin = stdin_of(console, args);
     loop {
         let service = node.connect(memory_bytes, has_gpus).await?;
@@ -99,9 +99,9 @@ pub async fn detach(
     args: &args::Exec,
 ) -> Result<(), Fail> {
     let hosts = args.machine.ssh.hosts()?;
-    let choices = args.choices(&options.swarm_with(&hosts))?;
-    let options = options.with_native(Some(args.machine.native.terms_for(choices.more.gpus > 0)));
-    let step = Exec::new(choices, &args.files()?, args.step.clone(), console.reporter())?;
+    let run = args.run_options(&options.swarm_with(&hosts))?;
+    let options = options.with_native(Some(args.machine.native.terms_for(run.gpus > 0)));
+    let step = Exec::new(run, &args.files()?, args.step.clone(), console.reporter())?;
     let leaver = Leaver::start(console, &options, args.machine.resolved(console), &hosts).await?;
     let run = step.detach(&leaver.service, &mut stdin_of(console, args)).await?;
     leaver.leave(console, run, Interrupts::listen()).await

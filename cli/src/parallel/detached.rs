@@ -66,13 +66,9 @@ pub async fn leave(
     step.detach = true;
     let hosts = step.machine.ssh.hosts()?;
     let options = global.node_options().with_native(Some(step.machine.native.terms_for(false)));
-    let choices = step.choices(&options.swarm_with(&hosts))?;
-    let series = Series::new(
-        choices,
-        remote.typical_words(),
-        !options.swarm.is_private(),
-        console.reporter(),
-    )?;
+    let run = step.run_options(&options.swarm_with(&hosts))?;
+    let series =
+        Series::new(run, remote.typical_words(), !options.swarm.is_private(), console.reporter())?;
     let leaver = Leaver::start(console, &options, step.machine.resolved(console), &hosts).await?;
     let interrupts = Interrupts::listen();
     let shell = plan.shell.path.to_string_lossy();

@@ -171,9 +171,9 @@ impl<'a> Remote<'a> {
             return std::future::pending().await;
         }
         let Heard(node) = &mut Heard(StepNode::of(self.console, &node_options, &step)?);
-        let choices = step.choices(&node.swarm())?;
+        let run = step.run_options(&node.swarm())?;
         let (service, _reservation) = loop {
-            let service = node.connect(choices.limits.memory_bytes, false).await?;
+            let service = node.connect(run.limits.memory_bytes, false).await?;
             match service.reserve().await {
                 Some(reservation) => break (service, reservation),
                 // That node is leaving, and another one must start.
@@ -182,7 +182,7 @@ impl<'a> Remote<'a> {
         };
         let reporter = Reporter(Arc::new(Firsts(self.console.reporter(), Mutex::default())));
         let series =
-            Series::new(choices, self.typical_words(), !node_options.swarm.is_private(), reporter)?;
+            Series::new(run, self.typical_words(), !node_options.swarm.is_private(), reporter)?;
         let (_, service) = self.connected.get_or_init(|| (series, service));
         // A first job learns why no host works.
         let least = usize::from(places.here == 0);

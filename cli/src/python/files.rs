@@ -17,7 +17,7 @@ use essaim_jobs::{BlobRef, Mount, bounds};
 use essaim_net::SwarmName;
 use essaim_node::NewJob;
 use essaim_os::file::{Stamp, stamp};
-use essaim_run::{Choices, Given, JobSpec, Settings, TreeWriter};
+use essaim_run::{Given, JobSpec, RunOptions, Settings, TreeWriter};
 use essaim_service::Storage;
 use essaim_store::{Code, Draft, StoreError};
 use essaim_worker::{Engine, EngineConfig};
@@ -55,7 +55,7 @@ impl KnownFiles {
         job: JobRequest,
         inputs: &[Vec<u8>],
     ) -> Result<NewJob, Fail> {
-        let mut choices = choices(&job, swarm)?;
+        let mut run = run_options(&job, swarm)?;
         let mut draft = home.draft().map_err(unwritten)?;
         let mut trees = job.trees.iter();
         for input in inputs {
@@ -67,7 +67,7 @@ impl KnownFiles {
         let as_here = job.native.as_ref().and_then(NativeRequest::as_here);
         let program = match job.native {
             Some(native) => {
-                choices.env.extend(native.variables);
+                run.env.extend(native.variables);
                 for (layer, parts) in native.environment.into_iter().enumerate() {
                     let name = |part| format!("{ENVIRONMENT}{layer}/{part}");
                     files.extend((0..).map(name).zip(parts));
@@ -81,9 +81,9 @@ impl KnownFiles {
             data: data.collect::<Result<_, _>>()?,
             has_trees: !job.trees.is_empty(),
             as_here,
-            ..choices.describe(job.name, native)
+            ..run.describe(job.name, native)
         };
-        Ok(choices.job(description, program, draft))
+        Ok(run.job(description, program, draft))
     }
 
     /// Gives the next chunk of a draft some files of its own.
@@ -181,16 +181,16 @@ impl KnownFiles {
 }
 
 /// Returns all options of a job.
-fn choices(job: &JobRequest, swarm: &SwarmName) -> Result<Choices, Fail> {
+fn run_options(job: &JobRequest, swarm: &SwarmName) -> Result<RunOptions, Fail> {
     let mut spec = JobSpec::default().args(&job.argv).option("halt", "never");
     spec.options.extend(job.options.clone());
-    let mut choices = Settings::default().choose(spec, Given::default(), swarm)?;
-    choices.limits.output_bytes = bounds::BLOB_BYTES;
-    choices.more.limits_memory = !job.grows;
+    let mut run = Settings::default().choose(spec, Given::default(), swarm)?;
+    run.limits.output_bytes = bounds::BLOB_BYTES;
+    run.limits_memory = !job.grows;
     if !job.keep {
-        choices.keep = UNKEPT;
+        run.keep = UNKEPT;
     }
-    Ok(choices)
+    Ok(run)
 }
 
 fn unwritten(error: io::Error) -> Fail {

@@ -132,7 +132,7 @@ fn settings(swarm: &SwarmName) -> Result<Map<String, Value>, Fail> {
     let all = [
         ("trust", json!(format!("{:?}", run.trust).to_lowercase())),
         ("copies", json!(run.copies)),
-        ("wrong-below", json!(run.more.wrong_below)),
+        ("wrong-below", json!(run.wrong_below)),
         ("retries", json!(run.retries)),
         ("timeout", json!(run.limits.millis as f64 / 1e3)),
         ("memory", json!(run.limits.memory_bytes)),

@@ -10,7 +10,7 @@ use std::io::{self, IsTerminal};
 use std::sync::Arc;
 use std::time::Duration;
 
-use essaim_run::{Choices, Invocation, Plan, Run, RunOptions};
+use essaim_run::{Invocation, Plan, Run, RunOptions};
 use essaim_service::remote::Login;
 use essaim_service::{Service, Storage};
 use serde_json::json;
@@ -48,15 +48,15 @@ pub async fn run(
     console: Console,
     options: &NodeOptions,
     Workers { machine, hosts, invite }: Workers,
-    run: Choices,
+    run: RunOptions,
     typed: &Words,
     on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
-    let gpus = run.more.gpus;
-    let is_repeated = run.more.repeated.is_some();
+    let gpus = run.gpus;
+    let is_repeated = run.repeated.is_some();
     let corrected = |fail| correction::corrected(typed, fail);
     let invocation =
-        Invocation::of(run, lints::reporter(console, typed.clone())).map_err(corrected)?;
+        Invocation::new(run, lints::reporter(console, typed.clone())).map_err(corrected)?;
     if invocation.native.is_some() {
         lints::report_taken_option(console, typed);
     }

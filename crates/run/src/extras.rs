@@ -8,7 +8,6 @@ use essaim_jobs::logs::LOG_FILES;
 use essaim_jobs::printable_line;
 use essaim_service::report::Error;
 
-use crate::choices::More;
 use crate::input::{InPaths, Method};
 use crate::options::RunOptions;
 use crate::{native, values};
@@ -38,31 +37,26 @@ pub fn hide_slots(options: &mut RunOptions) -> Result<bool, Error> {
 ///
 /// # Errors
 /// Returns an error if the options do not fit the program, or if the limit of a chunk is no size.
-pub fn of(
-    options: &mut RunOptions,
-    more: &More,
-    method: &Method,
-    files: &[OsString],
-) -> Result<Extras, Error> {
+pub fn of(options: &mut RunOptions, method: &Method, files: &[OsString]) -> Result<Extras, Error> {
     let wrong = |message: &str, hint: &str| Err(Error::new(message, hint).wrong_use());
     if !options.is_native
-        && (more.gpus > 0
-            || !more.with.is_empty()
-            || !more.logs.is_empty()
-            || more.repeated.is_some())
+        && (options.gpus > 0
+            || !options.with.is_empty()
+            || !options.logs.is_empty()
+            || options.repeated.is_some())
     {
         return wrong(
             "only native programs have --gpus, --with, --log and --repeat",
             "add --native",
         );
-    } else if more.logs.len() > LOG_FILES {
+    } else if options.logs.len() > LOG_FILES {
         return wrong(
             &format!("a job can have at most {LOG_FILES} log files"),
             "save the others with --return",
         );
     }
-    check_checkpoint(options, more)?;
-    if let Some(template) = &more.memory {
+    check_checkpoint(options)?;
+    if let Some(template) = &options.chunk_memory {
         let sizes = InPaths::of(std::slice::from_ref(template), method, files)?.own;
         let parse = |(chunk, size): (usize, &Vec<String>)| {
             let size = size.join(" ");
@@ -87,37 +81,37 @@ pub fn of(
         options.limits.memory_bytes = most;
         native::check(options)?;
     }
-    let logs = more
+    let logs = options
         .logs
         .iter()
         .filter_map(|at| options.out_files.get(*at))
         .map(|file| file.path.as_str().to_owned());
     Ok(Extras {
-        gpus: more.gpus,
-        memory: more.memory.clone(),
+        gpus: options.gpus,
+        memory: options.chunk_memory.clone(),
         logs: logs.collect(),
         ..Extras::default()
     })
 }
 
 /// Checks the paths of `--checkpoint`.
-pub fn check_checkpoint(options: &RunOptions, more: &More) -> Result<(), Error> {
+pub fn check_checkpoint(options: &RunOptions) -> Result<(), Error> {
     let is_outside = |path: &&String| {
         let mut parts = path.split('/');
         path.starts_with('/')
             || parts.clone().any(|part| part == "..")
             || parts.all(|part| ["", "."].contains(&part))
     };
-    let (message, hint) = if more.checkpoint.is_empty() {
+    let (message, hint) = if options.checkpoint.is_empty() {
         return Ok(());
     } else if !options.is_native {
         ("only native programs have --checkpoint".to_owned(), "add --native")
-    } else if more.checkpoint.len() > CHECKPOINT_PATHS {
+    } else if options.checkpoint.len() > CHECKPOINT_PATHS {
         (
             format!("a job can have at most {CHECKPOINT_PATHS} paths for its checkpoint"),
             "name their folder instead",
         )
-    } else if let Some(path) = more.checkpoint.iter().find(is_outside) {
+    } else if let Some(path) = options.checkpoint.iter().find(is_outside) {
         (
             format!("`{}` cannot be a checkpoint", printable_line(path)),
             "name a file or a folder below the working folder, such as state.ckpt",

@@ -20,7 +20,6 @@ use super::files::{check, metadata};
 use super::input::{self, InPaths, Method, file_names};
 use super::software::{Software, names};
 use super::{as_here, extras, inner_names, native, program, variables, writes};
-use crate::choices::{Choices, More};
 use crate::compile;
 use crate::options::{DataOption, RunOptions, is_dash};
 use crate::used_files::{Purpose, UsedFiles};
@@ -52,7 +51,6 @@ pub struct Invocation {
     pub files: Vec<OsString>,
     /// Method for splitting the input into chunks.
     pub(super) method: Method,
-    pub(super) more: More,
     pub(super) extras: Extras,
     /// Facts about a program that gets the files of this machine on demand.
     pub(super) as_here: Option<AsHere>,
@@ -79,8 +77,113 @@ impl Invocation {
     /// Returns an error if options contradict one another, if values cannot be read or do not fit
     /// the arguments, if a file does not exist, if a script has no interpreter, or if an output
     /// would replace a file that the run uses, or cannot be written.
-    pub fn new(options: RunOptions, reporter: Reporter) -> Result<Invocation, Error> {
-        Invocation::of(options.into(), reporter)
+    pub fn new(mut options: RunOptions, reporter: Reporter) -> Result<Invocation, Error> {
+        let began = Instant::now();
+        if options.repeated.is_some() {
+            options.cache = false;
+            options.detach = false;
+            options.retries = 0;
+            options.is_live = true;
+            (options.halt, options.tags) = Default::default();
+        }
+        let has_slot = extras::hide_slots(&mut options)?;
+        let mut software = Software::default();
+        let mut native = None;
+        let typed_variables = options.env.len();
+        let of_shell = variables::of_shell(&options, &reporter)?;
+        options.env.extend(of_shell);
+        check_words(&options)?;
+        as_here::check(&options)?;
+        let mut as_here = None;
+        if options.is_as_here {
+            let described = as_here::describe(&options)?;
+            software = described.0;
+            native = Some(described.1);
+            as_here = Some(described.2);
+            options.named = std::mem::take(&mut options.in_paths);
+            options.has_trees = false;
+        } else if options.is_native {
+            variables::resolve_relative_command(&mut options);
+            software = Software::named(&mut options)?;
+            software.complete(&options, native.insert(native::describe(&options)?))?;
+        } else {
+            check_program(&options.program)?;
+        }
+        // Braces in the shell's values are no placeholders.
+        let of_shell = options.env.split_off(typed_variables);
+        let method = input::method(&mut options, &reporter)?;
+        if method.reads_files() {
+            let mut named = options.input.files.iter().filter(|name| *name != "-");
+            named.try_for_each(|name| check(name, NO_INPUT))?;
+        }
+        let files = match &options.input.files_from {
+            Some(list) => file_names(list, &options.input, &reporter)?,
+            None => options.input.files.clone(),
+        };
+        let extras = Extras {
+            has_slot,
+            software: software.folders(),
+            ..extras::of(&mut options, &method, &files)?
+        };
+        let chunk_env =
+            variables::take_of_chunks(&mut options, has_slot, &method, &files, &reporter)?;
+        options.env.extend(of_shell);
+        software.add_variables(&mut options, &reporter);
+        if method.values_for(&options.args, &options.out_files) > 0
+            || method.has_values() && !chunk_env.is_empty()
+        {
+            inner_names::check(&options, &files, &reporter)?;
+        }
+        for data in &options.data {
+            metadata(data.file.as_os_str(), NO_DATA)?;
+        }
+        if options.has_trees && (options.output.folder.is_some() || options.output.is_kept) {
+            // The files of `--return` go where all others do.
+            options
+                .out_files
+                .iter_mut()
+                .for_each(|file| _ = file.destination.take_if(|to| *to == file.path));
+        }
+        let mut invocation = Invocation {
+            in_paths: InPaths::of(&options.in_paths, &method, &files)?,
+            program: options.program.clone(),
+            native,
+            as_here,
+            extras,
+            chunk_env,
+            software,
+            script: None,
+            args: arguments(&options.args, &method)?,
+            data: options.data.clone(),
+            files,
+            method,
+            options: options.clone(),
+            reporter,
+            began: (began, began),
+            sources: Vec::new(),
+            used: UsedFiles::default(),
+        };
+        if !options.is_native
+            && is_script(&options.program)
+            && !program::is_folder(&options.program)?
+        {
+            invocation.interpret(options.python.as_deref())?;
+        }
+        let sources = invocation.list_sources(&options);
+        if options.is_of_command && sources.iter().any(|(_, path)| is_dash(path)) {
+            // The ellipsis stands for the file that was standard input.
+            invocation.options.command += " < …";
+        }
+        // If two chunks of a text have different files, all have.
+        let used = writes::check_run(
+            &options,
+            &sources,
+            &invocation.method,
+            &invocation.files,
+            2,
+            options.has_trees,
+        )?;
+        Ok(Invocation { sources, used, ..invocation })
     }
 
     /// Lists the files and folders that the run reads.
@@ -136,11 +239,8 @@ impl Invocation {
         self.data.push(DataOption { name: Some(name), file: script });
         Ok(())
     }
-}
 
-impl Invocation {
     /// Returns the words of a native job that may be names of commands, except those that travel with it.
-    #[doc(hidden)]
     pub fn installed_commands(&self) -> Vec<String> {
         let names = self
             .native
@@ -148,119 +248,6 @@ impl Invocation {
             .filter(|_| self.as_here.is_none())
             .flat_map(|native| names(&self.options, native));
         names.filter(|name| !self.software.has(name)).collect()
-    }
-
-    /// Works as [`Invocation::new`] does, with all options.
-    #[doc(hidden)]
-    pub fn of(choices: Choices, reporter: Reporter) -> Result<Invocation, Error> {
-        let Choices { released: mut options, mut more } = choices;
-        let began = Instant::now();
-        if more.repeated.is_some() {
-            options.cache = false;
-            options.detach = false;
-            options.retries = 0;
-            more.is_live = true;
-            (options.halt, options.native.tags) = Default::default();
-        }
-        let has_slot = extras::hide_slots(&mut options)?;
-        let mut software = Software::default();
-        let mut native = None;
-        let typed_variables = options.env.len();
-        let of_shell = variables::of_shell(&options, &more, &reporter)?;
-        options.env.extend(of_shell);
-        check_words(&options)?;
-        as_here::check(&options, &more)?;
-        let mut as_here = None;
-        if more.is_as_here {
-            let described = as_here::describe(&options, &more)?;
-            software = described.0;
-            native = Some(described.1);
-            as_here = Some(described.2);
-            more.named = std::mem::take(&mut more.inputs);
-            more.has_trees = false;
-        } else if options.is_native {
-            variables::resolve_relative_command(&mut options, &more);
-            software = Software::named(&mut options, &more)?;
-            software.complete(&options, &more, native.insert(native::describe(&options)?))?;
-        } else {
-            check_program(&options.program)?;
-        }
-        // Braces in the shell's values are no placeholders.
-        let of_shell = options.env.split_off(typed_variables);
-        let method = input::method(&mut options, &mut more, &reporter)?;
-        if method.reads_files() {
-            let mut named = options.input.files.iter().filter(|name| *name != "-");
-            named.try_for_each(|name| check(name, NO_INPUT))?;
-        }
-        let files = match &options.input.files_from {
-            Some(list) => file_names(list, &options.input, &reporter)?,
-            None => options.input.files.clone(),
-        };
-        let extras = Extras {
-            has_slot,
-            software: software.folders(),
-            ..extras::of(&mut options, &more, &method, &files)?
-        };
-        let chunk_env =
-            variables::take_of_chunks(&mut options, has_slot, &method, &files, &reporter)?;
-        options.env.extend(of_shell);
-        software.add_variables(&mut options.env, &more, &reporter);
-        if method.values_for(&options.args, &options.out_files) > 0
-            || method.has_values() && !chunk_env.is_empty()
-        {
-            inner_names::check(&options, &files, &reporter)?;
-        }
-        for data in &options.data {
-            metadata(data.file.as_os_str(), NO_DATA)?;
-        }
-        if more.has_trees && (options.output.folder.is_some() || options.output.is_kept) {
-            // The files of `--return` go where all others do.
-            options
-                .out_files
-                .iter_mut()
-                .for_each(|file| _ = file.destination.take_if(|to| *to == file.path));
-        }
-        let mut invocation = Invocation {
-            in_paths: InPaths::of(&more.inputs, &method, &files)?,
-            program: options.program.clone(),
-            native,
-            as_here,
-            extras,
-            chunk_env,
-            software,
-            script: None,
-            args: arguments(&options.args, &method)?,
-            data: options.data.clone(),
-            files,
-            method,
-            more,
-            options: options.clone(),
-            reporter,
-            began: (began, began),
-            sources: Vec::new(),
-            used: UsedFiles::default(),
-        };
-        if !options.is_native
-            && is_script(&options.program)
-            && !program::is_folder(&options.program)?
-        {
-            invocation.interpret(options.python.as_deref())?;
-        }
-        let sources = invocation.list_sources(&options);
-        if invocation.more.is_of_command && sources.iter().any(|(_, path)| is_dash(path)) {
-            // The ellipsis stands for the file that was standard input.
-            invocation.options.command += " < …";
-        }
-        // If two chunks of a text have different files, all have.
-        let used = writes::check_run(
-            &options,
-            &sources,
-            &invocation.method,
-            &invocation.files,
-            2,
-            invocation.more.has_trees,
-        )?;
-        Ok(Invocation { sources, used, ..invocation })
     }
 }
 

@@ -10,12 +10,12 @@
 
 mod archive;
 mod as_here;
-mod choices;
 mod combine;
 pub mod compile;
 mod cutting;
 mod data;
 mod delays;
+mod describe;
 mod divide;
 mod earlier_results;
 mod exec;
@@ -39,6 +39,7 @@ mod plan;
 mod program;
 mod queue;
 mod remembered;
+mod row;
 mod settings;
 mod socket;
 mod software;
@@ -61,7 +62,6 @@ pub use essaim_view::homecoming::end_homecomings;
 pub use essaim_view::survey::Survey;
 
 pub use self::as_here::Trace;
-pub use self::choices::{Change, Choices, Given, OptionKind, Row};
 pub use self::delays::{Delays, preparation, summary};
 pub use self::exec::{
     Exec, ExecFiles, Series, SeriesChanges, SeriesCommand, SeriesEnd, SeriesStep, StepOutput,
@@ -72,18 +72,17 @@ pub use self::handle::{News, Run};
 pub use self::invocation::Invocation;
 pub use self::lanes::{Held, JobEnd, Jobs, Lane};
 pub use self::lines::{Lines, stream_name};
-pub use self::options::{
-    DataOption, InputOptions, NativeOptions, OutputOptions, ReducePlace, RunOptions,
-};
+pub use self::options::{DataOption, InputOptions, OutputOptions, ReducePlace, RunOptions};
 pub use self::output::{OutputError, complete_killed, fold_failure, not_folded};
 pub use self::plan::Plan;
 pub use self::program::{find as find_program, read as read_program};
 pub use self::queue::SegmentQueue;
 pub use self::remembered::chosen_block;
+pub use self::row::{Change, Given, OptionKind, Row};
 pub use self::settings::{Settings, words};
 pub use self::socket::answer;
 pub use self::spec::{JobSpec, Options};
-pub use self::start::{follow, start_chosen};
+pub use self::start::{follow, start};
 pub use self::table::TABLE;
 #[doc(hidden)]
 pub use self::tree_writer::TreeWriter;

@@ -10,7 +10,7 @@ use essaim_service::report::Error;
 use essaim_service::report::format::size;
 use essaim_worker::native::is_executable;
 
-use super::options::{NativeOptions, RunOptions};
+use super::options::RunOptions;
 
 /// Maximum length of the first line of a script, in bytes, as in Linux.
 const FIRST_LINE: u64 = 256;
@@ -27,7 +27,7 @@ pub(super) fn set_defaults(run: &mut RunOptions) {
 pub(super) fn check(run: &RunOptions) -> Result<(), Error> {
     let mut paths = run.out_files.iter().map(|file| file.path.as_str());
     let (message, hint) = if !run.is_native {
-        if run.native != NativeOptions::default() {
+        if run.cores != 1 || !run.tags.is_empty() || run.speculates || run.reuses {
             (
                 "only native programs have --cores, --needs, --speculate and --cache".to_owned(),
                 "add --native",
@@ -46,7 +46,7 @@ pub(super) fn check(run: &RunOptions) -> Result<(), Error> {
         (message, "leave out --trust and --copies")
     } else if run.strict || run.limits.fuel.is_some() || run.invoke.is_some() {
         ("only WebAssembly has --strict, --fuel and --invoke".to_owned(), "leave them out")
-    } else if run.native.tags.len() > bounds::TAGS {
+    } else if run.tags.len() > bounds::TAGS {
         (format!("a job can need at most {} tags", bounds::TAGS), "leave some out")
     } else if let Some(path) =
         paths.find(|path| path.starts_with('/') || path.split('/').any(|part| part == ".."))
@@ -63,7 +63,6 @@ pub(super) fn check(run: &RunOptions) -> Result<(), Error> {
 /// file that is sent to them.
 pub(super) fn describe(run: &RunOptions) -> Result<Native, Error> {
     let path = &run.program;
-    let NativeOptions { cores, tags, speculates, .. } = run.native.clone();
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
     let is_name = path.as_os_str() == name.as_str();
     if check_names([name.as_str()].into_iter()).is_err()
@@ -78,7 +77,7 @@ pub(super) fn describe(run: &RunOptions) -> Result<Native, Error> {
     if !is_name {
         native.requires = interpreter(path)?.into_iter().collect();
     }
-    Ok(Native { cores, tags, speculates, ..native })
+    Ok(Native { cores: run.cores, tags: run.tags.clone(), speculates: run.speculates, ..native })
 }
 
 /// Checks that a file is an executable or a script, and returns the interpreter of a script.

@@ -8,22 +8,29 @@ use std::time::Duration;
 
 use encoding_rs::Encoding;
 use essaim_base::saved::format::Format;
-use essaim_jobs::{ExitStatuses, Halt, JobOptions, Limits, OutFile, Trust, split};
+use essaim_jobs::{ExitStatuses, Halt, Limits, OutFile, Trust, split};
 use essaim_os::file::{bytes_of_name, name_of_bytes, with_slashes};
 use regex::bytes::Regex;
 
 /// Default maximum time that other machines keep a job while its author is offline.
 const DEFAULT_KEEP: Duration = Duration::from_secs(7 * 86_400);
 
-/// Options for running a program on the swarm.
+/// All options of a run. The rows of the table set them, and [`RunOptions::describe`] turns them
+/// into the description of a job.
 #[derive(Clone, Debug)]
 pub struct RunOptions {
     /// Program to run: a WebAssembly file, a Python script, or the folder of a Rust program.
     pub program: PathBuf,
     /// True if the program is a command of the operating system, or the path of an executable.
     pub is_native: bool,
-    /// Options that only a native program has.
-    pub native: NativeOptions,
+    /// Number of cores for each chunk of a native program.
+    pub cores: u16,
+    /// Tags that a machine must have to run a native program.
+    pub tags: Vec<String>,
+    /// True if a copy of a slow native chunk may run at the same time.
+    pub speculates: bool,
+    /// True if a native program reuses the results of earlier jobs, as WebAssembly does.
+    pub reuses: bool,
     /// Python interpreter for running a Python script: CPython compiled to WebAssembly. `None`
     /// selects `python.wasm` in essaim's data folder.
     pub python: Option<PathBuf>,
@@ -78,57 +85,60 @@ pub struct RunOptions {
     pub output: OutputOptions,
     /// Command line that repeats the run, or else the name of its door. The job keeps it.
     pub command: String,
-}
-
-/// Options that only a native program has.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NativeOptions {
-    /// Number of cores for each chunk.
-    pub cores: u16,
-    /// Tags that a machine must have.
-    pub tags: Vec<String>,
-    /// True if a copy of a slow chunk may run at the same time.
-    pub speculates: bool,
-    /// True if results of earlier jobs are reused, as those of WebAssembly are.
-    pub reuses: bool,
-}
-
-impl Default for NativeOptions {
-    fn default() -> NativeOptions {
-        NativeOptions { cores: 1, tags: Vec::new(), speculates: false, reuses: false }
-    }
+    /// Share of the strangers' results that the wrong ones must be shown to stay below.
+    pub wrong_below: Option<f64>,
+    /// Paths of the files and folders that chunks find, with placeholders.
+    pub in_paths: Vec<String>,
+    /// True if chunks find or return trees of files.
+    pub has_trees: bool,
+    /// True if the user wants none of the files that no option names.
+    pub discards: bool,
+    /// True if the user has set the limit on a chunk's output.
+    pub limits_output: bool,
+    /// True if the user has set the limit on a chunk's memory.
+    pub limits_memory: bool,
+    /// True if the user has set the limit on a chunk's time.
+    pub limits_time: bool,
+    /// Paths of the files and folders in which the program saves its progress, with placeholders.
+    pub checkpoint: Vec<String>,
+    /// Text with placeholders for the limit on memory.
+    pub chunk_memory: Option<String>,
+    /// Names of the variables of the user's shell that the program gets.
+    pub passed: Vec<String>,
+    /// Number of GPUs for each chunk, in hundredths.
+    pub gpus: u16,
+    /// Folders and commands that travel with the job.
+    pub with: Vec<String>,
+    /// Folders whose environments do not travel unless they are named.
+    pub installed: Vec<PathBuf>,
+    /// True if chunks get the files of this machine on demand.
+    pub is_as_here: bool,
+    /// Files and folders that they get beside the usual ones.
+    pub served: Vec<PathBuf>,
+    /// Paths of `--in` in such a run, with placeholders. They count as words of its command.
+    pub named: Vec<String>,
+    /// Indices of the log files among the output files.
+    pub logs: Vec<usize>,
+    /// True if the lines of running chunks are printed.
+    pub is_live: bool,
+    /// Index of the only chunk that runs. Its outputs are only printed.
+    pub repeated: Option<u32>,
+    /// True if the job, once it is detached, waits at its machines until it is fetched or cancelled.
+    pub waits_endlessly: bool,
+    /// True if a command line has started the run. The same one then continues an unfinished job.
+    pub is_of_command: bool,
 }
 
 impl RunOptions {
-    /// Returns the options that a manifest contains, for a job that does not fold its outputs.
-    #[must_use]
-    pub fn of_job(&self) -> JobOptions {
-        let RunOptions { limits, strict, ok, trust, copies, retries, halt, .. } = *self;
-        let keep_seconds = self.keep.as_secs().try_into().unwrap_or(u32::MAX);
-        JobOptions {
-            limits,
-            strict,
-            ok,
-            trust,
-            copies,
-            retries,
-            halt,
-            reduces: false,
-            keep_seconds,
-        }
-    }
-
-    /// True if the run takes no results of earlier jobs, except to continue a stopped one.
-    pub(super) fn is_fresh(&self) -> bool {
-        self.is_native && !self.native.reuses
-    }
-
     /// Returns the default options for running a program.
     pub fn new(program: PathBuf) -> RunOptions {
         RunOptions {
             program,
             is_native: false,
-            native: NativeOptions::default(),
+            cores: 1,
+            tags: Vec::new(),
+            speculates: false,
+            reuses: false,
             python: None,
             simd: true,
             arg0: None,
@@ -155,7 +165,51 @@ impl RunOptions {
             dry_run: false,
             output: OutputOptions::default(),
             command: String::new(),
+            wrong_below: None,
+            in_paths: Vec::new(),
+            has_trees: false,
+            discards: false,
+            limits_output: false,
+            limits_memory: false,
+            limits_time: false,
+            checkpoint: Vec::new(),
+            chunk_memory: None,
+            passed: Vec::new(),
+            gpus: 0,
+            with: Vec::new(),
+            installed: Vec::new(),
+            is_as_here: false,
+            served: Vec::new(),
+            named: Vec::new(),
+            logs: Vec::new(),
+            is_live: false,
+            repeated: None,
+            waits_endlessly: false,
+            is_of_command: false,
         }
+    }
+
+    /// True if chunks are to get files that options, arguments or values name.
+    #[must_use]
+    pub fn names_own_files(&self) -> bool {
+        !self.in_paths.is_empty()
+            || !self.with.is_empty()
+            || self.input.per_file && self.input.values_per_chunk.is_some()
+    }
+
+    /// True if the environment at `prefix` travels because a command of the job lies in it.
+    pub(crate) fn finds_software_in(&self, prefix: &Path) -> bool {
+        let real = prefix.canonicalize().unwrap_or_default();
+        self.is_of_command
+            && !self
+                .installed
+                .iter()
+                .any(|folder| prefix.starts_with(folder) || real.starts_with(folder))
+    }
+
+    pub(crate) fn add_input(&mut self, path: String) {
+        self.in_paths.push(path);
+        self.has_trees = true;
     }
 }
 

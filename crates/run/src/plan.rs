@@ -20,7 +20,6 @@ use essaim_store::Draft;
 use essaim_worker::ProgramSpec;
 use serde_json::json;
 
-use super::choices::Choices;
 use super::combine::CombinePolicy;
 use super::data::{Common, Data};
 use super::files::not_stored;
@@ -82,7 +81,7 @@ impl Plan {
     ) -> Result<Plan, Error> {
         let Invocation { program, script, args, data, files, method, sources, mut used, .. } =
             invocation;
-        let options = &Choices { released: invocation.options, more: invocation.more };
+        let options = &invocation.options;
         let reporter = &invocation.reporter;
         let mut program = match &invocation.native {
             Some(native) => CheckedProgram::native(reporter, program, native)?,
@@ -107,7 +106,7 @@ impl Plan {
             &Vec::from_iter(
                 args.iter()
                     .chain(&invocation.extras.memory)
-                    .chain(&options.more.checkpoint)
+                    .chain(&options.checkpoint)
                     .chain(variables)
                     .cloned(),
             ),
@@ -121,7 +120,7 @@ impl Plan {
             && values > 0
             && (has_other_files || files.iter().any(may_run));
         let returns_tree = options.is_native && !options.out_files.is_empty();
-        let has_trees = options.more.has_trees || has_other_files || has_input || returns_tree;
+        let has_trees = options.has_trees || has_other_files || has_input || returns_tree;
         let spec = ProgramSpec {
             name: program.name.clone(),
             argv: args.clone(),
@@ -189,10 +188,10 @@ impl Plan {
                 &method,
                 &files,
                 draft.chunks() as u32,
-                options.more.has_trees,
+                options.has_trees,
             )?;
         }
-        if let Some(chunk) = options.more.repeated {
+        if let Some(chunk) = options.repeated {
             keep_only(&mut draft, chunk, &cut)?;
         }
         let notes = notes(&sources, &draft, &cut, &options.output);
@@ -200,13 +199,13 @@ impl Plan {
         let mut view = None;
         let mut mounts = data.mounts.clone();
         if let Some(as_here) = &mut as_here {
-            let words = [&[as_here.program.clone()][..], &args, &options.more.named].concat();
+            let words = [&[as_here.program.clone()][..], &args, &options.named].concat();
             let id = *as_here.run.insert(as_here::new_id());
-            let survey = as_here::survey(words, &options.env, &options.more)?;
+            let survey = as_here::survey(words, options)?;
             let survey = crate::Survey { is_elsewhere: options.detach, ..survey };
             let mut run = as_here::begin(home.dir(), id, &survey)?;
             if options.detach && !options.dry_run {
-                let words = [&args[..], &options.more.named].concat();
+                let words = [&args[..], &options.named].concat();
                 if values > 0 {
                     name_values(&mut run, &mut draft, &words, values, 0)
                         .map_err(|error| not_stored(home.dir(), &error))?;

@@ -16,8 +16,8 @@ use essaim_os::place::{self, Kind};
 use essaim_service::report::Error;
 use toml::{Table, Value};
 
-use super::choices::{Case, Change, Choices, Given, OptionKind, Row};
 use super::options::{DataOption, InputOptions, RunOptions};
+use super::row::{Case, Change, Given, OptionKind, Row};
 use super::spec::{JobSpec, Options, current};
 use super::table::TABLE;
 use super::{native, values};
@@ -134,16 +134,18 @@ impl Settings {
         given.0.extend(set.0);
         Ok(())
     }
-}
 
-impl Settings {
     /// Returns all options of a job in a swarm. Those that are `given` come before those of its spec.
     ///
     /// # Errors
     /// Returns an error if an option does not exist or has a wrong value, or if the job has
     /// several kinds of input.
-    #[doc(hidden)]
-    pub fn choose(&self, spec: JobSpec, given: Given, swarm: &SwarmName) -> Result<Choices, Error> {
+    pub fn choose(
+        &self,
+        spec: JobSpec,
+        given: Given,
+        swarm: &SwarmName,
+    ) -> Result<RunOptions, Error> {
         let inputs = spec.inputs.iter().map(Into::into).collect();
         let range = spec.range.clone();
         let values = (!spec.values.is_empty()).then(|| value_words(&spec.values)).transpose()?;
@@ -165,25 +167,24 @@ impl Settings {
     }
 
     /// Works as [`Settings::choose`] does, for a job whose input is not that of its spec.
-    #[doc(hidden)]
     pub fn choose_for(
         &self,
         input: InputOptions,
         spec: JobSpec,
         mut given: Given,
         swarm: &SwarmName,
-    ) -> Result<Choices, Error> {
+    ) -> Result<RunOptions, Error> {
         let JobSpec { program, args, data, out, results, options, .. } = spec;
         options.0.iter().try_for_each(|(name, value)| given.parse(name, value))?;
         self.add_fitting(&input, &mut given)?;
-        let mut run = Choices::from(RunOptions { args, input, ..RunOptions::new(program) });
+        let mut run = RunOptions { args, input, ..RunOptions::new(program) };
         let changes = TABLE.iter().filter_map(|row| given.0.get(row.name)).flatten();
         changes.for_each(|change| (change.apply)(&mut run));
-        let is_asked = run.more.wrong_below.is_some_and(|share| share < 1.0);
+        let is_asked = run.wrong_below.is_some_and(|share| share < 1.0);
         if swarm.is_private() && !is_asked && !given.is_on("trust") {
             run.trust = Trust::Own;
         }
-        run.more.waits_endlessly = swarm.is_private() && !given.is_on("keep");
+        run.waits_endlessly = swarm.is_private() && !given.is_on("keep");
         native::check(&run)?;
         if is_asked {
             check_bound(&run)?;
@@ -342,7 +343,7 @@ fn value_words(lists: &[Vec<String>]) -> Result<Vec<OsString>, Error> {
 mod tests {
     use super::*;
 
-    fn complete(settings: &str, spec: JobSpec) -> Result<Choices, Error> {
+    fn complete(settings: &str, spec: JobSpec) -> Result<RunOptions, Error> {
         let settings = Settings { path: Some("s.toml".into()), table: settings.parse().unwrap() };
         settings.choose(spec, Given::default(), &SwarmName::default())
     }

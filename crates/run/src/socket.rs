@@ -11,11 +11,11 @@ use essaim_service::report::{Error, Event};
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 
-use super::choices::Given;
 use super::handle::News;
+use super::row::Given;
 use super::settings::Settings;
 use super::spec::JobSpec;
-use super::start::start_chosen;
+use super::start::start;
 use super::view::JobView;
 
 /// Runs the job that a program has described on the control socket.
@@ -64,7 +64,7 @@ async fn run(
     if let Some(path) = paths.iter().find(|path| !path.is_absolute()) {
         return Err(wrong(&format!("`{}` is no absolute path", path.display())));
     }
-    let mut run = start_chosen(service, options).await?;
+    let mut run = start(service, options).await?;
     let gone = || Error::new("the client has gone", "keep the connection open until the job ends");
     loop {
         tokio::select! {

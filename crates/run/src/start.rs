@@ -13,7 +13,6 @@ use essaim_store::Origin;
 use serde_json::json;
 use tokio::runtime::Handle;
 
-use super::choices::Choices;
 use super::combine::{CombineLane, Combiner};
 use super::divide::Divider;
 use super::follow::{Followed, Reader, Stream, TimeLimit};
@@ -26,14 +25,15 @@ use super::plan::Plan;
 use super::stored::check_unedited;
 use super::template::JobTemplate;
 use super::trial::ThreadCount;
+use crate::options::RunOptions;
 
 /// Checks, plans and submits a job whose events and output go to the returned handle.
 ///
 /// # Errors
 /// Returns the errors of [`Invocation::new`], [`Plan::on`] and [`Plan::submit`].
-pub async fn start_chosen(service: &Service, choices: Choices) -> Result<Run, Error> {
+pub async fn start(service: &Service, options: RunOptions) -> Result<Run, Error> {
     let (reporter, channels) = Channels::new();
-    let invocation = blocking(|| Invocation::of(choices, reporter))?.build().await?;
+    let invocation = blocking(|| Invocation::new(options, reporter))?.build().await?;
     let run = Plan::on(service, invocation).await?.submit(service, None).await?;
     Ok(run.with(channels))
 }
@@ -74,7 +74,7 @@ impl Plan {
         let home = service.home();
         let JobTemplate { options, folds, .. } = &*template;
         let is_written = reader.is_none() && !options.output.is_kept;
-        let to = || match options.more.repeated {
+        let to = || match options.repeated {
             Some(_) => Destination::new(&reporter, &Default::default()),
             None => {
                 let to = Destination::new(&reporter, &options.output)?
@@ -94,12 +94,11 @@ impl Plan {
         let bytes = draft.bytes();
         let rule = match template.resumes() {
             true => Continuing::Always,
-            false if may_continue && options.more.is_of_command => Continuing::IfSame,
+            false if may_continue && options.is_of_command => Continuing::IfSame,
             false => Continuing::Never,
         };
-        let job = service
-            .open(template.submission(draft, options.more.repeated.unwrap_or(0)), rule)
-            .await?;
+        let job =
+            service.open(template.submission(draft, options.repeated.unwrap_or(0)), rule).await?;
         if job.again {
             notes.store(&reporter, home.dir(), job.id);
             // With a view, the job has a run of its own.
@@ -137,7 +136,7 @@ impl Plan {
         let writer = to.map(|to| {
             let to = to.beside(used, PathBuf::new()).dividing(divider.clone());
             let logs = Logs { service: service.clone(), runtime: Handle::current() };
-            let to = to.with_logs(logs, options.more.is_live);
+            let to = to.with_logs(logs, options.is_live);
             let to = if job.again { to.continuing(0) } else { to };
             let compile = folds.then_some(move || program.compiled().cloned());
             to.writer(compile, job.spec(), combiner)

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use essaim_base::description::ALLOW_BROWSERS;
 use essaim_service::report::Error;
 
-use crate::choices::{Change, Choices, OptionKind, Row};
 use crate::native;
+use crate::options::RunOptions;
+use crate::row::{Change, OptionKind, Row};
 use crate::values::*;
 use crate::variables::Variable;
 
@@ -43,7 +44,7 @@ macro_rules! rows {
 fn change<T: Clone + Send + Sync + 'static>(
     word: &str,
     parse: fn(&str) -> Result<T, Error>,
-    set: fn(&mut Choices, T),
+    set: fn(&mut RunOptions, T),
 ) -> Result<Change, Error> {
     let value = parse(word)?;
     let is_on = (&value as &dyn Any).downcast_ref() != Some(&false);
@@ -57,7 +58,7 @@ pub static TABLE: &[Row] = rows! {
     "native": Switch, switch => |run, on| if on { native::set_defaults(run) };
     "cores": Number [fits: |job| job.is_native],
         |word| number(word, 1..=1_024) => |run, cores| {
-            run.native.cores = cores;
+            run.cores = cores;
             run.limits.memory_bytes *= u64::from(cores);
         };
     /// Give each chunk N GPUs, or a part of one, such as 0.5
@@ -66,14 +67,14 @@ pub static TABLE: &[Row] = rows! {
     /// chunk can open only the devices in CUDA_VISIBLE_DEVICES or ROCR_VISIBLE_DEVICES. Nothing
     /// limits its part of a shared device's memory.
     "gpus": Text "N" [after: "cores", fits: |job| job.is_native],
-        gpus => |run, gpus| run.more.gpus = gpus;
+        gpus => |run, gpus| run.gpus = gpus;
     /// Keep copies of PATH, in which the program saves its progress
     ///
     /// PATH is a file or folder in the working folder, with placeholders if you like. essaim copies
     /// each save to other machines, and a chunk that runs again finds the latest. If it fails for
     /// good, the latest comes home. Before a machine leaves, the program gets SIGTERM, and five
     /// seconds to save.
-    "checkpoint": Texts "PATH" [fits: |job| job.is_native], path => |run, path| run.more.checkpoint.push(path);
+    "checkpoint": Texts "PATH" [fits: |job| job.is_native], path => |run, path| run.checkpoint.push(path);
     /// Use your files and software, and bring changes home
     ///
     /// Each chunk starts in your working folder, with your shell's variables. It can read your
@@ -81,30 +82,30 @@ pub static TABLE: &[Row] = rows! {
     /// changes in the project and at those paths come home, all or none.
     "as-here": Switch [fits: |job| job.is_native,
         excludes: &["per-file", "data", "out-file", "collect", "return", "trc", "log", "cache"]],
-        switch => |run, on| run.more.is_as_here = on;
+        switch => |run, on| run.is_as_here = on;
     /// With --as-here, let the program read and change PATH, too
     ///
     /// A file that looks like a key is served only if PATH names it.
-    "serve": Texts "PATH" [fits: |job| job.is_native], path => |run, path| run.more.served.push(path.into());
+    "serve": Texts "PATH" [fits: |job| job.is_native], path => |run, path| run.served.push(path.into());
     /// Send a folder with software, or a command with its libraries
     ///
     /// Chunks then find the command, or those in the folder's `bin`. An environment of venv, conda
     /// or pixi that has the job's command is sent without this option.
     "with": Texts "PREFIX|COMMAND" [fits: |job| job.is_native],
-        path => |run, path| run.more.with.push(path);
+        path => |run, path| run.with.push(path);
     /// Send no environment unless --with names it
-    "no-software": Switch [fits: |job| job.is_native], switch => |run, on| run.more.installed.extend(on.then(|| "/".into()));
+    "no-software": Switch [fits: |job| job.is_native], switch => |run, on| run.installed.extend(on.then(|| "/".into()));
     /// Use only machines that have joined with `--tag TAG`
     "needs": Texts "TAG" [fits: |job| job.is_native],
-        tags => |run, tags| run.native.tags.extend(tags);
+        tags => |run, tags| run.tags.extend(tags);
     /// Let an idle machine run a copy of a slow chunk; the first result wins
-    "speculate": Switch [fits: |job| job.is_native], switch => |run, on| run.native.speculates = on;
+    "speculate": Switch [fits: |job| job.is_native], switch => |run, on| run.speculates = on;
     /// Reuse the results of earlier jobs, as is the default for WebAssembly
     ///
     /// The latest job with the same input counts. essaim does not notice if a machine's commands or
     /// files have changed since.
     "cache": Switch [conflicts: &["no-cache"], fits: |job| job.is_native],
-        switch => |run, on| run.native.reuses = on;
+        switch => |run, on| run.reuses = on;
     /// Make a chunk of each file, instead of splitting it
     "per-file": Switch [after: "range", fits: |job| job.has_files],
         switch => |run, on| run.input.per_file = on;
@@ -182,9 +183,9 @@ pub static TABLE: &[Row] = rows! {
     /// links, and the order of their files' times. --transferfile and --basefile are other names
     /// for this option.
     "in": Texts "PATH" [after: "data", aliases: &["transferfile", "tf", "basefile", "bf"]],
-        path => |run, path| run.more.add_input(path);
+        path => |run, path| run.add_input(path);
     /// Give each chunk the files that its values name, as `--in {}` does
-    "transfer": Switch, switch => |run, on| if on { run.more.add_input("{}".to_owned()) };
+    "transfer": Switch, switch => |run, on| if on { run.add_input("{}".to_owned()) };
     /// Call the program NAME, in its arguments and in lists and messages
     "arg0": Text "NAME", program_name => |run, name| run.arg0 = Some(name);
     /// Set an environment variable, as in `--env SEED={}`, or pass yours on
@@ -205,15 +206,15 @@ pub static TABLE: &[Row] = rows! {
     /// The default holds only for WebAssembly: a native chunk has no limit. If you set one, a
     /// native chunk may also sleep only for that long.
     "timeout": Text "TIME" [heading: "Limits", default: "60s"],
-        chunk_time => |run, time| { run.limits.millis = time.as_millis() as u64; run.more.limits_time = true };
+        chunk_time => |run, time| { run.limits.millis = time.as_millis() as u64; run.limits_time = true };
     /// Limit each chunk to SIZE of memory, as in 4GiB or {2}GiB
     ///
     /// With a high limit, fewer chunks may run at once. For native programs, and in a private swarm
     /// without checks, the default is only a first guess: a chunk gets more if a machine has it.
     "memory": Size "SIZE" [default: "512MiB", aliases: &["max-memory"]],
         memory => |run, size| {
-            run.more.limits_memory = true;
-            run.more.memory = size.clone().err();
+            run.limits_memory = true;
+            run.chunk_memory = size.clone().err();
             run.limits.memory_bytes = size.unwrap_or(run.limits.memory_bytes);
         };
     /// Let a chunk fail if it prints and saves more than SIZE
@@ -222,7 +223,7 @@ pub static TABLE: &[Row] = rows! {
     "max-output": Size "SIZE" [default: "64MiB", aliases: &["output"]],
         chunk_output => |run, bytes| {
             run.limits.output_bytes = bytes;
-            run.more.limits_output = true;
+            run.limits_output = true;
         };
     /// Limit each chunk to N WebAssembly instructions [default: no limit]
     ///
@@ -259,7 +260,7 @@ pub static TABLE: &[Row] = rows! {
     /// By default, the bound is 100 results, or 5% of a job with more than 2,000 chunks. 100% asks
     /// for nothing.
     "wrong-below": Text "SHARE" [fits: |job| !job.is_native],
-        share => |run, share| run.more.wrong_below = Some(share);
+        share => |run, share| run.wrong_below = Some(share);
     /// Run each chunk on N machines, which must all agree; replaces --trust
     "copies": Number "N" [default: "1", fits: |job| !job.is_native],
         |word| number(word, 1..=8) => |run, count| run.copies = count;
@@ -276,24 +277,24 @@ pub static TABLE: &[Row] = rows! {
     /// `--return .` saves all that the chunks write, as if they ran here.
     "return": Texts "PATH", returned => |run, file| {
         run.out_files.push(file);
-        run.more.has_trees = true;
+        run.has_trees = true;
     };
     /// Throw away the files that no option saves
     ///
     /// By default, those of a native program come to your working folder, and the job fails if a
     /// place is taken. A chunk of WebAssembly fails if it leaves one. Files in /tmp count only if
     /// there is no other result.
-    "discard": Switch, switch => |run, on| run.more.discards = on;
+    "discard": Switch, switch => |run, on| run.discards = on;
     /// As --return, but save the last 256 KiB also if the chunk fails
     "log": Texts "PATH" [fits: |job| job.is_native], returned => |run, file| {
-        run.more.logs.push(run.released.out_files.len());
+        run.logs.push(run.out_files.len());
         run.out_files.push(file);
-        run.more.has_trees = true;
+        run.has_trees = true;
     };
     /// Do the same as `--transfer --return PATH`
     "trc": Texts "PATH", returned => |run, file| {
         run.out_files.push(file);
-        run.more.add_input("{}".to_owned());
+        run.add_input("{}".to_owned());
     };
     /// Do nothing: the files of a chunk are always removed after it
     "cleanup": Switch, switch => |_, _| ();

@@ -13,8 +13,8 @@ use essaim_store::{Demands, Draft};
 
 use super::cutting::Cutting;
 use super::data::Data;
-use crate::choices::Choices;
 use crate::named_paths::name_values;
+use crate::options::RunOptions;
 use essaim_base::locking::Locking;
 use essaim_view::journal::Run;
 
@@ -26,7 +26,7 @@ pub struct JobTemplate {
     /// WebAssembly code of the program.
     pub program: Bytes,
     /// Options of the command `essaim run`.
-    pub options: Choices,
+    pub options: RunOptions,
     /// Data files of the program.
     pub data: Data,
     /// True if the program folds its outputs into one result.
@@ -56,7 +56,7 @@ impl JobTemplate {
             draft.set_cutting(serde_json::to_vec(cutting).unwrap_or_default());
         }
         if let Some(run) = self.view.as_ref().filter(|_| self.description.values > 0) {
-            let words = [&self.description.argv[..], &self.options.more.named].concat();
+            let words = [&self.description.argv[..], &self.options.named].concat();
             // After an error, the user is told of each path that a chunk does not get.
             let _ = name_values(
                 &mut run.locked(),

@@ -12,7 +12,6 @@ use essaim_service::report::{Error, Reporter};
 use essaim_worker::native::path_among;
 
 use crate::as_here::secrets::Secrets;
-use crate::choices::{Choices, More};
 use crate::input::{InPaths, Method, has_value};
 use crate::options::RunOptions;
 use crate::values;
@@ -38,18 +37,18 @@ impl Variable {
     }
 
     /// Adds a variable to a run.
-    pub fn add(run: &mut Choices, variable: Variable) {
+    pub fn add(run: &mut RunOptions, variable: Variable) {
         match variable {
             Variable::Set(name, value) => run.env.push((name, value)),
-            Variable::Passed(name) => run.more.passed.push(name),
+            Variable::Passed(name) => run.passed.push(name),
         }
     }
 }
 
 /// Checks that only a command line has `--env NAME`. A client must not read the variables of a node.
-pub fn check_door(more: &More) -> Result<(), Error> {
-    match more.passed.first() {
-        Some(name) if !more.is_of_command => {
+fn check_door(options: &RunOptions) -> Result<(), Error> {
+    match options.passed.first() {
+        Some(name) if !options.is_of_command => {
             let message = format!("only the command can take the variable {name} from a shell");
             Err(Error::new(message, format!("write {name}=VALUE")).wrong_use())
         }
@@ -62,14 +61,10 @@ pub fn check_door(more: &More) -> Result<(), Error> {
 ///
 /// # Errors
 /// Returns an error if a value is no text, or if no command line has started the run.
-pub fn of_shell(
-    options: &RunOptions,
-    more: &More,
-    reporter: &Reporter,
-) -> Result<Vec<(String, String)>, Error> {
-    check_door(more)?;
+pub fn of_shell(options: &RunOptions, reporter: &Reporter) -> Result<Vec<(String, String)>, Error> {
+    check_door(options)?;
     let mut variables = Vec::new();
-    for name in &more.passed {
+    for name in &options.passed {
         match env::var(name) {
             Ok(value) => variables.push((name.clone(), value)),
             Err(VarError::NotUnicode(_)) => {
@@ -84,7 +79,7 @@ pub fn of_shell(
             }
         }
     }
-    if more.is_as_here && more.is_of_command {
+    if options.is_as_here && options.is_of_command {
         let secrets = Secrets::beside(&[&options.env[..], &variables].concat());
         variables.extend(secrets.named_in(&options.args));
     }
@@ -93,10 +88,10 @@ pub fn of_shell(
 
 /// Lets the program of a run be a path if `--env PATH=…` finds it in a relative folder, which only this
 /// machine has.
-pub fn resolve_relative_command(options: &mut RunOptions, more: &More) {
+pub fn resolve_relative_command(options: &mut RunOptions) {
     let Some(path) = path_among(&options.env) else { return };
     let is_name = options.program.file_name() == Some(options.program.as_os_str());
-    if !is_name || !more.is_of_command {
+    if !is_name || !options.is_of_command {
         return;
     }
     // An empty entry stands for the current folder.

@@ -125,7 +125,7 @@ async fn submit(
         }
         options.output.is_kept = true;
         options.command = "POST /api/v1/jobs".to_owned();
-        let invocation = block_in_place(|| Invocation::of(options, reporter))?;
+        let invocation = block_in_place(|| Invocation::new(options, reporter))?;
         Plan::on(service, invocation).await
     };
     let plan = plan.await.map_err(|fail| names.problem(&fail))?;

@@ -15,7 +15,6 @@ use essaim_view::journal::Run;
 use essaim_view::survey::Survey;
 use essaim_worker::native::in_path_of;
 
-use crate::choices::More;
 use crate::files::not_stored;
 use crate::native;
 use crate::options::RunOptions;
@@ -26,13 +25,13 @@ pub use self::pack::pack;
 pub use self::trace::Trace;
 
 /// Checks that the other options of a run fit `--as-here`, and that nothing but a command line has started it.
-pub fn check(options: &RunOptions, more: &More) -> Result<(), Error> {
-    let (message, hint) = if !more.is_as_here {
-        if more.served.is_empty() {
+pub fn check(options: &RunOptions) -> Result<(), Error> {
+    let (message, hint) = if !options.is_as_here {
+        if options.served.is_empty() {
             return Ok(());
         }
         ("--serve needs --as-here", "add it, or name the files with --in")
-    } else if !more.is_of_command {
+    } else if !options.is_of_command {
         ("only the command can give chunks the files of this machine", "leave out as-here")
     } else if !options.is_native {
         ("only native programs have --as-here", "name the files of WebAssembly with --in")
@@ -41,7 +40,7 @@ pub fn check(options: &RunOptions, more: &More) -> Result<(), Error> {
             "no other machine can have the paths of Windows",
             "leave out --as-here, and name the files with --in",
         )
-    } else if options.native.reuses {
+    } else if options.reuses {
         ("with --as-here, essaim cannot tell if an earlier result still holds", "leave out --cache")
     } else if options.input.per_file || !options.data.is_empty() {
         (
@@ -60,7 +59,7 @@ pub fn check(options: &RunOptions, more: &More) -> Result<(), Error> {
 }
 
 /// Describes the program of a run. Only the software that `--with` names is packed, for the machines without a view.
-pub fn describe(options: &RunOptions, more: &More) -> Result<(Software, Native, AsHere), Error> {
+pub fn describe(options: &RunOptions) -> Result<(Software, Native, AsHere), Error> {
     let program = options.program.to_string_lossy().into_owned();
     let file = if program.contains('/') {
         Some(options.program.clone())
@@ -90,14 +89,15 @@ pub fn describe(options: &RunOptions, more: &More) -> Result<(Software, Native, 
         found.program = options.program.file_name().unwrap_or_default().into();
     }
     if options.detach {
-        return describe_detached(found, more);
+        return describe_detached(found);
     }
-    let named_only = More { installed: vec!["/".into()], ..more.clone() };
-    let mut all = Software::named(&mut found.clone(), more)?;
-    let mut software = Software::named(&mut found, &named_only)?;
-    let mut native = native::describe(&found)?;
-    all.complete(&found, more, &mut native.clone())?;
-    software.complete(&found, &named_only, &mut native)?;
+    let mut all = Software::named(&mut found.clone())?;
+    let mut named_only = RunOptions { installed: vec!["/".into()], ..found.clone() };
+    let mut software = Software::named(&mut named_only)?;
+    let mut native = native::describe(&named_only)?;
+    found.program.clone_from(&named_only.program);
+    all.complete(&found, &mut native.clone())?;
+    software.complete(&named_only, &mut native)?;
     let requires = std::mem::take(&mut native.requires);
     let as_here = AsHere {
         program,
@@ -110,13 +110,10 @@ pub fn describe(options: &RunOptions, more: &More) -> Result<(Software, Native, 
 }
 
 /// Describes the program of a run that cannot ask this machine for files. Its environment is packed, and the rest is the worker's.
-fn describe_detached(
-    mut options: RunOptions,
-    more: &More,
-) -> Result<(Software, Native, AsHere), Error> {
-    let mut software = Software::named(&mut options, more)?;
+fn describe_detached(mut options: RunOptions) -> Result<(Software, Native, AsHere), Error> {
+    let mut software = Software::named(&mut options)?;
     let mut native = native::describe(&options)?;
-    software.complete(&options, more, &mut native)?;
+    software.complete(&options, &mut native)?;
     let program = options.program.to_string_lossy().into_owned();
     let as_here = AsHere { program, platform: platform(), ..AsHere::default() };
     Ok((software, Native { origin: Origin::Worker, ..native }, as_here))
@@ -128,26 +125,22 @@ pub fn new_id() -> BlobId {
 }
 
 /// Describes a run of this process. `words` are those of its command that are the same for all chunks.
-pub fn survey(
-    words: Vec<String>,
-    variables: &[(String, String)],
-    more: &More,
-) -> Result<Survey, Error> {
+pub fn survey(words: Vec<String>, options: &RunOptions) -> Result<Survey, Error> {
     // The command may create the path itself.
     let has_folder = |path: &Path| path.parent().is_none_or(|up| Path::new(".").join(up).is_dir());
-    if let Some(path) = more.served.iter().find(|path| !has_folder(path)) {
+    if let Some(path) = options.served.iter().find(|path| !has_folder(path)) {
         let message = format!(
             "--serve {}: there is no such file or folder",
             printable_line(&path.to_string_lossy())
         );
         return Err(Error::new(message, "name one in a folder that exists here").wrong_use());
     }
-    let mut survey = Survey::of_this_process(words, more.served.clone()).map_err(|error| {
+    let mut survey = Survey::of_this_process(words, options.served.clone()).map_err(|error| {
         Error::new(format!("cannot find the working folder: {error}"), "change to one that exists")
     })?;
     let placed = |value: &str| value.replace(essaim_jobs::native::ENVIRONMENT_FOLDER, "").into();
-    survey.variables.extend(variables.iter().map(|(name, value)| (name.into(), placed(value))));
-    survey.software.extend(more.with.iter().map(PathBuf::from));
+    survey.variables.extend(options.env.iter().map(|(name, value)| (name.into(), placed(value))));
+    survey.software.extend(options.with.iter().map(PathBuf::from));
     Ok(survey)
 }
 

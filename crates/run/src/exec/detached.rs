@@ -26,7 +26,7 @@ impl Exec {
     /// Returns an error if the step is WebAssembly, or if its files cannot be read or stored.
     pub async fn detach(&self, service: &Service, stdin: &mut dyn Read) -> Result<Run, Error> {
         let (mut work, _) = blocking(|| self.job(&service.home(), stdin))?;
-        work.description.argv = self.choices.args.clone();
+        work.description.argv = self.options.args.clone();
         let journal =
             self.survey()?.map(|survey| self.begin(service, &survey, &mut work)).transpose()?;
         self.leave(service, work, self.step(), journal).await

@@ -28,11 +28,11 @@ use essaim_view::survey::Survey;
 use self::streams::Streams;
 use crate::as_here::Trace;
 use crate::as_here::secrets;
-use crate::choices::Choices;
 use crate::data::Data;
 use crate::failures::remedy;
 use crate::files::not_stored;
 use crate::input::OwnFiles;
+use crate::options::RunOptions;
 use crate::output::{OutputError, unreadable};
 use crate::program::CheckedProgram;
 use crate::software::Software;
@@ -51,7 +51,7 @@ const DETACHED_NAME_BYTES: usize = 40;
 /// Step that has been checked.
 #[derive(Debug)]
 pub struct Exec {
-    choices: Choices,
+    options: RunOptions,
     description: Description,
     program: CheckedProgram,
     software: Software,
@@ -90,33 +90,32 @@ impl Exec {
     /// # Errors
     /// Returns an error if the program or an input cannot be used, or if an output has no place.
     pub fn new(
-        mut choices: Choices,
+        mut options: RunOptions,
         files: &ExecFiles,
         name: Option<String>,
         reporter: Reporter,
     ) -> Result<Exec, Error> {
-        let Choices { released: options, more } = &mut choices;
         let wrong = |message: &str, hint: &str| Err(Error::new(message, hint).wrong_use());
         let mut software = Software::default();
         let mut native = None;
-        let of_shell = variables::of_shell(options, more, &reporter)?;
+        let of_shell = variables::of_shell(&options, &reporter)?;
         options.env.extend(of_shell);
-        as_here::check(options, more)?;
-        extras::check_checkpoint(options, more)?;
+        as_here::check(&options)?;
+        extras::check_checkpoint(&options)?;
         let mut as_here = None;
-        if more.is_as_here {
-            let described = as_here::describe(options, more)?;
+        if options.is_as_here {
+            let described = as_here::describe(&options)?;
             software = described.0;
             native = Some(described.1);
             as_here = Some(described.2);
         } else if options.is_native {
-            variables::resolve_relative_command(options, more);
-            software = Software::named(options, more)?;
-            software.complete(options, more, native.insert(native::describe(options)?))?;
-        } else if more.gpus > 0 || !more.with.is_empty() || !files.logs.is_empty() {
+            variables::resolve_relative_command(&mut options);
+            software = Software::named(&mut options)?;
+            software.complete(&options, native.insert(native::describe(&options)?))?;
+        } else if options.gpus > 0 || !options.with.is_empty() || !files.logs.is_empty() {
             return wrong("WebAssembly has no --gpus, --with and --log", "leave them out");
         }
-        if more.memory.is_some() {
+        if options.chunk_memory.is_some() {
             return wrong(
                 "--memory is no size",
                 "a step has no placeholders: write a size, such as 2GiB",
@@ -130,24 +129,24 @@ impl Exec {
                 "name a folder instead",
             );
         }
-        software.add_variables(&mut options.env, more, &reporter);
+        software.add_variables(&mut options, &reporter);
         let program = match &native {
             Some(native) => CheckedProgram::native(&reporter, options.program.clone(), native)?,
-            None => CheckedProgram::read(&reporter, options.program.clone(), options)?,
+            None => CheckedProgram::read(&reporter, options.program.clone(), &options)?,
         };
         let none = ExecFiles::default();
-        let (sent, named) = match more.is_as_here {
+        let (sent, named) = match options.is_as_here {
             true => (none, files.checked()?),
-            false => (files.with_checkpoint(&more.checkpoint), none),
+            false => (files.with_checkpoint(&options.checkpoint), none),
         };
         let mut listing = sent.listing(options.is_native)?;
         let (targets, returns_rest) = sent.targets(&mut listing, options.is_native)?;
-        if !more.is_as_here {
+        if !options.is_as_here {
             files::warn_of_paths(&options.args, &listing, &reporter);
             listing.report_withheld(&reporter);
         }
         let mut description =
-            Description { as_here, ..choices.describe(program.name.clone(), native) };
+            Description { as_here, ..options.describe(program.name.clone(), native) };
         // Each step brings its own arguments and files.
         description.argv.clear();
         description.out_files.clear();
@@ -158,12 +157,12 @@ impl Exec {
         }
         description.extras.software = software.folders();
         // The list of jobs must tell many detached commands apart.
-        let arguments = if choices.detach { &choices.args[..] } else { &[] };
+        let arguments = if options.detach { &options.args[..] } else { &[] };
         let command = || [std::slice::from_ref(&program.name), arguments].concat().join(" ");
         let name = name.or_else(|| files.outputs.first().cloned()).unwrap_or_else(command);
         let name = essaim_jobs::bounds::cut(
             name,
-            if choices.detach { DETACHED_NAME_BYTES } else { essaim_jobs::bounds::NAME_BYTES },
+            if options.detach { DETACHED_NAME_BYTES } else { essaim_jobs::bounds::NAME_BYTES },
         );
         let name = printable_line(&name);
         let landing = Landing {
@@ -178,7 +177,7 @@ impl Exec {
             is_sandboxed: description.native.is_none(),
         };
         Ok(Exec {
-            choices,
+            options,
             description,
             program,
             software,
@@ -197,7 +196,7 @@ impl Exec {
         let reporter = Reporter(Arc::new(OnlyNews(self.reporter.clone())));
         data.add_layers(self.software.pack(home.dir(), &reporter)?, &mut draft)?;
         let description = Description { data: data.mounts, ..self.description.clone() };
-        let work = self.choices.job(description, self.program.bytes.clone().into(), draft);
+        let work = self.options.job(description, self.program.bytes.clone().into(), draft);
         Ok(NewJob { reuse: false, ..work })
     }
 
@@ -214,11 +213,11 @@ impl Exec {
     /// Describes the run of a step with `--as-here`.
     fn survey(&self) -> Result<Option<Survey>, Error> {
         let Some(job) = &self.description.as_here else { return Ok(None) };
-        let Choices { released: options, more } = &self.choices;
+        let options = &self.options;
         let ExecFiles { inputs, outputs, logs } = &self.landing.named;
         let words =
             [std::slice::from_ref(&job.program), &options.args, inputs, outputs, logs].concat();
-        let survey = as_here::survey(words, &options.env, more)?;
+        let survey = as_here::survey(words, options)?;
         Ok(Some(Survey { is_elsewhere: options.detach, ..survey }))
     }
 
@@ -230,7 +229,7 @@ impl Exec {
             wanted.map(|target| target.inner.clone()).collect()
         };
         Step {
-            argv: self.choices.args.clone(),
+            argv: self.options.args.clone(),
             outputs: paths(false),
             logs: paths(true),
             folder: folder.clone(),
@@ -259,7 +258,7 @@ impl Exec {
         let step = self.step();
         let folder = std::env::current_dir().unwrap_or_default();
         let command =
-            (folder.as_os_str(), &self.choices.program.as_os_str(), &self.landing.name, &step);
+            (folder.as_os_str(), &self.options.program.as_os_str(), &self.landing.name, &step);
         let claim = Claim {
             command: BlobId::of(&encode(&command)),
             surroundings: survey.as_ref().map(Survey::surroundings),
@@ -336,7 +335,7 @@ impl Exec {
                 secrets::report_variables(
                     service.home().dir(),
                     run,
-                    &self.choices.env,
+                    &self.options.env,
                     &self.reporter,
                 );
             }

@@ -25,9 +25,9 @@ use super::streams::Streams;
 use super::{DETACHED_NAME_BYTES, Exec, ExecFiles, PATIENCE};
 use crate::as_here::secrets::{self, Secrets};
 use crate::as_here::{self, Trace};
-use crate::choices::Choices;
 use crate::files::not_stored;
 use crate::handle::Run;
+use crate::options::RunOptions;
 use crate::output::{OutputError, unreadable};
 
 /// Maximum number of the steps of a run. Its journal grows with each.
@@ -130,14 +130,14 @@ impl Series {
     /// # Errors
     /// Returns an error if the options do not fit steps that run as here.
     pub fn new(
-        choices: Choices,
+        options: RunOptions,
         words: Vec<String>,
         are_hosts_named: bool,
         reporter: Reporter,
     ) -> Result<Series, Error> {
-        let mut exec = Exec::new(choices, &ExecFiles::default(), None, reporter)?;
+        let mut exec = Exec::new(options, &ExecFiles::default(), None, reporter)?;
         if let Some(job) =
-            exec.description.as_here.as_mut().filter(|_| !are_hosts_named && !exec.choices.detach)
+            exec.description.as_here.as_mut().filter(|_| !are_hosts_named && !exec.options.detach)
         {
             job.unsent = Some("software".to_owned());
         }
@@ -146,9 +146,9 @@ impl Series {
             words.last().cloned().unwrap_or_default(),
             DETACHED_NAME_BYTES,
         );
-        let survey = as_here::survey(words, &exec.choices.env, &exec.choices.more)?;
+        let survey = as_here::survey(words, &exec.options)?;
         let survey = Survey { is_elsewhere: true, ..survey };
-        let secrets = Secrets::beside(&exec.choices.env);
+        let secrets = Secrets::beside(&exec.options.env);
         Ok(Series {
             exec,
             survey,

@@ -13,7 +13,6 @@ use essaim_service::report::{Error, Reporter};
 use essaim_store::Draft;
 
 use super::Method;
-use crate::choices::More;
 use crate::files::{name_for_program, not_stored, unreadable};
 use crate::options::RunOptions;
 use crate::trees::{Known, Large, Listing};
@@ -32,11 +31,7 @@ pub struct InPaths {
 ///
 /// # Errors
 /// Returns the errors of [`Method::of`].
-pub fn method(
-    options: &mut RunOptions,
-    more: &mut More,
-    reporter: &Reporter,
-) -> Result<Method, Error> {
+pub fn method(options: &mut RunOptions, reporter: &Reporter) -> Result<Method, Error> {
     let input = &mut options.input;
     if input.per_file && input.values.is_none() && input.values_per_chunk.is_some() {
         if !options.args.iter().any(|arg| has_placeholder(arg)) {
@@ -50,14 +45,14 @@ pub fn method(
         input.values =
             Some(list.unwrap_or_else(|| [vec![":::".into()], take(&mut input.files)].concat()));
         input.per_file = false;
-        more.add_input("{}".to_owned());
+        options.add_input("{}".to_owned());
     }
     let count = options.args.len();
-    options.args.append(&mut more.inputs);
-    options.args.extend(more.memory.clone());
+    options.args.append(&mut options.in_paths);
+    options.args.extend(options.chunk_memory.clone());
     let method = Method::of(options, reporter);
-    more.memory = more.memory.take().and_then(|_| options.args.pop());
-    more.inputs = options.args.split_off(count);
+    options.chunk_memory = options.chunk_memory.take().and_then(|_| options.args.pop());
+    options.in_paths = options.args.split_off(count);
     method
 }
 

@@ -25,7 +25,6 @@ use self::item::{Item, places};
 use self::libraries::Libraries;
 use self::listing::{SoftwareSource, is_environment};
 use self::packing::Record;
-use crate::choices::More;
 use crate::files::shell_word;
 use crate::options::RunOptions;
 
@@ -63,15 +62,15 @@ impl Software {
     ///
     /// # Errors
     /// Returns an error if a word is neither a folder nor a command.
-    pub fn named(options: &mut RunOptions, more: &More) -> Result<Software, Error> {
+    pub fn named(options: &mut RunOptions) -> Result<Software, Error> {
         let mut software = Software::default();
         if let Some(prefix) =
-            environment_of(&options.program).filter(|prefix| more.finds_software_in(prefix))
+            environment_of(&options.program).filter(|prefix| options.finds_software_in(prefix))
         {
             software.add_folder(&prefix)?;
             options.program = options.program.file_name().unwrap_or_default().into();
         }
-        for word in &more.with {
+        for word in &options.with {
             let path = Path::new(word);
             let is_name = !word.contains('/');
             let command = if is_name {
@@ -110,12 +109,7 @@ impl Software {
     ///
     /// # Errors
     /// Returns an error if an environment cannot be read.
-    pub fn complete(
-        &mut self,
-        options: &RunOptions,
-        more: &More,
-        native: &mut Native,
-    ) -> Result<(), Error> {
+    pub fn complete(&mut self, options: &RunOptions, native: &mut Native) -> Result<(), Error> {
         let interpreters =
             native.requires.iter().filter(|command| command.starts_with('/')).map(PathBuf::from);
         let commands = names(options, native)
@@ -126,7 +120,7 @@ impl Software {
             interpreters.chain(commands).filter_map(|file| environment_of(&file)).collect();
         prefixes
             .iter()
-            .filter(|prefix| more.finds_software_in(prefix))
+            .filter(|prefix| options.finds_software_in(prefix))
             .try_for_each(|prefix| self.add_folder(prefix))?;
         native.requires.retain(|command| !self.has(command));
         native.platform = native.platform.take().or((!self.sources.is_empty()).then(platform));
@@ -186,12 +180,8 @@ impl Software {
 
     /// Adds the variables that activate the environments, and those of the user's shell that lead into them.
     /// Warns of those that lead to other modules.
-    pub fn add_variables(
-        &self,
-        variables: &mut Vec<(String, String)>,
-        more: &More,
-        reporter: &Reporter,
-    ) {
+    pub fn add_variables(&self, options: &mut RunOptions, reporter: &Reporter) {
+        let variables = &mut options.env;
         let is_local = |name: &str| {
             ["_", "PATH"].contains(&name) || LOCAL.iter().any(|prefix| name.starts_with(prefix))
         };
@@ -209,7 +199,7 @@ impl Software {
                 variables.push((name, value));
             }
         }
-        if self.prefixes.is_empty() || more.is_as_here {
+        if self.prefixes.is_empty() || options.is_as_here {
             return;
         }
         let is_lost = |name: &&str| {
