@@ -59,12 +59,14 @@ pub async fn reach<H, T>(
     failure.map_or(Ok(Reached::Busy), |error| Err(no_answer(dir, &error)))
 }
 
-/// Waits until a home is free, or its node answers. Returns false if neither happens in time.
+/// Waits until a home is free, or its node answers. Returns false if neither happens in time, or if
+/// the node has another version.
 pub async fn settle(dir: &Path) -> bool {
     let settled = async {
         while Home::check_free(dir).is_err() {
             match timeout(ANSWER, control::snapshot(dir)).await {
                 Ok(Ok(Some(_))) => break,
+                Ok(Err(error)) if control::refusal(&error).is_some() => return false,
                 Ok(_) => sleep(POLL).await,
                 Err(_) => return false,
             }
@@ -72,6 +74,24 @@ pub async fn settle(dir: &Path) -> bool {
         true
     };
     timeout(START, settled).await.unwrap_or(false)
+}
+
+/// Checks that no node of another version runs in some homes.
+///
+/// # Errors
+/// Returns an error that names both versions, and the remedy.
+pub async fn check_versions(homes: &[PathBuf]) -> Result<(), Fail> {
+    join_all(homes.iter().map(|home| control::check_version(home))).await.into_iter().collect()
+}
+
+/// Waits a while for the end of the node in a home. Returns true if the home is free.
+pub async fn wait_until_free(dir: &Path) -> bool {
+    let freed = async {
+        while Home::check_free(dir).is_err() {
+            sleep(POLL).await;
+        }
+    };
+    timeout(START, freed).await.is_ok()
 }
 
 /// Returns the nodes that run in some homes. These are no peers of their user.
@@ -88,6 +108,9 @@ pub async fn nodes(homes: &[PathBuf]) -> HashSet<NodeId> {
 
 /// Returns the error for a node that does not answer a request.
 pub fn no_answer(home: &Path, error: &io::Error) -> Fail {
+    if let Some(refusal) = control::refusal(error) {
+        return refusal;
+    }
     let message = format!("essaim in {} does not answer: {error}", home.display());
-    Fail::new(message, "check whether that essaim is stopped (Ctrl-Z), or is of another version")
+    Fail::new(message, "check whether that essaim is stopped (Ctrl-Z)")
 }

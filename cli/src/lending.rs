@@ -1,6 +1,7 @@
 //! `essaim status`, `pause`, `resume` and `stop`: commands that control the nodes on this
 //! machine.
 
+use std::path::Path;
 use std::time::Duration;
 
 use essaim_node::{
@@ -14,7 +15,7 @@ use serde_json::json;
 use super::console::{Console, print_text};
 use super::fail::Fail;
 use super::format::{coarse_duration, count, running_time, size};
-use super::homes::{no_answer, settle};
+use super::homes::{no_answer, settle, wait_until_free};
 use super::node::NodeOptions;
 use super::peer_label::label_of;
 use super::{invite, join_messages, reachability};
@@ -51,7 +52,6 @@ pub async fn send(
         let lends = service.as_ref().is_none_or(|service| service.about().lends);
         let mut fields = json!(status);
         let mut text = as_text(status, lends);
-        // A node of another version tells no more.
         if request == LendingRequest::Status
             && let Some(service) = service
             && let Some(work) = service.work().await
@@ -117,18 +117,28 @@ pub async fn send(
 /// Lets the nodes of this user leave when their running chunks are finished, or `now`.
 ///
 /// # Errors
-/// Returns the errors of [`send`].
+/// Returns the errors of [`send`], and an error if a node of another version stays.
 pub async fn stop(console: Console, options: &NodeOptions, now: bool) -> Result<(), Fail> {
-    send(console, options, LendingRequest::Finish).await?;
-    if !now {
-        return Ok(());
-    }
+    send(console, options, LendingRequest::Stop).await?;
     for home in options.homes()? {
-        if let Some(service) = Service::connect(&home).await {
+        if control::check_version(&home).await.is_err() {
+            wait_for_other_version(&home).await?;
+        } else if now && let Some(service) = Service::connect(&home).await {
             service.hurry().await;
         }
     }
     Ok(())
+}
+
+/// Waits for the end of a node of another version, because all other commands are refused until then.
+async fn wait_for_other_version(home: &Path) -> Result<(), Fail> {
+    if wait_until_free(home).await {
+        return Ok(());
+    }
+    let message = format!("the essaim of another version in {} has not ended yet", home.display());
+    let hint = "it ends with its running chunks, or with the command that it belongs to; to end it at \
+                once, press Ctrl-C where it runs, or `kill` it";
+    Err(Fail::new(message, hint))
 }
 
 /// Formats for whom a node works, as indented lines.

@@ -125,8 +125,7 @@ pub async fn logs(console: Console, options: &NodeOptions, wanted: &Logs) -> Res
     while goes_on {
         for _ in 0..LOOKS {
             let excerpts =
-                essaim_service::logs(home, if wanted.follow { &mut reader } else { &mut passing })
-                    .await;
+                control::logs(home, if wanted.follow { &mut reader } else { &mut passing }).await;
             if wanted.follow {
                 for excerpt in &excerpts {
                     printer.print(excerpt, false)?;
@@ -143,7 +142,7 @@ pub async fn logs(console: Console, options: &NodeOptions, wanted: &Logs) -> Res
             && wanted.follow
             && control::jobs(home).await.ok().flatten().is_some_and(is_followed);
     }
-    essaim_service::logs(home, &mut reader)
+    control::logs(home, &mut reader)
         .await
         .iter()
         .try_for_each(|excerpt| printer.print(excerpt, true))?;

@@ -194,6 +194,9 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
     survive_long_files();
     command.check_paths()?;
     options.check_peers().await?;
+    if command.needs_nodes() {
+        homes::check_versions(&options.homes().unwrap_or_default()).await?;
+    }
     match command {
         Command::Join(join) => join::join(console, options, &join).await,
         Command::Service(args) => service::manage(console, options, &args).await,
@@ -234,10 +237,10 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
         Command::Status => lending::send(console, options, LendingRequest::Status).await,
         Command::Pause => lending::send(console, options, LendingRequest::Pause).await,
         Command::Resume => lending::send(console, options, LendingRequest::Resume).await,
-        Command::Finish(args::Finish { job: Some(job), .. }) => {
+        Command::Stop(args::Stop { job: Some(job), .. }) => {
             lending::stop_job(console, options, &job).await
         }
-        Command::Finish(finish) => lending::stop(console, options, finish.now).await,
+        Command::Stop(stop) => lending::stop(console, options, stop.now).await,
     }
 }
 

@@ -7,8 +7,8 @@ use essaim_base::machine::all_cpus;
 use essaim_net::{self as net, SwarmName};
 use essaim_node::sandbox::{self, Kind};
 use essaim_node::{JobStatus, LendingLimit, Node, Status, Terms, Whose};
-use essaim_service::Service;
 use essaim_service::control::Lending;
+use essaim_service::{Guest, Service};
 use essaim_store::Home;
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -148,12 +148,12 @@ impl Resident<'_> {
                     }
                     reported = now;
                 }
-                (request, client) = service.guest() => match request.get("run").cloned() {
-                    Some(spec) => {
+                guest = service.guest() => match guest {
+                    Guest::Run(spec, client) => {
                         let service = service.clone().with_cores(all_cpus());
                         runs.spawn(essaim_run::answer(service, options.swarm.clone(), spec, client));
                     }
-                    None => visits.admit(&service, options, request["page"].clone(), client).await,
+                    Guest::Page(wish, client) => visits.admit(&service, options, wish, client).await,
                 },
                 Some(_) = runs.join_next() => {}
                 () = visits.tend() => {}

@@ -31,7 +31,7 @@ struct Running {
     peer: Option<(String, String)>,
     /// Name of the node's swarm, if it is known. It is empty if the node is offline.
     swarm: Option<String>,
-    /// Identifier of the node's swarm. Nodes of earlier releases do not tell it.
+    /// Identifier of the node's swarm, if it is known.
     swarm_id: Option<[u8; 32]>,
     /// True if `essaim stop` ends the node.
     can_finish: bool,

@@ -25,7 +25,7 @@ use essaim_jobs::{
 };
 use essaim_net::{Advert, decoders};
 use essaim_node::wire::{ANNOUNCEMENT_BYTES, Announcement, Bundle, Collected, Direct};
-use essaim_service::control::{Request, Response};
+use essaim_service::control::FirstLine;
 use essaim_store::{SealedOutput, Written};
 use essaim_view::changes::Changes;
 use essaim_view::places::is_plain;
@@ -72,7 +72,6 @@ pub const TARGETS: &[Target] = &[
     target("blob_piece", blob_piece, 4_000),
     target("session_stream", session_stream, 1_500),
     target("control_request", control_request, 12_000),
-    target("control_response", control_response, 12_000),
     target("guest_value", guest_value, 12_000),
     target("program", program, 1_000),
     target("printable", printable, 8_000),
@@ -328,21 +327,13 @@ fn session_stream(bytes: &[u8]) {
     assert!(inputs <= bytes.len(), "{inputs} inputs from {} bytes", bytes.len());
 }
 
-/// Fuzzes the decoder of requests on the control socket.
+/// Fuzzes the decoder of first lines on the control socket. The numbers of a job are rounded by JSON,
+/// so only the shape survives.
 fn control_request(bytes: &[u8]) {
-    let request = bounded(bytes.len(), || serde_json::from_slice::<Request>(bytes));
-    let Ok(request) = request else { return };
-    let encoded = serde_json::to_vec(&request).expect("a request in JSON");
-    assert_eq!(serde_json::from_slice::<Request>(&encoded).ok(), Some(request));
-}
-
-/// Fuzzes the decoder of responses on the control socket. Its numbers are rounded by JSON, so only
-/// the shape survives.
-fn control_response(bytes: &[u8]) {
-    let response = bounded(bytes.len(), || serde_json::from_slice::<Response>(bytes));
-    let Ok(response) = response else { return };
-    let encoded = serde_json::to_vec(&response).expect("a response in JSON");
-    assert!(serde_json::from_slice::<Response>(&encoded).is_ok());
+    let line = bounded(bytes.len(), || serde_json::from_slice::<FirstLine>(bytes));
+    let Ok(line) = line else { return };
+    let encoded = serde_json::to_vec(&line).expect("a line in JSON");
+    assert!(serde_json::from_slice::<FirstLine>(&encoded).is_ok());
 }
 
 /// Fuzzes the decoders of values read and printed by guest programs.

@@ -24,6 +24,8 @@ from . import _hints, _system
 from ._errors import BrokenSwarm, CallFailed, SwarmError
 from ._files import DataFile
 
+# Version of this package, and the number of its protocol, as in `jobs/src/version.rs`.
+_RELEASE, _PROTOCOL = "0.2.0", 8
 # Maximum number of lines of the node's messages that an error repeats.
 _LAST_LINES = 20
 _HINTS = {
@@ -105,6 +107,18 @@ class Connection:
             raise
         if not self.node:
             raise BrokenSwarm(self._last_messages().strip().removeprefix("essaim: "))
+        self._greet()
+
+    def _greet(self) -> None:
+        """Compares the versions, and tells the node that of this package."""
+        if self.node.get("protocol") == _PROTOCOL:
+            return self._send({"request": "hello", "release": _RELEASE, "protocol": _PROTOCOL})
+        self._last_messages()
+        theirs = self.node["version"] + (f" (protocol {self.node['protocol']})" if "protocol" in self.node else "")
+        raise BrokenSwarm(
+            f"{command()} is essaim {theirs}, which cannot work with this package, essaim {_RELEASE} (protocol {_PROTOCOL})",
+            "install the package again, which brings its own command, and unset the variable ESSAIM",
+        )
 
     def listen(self, on_event: Callable[[dict], object]) -> None:
         """Starts a thread that passes each event to `on_event`, with its bytes as `data`. The last event is `closed`."""
@@ -145,12 +159,15 @@ class Connection:
     def request(self, name: str, parts: Iterable[bytes] = (), **fields: object) -> int:
         """Sends a request, and returns its tag. If the node has ended, the event `closed` follows instead of an answer."""
         fields = {"request": name, "tag": next(self._tags), **fields}
+        self._send(fields, parts)
+        return fields["tag"]
+
+    def _send(self, fields: Mapping[str, object], parts: Iterable[bytes] = ()) -> None:
         encoded = json.dumps(fields).encode()
         # Windows reports a broken pipe as an invalid argument.
         with contextlib.suppress(OSError):
             self._process.stdin.writelines([len(encoded).to_bytes(4, "little"), encoded, *parts])
             self._process.stdin.flush()
-        return fields["tag"]
 
     def close(self) -> None:
         """Lets the node leave the swarm, and waits for its end. Peers continue the jobs that were not released."""

@@ -20,7 +20,6 @@ use essaim_jobs::{
 };
 use essaim_net::{Advert, decoders};
 use essaim_node::wire::{Announcement, AuthorLocation, Bundle, Collected, Direct, Ownership};
-use essaim_service::control::{JobSummary, LendingRequest, Request, Response};
 
 use super::targets::TARGETS;
 
@@ -57,7 +56,6 @@ fn of(name: &str) -> Vec<Vec<u8>> {
         "blob_piece" => blob_pieces(),
         "session_stream" => session_streams(),
         "control_request" => requests(),
-        "control_response" => responses(),
         "guest_value" => guest_values(),
         "program" => programs(),
         "router_answer" => router_answers(),
@@ -431,41 +429,14 @@ fn session_streams() -> Vec<Vec<u8>> {
     ]
 }
 
-fn json(value: &impl serde::Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).unwrap()
-}
-
 fn requests() -> Vec<Vec<u8>> {
-    let requests = [
-        Request::Lending(LendingRequest::Pause),
-        Request::Snapshot,
-        Request::Jobs,
-        Request::Cancel { job: JOB },
-        Request::Explain { job: JOB, chunk: Some(7) },
-        Request::Outcomes,
+    let lines = [
+        r#"{"hello":{"release":"1.2.3","protocol":8}}"#,
+        r#"{"lending":"finish"}"#,
+        r#"{"run":{"program":"/a.wasm","values":[["é"]],"out":"/b"}}"#,
+        r#"{"run":{"range":{"start":0,"end":9},"options":{"wall":"1h"}}}"#,
     ];
-    requests.iter().map(json).collect()
-}
-
-fn responses() -> Vec<Vec<u8>> {
-    let summary = JobSummary {
-        job: JOB,
-        name: "prîmes".to_owned(),
-        chunks: 100,
-        first_chunk: 0,
-        sealed: 7,
-        failed: 2,
-        created_ms: 1_700_000_000_000,
-        followed: true,
-    };
-    let responses = [
-        Response::Jobs(vec![summary]),
-        Response::Cancelled,
-        Response::NotApplicable,
-        Response::Malformed { message: "not JSON".to_owned() },
-        Response::findings(Vec::new()),
-    ];
-    responses.iter().map(json).collect()
+    lines.map(Vec::from).into()
 }
 
 fn guest_values() -> Vec<Vec<u8>> {

@@ -167,8 +167,9 @@ async fn host_program() {
 fn send(home: &Path, spec: &Value) -> Value {
     let mut events = String::new();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let mut node =
-            essaim_service::control::connect(home, &json!({ "run": spec })).await.unwrap();
+        let mut node = essaim_os::socket::Connection::connect(&home.join("control")).await.unwrap();
+        let line = format!("{}\n", json!({ "run": spec }));
+        tokio::io::AsyncWriteExt::write_all(&mut node, line.as_bytes()).await.unwrap();
         tokio::io::AsyncReadExt::read_to_string(&mut node, &mut events).await.unwrap();
     });
     serde_json::from_str(events.lines().last().unwrap()).unwrap()
@@ -200,7 +201,11 @@ fn python(world: &World, home: &Path, spec: &Value) -> Answer {
         let event: Value = serde_json::from_slice(&take(len as usize)).unwrap();
         (take(event["len"].as_u64().unwrap() as usize), event)
     };
-    let options = receive().1["options"].take();
+    let mut ready = receive().1;
+    let hello =
+        json!({ "request": "hello", "release": "", "protocol": ready["protocol"] }).to_string();
+    to.write_all(&[&(hello.len() as u32).to_le_bytes(), hello.as_bytes()].concat()).unwrap();
+    let options = ready["options"].take();
     let values = texts(&spec["values"][0]);
     assert_eq!(options["trust"], "quorum");
     let job = json!({

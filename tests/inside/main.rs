@@ -19,6 +19,7 @@ mod explain;
 mod host;
 #[cfg(unix)]
 mod hosts;
+mod manual;
 mod many_jobs;
 mod mixed;
 mod names;

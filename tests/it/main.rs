@@ -53,6 +53,8 @@ mod names;
 mod native;
 mod new;
 mod one_node;
+#[cfg(unix)]
+mod other_version;
 mod out_files;
 mod own_past;
 mod owner;

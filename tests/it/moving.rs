@@ -59,7 +59,7 @@ fn pairing_names_the_running_nodes_and_its_hint_moves_them() {
 
     let home = named["home"].as_str().unwrap();
     assert!(named["hint"].as_str().unwrap().contains(&format!("`essaim stop --home {home}`")));
-    run(there.bare("finish").args(["--home", home]), b"").well();
+    run(there.bare("stop").args(["--home", home]), b"").well();
     worker.ends();
     let mut worker = join(&[]);
     assert_eq!(worker.joined["private"], true);

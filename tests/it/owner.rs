@@ -65,7 +65,7 @@ fn a_paused_node_stops_its_chunks_and_a_resumed_one_finishes_the_job() {
     );
     assert_eq!(wait_for(&events, "done")["chunks"], 60);
     assert!(child.wait().unwrap().success());
-    assert_eq!(tell(&world, "finish", &home)["leaving"], true);
+    assert_eq!(tell(&world, "stop", &home)["leaving"], true);
     worker.ends();
 }
 
@@ -86,7 +86,7 @@ fn outside_its_hours_a_node_lends_nothing_and_shows_the_reason() {
     // A pause by the owner is shown before other reasons, and resuming lifts only the pause.
     assert_eq!(tell(&world, "pause", &home)["why"], "paused");
     assert_eq!(tell(&world, "resume", &home)["why"], "outside-hours");
-    assert_eq!(tell(&world, "finish", &home)["leaving"], true);
+    assert_eq!(tell(&world, "stop", &home)["leaving"], true);
     worker.ends();
 }
 

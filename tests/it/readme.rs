@@ -1,9 +1,10 @@
-//! Tests that the commands of the README, the tutorial and the recipes work as printed.
+//! Tests that the commands of the README, the tutorial, the recipes and the pages for programs work as printed.
 //!
 //! A shell runs each line of their `sh` blocks, with the built command in place of an installed
 //! one. If a line's comment ends with `prints TEXT`, the output must be that text. A settings file
 //! keeps each machine on loopback.
 
+mod doors;
 #[cfg(linux)]
 mod hosts;
 mod links;

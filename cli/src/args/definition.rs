@@ -96,7 +96,7 @@ fn with_options(verb: Command) -> Command {
         "serve" => super::Serve::augment_args,
         "service" => super::ServiceArgs::augment_args,
         "shell" => super::Setup::augment_args,
-        "stop" => super::Finish::augment_args,
+        "stop" => super::Stop::augment_args,
         "swarm" => super::SwarmKeys::augment_args,
         "uninstall" => super::Uninstall::augment_args,
         _ => return verb,

@@ -135,8 +135,29 @@ pub enum Command {
     /// Lend again after `essaim pause`
     #[command(alias = "unpause")]
     Resume,
-    #[command(name = "stop", alias = "finish")]
-    Finish(Finish),
+    Stop(Stop),
+}
+
+impl Command {
+    /// True if the verb cannot do its work while a node of another version runs. A step finds that out
+    /// by itself, when it needs a node.
+    pub fn needs_nodes(&self) -> bool {
+        match self {
+            // These replace, end or examine such a node.
+            Command::Service(_) | Command::Doctor(_) => false,
+            Command::Stop(stop) => stop.job.is_some(),
+            Command::New(_)
+            | Command::Install(_)
+            | Command::Programs(_)
+            | Command::Uninstall(_)
+            | Command::Pair(_)
+            | Command::Swarm(_)
+            | Command::Bench(_)
+            | Command::Config { .. }
+            | Command::Shell(_) => false,
+            _ => true,
+        }
+    }
 }
 
 /// Stop lending when the running chunks are finished
@@ -145,7 +166,7 @@ pub enum Command {
 /// them. The others go to other machines. `essaim join` or `essaim serve` then exits, and leaves
 /// your own jobs as after Ctrl-C.
 #[derive(Debug, Args)]
-pub struct Finish {
+pub struct Stop {
     /// Move only this job off this machine, at once
     ///
     /// JOB is another person's, as `essaim status` names it. `essaim cancel` ends your own.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use essaim_base::machine::{Memory, all_cpus, check_node_threads, half_memory};
 use essaim_node::{LendingLimit, on_battery};
 use essaim_os::process::{self, Resource};
+use essaim_run::Error as Fail;
 use essaim_service::control::{self, LendingRequest};
 
 use super::Check;
@@ -24,13 +25,18 @@ const JUMP: Duration = Duration::from_millis(500);
 /// Checks the memory, the resource limits and the cores of this machine. The node in the home
 /// `dir`, if one runs there, reports how many cores it lends.
 pub async fn checks(dir: &Path) -> Vec<Check> {
-    let node = control::lending(dir, LendingRequest::Status).await.ok().flatten();
-    let lent = node.map(|node| (node.lending.lent, node.lending.why));
-    vec![
+    let node = control::lending(dir, LendingRequest::Status).await;
+    let refusal = node.as_ref().err().and_then(control::refusal);
+    let lent = node.ok().flatten().map(|node| (node.lending.lent, node.lending.why));
+    let mut checks = vec![
         memory(Memory::now().available, half_memory()),
         limits(process::limit, &check_node_threads(all_cpus())),
         cores(all_cpus(), on_battery(), lent),
-    ]
+    ];
+    if let Some((message, hint)) = refusal.as_ref().map(Fail::parts) {
+        checks.push(Check::bad("version", message, hint));
+    }
+    checks
 }
 
 /// Checks that this machine has enough memory to run chunks. `available` is the free memory, and

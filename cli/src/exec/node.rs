@@ -123,6 +123,7 @@ impl<'a> StepNode<'a> {
             } else if self.started.is_none()
                 && vacated.iter().all(|home| Home::check_free(home).is_ok())
             {
+                crate::homes::check_versions(&self.options.homes()?).await?;
                 self.start()?;
             }
             sleep(pause).await;

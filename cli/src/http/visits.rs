@@ -1,12 +1,12 @@
-//! Page of a running node for another command, such as `essaim serve`. The command sends the line
-//! `{"page": …}` to the control socket, and the page stays while the connection is open.
+//! Page of a running node for another command, such as `essaim serve`. The command asks on the control
+//! socket, and the page stays while the connection is open.
 
 use std::net::SocketAddr;
 
 use essaim_service::Service;
 use essaim_service::control::{self, Connection};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::io::AsyncReadExt;
 use tokio::task::JoinSet;
 
@@ -30,10 +30,9 @@ struct Wish {
 /// Returns an error if the running essaim has ended, or cannot serve the page as `args` say.
 pub async fn visit(service: &Service, args: &HttpArgs) -> Result<(Page, Connection), Fail> {
     let wish = Wish { address: args.address, hosts: args.hosts.clone(), cores: service.cores() };
-    let answer =
-        control::exchange::<Result<Page, Fail>>(service.home().dir(), &json!({ "page": wish }))
-            .await;
-    let (page, node) = answer.map_err(|_| Fail::new("the running essaim has ended", "start it"))?;
+    let answer = control::page::<Result<Page, Fail>>(service.home().dir(), &wish).await;
+    let ended = || Fail::new("the running essaim has ended", "start it");
+    let (page, node) = answer.ok().flatten().ok_or_else(ended)?;
     Ok((page?, node))
 }
 
@@ -62,7 +61,7 @@ impl Visits {
         let page = self.page(service, options, wish).await;
         self.open.spawn(async move {
             // The command may end at any time.
-            let _ = control::respond(&mut command, &page).await;
+            let _ = control::answer(&mut command, &page).await;
             let _ = command.read_u8().await;
         });
     }

@@ -33,10 +33,9 @@ pub async fn agreed(console: Console, home: &Path, mut terms: Terms) -> Result<T
     if terms.is_local || !can_ask(console) {
         return Ok(terms);
     }
-    let request = json!({ "invite": { REQUEST: terms } });
-    let answer = timeout(ANSWER_TIMEOUT, control::exchange(home, &request)).await;
-    let is_needed: Option<Result<bool, Fail>> =
-        answer.ok().and_then(Result::ok).map(|(answer, _)| answer);
+    let request = json!({ REQUEST: terms });
+    let answer = timeout(ANSWER_TIMEOUT, control::invitation(home, &request)).await;
+    let is_needed: Option<Result<bool, Fail>> = answer.ok().and_then(Result::ok).flatten();
     if is_needed.and_then(Result::ok).unwrap_or(true) {
         terms.is_agreed = ask(EXPLANATION, "Announce this link?").await?;
         terms.is_local = !terms.is_agreed;

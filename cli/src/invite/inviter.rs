@@ -101,10 +101,10 @@ pub fn start(console: Console, service: &Service, mut gate: GateConfig, is_dht_w
             let is_seeking = inviter.open.as_ref().is_some_and(|open| open.showcase.is_free());
             tokio::select! {
                 request = requests.recv() => {
-                    let Some((mut request, mut client)) = request else { return };
-                    let answer = inviter.reply(request["invite"].take()).await;
+                    let Some((request, mut client)) = request else { return };
+                    let answer = inviter.reply(request).await;
                     // The client may have gone.
-                    let _ = timeout(LOOK_EVERY, control::respond(&mut client, &answer)).await;
+                    let _ = timeout(LOOK_EVERY, control::answer(&mut client, &answer)).await;
                 }
                 _ = looks.tick(), if inviter.open.is_some() => drop(inviter.save().await),
                 () = next_job(inviter.port.clone()), if is_seeking => inviter.seek().await,
@@ -129,8 +129,7 @@ async fn next_job(port: TabPort) {
 impl Inviter {
     /// Answers a [`Wish`], or a [`consent::REQUEST`].
     async fn reply(&mut self, request: Value) -> Result<Value, Fail> {
-        let unknown =
-            |error: serde_json::Error| Fail::of(&error, "use the version of the running essaim");
+        let unknown = |error: serde_json::Error| Fail::of(&error, "please report it");
         if let Some(terms) = request.get(consent::REQUEST) {
             let terms = serde_json::from_value(terms.clone()).map_err(unknown)?;
             return Ok(json!(self.needs_consent(&terms)));

@@ -37,9 +37,8 @@ pub use self::notices::{report, report_work, time_left};
 /// # Errors
 /// Returns an error if the node cannot make the link.
 pub async fn ask(home: &Path, wish: &Wish) -> Result<Option<Invitation>, Fail> {
-    let line = json!({ "invite": wish });
-    let answer = tokio::time::timeout(ANSWER_TIMEOUT, control::exchange(home, &line)).await;
-    answer.ok().and_then(Result::ok).map(|(invitation, _)| invitation).transpose()
+    let answer = tokio::time::timeout(ANSWER_TIMEOUT, control::invitation(home, wish)).await;
+    answer.ok().and_then(Result::ok).flatten().transpose()
 }
 
 /// Has the node in a home serve the link, after any question to the user, and returns the link.

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use essaim_jobs::as_here::AsHere;
 use essaim_jobs::bounds;
 use essaim_jobs::native::{Native, Origin, platform};
-use essaim_jobs::{BlobId, BlobRef};
+use essaim_jobs::{BlobId, BlobRef, Version};
 use essaim_run::Options;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -30,6 +30,8 @@ const INPUT_BYTES: u64 = 4 * bounds::BLOB_BYTES;
 #[derive(Debug, Deserialize)]
 #[serde(tag = "request", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Request {
+    /// States the client's version. It is the first request, and gets no event.
+    Hello { release: String, protocol: u16 },
     /// Submits a job. The inputs of its chunks follow the object. Long outputs become files in `folder`.
     Submit { tag: u64, job: Box<JobRequest>, folder: Option<PathBuf> },
     /// Submits a native job of one chunk as a step, which goes to the holder of its files.
@@ -148,6 +150,24 @@ impl NativeRequest {
 
 /// Request, with the inputs that have followed its object.
 pub type Frame = (Request, Vec<Vec<u8>>);
+
+/// Reads the first request, and compares the versions. A client that ends at once is no error.
+///
+/// # Errors
+/// Returns an error if the bytes are no request, or if the client has another protocol number.
+pub fn greet(from: &mut impl Read) -> Result<(), Fail> {
+    let version = match read(from)? {
+        None => return Ok(()),
+        Some((Request::Hello { release, protocol }, _)) => Version::new(&release, Some(protocol)),
+        Some(_) => Version::new("", None),
+    };
+    if version.matches() {
+        return Ok(());
+    }
+    let hint =
+        "install the package again, which brings its own command, and unset the variable ESSAIM";
+    Err(Fail::new(version.refusal("the Python program").message, hint))
+}
 
 /// Reads the next request. Returns `None` if the client has closed the stream, or has died while it
 /// was writing.

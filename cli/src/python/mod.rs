@@ -85,6 +85,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let mut interrupts = Interrupts::listen();
     let ready = json!({
         "version": env!("CARGO_PKG_VERSION"),
+        "protocol": essaim_jobs::PROTOCOL,
         "engine": essaim_worker::tag(),
         "peer": peer_label(&service.me()),
         "home": service.about().home.to_string_lossy(),
@@ -150,6 +151,9 @@ fn read_requests() -> Result<mpsc::Receiver<Result<Frame, Fail>>, Fail> {
     let (to, requests) = mpsc::channel(1);
     let read = move || {
         let mut from = std::io::stdin().lock();
+        if let Err(refusal) = frames::greet(&mut from) {
+            return drop(to.blocking_send(Err(refusal)));
+        }
         while let Some(frame) = frames::read(&mut from).transpose() {
             let is_wrong = frame.is_err();
             if to.blocking_send(frame).is_err() || is_wrong {
@@ -202,6 +206,7 @@ impl Server {
     async fn answer(&mut self, (request, inputs): Frame) {
         let lane = self.lane.clone();
         let (tag, folder, job) = match request {
+            Request::Hello { .. } => return,
             Request::Submit { tag, job, folder } => {
                 (tag, folder, lane.add(!job.keep, self.submit(*job, inputs)).await)
             }

@@ -81,7 +81,7 @@ pub async fn run(file: &Path) -> Result<(), Fail> {
 /// Asks the node to hand its work back, and waits for its end. A node that is still starting is
 /// killed instead.
 async fn finish(home: &Path, node: impl Future) -> Result<(), Fail> {
-    if let Ok(Some(_)) = control::lending(home, LendingRequest::Finish).await {
+    if let Ok(Some(_)) = control::lending(home, LendingRequest::Stop).await {
         // The system may be shutting down, so long chunks are not waited for.
         let _ = tokio::time::timeout(FINISH, node).await;
     }

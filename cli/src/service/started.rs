@@ -115,8 +115,7 @@ impl Started {
     async fn stop(&self) -> Result<(), Fail> {
         let Ok(Definition { home, .. }) = self.installed() else { return Ok(()) };
         let began = Instant::now();
-        let is_leaving =
-            matches!(control::lending(&home, LendingRequest::Finish).await, Ok(Some(_)));
+        let is_leaving = matches!(control::lending(&home, LendingRequest::Stop).await, Ok(Some(_)));
         let is_used = || matches!(Home::open(&home), Err(HomeError::InUse(_)));
         while is_leaving && began.elapsed() < START && is_used() {
             tokio::time::sleep(LOOK).await;

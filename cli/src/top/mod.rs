@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use essaim_service::Service;
-use essaim_service::control::{self, LendingRequest};
+use essaim_service::control;
 use futures::future::join_all;
 use model::{History, Model, Node, Observation};
 use ratatui::crossterm::event::{self, Event};
@@ -139,7 +139,7 @@ async fn ask(home: PathBuf) -> Option<Observation> {
     match timeout(ANSWER_TIMEOUT, control::snapshot(&home)).await {
         Ok(Ok(None)) => None,
         Ok(Ok(Some(snapshot))) => {
-            let steps = essaim_service::timeline(&home).await;
+            let steps = control::timeline(&home).await;
             let lends = lends(&home).await;
             Some(Observation::Node(Box::new(Node { home, snapshot, lends, steps })))
         }
@@ -149,10 +149,5 @@ async fn ask(home: PathBuf) -> Option<Observation> {
 
 /// True if the node in `home` works for other people.
 async fn lends(home: &Path) -> bool {
-    if let Some(service) = Service::connect(home).await {
-        return service.about().lends;
-    }
-    // A node of another version counts as in `essaim status`.
-    let status = timeout(ANSWER_TIMEOUT, control::lending(home, LendingRequest::Status)).await;
-    matches!(status, Ok(Ok(Some(_))))
+    Service::connect(home).await.is_some_and(|service| service.about().lends)
 }

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use essaim_net::SwarmName;
 use essaim_service::Service;
-use essaim_service::control::{Connection, respond};
+use essaim_service::control::{Connection, send_end, send_line};
 use essaim_service::report::{Error, Event};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::io::AsyncReadExt;
 
 use super::handle::News;
@@ -28,14 +28,8 @@ pub async fn answer(
     spec: Value,
     mut client: Connection,
 ) -> io::Result<()> {
-    let end = match run(&service, &swarm, spec, &mut client).await {
-        Ok(_) => json!({ "ok": true }),
-        Err(error) => {
-            let (message, hint) = error.parts();
-            json!({ "ok": false, "kind": error.kind(), "message": message, "hint": hint })
-        }
-    };
-    send(&mut client, "end", end).await
+    let end = run(&service, &swarm, spec, &mut client).await;
+    send_end(&mut client, end.map(drop)).await
 }
 
 async fn run(
@@ -82,5 +76,5 @@ async fn run(
 
 async fn send(client: &mut Connection, name: &str, mut fields: Value) -> io::Result<()> {
     fields["event"] = name.into();
-    respond(client, &fields).await
+    send_line(client, &fields).await
 }

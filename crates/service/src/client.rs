@@ -12,19 +12,18 @@ use essaim_os::signal::LastWord;
 use essaim_store::{Draft, Outputs};
 use futures::{Stream, StreamExt};
 use serde::de::DeserializeOwned;
-use serde_json::json;
 use tokio::io::{AsyncWriteExt, split};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use super::blocking;
 use super::messages::{
-    About, Call, GREETING, OpenedJob, Opening, PROTOCOL, StepOrder, StepUpdate, Update, pack,
-    receive, reply_of, send,
+    About, Call, GREETING, OpenedJob, Opening, StepOrder, StepUpdate, Update, pack, receive,
+    reply_of, send,
 };
 use super::opened::Opened;
-use crate::control::{self, Connection};
 use crate::report::{Error, labels};
+use crate::socket::{self, Connection};
 
 /// Returns the description of the node in a home, if it accepts this process as a client.
 pub async fn greet(home: &Path) -> Option<About> {
@@ -37,16 +36,17 @@ pub async fn ask<T: DeserializeOwned>(home: &Path, call: &Call) -> Result<T, Err
 }
 
 async fn begin<T: DeserializeOwned>(home: &Path, call: &Call) -> Result<(T, Connection), Error> {
-    let (reply, node) = exchange(home, call).await.map_err(|_| {
+    let (reply, node) = exchange(home, call).await.map_err(|error| {
         let hint = "nothing that it has stored is lost; run the command again";
-        Error::new(format!("essaim in {} has ended", home.display()), hint)
+        let ended = || Error::new(format!("essaim in {} has ended", home.display()), hint);
+        socket::refusal(&error).unwrap_or_else(ended)
     })?;
     Ok((reply_of(&reply)?, node))
 }
 
-/// Sends a call to the node in a home, and returns the encoded reply. Fails if no node answers.
+/// Sends a call to the node in a home, and returns the encoded reply. Fails if no node of this version answers.
 pub async fn exchange(home: &Path, call: &Call) -> io::Result<(Vec<u8>, Connection)> {
-    let mut node = control::connect(home, &json!({ "client": PROTOCOL })).await?;
+    let mut node = socket::greet(home).await?;
     send(&mut node, &encode(call)).await?;
     Ok((receive(&mut node).await?, node))
 }

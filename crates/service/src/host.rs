@@ -6,20 +6,23 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use coordinator_free::message::Reason;
-use essaim_jobs::{BlobId, JobId, NodeId};
+use essaim_jobs::{BlobId, JobId, Manifest, NodeId};
 use essaim_net::{Found, SwarmName};
-use essaim_node::{CoreClaim, Job, NewJob, Node, SubmitError, Whose, runs_here};
+use essaim_node::{
+    CoreClaim, Job, LendingLimit, NewJob, Node, Progress, SubmitError, Whose, runs_here,
+};
 use essaim_store::SavedJob;
 use futures::future::{BoxFuture, Either};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::{RwLock, mpsc, oneshot, watch};
 
-use super::messages::{About, Call, Continuing, Lender, reply};
+use super::messages::{About, Call, Continuing, Lender, LendingRequest, reply, reply_in_json};
 use super::opened::Opened;
 use super::{blocking, storage};
-use crate::control::{self, Connection, LendingRequest, NodeStatus, Request, Response, Server};
 use crate::remote::Hosts;
 use crate::report::{Error, labels};
+use crate::socket::{Connection, Server};
+use crate::status::{JobSummary, NodeStatus};
 
 /// Timeout for connecting to the peers that work on a discarded job, and for its end afterwards.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,9 +30,20 @@ const PEERS_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
 /// Interval between two looks at the peers of a discarded job, once it has one.
 const LATER_POLL: Duration = Duration::from_millis(500);
+/// Maximum time to wait for a pause, or its end, to take effect.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Request on the control socket for the command that runs the node, with its connection.
-pub type Guest = (Value, Connection);
+#[derive(Debug)]
+pub enum Guest {
+    /// Job of a program, which reads the job's events as lines.
+    Run(Value, Connection),
+    /// Request of [`control::page`](crate::control::page).
+    Page(Value, Connection),
+}
+
+/// Request of [`control::invitation`](crate::control::invitation), with its connection.
+pub type InvitationRequest = (Value, Connection);
 
 /// Function that answers a connection of another process.
 pub type Session = fn(Arc<Host>, String, Connection) -> BoxFuture<'static, io::Result<()>>;
@@ -68,7 +82,7 @@ pub struct Host {
     pub guests: mpsc::Sender<Guest>,
     arrivals: tokio::sync::Mutex<mpsc::Receiver<Guest>>,
     /// Channel for requests that concern the invitation of browsers, if the command answers them.
-    pub inviter: OnceLock<mpsc::Sender<Guest>>,
+    pub inviter: OnceLock<mpsc::Sender<InvitationRequest>>,
     socket: Mutex<Option<Server>>,
     /// Workers that this node has started by ssh.
     hosts: Mutex<Vec<Hosts>>,
@@ -131,15 +145,21 @@ impl Host {
         let node = &self.node;
         let net = self.node.net();
         match call {
-            Call::About
-            | Call::Open(..)
-            | Call::Step(..)
-            | Call::Reserve
-            | Call::Guest(_)
-            | Call::Invitation(_) => {
+            Call::About => {
                 reply(Ok(About { invites: node.tabs().status().is_invited, ..self.about.clone() }))
             }
-            Call::Control(request) => reply(Ok(json!(self.respond(request).await).to_string())),
+            // A session passes these on, if somebody takes them.
+            Call::Open(..)
+            | Call::Step(..)
+            | Call::Reserve
+            | Call::Page(_)
+            | Call::Invitation(_) => reply_in_json(None::<()>),
+            Call::Lending(request) => reply_in_json(self.lending(request).await),
+            Call::Snapshot => reply_in_json(Some(node.snapshot().await)),
+            Call::Jobs => reply_in_json(Some(self.unfinished_jobs().await)),
+            Call::Outcomes => reply_in_json(Some(node.outcomes().unwrap_or_default())),
+            Call::Explain(job, chunk) => reply_in_json(node.diagnose(job, chunk).await),
+            Call::CancelFollowed(job) => reply_in_json(Some(self.cancel_followed(job).await)),
             Call::Home(call) => blocking(|| storage::answer(node.home(), call)),
             Call::Cancel(job) => {
                 node.cancel(job).await;
@@ -192,34 +212,62 @@ impl Host {
         }
     }
 
-    /// Answers a request of a command such as `essaim jobs`.
-    pub async fn respond(&self, request: Request) -> Response {
-        match request {
-            Request::Lending(request) if self.about.network.is_some() => {
-                control::apply(&self.node, request).await;
-                if request == LendingRequest::Finish {
-                    self.finish();
-                }
-                let node = &self.node;
-                let status = self.node.status().borrow().clone();
-                let swarm = self.swarm.as_str();
-                let home = node.home().dir();
-                let status = NodeStatus::new(node, swarm, home, &status, self.is_leaving());
-                Response::Status(Box::new(status))
-            }
-            Request::Cancel { job } if self.is_held(job) => {
-                lock(&self.jobs).get(&job).map(|held| held.cancel.send(()));
-                self.node.cancel(job).await;
-                Response::Cancelled
-            }
-            request => match control::answer(&self.node, request).await {
-                Response::Jobs(mut jobs) => {
-                    jobs.iter_mut().for_each(|job| job.followed |= self.is_held(job.job));
-                    Response::Jobs(jobs)
-                }
-                response => response,
-            },
+    /// True if the node runs the jobs of other processes, and does not belong to a single command.
+    pub fn accepts_clients(&self) -> bool {
+        self.about.network.is_some()
+    }
+
+    /// Obeys a request of the owner, and returns the new status. The node of a single command does not.
+    pub async fn lending(&self, request: LendingRequest) -> Option<NodeStatus> {
+        if !self.accepts_clients() {
+            return None;
         }
+        match request {
+            LendingRequest::Status => {}
+            LendingRequest::Pause => self.pause(true).await,
+            LendingRequest::Resume => self.pause(false).await,
+            LendingRequest::Stop => self.finish(),
+        }
+        let status = self.node.status().borrow().clone();
+        let home = self.node.home().dir();
+        Some(NodeStatus::new(&self.node, self.swarm.as_str(), home, &status, self.is_leaving()))
+    }
+
+    /// Pauses or resumes the node, and waits for its status to change.
+    pub async fn pause(&self, is_paused: bool) {
+        self.node.pause(is_paused);
+        let mut status = self.node.status();
+        let changed = status.wait_for(|now| (now.why == Some(LendingLimit::Paused)) == is_paused);
+        let _ = tokio::time::timeout(PAUSE_TIMEOUT, changed).await;
+    }
+
+    async fn unfinished_jobs(&self) -> Vec<JobSummary> {
+        let saved = self.node.saved_jobs().await.unwrap_or_default();
+        let running = self.running_jobs().await;
+        let summary = |(manifest, progress): &(Manifest, Progress)| {
+            let job = manifest.id();
+            let is_followed = running.contains(&job) || self.is_held(job);
+            let summary = JobSummary::new(job, manifest, progress, is_followed);
+            JobSummary { chunks: progress.chunks, ..summary }
+        };
+        saved.iter().chain(&self.node.step_jobs().await).map(summary).collect()
+    }
+
+    /// Returns the identifiers of the user's jobs that the node works on.
+    async fn running_jobs(&self) -> Vec<JobId> {
+        let with_steps = self.node.step_jobs().await.into_iter().map(|(manifest, _)| manifest.id());
+        let others = self.node.open_jobs(1).await.into_iter().map(|job| job.segment.manifest.id());
+        others.chain(with_steps).collect()
+    }
+
+    /// Cancels a job, and tells the client that follows it. Returns false if the node does not work on it.
+    async fn cancel_followed(&self, job: JobId) -> bool {
+        let is_told = lock(&self.jobs).get(&job).is_some_and(|held| held.cancel.send(()).is_ok());
+        let is_running = is_told || self.running_jobs().await.contains(&job);
+        if is_running {
+            self.node.cancel(job).await;
+        }
+        is_running
     }
 
     pub async fn submit(

@@ -15,6 +15,8 @@ mod orphans;
 pub mod remote;
 pub mod report;
 mod session;
+mod socket;
+mod status;
 mod steps;
 mod storage;
 pub mod vacating;
@@ -27,20 +29,20 @@ use essaim_jobs::{JobId, NodeId};
 use essaim_net::SwarmName;
 use essaim_node::{
     Bottleneck, Engagement, Excerpt, Finding, Job, LogReader, NewJob, Node, Person, StepEnd,
-    StepNews, SubmitError, Timeline, WorkReport,
+    StepNews, SubmitError, WorkReport,
 };
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
 
-use self::control::{Connection, Request, Response};
 use self::host::Host;
-use self::messages::{Call, Opening, reply_of};
+use self::messages::{Call, Json, Opening, reply_of};
+use self::socket::Connection;
 use crate::remote::{Hosts, Ssh};
 use crate::report::{Error, Reporter, labels};
 
 pub use self::client::RunningStep;
-pub use self::host::{Guest, check_cores};
+pub use self::host::{Guest, InvitationRequest, check_cores};
 pub use self::messages::{About, Claim, Continuing, Lender, StepOrder, StepUpdate};
 pub use self::opened::Opened;
 pub use self::storage::Storage;
@@ -281,7 +283,7 @@ impl Service {
     /// Returns the requests that concern the invitation of browsers, for a node in this process.
     /// They end with the node. Only the first caller receives any.
     #[must_use]
-    pub fn invitation_requests(&self) -> mpsc::Receiver<Guest> {
+    pub fn invitation_requests(&self) -> mpsc::Receiver<InvitationRequest> {
         let (inviter, requests) = mpsc::channel(1);
         let _ = self.host.as_ref().map(|host| host.inviter.set(inviter));
         requests
@@ -292,6 +294,13 @@ impl Service {
     #[must_use]
     pub fn invites(&self) -> bool {
         self.node().map_or(self.about.invites, |node| node.tabs().status().is_invited)
+    }
+
+    /// Pauses or resumes a node in this process, and waits for its status to change.
+    pub async fn pause(&self, is_paused: bool) {
+        if let Some(host) = &self.host {
+            host.pause(is_paused).await;
+        }
     }
 
     /// Asks the owner of a node in this process to end it; see [`Service::finishing`].
@@ -332,7 +341,7 @@ impl Service {
         }
     }
 
-    /// Ends a node that is leaving, without waiting for its chunks. One of an earlier version ends after 10 s in any case.
+    /// Ends a node that is leaving, without waiting for its chunks.
     #[doc(hidden)]
     pub async fn hurry(&self) {
         // The node may end before it answers.
@@ -411,12 +420,8 @@ impl Service {
     /// Returns the reasons why a job that the node works on makes no progress.
     #[doc(hidden)]
     pub async fn explain(&self, job: JobId) -> Vec<Finding> {
-        let response =
-            self.ask::<String>(Call::Control(Request::Explain { job, chunk: None })).await;
-        match serde_json::from_str(&response.unwrap_or_default()) {
-            Ok(Response::Findings(findings)) => findings,
-            _ => Vec::new(),
-        }
+        let found: Option<Json<_>> = self.ask(Call::Explain(job, None)).await.unwrap_or(None);
+        found.map_or_else(Vec::new, |Json(findings)| findings)
     }
 
     /// Returns the logs of a job that a reader has not seen.
@@ -440,27 +445,6 @@ impl Service {
     pub fn adopt(&self, job: Job) -> Option<Opened> {
         self.host.as_ref().map(|host| host.hold(job, None))
     }
-}
-
-/// Returns the logs of a job in a home folder that a reader has not seen. Without a node there, only those of failed
-/// chunks are known.
-pub async fn logs(home: &Path, reader: &mut LogReader) -> Vec<Excerpt> {
-    match tokio::time::timeout(messages::GREETING, client::ask(home, &Call::Logs(reader.clone())))
-        .await
-    {
-        Ok(Ok((excerpts, after))) => {
-            *reader = after;
-            excerpts
-        }
-        _ => blocking(|| reader.read_stored(home)),
-    }
-}
-
-/// Returns the latest steps in a home folder: those of its node, or else those that an earlier node has saved.
-pub async fn timeline(home: &Path) -> Option<Timeline> {
-    let asked = tokio::time::timeout(messages::GREETING, client::ask(home, &Call::Timeline)).await;
-    let live = asked.ok().and_then(Result::ok).filter(|live: &Timeline| live.age().is_some());
-    live.or_else(|| blocking(|| Timeline::saved(home)))
 }
 
 /// Calls a function that blocks. Other tasks go on meanwhile, if the runtime has other threads.

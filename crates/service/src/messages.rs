@@ -1,5 +1,6 @@
 //! Messages between a client and the user's node. On the control socket, each is its length in four
-//! bytes (little-endian) and its encoding. Only processes of the same [`PROTOCOL`] exchange them.
+//! bytes (little-endian) and its encoding. Only processes with the same
+//! [protocol number](essaim_jobs::PROTOCOL) exchange them.
 
 use std::ffi::OsString;
 use std::io;
@@ -14,15 +15,12 @@ use essaim_node::{End, LogReader, NewJob, Progress, StepEnd, StepNews, SubmitErr
 use essaim_store::{
     ChunkSizeKey, Code, Draft, DraftParcel, Home, IndexPart, JobFiles, StoreError, StoredChunkSize,
 };
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::de::{self, DeserializeOwned};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
+use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::control::Request;
 use crate::report::{Error, ErrorKind};
-
-/// Version of essaim, and revision of the messages within it. It is the first line of a connection.
-pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/13");
 
 /// Description of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -80,12 +78,50 @@ pub enum Continuing {
     Always,
 }
 
-/// Request to a node. The method of [`Service`](super::Service) with the same name describes it.
+/// Request to query or control the lending of a node's cores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LendingRequest {
+    /// Changes nothing.
+    Status,
+    /// Stops lending cores until the next `Resume`. Running chunks are suspended.
+    Pause,
+    /// Lends cores again after a pause.
+    Resume,
+    /// Leaves the swarm once the running chunks have finished. The waiting chunks are returned to
+    /// the swarm.
+    Stop,
+}
+
+/// Value that travels as a text of JSON. Types that are made for `--json` need that, because they
+/// flatten or omit fields, which the binary encoding cannot.
+#[derive(Debug)]
+pub struct Json<T>(pub T);
+
+impl<T: Serialize> Serialize for Json<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serde_json::to_string(&self.0).map_err(ser::Error::custom)?.serialize(serializer)
+    }
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Json<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Json<T>, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        serde_json::from_str(&text).map(Json).map_err(de::Error::custom)
+    }
+}
+
+/// Request to a node. The method of [`Service`](super::Service) with the same name describes it, or
+/// the function in [`control`](super::control).
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Call {
     About,
-    /// A released request. The reply is the text of its response.
-    Control(Request),
+    Lending(LendingRequest),
+    Snapshot,
+    Jobs,
+    Outcomes,
+    Explain(JobId, Option<u32>),
+    /// Cancels a job that another command may follow. The reply is false if the node does not work on it.
+    CancelFollowed(JobId),
     Home(HomeCall),
     /// Opens a job with the given number of cores. [`Update`]s follow the reply, [`OpenedJob`].
     Open(Opening, u16),
@@ -104,16 +140,34 @@ pub enum Call {
     /// Keeps the node from leaving for lack of work until the connection closes. The reply is false if it is leaving.
     Reserve,
     Traffic,
-    /// Request for a job or for the page, in JSON. The command that runs the node answers it in JSON.
-    Guest(String),
-    /// Request about the link for browsers, which that command answers likewise.
-    Invitation(String),
+    /// Request for the page. The command that runs the node answers it.
+    Page(Json<Value>),
+    /// Request about the link for volunteers, which that command answers likewise.
+    Invitation(Json<Value>),
     /// Ends a node that is leaving, without waiting for its chunks.
     Hurry,
     /// Lets a node leave unless it is reserved. The reply is true if it does.
     GiveWay,
     /// Leaves the job of another person with this name, or with these first digits.
     StopJob(String),
+}
+
+impl Call {
+    /// True if the node of a single command answers the call, too. It runs no jobs for others.
+    pub fn concerns_any_node(&self) -> bool {
+        matches!(
+            self,
+            Call::Lending(_)
+                | Call::Snapshot
+                | Call::Jobs
+                | Call::Outcomes
+                | Call::Explain(..)
+                | Call::CancelFollowed(_)
+                | Call::Home(_)
+                | Call::Logs(_)
+                | Call::Invitation(_)
+        )
+    }
 }
 
 /// Part of a step that is not in its [`NewJob`]. That has one chunk, with a tree, and neither arguments nor output files.
@@ -245,6 +299,11 @@ impl From<SubmitError> for Error {
 /// Encodes the reply to a call.
 pub fn reply<T: Serialize>(reply: Result<T, Error>) -> Vec<u8> {
     encode(&reply)
+}
+
+/// Encodes the reply to a call of [`control`](super::control). It is `None` if the call does not concern the node.
+pub fn reply_in_json<T: Serialize>(answer: Option<T>) -> Vec<u8> {
+    reply(Ok(answer.map(Json)))
 }
 
 /// Decodes the reply to a call.

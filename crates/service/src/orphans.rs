@@ -13,7 +13,7 @@ use essaim_view::source::Source;
 use tokio::sync::oneshot;
 
 use crate::blocking;
-use crate::control::Connection;
+use crate::socket::Connection;
 
 /// Time in which a pipeline that starts again claims its other orphans. The output of the first would look like a change to them.
 pub const SIBLINGS: Duration = Duration::from_secs(2);

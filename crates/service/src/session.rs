@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 
-use essaim_jobs::{NodeId, decode, encode};
+use essaim_jobs::{NodeId, PROTOCOL, decode, encode};
 use essaim_node::Progress;
 use essaim_store::{Draft, IndexPart, JobFiles, Outputs};
 use tokio::io::AsyncReadExt;
@@ -13,53 +13,55 @@ use tokio::sync::mpsc;
 use super::blocking;
 use super::host::{Guest, Host};
 use super::messages::{
-    Call, Continuing, OpenedJob, Opening, PROTOCOL, Update, receive, reply, send, unpack,
+    Call, Continuing, Json, LendingRequest, OpenedJob, Opening, Update, receive, reply, send,
+    unpack,
 };
 use super::opened::Opened;
-use crate::control::{self, Connection, Line, Response};
 use crate::report::Error;
+use crate::socket::{Connection, FirstLine, Stop, Stopped, send_end, send_line};
 
 /// Answers a connection that has begun with `line`.
 pub async fn serve(host: Arc<Host>, line: String, mut client: Connection) -> io::Result<()> {
-    let call = match Line::parse(&line) {
-        Line::Calls(protocol) if protocol != PROTOCOL => return Ok(()),
-        Line::Calls(_) => {
+    match serde_json::from_str(&line) {
+        Ok(FirstLine::Hello { protocol, .. }) => {
+            send_line(&mut client, &FirstLine::hello()).await?;
+            if protocol != PROTOCOL {
+                return Ok(());
+            }
             let call = receive(&mut client).await?;
-            decode(&call, call.len()).map_err(io::Error::other)?
+            answer(host, decode(&call, call.len()).map_err(io::Error::other)?, client).await
         }
-        // Any version may send these, and reads a line of JSON as the response.
-        Line::Request(request) => {
-            return control::respond(&mut client, &host.respond(request).await).await;
+        Ok(FirstLine::Lending(Stop::Finish)) => {
+            let status = host.lending(LendingRequest::Stop).await;
+            let stopped = status.map(Box::new).map_or(Stopped::NotApplicable, Stopped::Status);
+            send_line(&mut client, &stopped).await
         }
-        Line::Guest => Call::Guest(line),
-        Line::Invitation => Call::Invitation(line),
-        Line::Wrong(response) => return control::respond(&mut client, &response).await,
-    };
-    answer(host, call, client).await
-}
-
-/// Passes a request in JSON on to the command that runs the node, if that answers such requests.
-async fn pass_on(
-    request: &str,
-    mut client: Connection,
-    to: Option<&mpsc::Sender<Guest>>,
-) -> io::Result<()> {
-    match to {
-        Some(to) => to.send((request.parse()?, client)).await.map_err(io::Error::other),
-        None => control::respond(&mut client, &Response::NotApplicable).await,
+        Ok(FirstLine::Run(spec)) if host.accepts_clients() => {
+            host.guests.send(Guest::Run(spec, client)).await.map_err(io::Error::other)
+        }
+        Ok(FirstLine::Run(_)) => {
+            let hint = "`essaim join` and `essaim serve` accept jobs on the socket in their homes";
+            let error = Error::new("this essaim works for a single command", hint);
+            send_end(&mut client, Err(error.wrong_use())).await
+        }
+        Err(error) => {
+            let hint = r#"send {"run": {…}} in one line of at most 64 KiB"#;
+            let error = Error::new(format!("the line is no request: {error}"), hint);
+            send_end(&mut client, Err(error.wrong_use())).await
+        }
     }
 }
 
 /// Answers the call of a client.
 async fn answer(host: Arc<Host>, call: Call, mut client: Connection) -> io::Result<()> {
-    // The node of a single command only answers for its home, its logs and its link.
-    let is_embedded = host.about.network.is_none();
     let (opening, cores) = match call {
-        Call::Invitation(request) => return pass_on(&request, client, host.inviter.get()).await,
-        Call::Guest(request) => {
-            return pass_on(&request, client, (!is_embedded).then_some(&host.guests)).await;
+        call if !host.accepts_clients() && !call.concerns_any_node() => return Ok(()),
+        Call::Invitation(Json(request)) if let Some(inviter) = host.inviter.get() => {
+            return inviter.send((request, client)).await.map_err(io::Error::other);
         }
-        call if is_embedded && !matches!(call, Call::Home(_) | Call::Logs(_)) => return Ok(()),
+        Call::Page(Json(request)) => {
+            return host.guests.send(Guest::Page(request, client)).await.map_err(io::Error::other);
+        }
         Call::Open(opening, cores) => (opening, cores),
         Call::Step(parcel, order, cores) => {
             return super::steps::answer(&host, client, *parcel, *order, cores).await;

@@ -19,9 +19,9 @@ use tokio::time::{Instant, sleep};
 use super::blocking;
 use super::host::Host;
 use super::messages::{Claim, Continuing, Parcel, StepOrder, StepUpdate, reply, send, unpack};
-use crate::control::Connection;
 use crate::orphans::{Guardian, Identity, SIBLINGS};
 use crate::report::Error;
+use crate::socket::Connection;
 
 /// Maximum number of the news of a step that wait for its client.
 const NEWS: usize = 16;

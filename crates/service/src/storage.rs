@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
 use super::messages::{Call, HomeCall, reply, reply_of};
-use super::{blocking, client};
+use super::{blocking, client, socket};
 use crate::report::Error;
 
 /// Maximum time to wait for a node that starts or ends.
@@ -137,8 +137,10 @@ fn answer_at(dir: &Path, call: HomeCall) -> Result<Vec<u8>, Error> {
     let began = Instant::now();
     let request = Call::Home(call.clone());
     loop {
-        if let Ok((reply, _)) = Handle::current().block_on(client::exchange(dir, &request)) {
-            return Ok(reply);
+        match Handle::current().block_on(client::exchange(dir, &request)) {
+            Ok((reply, _)) => return Ok(reply),
+            Err(error) if let Some(refusal) = socket::refusal(&error) => return Err(refusal),
+            Err(_) => {}
         }
         match Home::visit(dir) {
             Ok(home) => return Ok(answer(&home, call)),

@@ -8,7 +8,6 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use essaim_node::{Timeline, WorkReport, own_peers, reputations, runs_here};
-use essaim_service::control::{self, LendingRequest};
 use futures::future::join_all;
 
 use super::{Reply, Shared};
@@ -56,7 +55,7 @@ pub async fn show_steps(State(api): Shared) -> Json<Timeline> {
     let own = api.monitor.node.home();
     let mut homes = other_homes(own);
     homes.push(own.dir().to_owned());
-    let asked: Vec<_> = homes.iter().map(|home| essaim_service::timeline(home)).collect();
+    let asked: Vec<_> = homes.iter().map(|home| essaim_service::control::timeline(home)).collect();
     let all = join_all(asked).await;
     let aged = all.into_iter().flatten().filter_map(|steps| Some((steps.age()?, steps)));
     let latest = aged.min_by(|one, other| one.0.total_cmp(&other.0));
@@ -69,7 +68,8 @@ pub async fn show_steps(State(api): Shared) -> Json<Timeline> {
     responses((status = 200, description = "New state of this machine.", body = NodeInfo))
 )]
 pub async fn pause_node(State(api): Shared) -> Json<NodeInfo> {
-    apply(&api, LendingRequest::Pause).await
+    api.monitor.service.pause(true).await;
+    refreshed(&api).await
 }
 
 /// Runs chunks on this machine again after a pause.
@@ -78,7 +78,8 @@ pub async fn pause_node(State(api): Shared) -> Json<NodeInfo> {
     responses((status = 200, description = "New state of this machine.", body = NodeInfo))
 )]
 pub async fn resume_node(State(api): Shared) -> Json<NodeInfo> {
-    apply(&api, LendingRequest::Resume).await
+    api.monitor.service.pause(false).await;
+    refreshed(&api).await
 }
 
 /// Ends the node, and with it this server.
@@ -91,11 +92,10 @@ pub async fn resume_node(State(api): Shared) -> Json<NodeInfo> {
 pub async fn finish_node(State(api): Shared) -> Reply<NodeInfo> {
     api.check_open()?;
     api.monitor.service.finish();
-    Ok(apply(&api, LendingRequest::Finish).await)
+    Ok(refreshed(&api).await)
 }
 
-async fn apply(api: &Api, request: LendingRequest) -> Json<NodeInfo> {
-    control::apply(&api.monitor.node, request).await;
+async fn refreshed(api: &Api) -> Json<NodeInfo> {
     api.monitor.refresh().await;
     Json(api.monitor.state().borrow().node.clone())
 }

@@ -1,115 +1,12 @@
-//! Requests and responses exchanged by a command and a running node over the control socket.
-//! Commands print several of these types as JSON with `--json`, so a field's name is part of what
-//! scripts rely on.
+//! State of a node and of its user's jobs, as commands and the HTTP API show them. They print these
+//! types as JSON, so a field's name is part of what scripts rely on.
 
 use std::path::Path;
 
 use essaim_jobs::{Diagnostic, JobId, Manifest};
-use essaim_node::{
-    Finding, JobOutcome, JobStatus, LendingLimit, Node, Progress, Reachability, Snapshot, Status,
-};
+use essaim_node::{JobStatus, LendingLimit, Node, Progress, Reachability, Status};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
-
-use super::RESPONSE_BYTES;
-
-/// Maximum size of a list in a node's response to a command, in bytes.
-const LIST_BYTES: usize = RESPONSE_BYTES as usize - (48 << 10);
-
-/// Request from a command to a running node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Request {
-    /// Queries or controls the lending of this machine's cores. Only a node that lends answers.
-    Lending(LendingRequest),
-    /// Returns a snapshot of the node and its jobs. The snapshot includes the members and chunks of
-    /// each job.
-    Snapshot,
-    /// Lists the unfinished jobs submitted by the node's user, also those that nobody waits for.
-    Jobs,
-    /// Cancels an unfinished job submitted by the node's user.
-    Cancel {
-        /// Identifier of the job to cancel.
-        #[serde(with = "hex")]
-        job: JobId,
-    },
-    /// Explains why a job or one of its chunks makes no progress.
-    Explain {
-        /// Identifier of the job to explain.
-        #[serde(with = "hex")]
-        job: JobId,
-        /// Index of the chunk to explain, or `None` for the whole job.
-        chunk: Option<u32>,
-    },
-    /// Lists the outcomes of the user's most recent jobs.
-    Outcomes,
-}
-
-/// Request to query or control the lending of a node's cores. Its response is a [`NodeStatus`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum LendingRequest {
-    /// Reports the node's status and changes nothing.
-    Status,
-    /// Stops lending cores until the next `Resume`. Running chunks are suspended.
-    Pause,
-    /// Lends cores again after a pause.
-    Resume,
-    /// Leaves the swarm once the running chunks have finished. The waiting chunks are returned to
-    /// the swarm.
-    Finish,
-}
-
-/// A node's response to a request.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Response {
-    /// Status of a node that lends cores.
-    Status(Box<NodeStatus>),
-    /// Snapshot of the node and its jobs.
-    Snapshot(Box<Snapshot>),
-    /// Unfinished jobs submitted by the node's user.
-    Jobs(Vec<JobSummary>),
-    /// Confirms that a job was cancelled.
-    Cancelled,
-    /// Reasons why a job makes no progress, the most immediate first.
-    Findings(Vec<Finding>),
-    /// Outcomes of finished jobs, newest first.
-    Outcomes(Vec<JobOutcome>),
-    /// The request does not apply to this node, for example because the job is unknown.
-    NotApplicable,
-    /// The request could not be decoded.
-    Malformed {
-        /// Error message from the JSON decoder.
-        message: String,
-    },
-}
-
-impl Response {
-    /// Creates the response to [`Request::Explain`]. Findings (reasons) beyond the maximum size of
-    /// a response are left out.
-    #[must_use]
-    pub fn findings(findings: Vec<Finding>) -> Response {
-        Response::Findings(fitting(findings))
-    }
-
-    /// Creates the response to [`Request::Outcomes`]. Outcomes beyond the maximum size of a
-    /// response are left out.
-    #[must_use]
-    pub fn outcomes(outcomes: Vec<JobOutcome>) -> Response {
-        Response::Outcomes(fitting(outcomes))
-    }
-}
-
-/// Truncates `items` so that their JSON has at most [`LIST_BYTES`] bytes.
-fn fitting<T: Serialize>(mut items: Vec<T>) -> Vec<T> {
-    let mut left = LIST_BYTES;
-    let length = |item: &T| serde_json::to_string(item).map_or(usize::MAX, |json| json.len());
-    let mut fits = |item: &T| left.checked_sub(length(item)).map(|rest| left = rest).is_some();
-    let count = items.iter().map_while(|item| fits(item).then_some(())).count();
-    items.truncate(count);
-    items
-}
 
 /// Status of a node that lends cores, as printed by `essaim status --json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -286,5 +183,36 @@ mod hex {
         let text = String::deserialize(deserializer)?;
         JobId::parse(&text)
             .ok_or_else(|| D::Error::custom("a job's identifier has 64 hexadecimal digits"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_job_is_named_by_its_hexadecimal_identifier() {
+        let summary = JobSummary {
+            job: JobId([0xab; 32]),
+            name: "primes".into(),
+            chunks: 3,
+            first_chunk: 0,
+            sealed: 2,
+            failed: 1,
+            created_ms: 7,
+            followed: true,
+        };
+        let mut json = json!({
+            "job": "ab".repeat(32), "name": "primes", "chunks": 3, "first_chunk": 0, "sealed": 2,
+            "failed": 1, "created_ms": 7, "followed": true,
+        });
+        assert_eq!(serde_json::to_value(&summary).unwrap(), json);
+        assert_eq!(serde_json::from_value::<JobSummary>(json.clone()).unwrap(), summary);
+        for bad in ["", "abc", &"é".repeat(32), &"0g".repeat(32)] {
+            json["job"] = bad.into();
+            assert!(serde_json::from_value::<JobSummary>(json.clone()).is_err(), "{bad}");
+        }
     }
 }

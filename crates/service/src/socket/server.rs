@@ -6,8 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use essaim_os::socket::{Listener, User};
-use serde::Serialize;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
@@ -87,14 +86,4 @@ impl Server {
         // The task fails only if the runtime ends.
         let _ = self.task.await;
     }
-}
-
-/// Writes an answer as a line of JSON.
-///
-/// # Errors
-/// Returns an error if the client has gone.
-pub async fn respond(connection: &mut Connection, answer: &impl Serialize) -> io::Result<()> {
-    let mut line = serde_json::to_vec(answer)?;
-    line.push(b'\n');
-    connection.write_all(&line).await
 }
