@@ -13,6 +13,7 @@ use crate::console::Console;
 use crate::detached::JobHosts;
 use crate::format::count;
 use crate::node::NodeOptions;
+use crate::node_reports::report_refused;
 
 /// Describes a network that asks peers, and serves nothing.
 pub fn network(options: &NodeOptions) -> Config {
@@ -46,7 +47,10 @@ pub async fn ask(
     jobs: &mut [SurveyedJob],
 ) {
     let of_hosts = hosts.and_then(|hosts| hosts.node_options(options).ok());
-    let log_in = async |net: &Handle| hosts?.visit(console, net).await.ok();
+    let log_in = async |net: &Handle| {
+        report_refused(console, net.refused());
+        hosts?.visit(console, net).await.ok()
+    };
     let network = network(of_hosts.as_ref().unwrap_or(options));
     if !network.is_offline
         && let Err(error) = survey_after(network, purpose, jobs, log_in).await

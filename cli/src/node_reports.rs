@@ -1,16 +1,23 @@
 //! Messages about a node that has started: its addresses, its gaps, and the peers that it cannot reach.
 
+use std::sync::Mutex;
+
+use essaim_base::locking::Locking;
 use essaim_base::machine::{Memory, all_cpus};
 use essaim_jobs::Diagnostic;
-use essaim_net::{Handle, Multiaddr, PeerAddr, Unreached, shared_address};
+use essaim_net::{Handle, Multiaddr, PeerAddr, RefusedPeer, Unreached, shared_address};
 use essaim_node::{Node, outdated_key, sandbox};
 use essaim_store::Home;
 use serde_json::json;
+use tokio::sync::watch;
 
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::{count, size};
-use crate::{native, peer_label, ulimits};
+use crate::{native, ulimits};
+
+/// Maximum number of lines about other versions that one process prints.
+const REFUSALS: usize = 8;
 
 /// Returns the option `--peer` that lets other machines connect to a node at `addresses`.
 pub fn peer_option(addresses: &[Multiaddr]) -> String {
@@ -66,19 +73,42 @@ pub fn replaced(home: &Home) -> Option<Diagnostic> {
     Some(Diagnostic::new(message, hint))
 }
 
+/// Reports a peer or a volunteer of another version. Anybody can claim to be one, so this process prints
+/// each line once, and only a few in all.
+pub fn report_other_version(console: Console, refusal: &Diagnostic) {
+    static REPORTED: Mutex<Vec<Diagnostic>> = Mutex::new(Vec::new());
+    let mut reported = REPORTED.locked();
+    if reported.len() == REFUSALS || reported.contains(refusal) {
+        return;
+    }
+    reported.push(refusal.clone());
+    let mut refusal = refusal.clone();
+    if reported.len() == REFUSALS {
+        refusal.message += "; further ones are not named";
+    }
+    console.warn(&refusal, "other-version");
+}
+
+/// Reports in the background the peers that a network refuses because of their versions.
+pub fn report_refused(console: Console, mut refused: watch::Receiver<Vec<RefusedPeer>>) {
+    tokio::spawn(async move {
+        loop {
+            let peers = refused.borrow_and_update().clone();
+            for peer in peers {
+                report_other_version(console, &peer.refusal());
+            }
+            if refused.changed().await.is_err() {
+                return;
+            }
+        }
+    });
+}
+
 /// Reports in the background which of the peers named by the user cannot be reached. Each is
 /// reported once, and again if it was reached in between. Also reports if the internet cannot be
 /// searched for peers, peers with whose version this node cannot work, and a key that is out of date.
 pub fn report_unreached(console: Console, net: &Handle) {
-    let mut others = net.other_versions();
-    tokio::spawn(async move {
-        for next in 0.. {
-            let Ok(all) = others.wait_for(|all| all.len() > next).await else { return };
-            let (peer, Diagnostic { message, hint }) = &all[next];
-            let message = format!("machine {}: {message}", peer_label::peer_label(peer));
-            console.warn(&Diagnostic::new(message, hint), "other-version");
-        }
-    });
+    report_refused(console, net.refused());
     let mut is_outdated = net.outdated();
     tokio::spawn(async move {
         if is_outdated.wait_for(|is_outdated| *is_outdated).await.is_ok() {

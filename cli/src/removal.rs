@@ -55,7 +55,8 @@ async fn remove_with(
 ) -> Result<(), Fail> {
     let net = node.net();
     console.report("essaim: looking for the machines of the swarm", "searching", json!({}));
-    let Roll { mut machines, silent, .. } = net.call_roll().await;
+    let Roll { mut machines, mut silent, .. } = net.call_roll().await;
+    silent.extend(net.refused().borrow().iter().map(|peer| peer.node));
     if *net.outdated().borrow() {
         return Err(outdated_key().into());
     }
@@ -73,7 +74,7 @@ async fn remove_with(
     let mut fields = json!({ "removed": gone, "staying": stay, "silent": silent });
     let mut lists = format!("staying beside this command: {}", listed(&stay));
     if !silent.is_empty() {
-        lists += &format!("\n  out of reach, or too old to take a new key: {}", listed(&silent));
+        lists += &format!("\n  out of reach, or of another version: {}", listed(&silent));
     }
     let gone = gone.iter().map(|label| format!("{label} and ")).collect::<String>();
     let gone = format!("{gone}all machines that are offline");

@@ -265,12 +265,11 @@ pub enum Message {
         /// Chunks for which the author does not need the receiver's results.
         chunks: ChunkSet,
     },
-    /// Sign of life of the author's node. Nodes of 0.1.0 and 0.1.1 ignore it, and gossip.
+    /// Sign of life of the author's node.
     Heartbeat(Heartbeat),
     /// Current state of a member that talks to the author's node alone, for that node.
     Report(Signed<Record>),
-    /// Author's order to end the runs of some chunks, because another member is further on with them. Nodes of 0.1.0 and
-    /// 0.1.1 ignore it, and run on.
+    /// Author's order to end the runs of some chunks, because another member is further on with them.
     Abandon {
         /// Chunks that the receiver is to drop, unless it has finished them.
         chunks: ChunkSet,

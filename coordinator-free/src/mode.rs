@@ -1,8 +1,8 @@
 //! Modes of a job: members talk to the author's node alone, or to one another.
 //!
 //! While the author's node is there, it hands out all work, and its [`Heartbeat`] says so. A member that gets no such
-//! heartbeat gossips with its group: the author is gone, has more members than it can serve, or runs a version that
-//! sends none. `member/modes.rs` carries out the changes.
+//! heartbeat gossips with its group: the author is gone, or has more members than it can serve.
+//! `member/modes.rs` carries out the changes.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::message::{Heartbeat, initials};
 
 /// Time by which a heartbeat may be late before the member asks for one.
 const LATE: Duration = Duration::from_millis(1_500);
-/// Number of intervals between heartbeats for which one of them holds. The author may have returned with another version.
+/// Number of intervals between heartbeats for which one of them holds.
 const VALID_HEARTBEATS: u32 = 5;
 /// Number of times that the pause between unanswered questions to the author doubles.
 const MOST_DOUBLINGS: u32 = 3;

@@ -117,7 +117,6 @@ fn message(bytes: &[u8]) {
 
 /// Fuzzes the decoder of direct messages between two nodes.
 fn direct(bytes: &[u8]) {
-    let _ = Direct::other_version(bytes);
     wire::<Direct>(bytes, MESSAGE_BYTES + ANNOUNCEMENT_BYTES);
 }
 

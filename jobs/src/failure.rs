@@ -27,10 +27,9 @@ pub struct FailureNote {
     pub hint: String,
 }
 
-/// Kind of error that made a chunk fail. A kind of a later version decodes as
-/// [`FailureKind::Unknown`], and encodes as it came.
+/// Kind of error that made a chunk fail. Stored failures contain the number of their kind, so the order is fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "u8", into = "u8")]
+#[serde(try_from = "u8", into = "u8")]
 pub enum FailureKind {
     /// The chunk failed because of an error in the worker or its machine.
     Worker,
@@ -54,11 +53,14 @@ pub enum FailureKind {
     Disagreement,
     /// An output file of the chunk is missing, or cannot be kept.
     OutFile,
-    /// Kind of failure known only to later versions of essaim. The number identifies it.
-    Unknown(u8),
 }
 
-/// Kinds of failures, ordered by their numeric codes in messages. New ones go to the end.
+/// Number that stands for no kind of failure, or for no resource.
+#[derive(Debug, thiserror::Error)]
+#[error("the number {0} has no meaning in a failure")]
+pub struct UnknownNumber(u8);
+
+/// Kinds of failures, ordered by their numbers.
 const KINDS: [FailureKind; 11] = [
     FailureKind::Worker,
     FailureKind::Trap,
@@ -73,18 +75,17 @@ const KINDS: [FailureKind; 11] = [
     FailureKind::OutFile,
 ];
 
-impl From<u8> for FailureKind {
-    fn from(number: u8) -> FailureKind {
-        KINDS.get(usize::from(number)).copied().unwrap_or(FailureKind::Unknown(number))
+impl TryFrom<u8> for FailureKind {
+    type Error = UnknownNumber;
+
+    fn try_from(number: u8) -> Result<FailureKind, UnknownNumber> {
+        KINDS.get(usize::from(number)).copied().ok_or(UnknownNumber(number))
     }
 }
 
 impl From<FailureKind> for u8 {
     fn from(kind: FailureKind) -> u8 {
-        match kind {
-            FailureKind::Unknown(number) => number,
-            known => (0..).zip(KINDS).find(|(_, kind)| *kind == known).map_or(0, |(n, _)| n),
-        }
+        kind as u8
     }
 }
 
@@ -97,10 +98,9 @@ pub struct Limit {
     pub value: u64,
 }
 
-/// Resource with a limit per chunk, such as memory. A resource of a later version decodes as
-/// [`Resource::Unknown`], and encodes as it came.
+/// Resource with a limit per chunk, such as memory. Stored failures contain its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "u8", into = "u8")]
+#[serde(try_from = "u8", into = "u8")]
 pub enum Resource {
     /// Memory, measured in bytes.
     Memory,
@@ -110,30 +110,23 @@ pub enum Resource {
     Fuel,
     /// Length of the output, measured in bytes.
     Output,
-    /// Limited resource unknown to this version of essaim. The number identifies it.
-    Unknown(u8),
+    /// No resource: the value is the exit status of the program.
+    ExitStatus = 255,
 }
 
-/// Resources that a job can limit, ordered by their numeric codes in messages. New ones go to the
-/// end.
-const RESOURCES: [Resource; 4] =
-    [Resource::Memory, Resource::Time, Resource::Fuel, Resource::Output];
-
-/// Place of an exit status in a [`FailureNote`]. Nodes ignore a limit on an unknown resource, so
-/// all versions of essaim read such a note.
-const EXIT_STATUS: Resource = Resource::Unknown(u8::MAX);
+const RESOURCES: [Resource; 5] =
+    [Resource::Memory, Resource::Time, Resource::Fuel, Resource::Output, Resource::ExitStatus];
 
 impl Limit {
     /// Returns the value of [`FailureNote::limit`] for a program that has ended with `status`.
     #[must_use]
     pub fn of_exit(status: i32) -> Limit {
-        Limit { resource: EXIT_STATUS, value: status.cast_unsigned().into() }
+        Limit { resource: Resource::ExitStatus, value: status.cast_unsigned().into() }
     }
 }
 
 impl Resource {
-    /// Returns the name of the resource, such as `memory`. `None` for a resource that only a later
-    /// version knows.
+    /// Returns the name of the resource, such as `memory`. `None` for an exit status.
     #[must_use]
     pub fn name(self) -> Option<&'static str> {
         match self {
@@ -141,26 +134,25 @@ impl Resource {
             Resource::Time => Some("time"),
             Resource::Fuel => Some("fuel"),
             Resource::Output => Some("output"),
-            Resource::Unknown(_) => None,
+            Resource::ExitStatus => None,
         }
     }
 }
 
-impl From<u8> for Resource {
-    fn from(number: u8) -> Resource {
-        RESOURCES.get(usize::from(number)).copied().unwrap_or(Resource::Unknown(number))
+impl TryFrom<u8> for Resource {
+    type Error = UnknownNumber;
+
+    fn try_from(number: u8) -> Result<Resource, UnknownNumber> {
+        RESOURCES
+            .into_iter()
+            .find(|resource| *resource as u8 == number)
+            .ok_or(UnknownNumber(number))
     }
 }
 
 impl From<Resource> for u8 {
     fn from(resource: Resource) -> u8 {
-        match resource {
-            Resource::Memory => 0,
-            Resource::Time => 1,
-            Resource::Fuel => 2,
-            Resource::Output => 3,
-            Resource::Unknown(number) => number,
-        }
+        resource as u8
     }
 }
 
@@ -181,7 +173,7 @@ impl FailureNote {
     /// Returns the exit status of the program, if it has ended with one and its worker has sent it.
     #[must_use]
     pub fn exit_status(&self) -> Option<i32> {
-        let limit = self.limit.filter(|limit| limit.resource == EXIT_STATUS)?;
+        let limit = self.limit.filter(|limit| limit.resource == Resource::ExitStatus)?;
         u32::try_from(limit.value).ok().map(u32::cast_signed)
     }
 
@@ -206,21 +198,19 @@ mod tests {
     use crate::wire::{decode, encode};
 
     #[test]
-    fn every_number_of_a_kind_or_resource_comes_back() {
-        for number in 0..=u8::MAX {
-            assert_eq!(u8::from(FailureKind::from(number)), number);
-            assert_eq!(u8::from(Resource::from(number)), number);
-        }
-        assert_eq!(FailureKind::from(11), FailureKind::Unknown(11));
-        assert_eq!(Resource::from(4), Resource::Unknown(4));
+    fn only_the_numbers_of_kinds_and_resources_are_read_and_they_come_back() {
+        let kinds = (0..=u8::MAX).filter_map(|number| FailureKind::try_from(number).ok());
+        assert!(kinds.map(u8::from).eq(0..=10));
+        let resources = (0..=u8::MAX).filter_map(|number| Resource::try_from(number).ok());
+        assert!(resources.map(u8::from).eq([0, 1, 2, 3, 255]));
     }
 
     #[test]
     fn the_longest_note_fits_its_bound() {
         let longest = FailureNote {
-            limit: Some(Limit { resource: Resource::Unknown(u8::MAX), value: u64::MAX }),
+            limit: Some(Limit { resource: Resource::ExitStatus, value: u64::MAX }),
             ..FailureNote::new(
-                FailureKind::Unknown(u8::MAX),
+                FailureKind::OutFile,
                 "é".repeat(bounds::FAILURE_BYTES),
                 "é".repeat(bounds::FAILURE_BYTES),
             )

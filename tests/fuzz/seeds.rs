@@ -8,6 +8,7 @@ use coordinator_free::message::{
 };
 use essaim_guest::codec;
 use essaim_jobs::archive::{Entry, Index};
+use essaim_jobs::bounds::Text;
 use essaim_jobs::logs::{Piece, Pieces};
 use essaim_jobs::manifest::VERSION;
 use essaim_jobs::output::{STDERR, to_tail};
@@ -19,7 +20,9 @@ use essaim_jobs::{
     Role, Signed, encode,
 };
 use essaim_net::{Advert, decoders};
-use essaim_node::wire::{Announcement, AuthorLocation, Bundle, Collected, Direct, Ownership};
+use essaim_node::wire::{
+    Announcement, AuthorLocation, Bundle, Collected, Direct, Fellow, Ownership,
+};
 
 use super::targets::TARGETS;
 
@@ -35,7 +38,8 @@ pub fn all() -> Vec<(&'static str, Vec<Vec<u8>>)> {
     TARGETS.iter().map(|target| (target.name, of(target.name))).collect()
 }
 
-fn of(name: &str) -> Vec<Vec<u8>> {
+/// Returns the valid inputs of one fuzz target.
+pub fn of(name: &str) -> Vec<Vec<u8>> {
     match name {
         "message" => messages().iter().map(encode).collect(),
         "direct" => directs().iter().map(encode).collect(),
@@ -309,6 +313,10 @@ pub fn step() -> step::Entry {
     step::Entry { step, input: input.clone(), tree: TreeRef { tree: input, blobs: 1, bytes: 9 } }
 }
 
+fn text<const BYTES: usize>(text: &str) -> Text<BYTES> {
+    text.to_owned().try_into().unwrap()
+}
+
 fn directs() -> Vec<Direct> {
     let blobs = vec![BlobRef::of(b"one"), BlobRef::of(b"two")];
     let member = |message| Direct::Member { job: JOB, message: Box::new(message) };
@@ -321,6 +329,13 @@ fn directs() -> Vec<Direct> {
         Direct::Kept { job: JOB, number: 1, without: vec![0, 1] },
         Direct::Owner(Signed::sign(Ownership { swarm: [1; 32], node: NODE }, &key())),
         Direct::Files { job: JOB, is_unbounded: true, input_bytes: 1 << 40, grows: false },
+        Direct::Standby { job: JOB, reason: text("paused"), message: text("a"), hint: text("b") },
+        Direct::Fellows {
+            job: JOB,
+            fellows: vec![Fellow { node: NODE, addresses: vec![text("/")] }],
+        },
+        Direct::Watch { job: JOB },
+        Direct::Logs { job: JOB, excerpts: Vec::new() },
         Direct::Step { job: JOB, chunk: ChunkIndex(1), entry: Box::new(step()) },
         Direct::Stepping { job: JOB, chunk: ChunkIndex(1), pieces },
         Direct::Made { job: JOB, chunk: ChunkIndex(1), preview },

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use essaim_jobs::{NodeId, decode};
-use essaim_net::{self as net, Config, Event, Events, Handle, Verdict};
+use essaim_jobs::{NodeId, PROTOCOL, decode};
+use essaim_net::{self as net, Config, Event, Events, Handle, KeyFolder, Verdict};
 use essaim_node::wire::Direct;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
@@ -46,8 +46,14 @@ impl BareNode {
 
     /// Starts a node with the given network.
     pub fn with(config: Config) -> BareNode {
+        BareNode::as_version(PROTOCOL, config)
+    }
+
+    /// Starts a node with the given protocol number and network.
+    pub fn as_version(protocol: u16, config: Config) -> BareNode {
         let runtime = Runtime::new().unwrap();
-        let (net, events) = runtime.block_on(net::start(config)).unwrap();
+        let started = net::start_as(protocol, config, KeyFolder::default());
+        let (net, events) = runtime.block_on(started).unwrap();
         BareNode { runtime, net, events }
     }
 

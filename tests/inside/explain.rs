@@ -5,13 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use essaim_jobs::bounds::Text;
-use essaim_jobs::manifest::VERSION;
-use essaim_jobs::{BlobRef, Keypair, Manifest, Signed, encode};
-use essaim_node::wire::{Announcement, AuthorLocation, Direct};
+use essaim_jobs::encode;
+use essaim_node::wire::Direct;
 use serde_json::Value;
 
 use crate::bare_net::BareNode;
-use crate::stranger::announcement;
 use essaim_test_support::{
     Events, Process, Worker, World, guest, large_program, process, run, spawn, submitted, tell,
     until, wait_for,
@@ -333,89 +331,21 @@ fn a_limit_is_reached() {
 }
 
 #[test]
-fn a_peer_is_of_another_version() {
-    let world = World::new("why-version");
-    let mut later = BareNode::start(&world, &[]);
-    let address = later.net.addresses()[0].to_string();
+fn a_peer_cannot_harm_the_author_with_its_reason() {
+    let world = World::new("why-nonsense");
+    let mut peer = BareNode::start(&world, &[]);
+    let address = peer.net.addresses()[0].to_string();
     let author = Author::start(&world, &[&address], &[], "moody", &["a"]);
-    let (node, job) = later.hears(|from, direct| match direct {
+    let (node, job) = peer.hears(|from, direct| match direct {
         Direct::Announce(announcement) => Some((from, announcement.location.body.job)),
         _ => None,
     });
-    let message = format!("manifest version {VERSION}, this essaim reads version 77");
-    let message = message.try_into().unwrap();
-    let reason: Text<32> = "other-version".to_owned().try_into().unwrap();
-    later.says(
-        node,
-        encode(&Direct::Standby { job: Some(job), reason, message, hint: Text::default() }),
-    );
-    let found = explained(&world, &author, &[], &["other-version"]);
-    assert_eq!(found[0]["peers"][0], later.net.node().to_string());
-    assert!(found[0]["words"].as_str().unwrap().contains("reads version 77"), "{found:?}");
-
-    // An unknown message of a later version does no harm, and an unknown reason is still reported.
-    later.says(node, vec![99, 1, 2, 3]);
-    let reason = "of-a-later-version".to_owned().try_into().unwrap();
-    later.says(
-        node,
-        encode(&Direct::Standby {
-            job: None,
-            reason,
-            message: "\u{7}because".to_owned().try_into().unwrap(),
-            hint: Text::default(),
-        }),
-    );
-    let mut last = Vec::new();
-    until("the author receives the reason", || {
-        last = explain(&world, &author.home, &[&author.job]);
-        causes(&last) == ["refuses"]
-    });
+    peer.says(node, vec![99, 1, 2, 3]);
+    let reason = "nonsense".to_owned().try_into().unwrap();
+    let message = "\u{7}because".to_owned().try_into().unwrap();
+    peer.says(node, encode(&Direct::Standby { job, reason, message, hint: Text::default() }));
+    let found = explained(&world, &author, &[], &["refuses"]);
+    assert_eq!(found[0]["peers"][0], peer.net.node().to_string());
     // Control characters could be commands to the terminal, so they are escaped.
-    assert_eq!(last[0]["words"], "\\u0007because");
-}
-
-#[test]
-fn a_worker_tells_an_author_of_another_version() {
-    let world = World::new("why-old");
-    let (worker, _) = worker(&world, "worker", &[]);
-    let mut later = BareNode::start(&world, &[&worker.address]);
-    let node = later.meets();
-    let author = Keypair::from_seed(&[3; 32]);
-    let place = (later.net.node(), Vec::new());
-    let Announcement { manifest, location } =
-        announcement(world.swarm(), &author, place, BlobRef::of(b""), None);
-    let manifest = Manifest { version: VERSION + 1, ..manifest.body };
-    let job = manifest.id();
-    let location = AuthorLocation { job, ..location.body };
-    let announcement = Announcement {
-        manifest: Signed::sign(manifest, &author),
-        location: Signed::sign(location, &author),
-    };
-    let apart = |_, direct| match direct {
-        Direct::Standby { job, reason, message, .. } => {
-            Some((job, reason.as_str().to_owned(), message.as_str().to_owned()))
-        }
-        _ => None,
-    };
-    let announced = encode(&Direct::Announce(Box::new(announcement)));
-    later.says(node, announced.clone());
-    let (about, reason, words) = later.hears(apart);
-    assert_eq!((about, reason.as_str()), (Some(job), "other-version"));
-    assert!(
-        words.contains(&format!(
-            "the manifest has version {}, but this essaim reads version {VERSION}",
-            VERSION + 1
-        )),
-        "{words}"
-    );
-
-    // An announcement that is unreadable except for its first bytes: the kind of message, and the
-    // version.
-    let mut unreadable = announced;
-    unreadable[1] = 9;
-    unreadable.push(1);
-    later.says(node, unreadable);
-    let (about, reason, words) = later.hears(apart);
-    assert_eq!((about, reason.as_str()), (None, "other-version"));
-    assert!(words.contains("the manifest has version 9"), "{words}");
+    assert_eq!(found[0]["words"], "\\u0007because");
 }

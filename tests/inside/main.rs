@@ -21,7 +21,6 @@ mod host;
 mod hosts;
 mod manual;
 mod many_jobs;
-mod mixed;
 mod names;
 mod one_node;
 mod places;
@@ -36,6 +35,7 @@ mod strangers;
 #[cfg(linux)]
 mod stuck;
 mod upgrades;
+mod versions;
 
 #[cfg(linux)]
 mod native {

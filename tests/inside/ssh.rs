@@ -56,6 +56,24 @@ fn a_bare_host_gets_a_copy_once_and_bad_hosts_cost_a_message() {
 }
 
 #[test]
+fn a_hosts_own_essaim_of_another_version_takes_no_part() {
+    let lab = Lab::new(&[]);
+    lab.add("old");
+    let started = lab.path("started");
+    let own = format!(
+        "#!/bin/sh\ncase \"$2\" in --probe|--protocol=2) exit 0 ;; '') touch {} ;; esac\nexit 1",
+        started.display()
+    );
+    script(lab.path("old/bin/essaim"), &own);
+    let ran = run(&mut lab.count("old", 3), b"").well();
+    assert_eq!(ran.stdout, numbers(3).as_bytes());
+    assert_eq!(ran.event("host-copying")["host"], "old");
+    assert!(!started.exists());
+    let probe = Command::new(essaim()).args(["remote-worker", "--protocol=2"]).output().unwrap();
+    assert!(!probe.status.success());
+}
+
+#[test]
 fn a_host_whose_home_is_read_only_or_full_runs_a_temporary_copy() {
     let lab = Lab::new(&[]);
     // This copy is shorter than the real one. In the home, it fails before it has read everything.
@@ -114,8 +132,10 @@ fn a_worker_outlives_its_first_peer_if_that_is_not_behind_the_tunnel() {
     let mut from = BufReader::new(worker.stdout.take().unwrap());
     let options = ["--nice=0", "--listen=127.0.0.1:0", &format!("--peer={}", first.address)];
     let key = fs::read_to_string(world.swarm()).unwrap().trim().to_owned();
-    to.write_all(Order { key, options: options.map(String::from).to_vec() }.line().as_bytes())
-        .unwrap();
+    to.write_all(
+        Order { key, options: options.map(String::from).to_vec(), host: None }.line().as_bytes(),
+    )
+    .unwrap();
     assert!(from.by_ref().lines().any(|line| line.unwrap() == "essaim-joined"));
     until("the worker has its first peer", || tell(&world, "status", &home)["connected"] == 1);
     first.kill();

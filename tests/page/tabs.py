@@ -1,6 +1,7 @@
 """A node that has invited browsers, a proxy in front of it, and a client that imitates a tab."""
 
 import json
+import re
 import select
 import socket
 import ssl
@@ -10,6 +11,7 @@ import threading
 import time
 import uuid
 from contextlib import suppress
+from pathlib import Path
 
 from playwright.sync_api import expect
 from websockets.exceptions import ConnectionClosed
@@ -19,6 +21,7 @@ from nodes import ESSAIM, PATIENCE, until, wait_for_event
 
 # Name that the browser resolves to this machine. A page there is no secure context, as on a local network.
 LAN = "lan.test"
+PROTOCOL = re.search(r"PROTOCOL: u16 = (\d+)", (Path(__file__).parents[2] / "jobs/src/version.rs").read_text())[1]
 
 
 class Inviter:
@@ -111,7 +114,7 @@ class Impostor:
     """Client that takes chunks as a tab does. It runs nothing, so it suits programs that print their input."""
 
     def __init__(self, link, name, cores=1, key=None, headers=None):
-        query = f"key={key or uuid.uuid4()}&name={name}&device=phone&cores={cores}"
+        query = f"key={key or uuid.uuid4()}&name={name}&device=phone&cores={cores}&is_named=false&protocol={PROTOCOL}"
         url = f"ws{link[4:]}socket?{query}"
         self.socket = connect(url, proxy=None, ping_interval=None, additional_headers=headers, legacy=True)
 

@@ -89,7 +89,7 @@ struct Dripper {
 impl Dripper {
     fn new(swarm: &str, count: &Count) -> Dripper {
         let swarm: SwarmName = swarm.parse().unwrap();
-        let name = |kind| format!("/essaim/{}/{kind}/1", swarm.scope());
+        let name = |kind| format!("/essaim/{}/{kind}/{}", swarm.scope(), essaim_jobs::PROTOCOL);
         let protocols =
             ["direct", "blob"].map(|kind| StreamProtocol::try_from_owned(name(kind)).unwrap());
         Dripper { protocols, request: Arc::default(), count: Arc::clone(count) }

@@ -64,7 +64,7 @@ fn junk(number: usize) -> Vec<u8> {
         1 => Direct::Kept { job, number: 1, without: vec![u16::MAX] },
         2 => Direct::Member { job, message: Box::new(Message::Look) },
         3 => Direct::Standby {
-            job: None,
+            job,
             reason: text("paused").try_into().unwrap(),
             message: text("\x1b]52;c;anVuaw==\x07").try_into().unwrap(),
             hint: text("\x1b[2J").try_into().unwrap(),

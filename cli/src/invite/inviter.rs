@@ -25,6 +25,7 @@ use super::volunteer::gate_address;
 use super::{consent, notices, server};
 use crate::console::Console;
 use crate::fail::{Fail, cannot};
+use crate::node_reports::report_refused;
 use crate::web::connections;
 
 /// Interval between two looks at the end of a link, and at its volunteers. The clock of timers stops while a
@@ -315,7 +316,8 @@ impl Inviter {
         let (closing, closed) = watch::channel(());
         let showcase = Showcase::new(link, lock.is_some().then(|| self.files.clone()), &saved);
         let window = Arc::clone(&showcase.window);
-        let router = server::router(Arc::clone(&reception), window, &record, closed.clone());
+        let router =
+            server::router(console, Arc::clone(&reception), window, &record, closed.clone());
         let server = (closing, tokio::spawn(connections::serve(socket, router, closed)));
         let gate = self.open_gate(&reception, &record).await;
         Ok(Open { record, lock, reception, gate, server, saved, showcase, is_trusted: false })
@@ -396,7 +398,10 @@ impl Inviter {
             match Gate::open(Arc::clone(reception), record.seed, listen.clone(), config.clone())
                 .await
             {
-                Ok(gate) => return Some(gate),
+                Ok(gate) => {
+                    report_refused(self.console, gate.refused());
+                    return Some(gate);
+                }
                 Err(_) if left > 0 => tokio::time::sleep(LOOK_EVERY / TRIES).await,
                 Err(error) => {
                     let message = format!("only browsers can use the link: {error}");

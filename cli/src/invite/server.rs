@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
 use axum::extract::{Path, Query, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -15,16 +16,19 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{get, put};
 use axum::{Extension, Json, Router};
 use essaim_base::locking::Locking;
-use essaim_jobs::{AuthorId, BlobId, printable_line};
+use essaim_jobs::version::RELEASE;
+use essaim_jobs::{AuthorId, BlobId, PROTOCOL, Version, printable_line};
 use essaim_net::{is_public, link_of};
 use essaim_node::{Reception, TAB_MESSAGE_BYTES, TabHello};
-use futures::{SinkExt, StreamExt, future};
+use futures::{Sink, SinkExt, StreamExt, future};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::record::Record;
 use super::showcase::Window;
+use crate::console::Console;
+use crate::node_reports::report_other_version;
 use crate::web::connections::Connection;
 use crate::web::{self, HEADERS, is_same};
 
@@ -61,6 +65,7 @@ const GUESSES_IN_ALL: usize = 1_000;
 
 /// Node that invites, as far as the holders of a link may know it.
 struct Host {
+    console: Console,
     reception: Arc<Reception>,
     window: Arc<Window>,
     secret: String,
@@ -97,6 +102,7 @@ type Shared = State<Arc<Host>>;
 
 /// Returns the routes of a link, which is served until `closed` loses its sender.
 pub(super) fn router(
+    console: Console,
     reception: Arc<Reception>,
     window: Arc<Window>,
     record: &Record,
@@ -105,6 +111,7 @@ pub(super) fn router(
     let secret = format!("{:032x}", reception.secret());
     let code = record.code.replace('-', "");
     let host = Arc::new(Host {
+        console,
         reception,
         window,
         secret,
@@ -120,6 +127,7 @@ pub(super) fn router(
         .route("/{secret}/files/{name}", get(file))
         .route("/{secret}/picture", get(picture))
         .route("/{secret}/socket", get(socket))
+        .route("/{secret}/version.js", get(version))
         .with_state(Arc::clone(&host));
     // Layers wrap each route, so the outer router has only one: no path avoids the guard.
     Router::new().fallback_service(routes).layer(from_fn_with_state((host, closed), guard))
@@ -212,11 +220,26 @@ async fn file(
     Ok(([(header::CONTENT_LENGTH, len)], Body::from_stream(content)).into_response())
 }
 
+/// Sends the module from which a page knows its own version. The page may stay open across an upgrade.
+async fn version() -> impl IntoResponse {
+    let version = json!({ "release": RELEASE, "protocol": PROTOCOL.to_string() });
+    let module = format!("export const VERSION = {version};\n");
+    ([(header::CONTENT_TYPE, "text/javascript; charset=utf-8")], module)
+}
+
+/// Version that a page states when it connects. Unlike the rest of its introduction, this form never changes.
+#[derive(Deserialize)]
+struct PageVersion {
+    release: Option<String>,
+    protocol: Option<u16>,
+}
+
 /// Opens the WebSocket of a tab.
 async fn socket(
     State(host): Shared,
     Extension(connection): Extension<Connection>,
-    Query(hello): Query<TabHello>,
+    Query(page): Query<PageVersion>,
+    hello: Result<Query<TabHello>, QueryRejection>,
     headers: HeaderMap,
     upgrade: WebSocketUpgrade,
 ) -> Response {
@@ -229,7 +252,21 @@ async fn socket(
     };
     let upgrade = upgrade.read_buffer_size(BUFFER_BYTES).write_buffer_size(0);
     let upgrade = upgrade.max_frame_size(TAB_MESSAGE_BYTES).max_message_size(TAB_MESSAGE_BYTES);
-    upgrade.on_upgrade(async move |socket| work(&host, hello, address.to_canonical(), socket).await)
+    let address = address.to_canonical();
+    let version = Version::new(&page.release.unwrap_or_default(), page.protocol);
+    if !version.matches() {
+        let mut refusal = version.refusal(format_args!("the browser at {address}"));
+        refusal.hint = "reload the page there".to_owned();
+        report_other_version(host.console, &refusal);
+        let reason = format!("other-version {}", Version::ours());
+        return upgrade.on_upgrade(async move |socket| close(socket, &reason).await);
+    }
+    match hello {
+        Ok(Query(hello)) => {
+            upgrade.on_upgrade(async move |socket| work(&host, hello, address, socket).await)
+        }
+        Err(rejection) => rejection.into_response(),
+    }
 }
 
 /// Lets a tab work until its connection ends, and tells it why.
@@ -243,8 +280,13 @@ async fn work(host: &Host, hello: TabHello, address: IpAddr, socket: WebSocket) 
             _ => None,
         });
     let farewell = host.reception.attend(hello, address, orders, replies).await;
-    let reason = json!(farewell).as_str().unwrap_or_default().into();
-    let close = Message::Close(Some(CloseFrame { code: close_code::NORMAL, reason }));
+    close(to, json!(farewell).as_str().unwrap_or_default()).await;
+}
+
+/// Ends the connection of a tab with a reason.
+async fn close(mut to: impl Sink<Message> + Unpin, reason: &str) {
+    let close =
+        Message::Close(Some(CloseFrame { code: close_code::NORMAL, reason: reason.into() }));
     // The tab may be gone.
     let _ = tokio::time::timeout(CLOSE_GRACE, to.send(close)).await;
 }

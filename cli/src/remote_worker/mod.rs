@@ -16,7 +16,7 @@ use essaim_node::sandbox::Kind;
 use essaim_node::{Node, runs_here};
 use essaim_os::process::close_inherited;
 use essaim_service::Service;
-use essaim_service::remote::{ARGUMENT, NamedOrder, Order, PROBE, PROBE_LASTING, tether};
+use essaim_service::remote::{ARGUMENT, Order, probe, tether};
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -58,11 +58,11 @@ pub fn order(words: Vec<OsString>) -> Result<(Option<Started>, Vec<OsString>), F
         return Ok((None, words));
     }
     let order = match words.get(2) {
-        Some(word) if word == PROBE || word == PROBE_LASTING => std::process::exit(0),
-        Some(file) => File::open(file).and_then(|file| NamedOrder::read(BufReader::new(file))),
-        None => stdio::stdout().and_then(|to| NamedOrder::ask(io::stdin().lock(), to)),
+        Some(word) if *word == *probe() => std::process::exit(0),
+        Some(file) => File::open(file).and_then(|file| Order::read(BufReader::new(file))),
+        None => stdio::stdout().and_then(|to| Order::ask(io::stdin().lock(), to)),
     };
-    let NamedOrder { order: Order { key, options }, host } =
+    let Order { key, options, host } =
         order.map_err(|error| Fail::new(format!("no order: {error}"), NO_ORDER))?;
     let swarm = key.parse().map_err(|error| Fail::of(&error, NO_ORDER))?;
     let host = host.unwrap_or_else(|| rand::random::<u128>().to_string());

@@ -186,7 +186,7 @@ pub struct Scenario {
     pub group: GroupSize,
     /// Maximum number of members that talk to the author's node alone.
     pub dispatched: usize,
-    /// Nodes that ignore the author's heartbeats, as those of 0.1.0 and 0.1.1 do.
+    /// Nodes that never get the author's heartbeats, and so gossip while the others do not.
     pub gossipers: Vec<usize>,
     /// True if no chunk is copied while it runs, as with a native program, and members wait long for the author.
     pub is_native: bool,

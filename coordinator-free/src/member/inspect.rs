@@ -239,7 +239,6 @@ impl Member {
     }
 
     /// True if `node` is a member that is thought to be alive.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_alive(&self, node: &NodeId) -> bool {
         self.ctx.record_of(node).is_some()

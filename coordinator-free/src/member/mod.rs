@@ -500,7 +500,6 @@ impl Member {
     }
 
     /// Awaits a silent or paused member for at most `time`, because a chunk that runs again loses little of its work.
-    #[doc(hidden)]
     pub fn limit_patience(&mut self, time: Duration) {
         self.detector.longest_wait = time;
     }

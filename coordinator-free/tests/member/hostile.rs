@@ -178,7 +178,7 @@ fn a_message_beyond_its_bounds_does_not_decode() {
     judge("leaves", &results(bounds::LEAVES, 0), &results(bounds::LEAVES + 1, 0));
     judge("an engine", &results(0, bounds::ENGINE_BYTES), &results(0, bounds::ENGINE_BYTES + 1));
     let failed = |message, hint| {
-        let note = FailureNote::new(FailureKind::Unknown(200), "", "");
+        let note = FailureNote::new(FailureKind::Worker, "", "");
         Leaf::Failed(FailureNote { message: "f".repeat(message), hint: "h".repeat(hint), ..note })
     };
     let message = bounds::FAILURE_MESSAGE_BYTES;

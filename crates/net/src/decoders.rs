@@ -51,7 +51,7 @@ pub async fn blob_piece(stream: &[u8], len: u16) -> Option<Vec<u8>> {
 #[must_use]
 pub fn encode_blob_piece(piece: Vec<u8>) -> Vec<u8> {
     let blob = Blob::Memory(piece.into());
-    blob_fetch::piece_at(&blob, 0, Some(Packer::default())).map(Vec::from).unwrap_or_default()
+    blob_fetch::piece_at(&blob, 0, &Packer::default()).map(Vec::from).unwrap_or_default()
 }
 
 /// Decodes the frames exchanged by two peers to transfer a blob in pieces. Stops at the end of the

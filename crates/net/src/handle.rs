@@ -33,7 +33,7 @@ use super::naming::own_address;
 use super::naming::peer_names::PeerNames;
 use super::naming::swarm_key::SwarmName;
 use super::naming::topic::Topic;
-use super::naming::versions::OtherVersions;
+use super::naming::versions::RefusedPeer;
 use super::removal::{self, Roll};
 use super::swarm_task::nat_state::NatStatus;
 use super::transferring::blob_fetch::{self, FetchError};
@@ -56,7 +56,7 @@ pub struct Handle {
     pub(super) listen: Arc<[Multiaddr]>,
     pub(super) membership: Membership,
     pub(super) names: PeerNames,
-    pub(super) other_versions: watch::Receiver<OtherVersions>,
+    pub(super) refused: watch::Receiver<Vec<RefusedPeer>>,
     pub(super) client: Client,
     pub(super) counters: Counters,
     pub(super) outboxes: direct_messages::Outboxes,
@@ -101,7 +101,6 @@ impl Handle {
     }
 
     /// Returns the counters of this node's traffic. Whoever knows the kind of a message counts it.
-    #[doc(hidden)]
     #[must_use]
     pub fn counters(&self) -> &Counters {
         &self.counters
@@ -145,11 +144,10 @@ impl Handle {
         &self.names
     }
 
-    /// Returns the peers of this swarm with whose version of essaim this node cannot work. The list
-    /// only grows.
+    /// Returns the latest peers of this swarm that have another protocol number, the newest last.
     #[must_use]
-    pub fn other_versions(&self) -> watch::Receiver<OtherVersions> {
-        self.other_versions.clone()
+    pub fn refused(&self) -> watch::Receiver<Vec<RefusedPeer>> {
+        self.refused.clone()
     }
 
     /// Returns the addresses on which this node listens, each with the node's identity.
@@ -243,7 +241,6 @@ impl Handle {
 
     /// Says whether this node takes part in jobs of others. It then looks after its connections as a
     /// subscriber of a job's topic does.
-    #[doc(hidden)]
     pub async fn set_has_jobs(&self, has_jobs: bool) {
         self.client.tell(Command::HasJobs(has_jobs)).await;
     }
@@ -452,26 +449,21 @@ impl Handle {
         self.client.ask(Command::Shutdown).await;
         let _ = self.forwarding.changed().await;
     }
-}
 
-impl Handle {
     /// Remembers addresses that the peer `witness` names for a peer. Those that the witness could
     /// not know are ignored.
-    #[doc(hidden)]
     pub async fn add_address_from(&self, witness: NodeId, node: NodeId, addresses: Vec<Multiaddr>) {
         let [witness, peer] = [witness, node].map(addr::peer_id);
         self.client.tell(Command::Hint { witness, peer, addresses }).await;
     }
 
     /// Returns what the members of a private swarm have told this node about their blobs.
-    #[doc(hidden)]
     pub fn holdings(&self) -> &Holdings {
         &self.holdings
     }
 
     /// Asks an author's node for the other holders of a blob, and tells it if this node `holds` the blob.
-    /// A public swarm, a release and a silent node name none.
-    #[doc(hidden)]
+    /// A public swarm and a silent node name none.
     pub async fn holders(&self, author: NodeId, blob: BlobId, holds: bool) -> Vec<NodeId> {
         if !self.swarm().is_private() || author == self.node {
             return Vec::new();
@@ -481,19 +473,16 @@ impl Handle {
     }
 
     /// Sets the function that answers questions about the files of runs. Only a private swarm has such questions.
-    #[doc(hidden)]
     pub fn answer_questions(&self, answerer: Answerer) {
         self.questions.answerer.get_or_init(|| answerer);
     }
 
     /// Sends such a question to an author's node, and returns its answer.
-    #[doc(hidden)]
     pub async fn ask_question(&self, author: NodeId, question: &[u8]) -> io::Result<Vec<u8>> {
         self.questions.ask(&self.client, author, question).await
     }
 
     /// Waits until a peer answers in less than `round_trip`, or until the network has ended.
-    #[doc(hidden)]
     pub async fn near_peer(&self, round_trip: Duration) {
         while let Some(peers) = self.client.ask(Command::Peers).await {
             let hello = |peer: &PeerInfo| self.client.open(addr::peer_id(peer.node), Kind::Hello);
@@ -506,25 +495,21 @@ impl Handle {
     }
 
     /// Dials addresses at which members have been. The search for members does not wait for them.
-    #[doc(hidden)]
     pub async fn try_addresses(&self, addresses: Vec<Multiaddr>) {
         self.client.tell(Command::Try(addresses)).await;
     }
 
     /// Searches the internet as a node without members does, or as one with enough, however many are connected.
-    #[doc(hidden)]
     pub fn seek_member(&self, lacks: bool) {
         self.lacks.send_if_modified(|known| known.replace(lacks) != Some(lacks));
     }
 
     /// Returns the number of bytes of blobs that this node has sent.
-    #[doc(hidden)]
     pub fn uploaded(&self) -> u64 {
         self.upload.passed()
     }
 
     /// Connects to the node behind a tunnel that begins at `address`.
-    #[doc(hidden)]
     pub async fn dial_tunnel(&self, address: Multiaddr) -> Result<NodeId, String> {
         match self.client.ask(|reply| Command::Dial(None, vec![address], reply)).await {
             Some(Dialled::Connected(peer)) => addr::node_id(&peer).ok_or_else(String::new),
@@ -535,7 +520,6 @@ impl Handle {
 
     /// Keeps the tunnel open whose other end has the address `end`. Returns some time after it is
     /// closed or dead.
-    #[doc(hidden)]
     pub async fn hold(&self, end: &Multiaddr) {
         tether::hold(&self.client, end).await;
     }

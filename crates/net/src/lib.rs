@@ -49,7 +49,7 @@ pub use libp2p::Multiaddr;
 pub use libp2p::multiaddr::Protocol as AddrPart;
 pub use limits::{
     BLOBS_PROVIDED, DIRECT_BYTES, GOSSIP_BYTES, GREETING_BYTES, GREETINGS, MEMBERS_HIGH,
-    MEMBERS_LOW, PORTABLE_TOPICS, SLOWEST, TOPICS,
+    MEMBERS_LOW, SLOWEST, TOPICS,
 };
 pub use naming::addr::{AddrError, PeerAddr, parse_listen};
 pub use naming::key_folder::KeyFolder;
@@ -58,10 +58,9 @@ pub use naming::peer_names::{MachineName, PeerNames};
 pub use naming::reach::{is_on_loopback, is_public, link_of};
 pub use naming::swarm_key::{SwarmName, swarm_of_link};
 pub use naming::topic::Topic;
-pub use naming::versions;
-pub use naming::versions::{OtherVersions, agent};
+pub use naming::versions::RefusedPeer;
 pub use removal::{Machine, Roll};
-pub use start::{Config, start, start_with};
+pub use start::{Config, start, start_as, start_with};
 pub use transferring::blob_fetch::FetchError;
 pub use transferring::direct_messages::SendError;
 pub use transferring::event_queue::{Event, Events};

@@ -49,9 +49,6 @@ pub(super) const CLAIMED: usize = 64;
 /// Maximum length of a remembered address, in bytes. An IPv6 address with a QUIC port and a peer's
 /// identity has 67.
 pub(super) const ADDRESS_BYTES: usize = 128;
-/// Maximum length of the software version reported by a peer, in characters. The text also contains
-/// its abilities, and the name of its machine.
-pub(super) const AGENT_CHARS: usize = 512;
 /// Maximum length of a machine's name, in bytes.
 pub(super) const NAME_BYTES: usize = 32;
 /// Maximum number of remembered names of peers. Names of peers that have left are remembered for
@@ -109,15 +106,11 @@ pub const TOPICS: usize = 1_024;
 /// subscriptions in its first message. A peer that refuses a message hears no more gossip from the
 /// sender.
 pub(super) const CONTROL_BYTES: usize = TOPICS * SUBSCRIPTION_BYTES;
-/// Value of [`CONTROL_BYTES`] at peers that keep the default of gossipsub, as release 81c17053 does.
-pub(super) const PORTABLE_CONTROL_BYTES: usize = 16 << 10;
 /// Maximum length of one encoded subscription, in bytes.
 const SUBSCRIPTION_BYTES: usize = TOPIC_BYTES + 12;
-/// Maximum number of subscriptions that all peers accept.
-pub const PORTABLE_TOPICS: usize = PORTABLE_CONTROL_BYTES / SUBSCRIPTION_BYTES;
-/// Maximum number of gossip messages that a node offers or requests at once, such that all peers
-/// accept the list. The encoded identifier of a message has up to 75 bytes.
-pub(super) const GOSSIP_IDS: usize = (PORTABLE_CONTROL_BYTES - SUBSCRIPTION_BYTES) / 75;
+/// Maximum number of gossip messages that a node offers or requests at once. The encoded identifier
+/// of a message has up to 75 bytes, so a list fits [`CONTROL_BYTES`] many times.
+pub(super) const GOSSIP_IDS: usize = 200;
 /// Maximum length of a message of gossipsub, in bytes. Its check of the length also counts the
 /// beginning of the next message, of which up to 8 KiB may have been read.
 pub(super) const GOSSIP_FRAME_BYTES: usize = GOSSIP_BYTES + (16 << 10);

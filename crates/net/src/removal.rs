@@ -84,7 +84,7 @@ pub struct Machine {
 pub struct Roll {
     /// Machines whose nodes have answered.
     pub machines: Vec<Machine>,
-    /// Nodes that others have named, but that cannot be reached, or run an earlier release.
+    /// Nodes that others have named, but that cannot be reached.
     pub silent: Vec<NodeId>,
 }
 

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use essaim_base::holdings::Holdings;
 use essaim_jobs::NodeId;
+use essaim_jobs::PROTOCOL;
 use libp2p::Multiaddr;
 use libp2p::identity::Keypair;
 use tokio::sync::watch;
@@ -25,6 +26,7 @@ use super::naming::key_folder::KeyFolder;
 use super::naming::peer_names::{MachineName, PeerNames};
 use super::naming::reach::is_on_loopback;
 use super::naming::swarm_key::SwarmName;
+use super::naming::versions::{Introduction, RefusedPeers};
 use super::swarm_task::behaviour;
 use super::swarm_task::state::{Parts, SwarmTask};
 use super::transferring::blob_fetch::Fetcher;
@@ -100,6 +102,16 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
 
 /// Starts a node's networking like [`start`]. The pass of a private swarm is kept in `keys`.
 pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Events), NetError> {
+    start_as(PROTOCOL, config, keys).await
+}
+
+/// Starts a node's networking like [`start_with`], with any protocol number. Tests thus play a node
+/// of another version.
+pub async fn start_as(
+    protocol: u16,
+    config: Config,
+    keys: KeyFolder,
+) -> Result<(Handle, Events), NetError> {
     let is_offline = config.is_offline;
     let config = if is_offline {
         Config { peers: Vec::new(), mdns: false, internet: None, local_dir: None, ..config }
@@ -114,7 +126,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     let mdns = uses_local_network(&config);
     let mut swarm = behaviour::swarm(
         key,
-        config.name.as_ref(),
+        &Introduction { protocol, name: config.name.clone() },
         membership.clone(),
         mdns,
         heard.clone(),
@@ -134,7 +146,8 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     let (same_key, same_key_now) = watch::channel(None);
     let (unreached, unreached_now) = watch::channel(Vec::new());
     let names = PeerNames::new(node, config.name);
-    let (other_versions, other_versions_now) = watch::channel(Vec::new());
+    let refused = RefusedPeers::default();
+    let refused_now = refused.subscribe();
     let outboxes = Outboxes::new(client.clone(), event_queue.clone());
     let upload = UploadLimit::new(config.upload);
     let packer = Packer::default();
@@ -150,7 +163,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
         counters: counters.clone(),
         node,
         names: names.clone(),
-        other_versions,
+        refused,
         name: config.swarm.clone(),
         membership: membership.clone(),
         serve: Serve::clone(&config.serve),
@@ -212,7 +225,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
             listen: config.listen.into(),
             membership,
             names,
-            other_versions: other_versions_now,
+            refused: refused_now,
             client,
             counters,
             outboxes,
@@ -295,7 +308,7 @@ mod tests {
         let name: SwarmName = "test".parse().expect("a name");
         let swarm = behaviour::swarm(
             Keypair::generate_ed25519(),
-            None,
+            &Introduction { protocol: PROTOCOL, name: None },
             &name,
             false,
             Heard::default(),

@@ -11,7 +11,7 @@ use essaim_jobs::{JobId, decode};
 use essaim_net::{Topic, Verdict};
 
 use super::tuning::TUNING;
-use super::wire::{self, ANNOUNCEMENT_BYTES, Announcement, AnnouncementError, AuthorLocation};
+use super::wire::{ANNOUNCEMENT_BYTES, Announcement, AnnouncementError, AuthorLocation};
 
 /// Maximum number of jobs whose latest forwarded announcement is remembered.
 const MAX_JOBS: usize = 4_096;
@@ -59,12 +59,8 @@ impl GossipFilter {
     }
 
     fn judge_announcement(&self, now: Duration, bytes: &[u8]) -> Verdict {
-        // A message of another version is valid, and nodes of that version pass it on.
-        let unread = wire::other_version(bytes).map_or(Verdict::Reject, |_| Verdict::Ignore);
-        let decoded = decode::<Announcement>(bytes, ANNOUNCEMENT_BYTES).ok();
-        let Some(announcement) = decoded.filter(|read| read.manifest.body.has_known_version())
-        else {
-            return unread;
+        let Ok(announcement) = decode::<Announcement>(bytes, ANNOUNCEMENT_BYTES) else {
+            return Verdict::Reject;
         };
         // This check comes first, because it is much cheaper than those of the signatures.
         if announcement.manifest.body.is_native() && !self.is_private {

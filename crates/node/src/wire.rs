@@ -8,7 +8,6 @@ use coordinator_free::Invitation;
 use coordinator_free::message::{MESSAGE_BYTES, Message};
 use essaim_jobs::bounds::{self, Text};
 use essaim_jobs::logs::Pieces;
-use essaim_jobs::manifest::VERSION;
 use essaim_jobs::step::{Entry, Preview};
 use essaim_jobs::{
     AuthorId, BlobRef, ChunkIndex, JobId, JobOptions, Manifest, ManifestError, NodeId, Signable,
@@ -264,8 +263,8 @@ pub enum Direct {
     },
     /// Notice to an author that the sender does not work on the author's job, or works slowly.
     Standby {
-        /// Identifier of the job, or `None` if the sender cannot read the job's announcement.
-        job: Option<JobId>,
+        /// Identifier of the job.
+        job: JobId,
         /// Name of the reason for not working on the job, such as `paused`. Empty if the sender
         /// works on the job again.
         reason: Text<REASON_BYTES>,
@@ -353,14 +352,6 @@ pub struct Fellow {
     pub addresses: Vec<Text<ADDRESS_BYTES>>,
 }
 
-/// Returns the version of an announcement's manifest, if it is not the usual one. The bytes are an
-/// encoded [`Announcement`]. The version comes first in every form of the manifest.
-#[must_use]
-pub fn other_version(announcement: &[u8]) -> Option<u16> {
-    let (version, _) = postcard::take_from_bytes::<u16>(announcement).ok()?;
-    (version != VERSION).then_some(version)
-}
-
 impl Direct {
     /// Returns the name under which the message is counted.
     pub(crate) fn kind(&self) -> &'static str {
@@ -396,6 +387,7 @@ impl Direct {
             Direct::Keep { job, .. }
             | Direct::Kept { job, .. }
             | Direct::Member { job, .. }
+            | Direct::Standby { job, .. }
             | Direct::Fellows { job, .. }
             | Direct::Files { job, .. }
             | Direct::Watch { job, .. }
@@ -404,7 +396,6 @@ impl Direct {
             | Direct::Stepping { job, .. }
             | Direct::Made { job, .. }
             | Direct::Endless { job, .. } => Some(*job),
-            Direct::Standby { job, .. } => *job,
             Direct::Owner(_) => None,
         }
     }
@@ -418,15 +409,6 @@ impl Direct {
         let is_announcement = message.first() == Some(&0);
         let max = if is_announcement { ANNOUNCEMENT_BYTES + 1 } else { DIRECT_BYTES };
         decode(message, max)
-    }
-
-    /// Returns the version of the manifest in an announcement message, if it is not the usual
-    /// one. The bytes are an encoded [`Direct::Announce`].
-    #[must_use]
-    pub fn other_version(message: &[u8]) -> Option<u16> {
-        // The first byte is the variant's index.
-        let announcement = message.strip_prefix(&[0])?;
-        other_version(announcement)
     }
 }
 

@@ -210,6 +210,6 @@ pub fn remedy(note: &FailureNote) -> Option<&'static str> {
         Resource::Time => Some("allow more time (--timeout)"),
         Resource::Fuel => Some("allow more fuel (--fuel)"),
         Resource::Output => Some("allow more output (--max-output)"),
-        Resource::Unknown(_) => None,
+        Resource::ExitStatus => None,
     }
 }

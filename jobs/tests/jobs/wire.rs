@@ -84,12 +84,15 @@ fn leaf() -> impl Strategy<Value = Leaf> {
 }
 
 fn note() -> impl Strategy<Value = FailureNote> {
-    let limit = (any::<u8>(), any::<u64>())
-        .prop_map(|(resource, value)| Limit { resource: Resource::from(resource), value });
+    let limit =
+        (prop_oneof![0..4_u8, Just(u8::MAX)], any::<u64>()).prop_map(|(resource, value)| Limit {
+            resource: Resource::try_from(resource).unwrap(),
+            value,
+        });
     let texts = ("[ -~é]{0,60}", "[ -~é]{0,20}");
-    (any::<bool>(), any::<u8>(), prop::option::of(limit), texts).prop_map(
+    (any::<bool>(), 0..11_u8, prop::option::of(limit), texts).prop_map(
         |(deterministic, kind, limit, (message, hint))| {
-            let kind = FailureKind::from(kind);
+            let kind = FailureKind::try_from(kind).unwrap();
             FailureNote { deterministic, kind, limit, message, hint }
         },
     )

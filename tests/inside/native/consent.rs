@@ -42,7 +42,7 @@ fn a_node_of_a_public_swarm_ignores_a_native_job_whatever_a_peer_claims() {
     // The node answers in order, and refuses the second job aloud.
     let second = announce("flight");
     let first_answer = liar.hears(|_, direct| match direct {
-        Direct::Standby { job, .. } => job,
+        Direct::Standby { job, .. } => Some(job),
         _ => None,
     });
     assert_eq!(first_answer, second);

@@ -11,7 +11,7 @@
  *   | { type: "accepted", chunks: number, number: number }
  *   | { type: "alive" }} Order
  * @typedef {{ type: string, job?: number, chunk?: number, len?: number, reason?: string }} Reply
- * @typedef {{ key: string, name: string, is_named: string, device: string, cores: string }} Hello
+ * @typedef {{ release: string, protocol: string, key: string, name: string, is_named: string, device: string, cores: string }} Hello
  * @typedef {Uint8Array<ArrayBuffer>} Bytes
  *
  * @typedef {object} Listener

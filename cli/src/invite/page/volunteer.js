@@ -4,6 +4,7 @@ import { MEANS, keepAwake } from "./awake.js";
 import { Connection } from "./connection.js";
 import { Crew } from "./crew.js";
 import { chunksWord, element, number, showJob, write } from "./progress.js";
+import { VERSION } from "./version.js";
 
 /** Intervals between two updates of the figures, and between two questions about the node's jobs. */
 const SHOW_MS = 200;
@@ -17,6 +18,8 @@ const FAREWELLS = {
   replaced: "You have opened this page a second time, and the work goes on there.",
   misbehaved: "The connection has ended after an error. Reload this page.",
 };
+/** Beginning of the reason for a page with another protocol number. The version of the node follows. */
+const OTHER_VERSION = "other-version ";
 /** Labels and colours of the states. */
 const STATES = {
   working: ["working", "good"],
@@ -85,7 +88,7 @@ function start() {
   const cores = element("cores").value;
   farewell = "";
   crew.reset(Number(cores));
-  const hello = { key, name: element("name").value, is_named: String(element("named").checked), device: device(), cores };
+  const hello = { ...VERSION, key, name: element("name").value, is_named: String(element("named").checked), device: device(), cores };
   connection = new Connection(hello, {
     onOrder: (order, payload) => (order.type === "accepted" ? (standing = order) : crew.follow(order, payload)),
     onLost: () => crew.reset(),
@@ -128,6 +131,10 @@ function problem() {
   if (isUntold && !element("named").checked && standing.chunks > 0 && (!isReachable || farewell === "ended")) {
     const advice = farewell === "ended" ? "This invitation has ended, so tell" : "Keep this page open until it is back, or tell";
     return `The inviting machine does not know that you want no thanks by name. ${advice} the person who has invited you.`;
+  }
+  if (farewell.startsWith(OTHER_VERSION)) {
+    const ours = `essaim ${VERSION.release} (protocol ${VERSION.protocol})`;
+    return `This page is from ${ours}, but the inviting machine now runs ${farewell.slice(OTHER_VERSION.length)}. Reload this page.`;
   }
   if (farewell) return FAREWELLS[farewell] ?? FAREWELLS.misbehaved;
   if (!isReachable && !connection?.isOpen) {

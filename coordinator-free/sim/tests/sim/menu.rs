@@ -457,7 +457,7 @@ fn gossipers(world: &mut Scenario, rng: &mut Rng) -> bool {
     !world.gossipers.is_empty()
 }
 
-/// Makes the job an open one, whose chunks come in bursts. It ends with its author, and the releases and tabs take no part.
+/// Makes the job an open one, whose chunks come in bursts. It ends with its author, and gossiping nodes and tabs take no part.
 fn steps(world: &mut Scenario, rng: &mut Rng) -> bool {
     const MOST: u32 = 400;
     let unfit = ["author-restart", "author-moves", "detached", "gossipers", "tabs"];

@@ -31,9 +31,8 @@ pub struct PeerInfo {
     /// Public IP address of the peer, or its first 48 bits in IPv6. All peers behind relays have
     /// the same one, which no machine has. `None` for a peer in this local network.
     pub network: Option<IpAddr>,
-    /// Software version reported by the peer. The text has the form of [`crate::agent`], and is
-    /// empty until it is received.
-    pub agent: String,
+    /// True once the peer has announced its addresses.
+    pub is_identified: bool,
 }
 
 /// Description of a node's spare CPU, sent to peers on request.

@@ -3,9 +3,10 @@
 //!
 //! `libp2p-stream` is not used because it silently drops incoming streams while one waits, keeps an
 //! entry for every past connection, and can leave an opener waiting for ever. Every connection
-//! begins with a *hello*: a stream of a protocol named after the swarm, opened and closed. A peer
-//! that negotiates the hello is a member, and one that refuses it is a stranger. The swarm task
-//! disconnects peers that do neither.
+//! begins with a *hello*: a stream that is named after the swarm and the protocol number, opened and
+//! closed. A peer that negotiates the hello is a member. One that refuses it is asked for
+//! [`Kind::Swarm`], and is a stranger if it refuses that, too. The swarm task disconnects peers that
+//! do not become members.
 
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
@@ -32,14 +33,16 @@ use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol};
 use super::hints::Hints;
 use crate::limits;
 use crate::naming::swarm_key::SwarmName;
-use crate::naming::{addr, reach};
+use crate::naming::{addr, reach, versions};
 use crate::tuning::CONNECTIONS;
 
 /// Purpose of a stream between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Proof that a node belongs to the swarm. The stream carries no bytes.
+    /// Proof that a node belongs to the swarm, and has this protocol number. The stream carries no bytes.
     Hello,
+    /// Proof that a node belongs to the swarm, whatever its protocol number. The stream carries no bytes.
+    Swarm,
     /// Direct messages from one node to another.
     Direct,
     /// Requests for small blobs, and the answers.
@@ -62,9 +65,13 @@ pub enum Kind {
     Files,
 }
 
+/// Number in the name of [`Kind::Swarm`], in the place of the protocol number.
+const ANY_PROTOCOL: u16 = 1;
+
 /// Each kind of stream, in the order of [`Kind`], with the word in the name of its protocol.
-pub(super) const KINDS: [(Kind, &str); 11] = [
+pub(super) const KINDS: [(Kind, &str); 12] = [
     (Kind::Hello, "hello"),
+    (Kind::Swarm, "hello"),
     (Kind::Direct, "direct"),
     (Kind::Blob, "blob"),
     (Kind::Advert, "advert"),
@@ -116,6 +123,8 @@ pub struct Opening {
 pub enum Event {
     /// A peer has proved that it belongs to this swarm.
     Member(PeerId),
+    /// A peer belongs to this swarm, but has another protocol number.
+    OtherProtocol(PeerId),
     /// A peer belongs to another swarm.
     Stranger(PeerId),
     /// A stream opened by a peer.
@@ -145,11 +154,10 @@ pub struct Behaviour {
 }
 
 impl Behaviour {
-    pub fn new(swarm: &SwarmName) -> Behaviour {
-        let swarm = swarm.scope();
-        let name = |(_, kind)| {
-            StreamProtocol::try_from_owned(format!("/essaim/{swarm}/{kind}/1"))
-                .expect("the protocol name begins with a slash")
+    pub fn new(swarm: &SwarmName, protocol: u16) -> Behaviour {
+        let name = |(kind, word)| {
+            let number = if kind == Kind::Swarm { ANY_PROTOCOL } else { protocol };
+            versions::stream_name(swarm, word, number)
         };
         Behaviour {
             protocols: Protocols(Arc::new(KINDS.map(name))),
@@ -218,7 +226,7 @@ impl Behaviour {
         Handler {
             peer,
             protocols: self.protocols.clone(),
-            openings: VecDeque::from([None]),
+            openings: VecDeque::from([Purpose::Proof(Kind::Hello)]),
             events: VecDeque::new(),
         }
     }
@@ -342,12 +350,21 @@ pub fn dial_error_text(error: &DialError) -> String {
     }
 }
 
+/// Reason for which a handler opens a stream.
+#[derive(Debug)]
+pub enum Purpose {
+    /// The handler finds out if the peer is a member.
+    Proof(Kind),
+    /// A caller waits for the stream.
+    Request(Opening),
+}
+
 /// Handler of the streams on one connection.
 pub struct Handler {
     peer: PeerId,
     protocols: Protocols,
-    /// Streams to be opened on the connection. `None` is the proof of membership.
-    openings: VecDeque<Option<Opening>>,
+    /// Streams to be opened on the connection.
+    openings: VecDeque<Purpose>,
     events: VecDeque<Event>,
 }
 
@@ -357,7 +374,7 @@ impl ConnectionHandler for Handler {
     type InboundProtocol = Protocols;
     type OutboundProtocol = Outbound;
     type InboundOpenInfo = ();
-    type OutboundOpenInfo = Option<Opening>;
+    type OutboundOpenInfo = Purpose;
 
     fn listen_protocol(&self) -> SubstreamProtocol<Protocols> {
         SubstreamProtocol::new(self.protocols.clone(), ()).with_timeout(CONNECTIONS.negotiate)
@@ -366,31 +383,31 @@ impl ConnectionHandler for Handler {
     fn poll(
         &mut self,
         _: &mut Context<'_>,
-    ) -> Poll<ConnectionHandlerEvent<Outbound, Option<Opening>, Event>> {
+    ) -> Poll<ConnectionHandlerEvent<Outbound, Purpose, Event>> {
         if let Some(event) = self.events.pop_front() {
             return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(event));
         }
-        let Some(opening) = self.openings.pop_front() else { return Poll::Pending };
-        let kind = opening.as_ref().map_or(Kind::Hello, |opening| opening.kind);
+        let Some(purpose) = self.openings.pop_front() else { return Poll::Pending };
+        let (Purpose::Proof(kind) | Purpose::Request(Opening { kind, .. })) = purpose;
         let name = self.protocols.0[kind as usize].clone();
-        let protocol = SubstreamProtocol::new(Outbound::new(name), opening);
+        let protocol = SubstreamProtocol::new(Outbound::new(name), purpose);
         Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest {
             protocol: protocol.with_timeout(CONNECTIONS.negotiate),
         })
     }
 
     fn on_behaviour_event(&mut self, opening: Opening) {
-        self.openings.push_back(Some(opening));
+        self.openings.push_back(Purpose::Request(opening));
     }
 
     fn on_connection_event(
         &mut self,
-        event: ConnectionEvent<'_, Protocols, Outbound, (), Option<Opening>>,
+        event: ConnectionEvent<'_, Protocols, Outbound, (), Purpose>,
     ) {
         match event {
             // The negotiation of a hello is all of it.
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
-                protocol: (Kind::Hello, _),
+                protocol: (Kind::Hello | Kind::Swarm, _),
                 ..
             }) => {}
             // A stream beyond the limit is dropped, which its opener notices.
@@ -404,10 +421,11 @@ impl ConnectionHandler for Handler {
                 protocol,
                 info,
             }) => match info {
-                Some(opening) => {
+                Purpose::Request(opening) => {
                     let _ = opening.reply.send(Ok(protocol));
                 }
-                None => self.events.push_back(Event::Member(self.peer)),
+                Purpose::Proof(Kind::Hello) => self.events.push_back(Event::Member(self.peer)),
+                Purpose::Proof(_) => self.events.push_back(Event::OtherProtocol(self.peer)),
             },
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {
                 let error = match error {
@@ -416,13 +434,14 @@ impl ConnectionHandler for Handler {
                     StreamUpgradeError::Io(_) => OpenError::Lost,
                 };
                 match info {
-                    Some(opening) => {
+                    Purpose::Request(opening) => {
                         let _ = opening.reply.send(Err(error));
                     }
-                    None if error == OpenError::NotSpoken => {
-                        self.events.push_back(Event::Stranger(self.peer));
+                    Purpose::Proof(_) if error != OpenError::NotSpoken => {}
+                    Purpose::Proof(Kind::Hello) => {
+                        self.openings.push_back(Purpose::Proof(Kind::Swarm));
                     }
-                    None => {}
+                    Purpose::Proof(_) => self.events.push_back(Event::Stranger(self.peer)),
                 }
             }
             _ => {}
@@ -452,6 +471,7 @@ impl InboundUpgrade<Stream> for Protocols {
 
 #[cfg(test)]
 mod tests {
+    use essaim_jobs::PROTOCOL;
     use libp2p::swarm::DialFailure;
 
     use super::*;
@@ -459,7 +479,7 @@ mod tests {
 
     #[test]
     fn streams_use_the_latest_direct_connection() {
-        let mut streams = Behaviour::new(&SwarmName::default());
+        let mut streams = Behaviour::new(&SwarmName::default(), PROTOCOL);
         let peer = PeerId::random();
         let id = ConnectionId::new_unchecked;
         let mut connect = |number, is_relayed| {
@@ -475,7 +495,7 @@ mod tests {
 
     #[test]
     fn a_node_that_has_found_a_relay_dials_once_more() {
-        let mut streams = Behaviour::new(&SwarmName::default());
+        let mut streams = Behaviour::new(&SwarmName::default(), PROTOCOL);
         let peer = PeerId::random();
         let (reply, _opened) = oneshot::channel();
         streams.open(peer, Opening { kind: Kind::Direct, reply });
@@ -490,7 +510,7 @@ mod tests {
 
     #[test]
     fn an_address_that_arrives_during_a_dial_is_tried_before_a_stream_fails() {
-        let mut streams = Behaviour::new(&SwarmName::default());
+        let mut streams = Behaviour::new(&SwarmName::default(), PROTOCOL);
         let peer = PeerId::random();
         let connection_id = ConnectionId::new_unchecked(1);
         let dial = |streams: &mut Behaviour| {
@@ -524,7 +544,7 @@ mod tests {
 
     #[test]
     fn a_relay_is_dialled_at_all_addresses_that_a_peer_behind_it_has_named() {
-        let mut streams = Behaviour::new(&SwarmName::default());
+        let mut streams = Behaviour::new(&SwarmName::default(), PROTOCOL);
         let peer = PeerId::random();
         let relay = PeerId::random();
         let circuit = format!("{}/p2p/{relay}/p2p-circuit", port(1));

@@ -1,5 +1,5 @@
 //! Encryption of direct TCP connections. Two machines with instructions for AES use libp2p's TLS with
-//! AES-GCM, which takes a quarter of the time of Noise's cipher. All others, and the releases, use Noise.
+//! AES-GCM, which takes a quarter of the time of Noise's cipher. All others use Noise.
 
 use std::io;
 use std::net::Ipv4Addr;

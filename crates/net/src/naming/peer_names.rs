@@ -1,7 +1,7 @@
 //! Names of machines, by which people tell peers apart. Anybody can choose any name. A name
 //! therefore appears beside the identifier of its peer, and never decides anything.
 //!
-//! A node tells its name in the version text of libp2p's identify protocol ([`crate::agent`]).
+//! A node tells its name in the agent text of libp2p's identify protocol (see `versions`).
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
@@ -12,11 +12,8 @@ use essaim_base::locking::Locking;
 use essaim_jobs::NodeId;
 
 use super::addr::AddrError;
-use super::versions::agent;
 use crate::limits;
 
-/// Beginning of the word in a version text that contains the name of the machine.
-const WORD: &str = "name/";
 /// Host names of machines without a name of their own.
 const NAMELESS: [&str; 3] = ["", "localhost", "(none)"];
 
@@ -36,11 +33,6 @@ impl MachineName {
         let first = name.split('.').next().filter(|first| !NAMELESS.contains(first))?;
         let fitting = |c: char| if c.is_ascii() && fits(c as u8) { c } else { '-' };
         first.chars().take(limits::NAME_BYTES).map(fitting).collect::<String>().parse().ok()
-    }
-
-    /// Returns the version text of a node with the name `name`.
-    pub(crate) fn agent_with(name: Option<&MachineName>) -> String {
-        name.map_or_else(agent, |name| format!("{} {WORD}{name}", agent()))
     }
 }
 
@@ -100,18 +92,7 @@ impl PeerNames {
         node.short() + &name
     }
 
-    /// Remembers the name in the version text `agent` of a peer. An invalid name is ignored.
-    pub(crate) fn learn(&self, node: NodeId, agent: &str) {
-        let mut words = agent.split(' ').filter_map(|word| word.strip_prefix(WORD));
-        if let Some(name) = words.find_map(|name| name.parse().ok()) {
-            self.insert(node, name);
-        }
-    }
-}
-
-impl PeerNames {
     /// Remembers the name of a peer. Forgets the peer that was met first if there are too many.
-    #[doc(hidden)]
     pub fn insert(&self, node: NodeId, name: MachineName) {
         let known = &mut *self.0.locked();
         if known.names.insert(node, name).is_none() {
@@ -167,19 +148,12 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_name_arrives_in_the_version_text() {
+    fn a_label_has_the_name_once_it_is_known() {
         let names = PeerNames::default();
         let node = NodeId([0x1a; 32]);
         assert_eq!(names.label(&node), "1a1a1a1a");
-        names.learn(node, "essaim/9 manifest/9 name/a\u{202e}b");
-        assert_eq!(names.of(&node), None, "an invalid name");
-        let name = named(&"x".repeat(32));
-        let agent = MachineName::agent_with(Some(&name));
-        assert!(agent.len() <= limits::AGENT_CHARS, "{agent}");
-        names.learn(node, &agent);
-        assert_eq!(names.label(&node), format!("1a1a1a1a@{name}"));
-        names.learn(node, &MachineName::agent_with(None));
-        assert_eq!(names.of(&node), Some(name));
+        names.insert(node, named("lab-3"));
+        assert_eq!(names.label(&node), "1a1a1a1a@lab-3");
     }
 
     #[test]

@@ -19,8 +19,8 @@ impl Topic {
     pub(crate) fn name(&self, swarm: &SwarmName) -> IdentTopic {
         let swarm = swarm.scope();
         IdentTopic::new(match self {
-            Topic::Jobs => format!("/essaim/{swarm}/jobs/1"),
-            Topic::Job(job) => format!("/essaim/{swarm}/job/1/{job}"),
+            Topic::Jobs => format!("/essaim/{swarm}/jobs"),
+            Topic::Job(job) => format!("/essaim/{swarm}/job/{job}"),
         })
     }
 }

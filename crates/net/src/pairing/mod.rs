@@ -10,6 +10,7 @@
 
 mod code;
 mod exchange;
+mod meeting;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -17,17 +18,19 @@ use std::io;
 use std::path::Path;
 use std::pin::pin;
 
+use essaim_jobs::{PROTOCOL, Version};
 use futures::channel::oneshot;
 use futures::{AsyncReadExt, AsyncWriteExt, StreamExt};
 use libp2p::identity::Keypair;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{NetworkBehaviour, SwarmEvent};
-use libp2p::{Multiaddr, PeerId, Stream, Swarm, SwarmBuilder, mdns};
-use tokio::time::{Instant, interval_at, timeout};
+use libp2p::{Multiaddr, PeerId, Stream, Swarm, SwarmBuilder, identify, mdns};
+use tokio::time::{Instant, interval_at, sleep, timeout};
 
 pub use self::code::{Code, CodeError};
 
 use self::exchange::{MAC_BYTES, POINT_BYTES, Taker, WrongCode};
+use self::meeting::Meetings;
 use super::connecting::framing::{read_untimed, send_untimed};
 use super::connecting::listening::{self, NetError};
 use super::connecting::streams::{self, Kind, OpenError, Opening, dial_error_text};
@@ -37,7 +40,8 @@ use super::finding::neighbours::LocalDiscovery;
 use super::limits;
 use super::naming::addr::PeerAddr;
 use super::naming::swarm_key::SwarmName;
-use super::tuning::{CONNECTIONS, PAIRING};
+use super::naming::versions::Introduction;
+use super::tuning::{CONNECTIONS, DISCOVERY, PAIRING};
 
 /// Reason why two machines were not paired.
 #[derive(Debug, thiserror::Error)]
@@ -53,6 +57,9 @@ pub enum PairError {
         /// Error of the last attempt to connect, after a colon. Empty if there was none.
         reason: String,
     },
+    /// The other machine has another protocol number.
+    #[error("{}", .0.refusal("the other machine").message)]
+    OtherVersion(Version),
     /// The codes on the two machines differ. The code is no longer valid.
     #[error("the codes on the two machines differ")]
     WrongCode,
@@ -89,6 +96,9 @@ impl PairError {
                 "run `essaim pair` on the other machine, and use the command with --peer that it \
                  prints"
             }
+            PairError::OtherVersion(_) => {
+                "install the same version of essaim on both machines, and run `essaim pair` again"
+            }
             PairError::WrongCode => {
                 "a code allows one attempt: run `essaim pair` again for a new code; if nobody \
                  mistyped the code, somebody else in the network has tried to guess it"
@@ -118,6 +128,7 @@ impl From<WrongCode> for PairError {
 struct Behaviour {
     limits: connection_limits::Behaviour,
     streams: streams::Behaviour,
+    identify: identify::Behaviour,
     mdns: LocalDiscovery,
 }
 
@@ -128,9 +139,11 @@ fn swarm(number: u8, mdns: bool) -> Result<Swarm<Behaviour>, NetError> {
     let me = key.public().to_peer_id();
     // No swarm of nodes has a name with a space.
     let name = SwarmName::of_pairing(number);
+    let introduction = Introduction { protocol: PROTOCOL, name: None };
     let behaviour = Behaviour {
         limits: connection_limits::Behaviour::new(),
-        streams: streams::Behaviour::new(&name),
+        streams: streams::Behaviour::new(&name, PROTOCOL),
+        identify: identify::Behaviour::new(introduction.config(&name, key.public())),
         mdns: LocalDiscovery::new(me, mdns),
     };
     Ok(SwarmBuilder::with_existing_identity(key)
@@ -196,19 +209,23 @@ impl Offer {
     pub async fn give(self, shared: &SwarmName, file: &Path) -> Result<(), PairError> {
         let Offer { code, mut swarm, .. } = self;
         let me = *swarm.local_peer_id();
+        let mut meetings = Meetings::new(code.number());
         let first = async {
             loop {
                 let event = swarm.select_next_some().await;
+                if let Some(version) = meetings.other_version(&event) {
+                    return Err(refuse(&mut swarm, version).await);
+                }
                 if let SwarmEvent::Behaviour(BehaviourEvent::Streams(event)) = event
                     && let streams::Event::Inbound(taker, Kind::Direct, stream) = event
                 {
-                    return (taker, stream);
+                    return Ok((taker, stream));
                 }
             }
         };
         // Only the first stream is answered: there is one guess per code.
         let (taker, stream) =
-            timeout(PAIRING.valid, first).await.map_err(|_| PairError::Expired)?;
+            timeout(PAIRING.valid, first).await.map_err(|_| PairError::Expired)??;
         run(&mut swarm, give_to(stream, &code, [taker, me], shared, file)).await
     }
 }
@@ -237,6 +254,7 @@ pub async fn take(code: &Code, peers: &[PeerAddr], file: &Path) -> Result<SwarmN
             Err(error) => reason = format!(": {error}"),
         }
     }
+    let mut meetings = Meetings::new(number);
     let search = async {
         let mut again = interval_at(Instant::now() + PAIRING.ask_again, PAIRING.ask_again);
         while peers.is_empty() || dials > 0 {
@@ -248,9 +266,12 @@ pub async fn take(code: &Code, peers: &[PeerAddr], file: &Path) -> Result<SwarmN
                     continue;
                 }
             };
+            if let Some(version) = meetings.other_version(&event) {
+                return Some(Err(refuse(&mut swarm, version).await));
+            }
             match event {
                 SwarmEvent::Behaviour(BehaviourEvent::Streams(streams::Event::Member(peer))) => {
-                    return Some(peer);
+                    return Some(Ok(peer));
                 }
                 SwarmEvent::Behaviour(BehaviourEvent::Streams(streams::Event::Stranger(peer))) => {
                     let _ = swarm.disconnect_peer_id(peer);
@@ -279,11 +300,17 @@ pub async fn take(code: &Code, peers: &[PeerAddr], file: &Path) -> Result<SwarmN
         None
     };
     let found = timeout(PAIRING.search, search).await.ok().flatten();
-    let giver = found.ok_or(PairError::NotFound { number, reason })?;
+    let giver = found.ok_or(PairError::NotFound { number, reason })??;
     let me = *swarm.local_peer_id();
     let (reply, opened) = oneshot::channel();
     swarm.behaviour_mut().streams.open(giver, Opening { kind: Kind::Direct, reply });
     run(&mut swarm, take_from(opened, code, [me, giver], file)).await
+}
+
+/// Returns the error about a machine of another version, after that has had time to hear this one's.
+async fn refuse(swarm: &mut Swarm<Behaviour>, version: Version) -> PairError {
+    run(swarm, sleep(DISCOVERY.newcomer)).await;
+    PairError::OtherVersion(version)
 }
 
 /// Runs an exchange, while `swarm` handles its connection.
@@ -324,9 +351,7 @@ async fn give_to(
         if is_right { Ok(secret) } else { Err(PairError::WrongCode) }
     });
     let sealed = proven.await?.seal(shared).ok_or(PairError::Public)?;
-    // A key with a pass is too long for one byte. Its length follows a zero.
-    let [high, low] = u16::try_from(sealed.len()).map_err(io::Error::other)?.to_be_bytes();
-    let length = if high == 0 { vec![low] } else { vec![0, high, low] };
+    let length = u16::try_from(sealed.len()).map_err(io::Error::other)?.to_be_bytes();
     save(shared, file)?;
     let confirmed = in_time(async {
         stream.write_all(&length).await?;
@@ -353,8 +378,7 @@ async fn take_from(
         let secret = taker.finish(&second)?;
         send_untimed(&mut stream, secret.proof().as_bytes()).await?;
         // The giver closes the stream without a word if the code is wrong.
-        let [short] = read_untimed(&mut stream).await.map_err(|_| PairError::WrongCode)?;
-        let length = if short == 0 { read_untimed(&mut stream).await? } else { [0, short] };
+        let length = read_untimed(&mut stream).await.map_err(|_| PairError::WrongCode)?;
         let mut sealed = vec![0; u16::from_be_bytes(length).into()];
         stream.read_exact(&mut sealed).await?;
         Ok((secret.open(&sealed)?, stream))

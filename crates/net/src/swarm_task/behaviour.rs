@@ -4,8 +4,7 @@ use libp2p::gossipsub::{self, TopicHash};
 use libp2p::identity::Keypair;
 use libp2p::swarm::NetworkBehaviour;
 use libp2p::{
-    PeerId, StreamProtocol, Swarm, SwarmBuilder, Transport, identify, kad,
-    memory_connection_limits, ping,
+    PeerId, Swarm, SwarmBuilder, Transport, identify, kad, memory_connection_limits, ping,
 };
 
 use crate::connecting::counted::Counted;
@@ -19,8 +18,8 @@ use crate::finding::dht::Dht;
 use crate::finding::neighbours::LocalDiscovery;
 use crate::finding::provider_store::ProviderStore;
 use crate::limits;
-use crate::naming::peer_names::MachineName;
 use crate::naming::swarm_key::SwarmName;
+use crate::naming::versions::{Introduction, stream_name};
 use crate::tuning::{CONNECTIONS, DHT, GOSSIP, Interval};
 
 type TopicFilter = gossipsub::MaxCountSubscriptionFilter<
@@ -43,11 +42,11 @@ pub struct Behaviour {
     pub mdns: LocalDiscovery,
 }
 
-/// Creates a node's libp2p swarm, which does not listen for connections yet. `machine` is the name
-/// of this machine. Signs of life of peers are added to `heard`, and all streams to `counters`.
+/// Creates a node's libp2p swarm, which does not listen for connections yet. Signs
+/// of life of peers are added to `heard`, and all streams to `counters`.
 pub fn swarm(
     key: Keypair,
-    machine: Option<&MachineName>,
+    introduction: &Introduction,
     membership: impl Into<Membership>,
     mdns: bool,
     heard: Heard,
@@ -57,28 +56,23 @@ pub fn swarm(
     let name = &membership.swarm();
     let transport = |reason: String| NetError::Transport { reason };
     let me = key.public().to_peer_id();
+    let protocol = introduction.protocol;
     let (nat, circuits) = Protocols::new(me);
     let behaviour = Behaviour {
         limits: connection_limits::Behaviour::new(),
         memory: memory_connection_limits::Behaviour::with_max_percentage(limits::MEMORY_SHARE),
-        streams: streams::Behaviour::new(name),
+        streams: streams::Behaviour::new(name, protocol),
         nat,
         identify: identify::Behaviour::new(
-            identify::Config::new(format!("/essaim/{}", name.scope()), key.public())
-                .with_agent_version(MachineName::agent_with(machine))
-                .with_interval(CONNECTIONS.identify)
-                // Peers learn only the addresses at which others can connect to this node.
-                .with_hide_listen_addrs(true)
-                // Addresses enter the DHT's routing table through this module's own filter instead.
-                .with_cache_size(0),
+            introduction.config(name, key.public()).with_interval(CONNECTIONS.identify),
         ),
         ping: ping::Behaviour::new(
             ping::Config::new()
                 .with_interval(CONNECTIONS.ping)
                 .with_timeout(CONNECTIONS.ping_answer),
         ),
-        dht: dht(me, name),
-        gossip: gossip_config(name)
+        dht: dht(me, name, protocol),
+        gossip: gossip_config(name, protocol)
             .and_then(|config| gossip(&key, config))
             .map_err(|reason| transport(reason.to_owned()))?,
         mdns: LocalDiscovery::new(me, mdns),
@@ -106,11 +100,9 @@ pub fn swarm(
     Ok(swarm)
 }
 
-fn dht(me: PeerId, name: &SwarmName) -> Dht {
-    let protocol = StreamProtocol::try_from_owned(format!("/essaim/{}/kad/1", name.scope()))
-        .expect("the protocol name begins with a slash");
+fn dht(me: PeerId, name: &SwarmName, protocol: u16) -> Dht {
     let Interval { shortest, longest } = DHT.provide;
-    let mut config = kad::Config::new(protocol);
+    let mut config = kad::Config::new(stream_name(name, "kad", protocol));
     config
         .set_query_timeout(DHT.query_fails)
         .set_max_packet_size(limits::DHT_MESSAGE_BYTES)
@@ -132,9 +124,9 @@ fn dht(me: PeerId, name: &SwarmName) -> Dht {
     Dht::new(dht)
 }
 
-pub fn gossip_config(name: &SwarmName) -> Result<gossipsub::Config, &'static str> {
+fn gossip_config(name: &SwarmName, protocol: u16) -> Result<gossipsub::Config, &'static str> {
     gossipsub::ConfigBuilder::default()
-        .protocol_id_prefix(format!("/essaim/{}/gossip", name.scope()))
+        .protocol_id_prefix(stream_name(name, "gossip", protocol).to_string())
         .validation_mode(gossipsub::ValidationMode::Strict)
         .validate_messages()
         .max_transmit_size(limits::GOSSIP_FRAME_BYTES)
@@ -154,7 +146,7 @@ pub fn gossip_config(name: &SwarmName) -> Result<gossipsub::Config, &'static str
         .map_err(|_| "the gossip settings contradict each other")
 }
 
-pub fn gossip(key: &Keypair, config: gossipsub::Config) -> Result<Gossip, &'static str> {
+fn gossip(key: &Keypair, config: gossipsub::Config) -> Result<Gossip, &'static str> {
     let short: fn(&TopicHash) -> bool = |topic| topic.as_str().len() <= limits::TOPIC_BYTES;
     let filter = gossipsub::MaxCountSubscriptionFilter {
         filter: gossipsub::CallbackSubscriptionFilter(short),
@@ -258,7 +250,7 @@ mod tests {
         assert!(
             swarm(
                 Keypair::generate_ed25519(),
-                None,
+                &Introduction { protocol: essaim_jobs::PROTOCOL, name: None },
                 &name,
                 false,
                 Heard::default(),

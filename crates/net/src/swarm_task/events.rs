@@ -5,7 +5,6 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use essaim_jobs::printable_line;
 use futures::FutureExt;
 use libp2p::core::ConnectedPoint;
 use libp2p::core::transport::PortUse;
@@ -30,9 +29,10 @@ use crate::connecting::probe::Probe;
 use crate::connecting::streams::{self, Kind, dial_error_text};
 use crate::connecting::tether;
 use crate::finding::cpu_adverts;
+use crate::naming::addr;
 use crate::naming::peer_names::span;
 use crate::naming::reach::{self, Reach};
-use crate::naming::{addr, versions};
+use crate::naming::versions::{self, RefusedPeer};
 use crate::transferring::event_queue::Event;
 use crate::transferring::{blob_fetch, direct_messages, holders};
 use crate::tuning::TRANSFERS;
@@ -93,13 +93,17 @@ impl SwarmTask {
     fn on_behaviour_event(&mut self, event: BehaviourEvent) {
         match event {
             BehaviourEvent::Streams(streams::Event::Member(peer)) => self.on_member(peer),
+            // The connection stays until its probation ends, so that both sides hear the other's version.
+            BehaviourEvent::Streams(streams::Event::OtherProtocol(_)) => {
+                self.seek_members(Instant::now());
+            }
             BehaviourEvent::Streams(streams::Event::Stranger(peer)) => {
                 self.on_stranger(peer);
                 self.seek_members(Instant::now());
             }
             BehaviourEvent::Streams(streams::Event::Inbound(peer, kind, stream)) => {
-                // The protocol's name contains the swarm's name, so the stream proves membership as
-                // a hello does.
+                // The protocol's name contains the swarm's name and the protocol number, so the stream
+                // proves membership as a hello does.
                 self.on_member(peer);
                 self.accept_stream(peer, kind, stream);
             }
@@ -159,7 +163,7 @@ impl SwarmTask {
             tunnel: None,
             claimed: Vec::new(),
             is_relay: false,
-            agent: String::new(),
+            is_identified: false,
             rtt: None,
             streams: Arc::new(Semaphore::new(limits::STREAMS_PER_PEER)),
             reader: None,
@@ -203,7 +207,6 @@ impl SwarmTask {
         }
         let Some(peer) = self.peers.remove(&id) else { return };
         tracing::debug!(parent: &span(peer.node), "disconnected");
-        self.parts.packer.forget(&peer.node);
         if peer.member {
             self.update_members();
             self.emit(Event::Down(peer.node));
@@ -222,6 +225,7 @@ impl SwarmTask {
         let claimed = peer.claimed.clone();
         let ip = peer.ip();
         self.strangers.retain(|stranger| *stranger != id);
+        self.parts.refused.forget(node);
         self.update_members();
         self.add_addresses(id, claimed);
         self.emit(Event::Address(node, ip));
@@ -257,6 +261,15 @@ impl SwarmTask {
 
     fn on_identify(&mut self, id: PeerId, connection_id: ConnectionId, info: &identify::Info) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
+        if let Some(name) = versions::name_in(&info.agent_version) {
+            self.parts.names.insert(peer.node, name);
+        }
+        if !peer.member
+            && let Some(version) = versions::other_version(&self.parts.name, info)
+        {
+            let label = self.parts.names.label(&peer.node);
+            return self.parts.refused.add(RefusedPeer { node: peer.node, label, version });
+        }
         let Some(connection) = peer.connections.get(&connection_id) else { return };
         self.nat.on_identify(connection_id, peer, &info.observed_addr);
         let own = self.parts.addresses.borrow().clone();
@@ -275,13 +288,7 @@ impl SwarmTask {
             peer.is_relay = true;
             self.parts.swarm.behaviour_mut().streams.dial_waiting();
         }
-        self.parts.packer.learn(peer.node, &info.agent_version);
-        self.parts.names.learn(peer.node, &info.agent_version);
-        peer.agent =
-            printable_line(&info.agent_version).chars().take(limits::AGENT_CHARS).collect();
-        if info.protocol_version.strip_prefix("/essaim/") == Some(&self.parts.name.scope()) {
-            versions::note(&self.parts.other_versions, peer.node, &peer.agent);
-        }
+        peer.is_identified = true;
         if peer.member {
             self.add_addresses(id, worth);
         }
@@ -514,7 +521,7 @@ impl SwarmTask {
         let client = || self.parts.client.clone();
         let answered = match (kind, &parts.shared_files) {
             (Kind::Blob, _) => {
-                let packer = parts.packer.is_reader(&peer.node).then(|| parts.packer.clone());
+                let packer = parts.packer.clone();
                 let places = self.serving.of(peer.node, peer.public_network());
                 let serve = parts.serve.clone();
                 let upload = parts.upload.clone();

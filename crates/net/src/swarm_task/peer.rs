@@ -38,8 +38,8 @@ pub struct PeerState {
     pub claimed: Vec<Multiaddr>,
     /// True if the peer has offered to relay connections between its peers.
     pub is_relay: bool,
-    /// Software version reported by the peer.
-    pub agent: String,
+    /// True once the peer has described itself, with its addresses.
+    pub is_identified: bool,
     pub rtt: Option<Duration>,
     /// Permits that limit the number of streams opened by the peer.
     pub streams: Arc<Semaphore>,
@@ -95,7 +95,7 @@ impl PeerState {
             rtt: self.rtt,
             is_relayed: self.is_relayed(),
             network: self.public_network(),
-            agent: self.agent.clone(),
+            is_identified: self.is_identified,
         }
     }
 
@@ -235,7 +235,7 @@ pub mod tests {
             tunnel: None,
             claimed: Vec::new(),
             is_relay: false,
-            agent: String::new(),
+            is_identified: false,
             rtt: None,
             streams: Arc::new(Semaphore::new(1)),
             reader: None,

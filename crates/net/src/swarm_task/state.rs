@@ -33,7 +33,7 @@ use crate::limits;
 use crate::naming::peer_names::{PeerNames, span};
 use crate::naming::swarm_key::SwarmName;
 use crate::naming::topic::Topic;
-use crate::naming::versions::OtherVersions;
+use crate::naming::versions::RefusedPeers;
 use crate::transferring::direct_messages::Outboxes;
 use crate::transferring::event_queue::{Event, EventQueue};
 use crate::transferring::packing::Packer;
@@ -51,7 +51,7 @@ pub struct Parts {
     pub counters: Counters,
     pub node: NodeId,
     pub names: PeerNames,
-    pub other_versions: watch::Sender<OtherVersions>,
+    pub refused: RefusedPeers,
     pub name: SwarmName,
     pub membership: Membership,
     pub serve: Serve,

@@ -4,22 +4,15 @@
 use std::collections::HashSet;
 
 use essaim_jobs::{BlobRef, JobId};
-use futures::StreamExt;
-use futures::future::{join_all, select_all};
+use futures::future::join_all;
 use futures::io::{AsyncReadExt, AsyncWriteExt};
-use libp2p::identity::Keypair;
-use libp2p::swarm::{Config as SwarmConfig, SwarmEvent};
-use libp2p::{PeerId, Swarm, gossipsub};
 
 use super::*;
 use crate::connecting::commands::Command;
 use crate::connecting::framing::encode_blob_ref;
 use crate::connecting::streams::Kind;
-use crate::connecting::swarm_proof;
-use crate::connecting::watched::Heard;
 use crate::naming::addr;
 use crate::naming::reach::is_relayed;
-use crate::swarm_task::behaviour::{self, Gossip};
 use crate::{SwarmName, Topic, limits};
 
 /// Returns a swarm whose topics and protocols have the longest names.
@@ -72,83 +65,6 @@ async fn the_longest_gossip_messages_can_follow_each_other() {
     }
     for _ in 0..8 {
         assert!(next_gossip(&mut other).await == longest);
-    }
-}
-
-/// Starts a node that only gossips, with the given settings, and subscribes it to [`Topic::Jobs`].
-fn gossiper(name: &SwarmName, config: gossipsub::Config) -> Swarm<Gossip> {
-    let key = Keypair::generate_ed25519();
-    let transport = swarm_proof::transport(&key, name, None, Heard::default()).unwrap();
-    let mut gossip = behaviour::gossip(&key, config).unwrap();
-    gossip.subscribe(&Topic::Jobs.name(name)).unwrap();
-    let config = SwarmConfig::with_tokio_executor().with_idle_connection_timeout(DEADLINE);
-    Swarm::new(transport, gossip, PeerId::from(key.public()), config)
-}
-
-/// Runs nodes that only gossip, and accept all messages, until `is_done`. It receives the nodes, and
-/// the index of the node that has just received a message.
-async fn gossip_until(
-    what: &str,
-    nodes: &mut [Swarm<Gossip>],
-    is_done: impl Fn(&[Swarm<Gossip>], Option<usize>) -> bool,
-) {
-    let run = async {
-        let mut receiver = None;
-        while !is_done(nodes, receiver.take()) {
-            let events = select_all(nodes.iter_mut().map(StreamExt::select_next_some));
-            let next = timeout(Duration::from_millis(10), events).await;
-            if let Ok((SwarmEvent::Behaviour(event), at)) = next.map(|(event, at, _)| (event, at))
-                && let gossipsub::Event::Message { propagation_source, message_id, .. } = event
-            {
-                let gossip = nodes[at].behaviour_mut();
-                let accept = gossipsub::MessageAcceptance::Accept;
-                gossip.report_message_validation_result(&message_id, &propagation_source, accept);
-                receiver = Some(at);
-            }
-        }
-    };
-    timeout(DEADLINE, run).await.unwrap_or_else(|_| panic!("never: {what}"));
-}
-
-#[tokio::test]
-async fn a_peer_with_the_default_limit_of_gossipsub_hears_a_busy_node() {
-    let name = longest_swarm();
-    let ours = behaviour::gossip_config(&name).unwrap();
-    let mut theirs = gossipsub::ConfigBuilder::from(ours.clone());
-    theirs.max_control_message_size(gossipsub::Config::default().max_control_message_size());
-    // Outside of the mesh, the peer learns of messages only from lists of their identifiers.
-    theirs.mesh_n(0).mesh_n_low(0).mesh_n_high(0).mesh_outbound_min(0);
-    let mut nodes = [ours.clone(), ours, theirs.build().unwrap()].map(|it| gossiper(&name, it));
-    let author = 0;
-    let busy = 1;
-    let old = 2;
-    for number in 1..limits::PORTABLE_TOPICS {
-        nodes[busy].behaviour_mut().subscribe(&topic(number).name(&name)).unwrap();
-    }
-    nodes[busy].listen_on("/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
-    gossip_until("it listens", &mut nodes, |nodes, _| nodes[busy].listeners().count() > 0).await;
-    let address = nodes[busy].listeners().next().unwrap().clone();
-    for node in [author, old] {
-        nodes[node].dial(address.clone()).unwrap();
-    }
-    let subscriptions = |node: &Swarm<Gossip>| -> usize {
-        node.behaviour().all_peers().map(|(_, topics)| topics.len()).sum()
-    };
-    gossip_until("all subscriptions are known", &mut nodes, |nodes, _| {
-        let is_outside = !nodes[busy]
-            .behaviour()
-            .all_mesh_peers()
-            .any(|peer| peer == nodes[old].local_peer_id());
-        let known: Vec<usize> = nodes.iter().map(subscriptions).collect();
-        is_outside && known == [limits::PORTABLE_TOPICS, 2, limits::PORTABLE_TOPICS]
-    })
-    .await;
-    for _ in 0..limits::TOPICS {
-        nodes[author].behaviour_mut().publish(Topic::Jobs.name(&name), *b"job").unwrap();
-    }
-    // The first list may be short, so the peer has to outlive later ones.
-    for _ in 0..=limits::GOSSIP_IDS {
-        gossip_until("it hears", &mut nodes, |_, receiver| receiver == Some(old)).await;
     }
 }
 

@@ -32,6 +32,27 @@ async fn the_right_code_hands_the_key_over() {
 }
 
 #[tokio::test]
+async fn both_ends_refuse_another_protocol_number_with_its_version() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("key");
+    let (offer, address) = offer("/ip4/127.0.0.1/tcp/0").await;
+    let code = offer.code().clone();
+    let swarm = SwarmName::of_pairing(code.number());
+    let other = Config { swarm, peers: vec![address], ..config() };
+    let (other, _events) = crate::start_as(2, other, crate::KeyFolder::default()).await.unwrap();
+    let given = offer.give(&lab(), &file).await.unwrap_err();
+    let peers = [other.addresses()[0].to_string().parse().unwrap()];
+    let taken = take(&code, &peers, &file).await.unwrap_err();
+    for error in [given, taken] {
+        assert!(
+            matches!(&error, PairError::OtherVersion(it) if it.protocol() == Some(2)),
+            "{error}"
+        );
+    }
+    assert!(!file.exists());
+}
+
+#[tokio::test]
 async fn the_giver_has_the_key_if_the_taker_does_not_confirm_it() {
     let folder = tempfile::tempdir().unwrap();
     let here = folder.path().join("here");

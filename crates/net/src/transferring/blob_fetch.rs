@@ -4,9 +4,8 @@
 //! node verifies the bytes against the hash. Further requests may follow on the same stream,
 //! because opening a stream costs more than a small blob.
 //!
-//! If the highest bit of the response's length is set, the bytes come in pieces of [`limits::PIECE`],
-//! each behind its length on the stream (u32, big-endian). A piece that is shorter there is
-//! compressed. Only nodes that advertise the ability get such a response.
+//! The bytes come in pieces of [`limits::PIECE`], each behind its length on the stream (u32,
+//! big-endian). A piece that is shorter there is compressed.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -83,23 +82,18 @@ pub enum FetchError {
 }
 
 const NOT_THERE: u64 = u64::MAX;
-/// Bit in the length of a response whose pieces may be compressed.
-const PACKED: u64 = 1 << 63;
 
 /// Stream on which the bytes of a blob arrive.
 struct Body<S = Stream> {
     stream: S,
-    is_packed: bool,
     floor: RateFloor,
 }
 
 impl<S: AsyncRead + Unpin> Body<S> {
     /// Reads the next piece. Each one but the last has [`limits::PIECE`] bytes.
     async fn read(&mut self, piece: &mut [u8]) -> io::Result<()> {
-        let mut len = (piece.len() as u32).to_be_bytes();
-        if self.is_packed {
-            self.floor.read_exact(&mut self.stream, &mut len).await?;
-        }
+        let mut len = [0; 4];
+        self.floor.read_exact(&mut self.stream, &mut len).await?;
         let len = u32::from_be_bytes(len) as usize;
         if len == piece.len() {
             return self.floor.read_exact(&mut self.stream, piece).await;
@@ -115,11 +109,11 @@ impl<S: AsyncRead + Unpin> Body<S> {
     }
 }
 
-/// Reads a piece of `len` bytes from a response whose pieces may be compressed.
+/// Reads a piece of `len` bytes from a response.
 pub async fn decode_piece(stream: &[u8], len: usize) -> Option<Vec<u8>> {
     let floor = RateFloor::new(&Arc::new(Semaphore::new(1)));
     let mut piece = vec![0; len];
-    Body { stream, is_packed: true, floor }.read(&mut piece).await.ok().map(|()| piece)
+    Body { stream, floor }.read(&mut piece).await.ok().map(|()| piece)
 }
 
 /// Client that fetches small blobs from peers, with a limit on concurrent fetches.
@@ -268,8 +262,8 @@ impl Fetcher {
         len: io::Result<Option<u64>>,
     ) -> Result<Body, FetchError> {
         match len.map_err(broken(from))? {
-            Some(len) if len & !PACKED == blob.len => {
-                Ok(Body { stream, is_packed: len != blob.len, floor: RateFloor::new(&self.places) })
+            Some(len) if len == blob.len => {
+                Ok(Body { stream, floor: RateFloor::new(&self.places) })
             }
             // The stream cannot be used again, since the bytes of another blob follow.
             Some(_) => Err(FetchError::NotThere(from)),
@@ -351,13 +345,13 @@ async fn request(stream: &mut Stream, blob: BlobRef) -> io::Result<Option<u64>> 
 
 /// Answers a peer's requests for blobs on `stream`. Each answer takes one of the peer's places. A
 /// peer that sends anything before it has the answer loses the stream: its bytes would wait in this
-/// node's memory. `packer` is `None` if the peer reads no compressed pieces.
+/// node's memory.
 pub async fn answer(
     stream: Stream,
     serve: Serve,
     places: PeerPlaces,
     upload: UploadLimit,
-    packer: Option<Packer>,
+    packer: Packer,
 ) -> io::Result<()> {
     let (mut requests, mut answers) = stream.split();
     let mut early = [0];
@@ -382,7 +376,7 @@ async fn reply(
     serve: &Serve,
     places: &PeerPlaces,
     upload: &UploadLimit,
-    packer: &Option<Packer>,
+    packer: &Packer,
 ) -> io::Result<()> {
     let _permits = places.take().await?;
     let serve = Serve::clone(serve);
@@ -390,8 +384,7 @@ async fn reply(
     // The store may read the disk. The length is sent together with the first bytes.
     let found = spawn_blocking(move || {
         let Some(blob) = serve(id).filter(|blob| blob.len() <= max_len) else { return Ok(None) };
-        let len = blob.len() | first.as_ref().map_or(0, |_| PACKED);
-        let piece = [&len.to_be_bytes()[..], &piece_at(&blob, 0, first)?].concat();
+        let piece = [&blob.len().to_be_bytes()[..], &piece_at(&blob, 0, &first)?].concat();
         Ok::<_, io::Error>(Some((blob, Bytes::from(piece))))
     });
     let Some((blob, mut piece)) = found.await.map_err(io::Error::other)?? else {
@@ -410,19 +403,18 @@ async fn reply(
         }
         let blob = blob.clone();
         let packer = packer.clone();
-        piece = spawn_blocking(move || piece_at(&blob, at, packer))
+        piece = spawn_blocking(move || piece_at(&blob, at, &packer))
             .await
             .map_err(io::Error::other)??;
     }
 }
 
 /// Returns the piece of a blob that begins at `at`, as it is sent. Blocks the thread.
-pub fn piece_at(blob: &Blob, at: u64, packer: Option<Packer>) -> io::Result<Bytes> {
+pub fn piece_at(blob: &Blob, at: u64, packer: &Packer) -> io::Result<Bytes> {
     let piece = blob.read(at, limits::PIECE)?;
     if piece.is_empty() {
         return Ok(piece);
     }
-    let Some(packer) = packer else { return Ok(piece) };
     let piece = packer.pack(&piece).unwrap_or(piece);
     Ok([&(piece.len() as u32).to_be_bytes()[..], &piece].concat().into())
 }
@@ -473,7 +465,7 @@ mod tests {
     #[tokio::test]
     async fn a_compressed_piece_must_have_the_length_that_is_expected() {
         let blob = Blob::Memory(vec![7; 5_000].into());
-        let sent = piece_at(&blob, 0, Some(Packer::default())).unwrap();
+        let sent = piece_at(&blob, 0, &Packer::default()).unwrap();
         assert!(sent.len() < 100);
         assert_eq!(decode_piece(&sent, 5_000).await, Some(vec![7; 5_000]));
         assert_eq!(decode_piece(&sent, 4_999).await, None);

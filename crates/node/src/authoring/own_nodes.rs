@@ -44,7 +44,6 @@ pub struct StartedNode {
 }
 
 /// Returns the nodes of the current user that run on this machine, and those that have crashed.
-/// Nodes of earlier releases are missing, because their files are empty.
 #[must_use]
 pub fn started_here() -> Vec<StartedNode> {
     let files = meeting_place().and_then(|place| fs::read_dir(place.join(FOLDER)).ok());

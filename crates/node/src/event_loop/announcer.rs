@@ -23,9 +23,9 @@ use crate::wire::{ADDRESSES, ANNOUNCE, Announcement, AuthorLocation, Direct, kee
 const DIRECT_ANNOUNCEMENTS: usize = 64;
 
 /// Maximum number of jobs of this node's user to whose topics the node subscribes. With the topics
-/// of other people's jobs, they are within [`net::PORTABLE_TOPICS`]. The author publishes on the
+/// of other people's jobs, they are within [`net::TOPICS`]. The author publishes on the
 /// topics of further jobs all the same, and their members send it everything directly.
-const OWN_TOPICS: usize = net::PORTABLE_TOPICS - MAX_JOBS - 1;
+const OWN_TOPICS: usize = net::TOPICS - MAX_JOBS - 1;
 
 /// Maximum number of jobs of this node's user that are announced in one round. More jobs take
 /// turns, because every node of the swarm verifies each announcement.

@@ -103,10 +103,10 @@ impl EventLoop {
         if let Some(findings) = self.steps.explain_end(&self.ctx, job, chunk) {
             return Some((findings, None));
         }
-        let connected = self.ctx.node.net.peers().await;
+        let connected = self.ctx.node.net.peers().await.len();
         let cores = self.cores.own(&self.ctx);
         let (mut findings, segment) =
-            self.diagnoses.diagnose(&self.ctx, cores, job, chunk, &connected)?;
+            self.diagnoses.diagnose(&self.ctx, cores, job, chunk, connected)?;
         if segment.manifest.is_open() {
             self.steps.name(job, &mut findings);
             return Some((findings, None));

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use essaim_jobs::{ChunkIndex, Diagnostic, JobId, JobOptions, NodeId, Trust};
-use essaim_net::PeerInfo;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -50,14 +49,14 @@ impl Diagnoses {
 
     /// Explains why a job or one of its chunks is not finished. Also returns the job's inputs and
     /// outputs, which contain the details. Returns none if there is no such job or chunk. `chunk`
-    /// is the number of the chunk in the whole run.
+    /// is the number of the chunk in the whole run, and `connected` that of the connected peers.
     pub(super) fn diagnose(
         &self,
         ctx: &Context,
         cores: u16,
         job: JobId,
         chunk: Option<u32>,
-        connected: &[PeerInfo],
+        connected: usize,
     ) -> Option<(Vec<Finding>, Segment)> {
         // The run of a job that has ended waits for its later steps.
         let serves = |state: &&JobState| {
@@ -72,6 +71,7 @@ impl Diagnoses {
         let open =
             |node| state.member.open_of(node, MAX_CHUNKS).into_iter().map(u32::from).collect();
         let given_up = author.outputs.given_up();
+        let refused = ctx.node.net.refused().borrow().clone();
         let diagnosis = Diagnosis {
             me: ctx.node.me,
             lends: ctx.node.cpus > 0,
@@ -85,8 +85,8 @@ impl Diagnoses {
             open: &open,
             sealed: &|chunk| state.member.sealed().contains(ChunkIndex(chunk)),
             given_up: &|chunk| given_up.contains(chunk),
-            needs: &state.manifest.needs(),
             connected,
+            refused: &refused,
             evidence: &author.evidence,
             now: Instant::now(),
         };
@@ -107,28 +107,22 @@ impl Diagnoses {
     }
 }
 
-/// Handles a standby notice: a peer's reason for not working on a job. Without a job, the
-/// notice concerns all jobs of this node's author.
+/// Handles a standby notice: a peer's reason for not working on a job.
 pub(super) fn on_standby_notice(
     ctx: &mut Context,
     from: NodeId,
-    job: Option<JobId>,
+    job: JobId,
     reason: &str,
     text: Diagnostic,
 ) {
     let notice = (!reason.is_empty()).then(|| StandbyNotice::new(Cause::of_peer(reason), text));
-    for job in job.map_or_else(|| ctx.jobs.own(), |job| vec![job]) {
-        if let Some(author) = ctx.jobs.author_mut(&job) {
-            if crate::explanations::are_wanted() && author.evidence.notice_of(&from) != notice {
-                let span = spans::message(from, Some(job));
-                match &notice {
-                    Some(notice) => {
-                        debug!(parent: &span, "the peer stands by: {}", notice.text.inline());
-                    }
-                    None => debug!(parent: &span, "the peer goes on: nothing holds it up any more"),
-                }
-            }
-            author.evidence.on_standby(from, notice.clone(), Instant::now());
+    let Some(author) = ctx.jobs.author_mut(&job) else { return };
+    if crate::explanations::are_wanted() && author.evidence.notice_of(&from) != notice {
+        let span = spans::message(from, Some(job));
+        match &notice {
+            Some(notice) => debug!(parent: &span, "the peer stands by: {}", notice.text.inline()),
+            None => debug!(parent: &span, "the peer goes on: nothing holds it up any more"),
         }
     }
+    author.evidence.on_standby(from, notice, Instant::now());
 }

@@ -47,7 +47,7 @@ pub(super) async fn introduce_newcomers(ctx: &mut Context) {
 /// Returns the addresses of those `members` that are among the connected `peers`.
 pub(super) fn described(peers: &[PeerInfo], members: &BTreeSet<NodeId>) -> Vec<Fellow> {
     // Until a peer has described itself, nobody can dial its address.
-    let peers = peers.iter().filter(|peer| members.contains(&peer.node) && !peer.agent.is_empty());
+    let peers = peers.iter().filter(|peer| members.contains(&peer.node) && peer.is_identified);
     peers.map(fellow).collect()
 }
 

@@ -92,10 +92,7 @@ impl EventLoop {
             }
             Err(error) => {
                 let _span = spans::message(from, None).entered();
-                match Direct::other_version(message) {
-                    Some(version) => self.standby.refuse_version(&self.ctx, from, None, version),
-                    None => debug!(%error, "message refused"),
-                }
+                debug!(%error, "message refused");
             }
         }
     }
@@ -336,7 +333,7 @@ impl EventLoop {
                 Instant::now(),
             );
         } else if let Some(author) = state.author_node {
-            self.standby.send(&self.ctx, author, Some(job), Some(notice));
+            self.standby.send(&self.ctx, author, job, Some(notice));
         }
         self.ctx.input(job, Input::Leave);
     }
@@ -360,7 +357,7 @@ impl EventLoop {
                         &self.ctx,
                         TaskEvent::StillFetching { job, author, payer, bytes },
                     );
-                    self.standby.send(&self.ctx, author, Some(job), Some(&notice));
+                    self.standby.send(&self.ctx, author, job, Some(&notice));
                 }
             }
             TaskEvent::Uncollected { job, chunk, worker, reason } => {

@@ -1,7 +1,7 @@
 //! Joins the jobs that peers announce: decides if this node takes part, and fetches the files.
 
 use coordinator_free::invitation::{Candidate, joining_time, lot};
-use essaim_jobs::{AuthorId, BlobRef, Diagnostic, JobId, ManifestError, NodeId};
+use essaim_jobs::{AuthorId, BlobRef, Diagnostic, JobId, NodeId};
 use essaim_store::NoRoom;
 use libp2p::Multiaddr;
 use tracing::{debug, info, warn};
@@ -11,9 +11,7 @@ use super::context::{Context, TaskEvent};
 use super::programs::Programs;
 use super::status::printable;
 use super::{EventLoop, absent_author};
-use crate::lending::admission::{
-    admitted_options, endless_refusal, lacking_ability, native_refusal,
-};
+use crate::lending::admission::{admitted_options, endless_refusal, native_refusal};
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::running::assets::{Assets, program_of, unpacked};
@@ -31,12 +29,6 @@ impl EventLoop {
         let author = announcement.location.body.node;
         let announcement = match announcement.verify(&self.ctx.node.swarm, since_1970()) {
             Ok(verified) => verified,
-            Err(AnnouncementError::Manifest(ManifestError::Version(version))) => {
-                if self.may_join(&job) {
-                    self.standby.refuse_version(&self.ctx, from, Some(job), version);
-                }
-                return;
-            }
             Err(AnnouncementError::Over) if from == author => {
                 if self.may_join(&job) {
                     self.standby.refuse_clock(&self.ctx, from, job);
@@ -82,14 +74,13 @@ impl EventLoop {
             )
         });
         let options = admitted_options(manifest);
-        let refusal = lacking_ability(manifest)
-            .or(native)
+        let refusal = native
             .or(stopped)
             .or_else(|| endless_refusal(&options, self.ctx.node.net.swarm().is_private()))
             .or_else(|| self.ctx.node.admission.refusal(&manifest.author, &options, jobs));
         if let Some(notice) = refusal {
             let author = announcement.location().node;
-            return self.standby.send(&self.ctx, author, Some(job), Some(&notice));
+            return self.standby.send(&self.ctx, author, job, Some(&notice));
         }
         // No job is dropped before the files have arrived, because an announcement costs nothing.
         let is_full = self.ctx.jobs.is_full()
@@ -158,7 +149,7 @@ impl EventLoop {
                     _ => StandbyNotice::of(Cause::DataMissing, &error, ""),
                 };
                 let author = announcement.location().node;
-                self.standby.send(&self.ctx, author, Some(job), Some(&notice));
+                self.standby.send(&self.ctx, author, job, Some(&notice));
                 let name = printable(&announcement.manifest().name);
                 let message = format!("cannot take part in `{name}`: {error}");
                 self.status.on_join_failed(Diagnostic::new(message, ""));

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use essaim_jobs::{Diagnostic, JobId, ManifestError, NodeId};
+use essaim_jobs::{Diagnostic, JobId, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::{Span, debug, info};
+use tracing::{debug, info};
 
 use super::context::Context;
 use crate::job::JobState;
@@ -55,7 +55,7 @@ impl Standby {
             Some((state.location.job, state.author_node?, notice))
         });
         for (job, author, notice) in told.collect::<Vec<_>>() {
-            self.send(ctx, author, Some(job), notice.as_ref());
+            self.send(ctx, author, job, notice.as_ref());
         }
     }
 
@@ -131,13 +131,13 @@ impl Standby {
         &mut self,
         ctx: &Context,
         author: NodeId,
-        job: Option<JobId>,
+        job: JobId,
         notice: Option<&StandbyNotice>,
     ) {
         // An author whose last node was this one is absent.
         if author != ctx.node.me && self.sent.is_news(author, job, notice, Instant::now()) {
             if let Some(StandbyNotice { cause, text }) = notice {
-                let span = job.map_or_else(Span::current, spans::job);
+                let span = spans::job(job);
                 let cause = cause.name();
                 let reason = text.inline();
                 info!(parent: &span, cause, reason, "the author of a job is told about a delay");
@@ -174,26 +174,12 @@ impl Standby {
         problem.map(|problem| StandbyNotice::new(Cause::DiskFull, problem))
     }
 
-    /// Tells an author that this node does not support the author's version of essaim.
-    pub(super) fn refuse_version(
-        &mut self,
-        ctx: &Context,
-        author: NodeId,
-        job: Option<JobId>,
-        version: u16,
-    ) {
-        if ctx.node.cpus > 0 {
-            let notice = StandbyNotice::other_version(ManifestError::Version(version));
-            self.send(ctx, author, job, Some(&notice));
-        }
-    }
-
     /// Tells an author that one of two clocks is wrong. The author has just sent an announcement
     /// that has ended by this node's clock.
     pub(super) fn refuse_clock(&mut self, ctx: &Context, author: NodeId, job: JobId) {
         let message = "its clock and the clock of your machine differ by more than a day";
         let notice = StandbyNotice::of(Cause::Refuses, message, "set the clock that is wrong");
-        self.send(ctx, author, Some(job), Some(&notice));
+        self.send(ctx, author, job, Some(&notice));
     }
 
     /// Tells the author of a job that this node has no place for it.
@@ -201,6 +187,6 @@ impl Standby {
         let notice =
             StandbyNotice::of(Cause::Busy, "it has too many other jobs", "it tries again later");
         let AuthorLocation { job, node, .. } = *announcement.location();
-        self.send(ctx, node, Some(job), Some(&notice));
+        self.send(ctx, node, job, Some(&notice));
     }
 }

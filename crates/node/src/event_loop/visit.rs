@@ -14,7 +14,6 @@ use tokio::time::Instant;
 
 use super::context::{Context, TaskEvent};
 use super::programs::Programs;
-use crate::lending::admission::lacking_ability;
 use crate::running::assets::{Assets, program_of, spec};
 use crate::running::prefetch::ticket;
 use crate::running::reports::{PoolEvent, QuotaOwners};
@@ -190,9 +189,7 @@ impl Visit {
         if manifest.author != self.author || self.jobs.len() >= JOBS {
             return Err(format!("it takes {JOBS} jobs, of the link's author alone"));
         }
-        let refusal = lacking_ability(&manifest).or_else(|| {
-            ctx.node.admission.refusal(&self.author, &manifest.options, self.jobs.len())
-        });
+        let refusal = ctx.node.admission.refusal(&self.author, &manifest.options, self.jobs.len());
         let refusal =
             refusal.map(|notice| notice.text).or_else(|| obstacle(&Description::of(&manifest)));
         refusal.map_or(Ok(manifest), |text| Err(text.message))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use essaim_base::description::Description;
-use essaim_jobs::{AuthorId, JobOptions, Manifest, ability, bounds};
+use essaim_jobs::{AuthorId, JobOptions, Manifest, bounds};
 use essaim_worker::native::Host;
 
 use crate::observing::diagnosis::Cause;
@@ -128,13 +128,6 @@ pub(crate) fn endless_refusal(options: &JobOptions, is_private: bool) -> Option<
     let message = "it keeps no job of a stranger without end";
     (options.is_kept_endlessly() && !is_private)
         .then(|| StandbyNotice::of(Cause::Refuses, message, "add --keep 7d"))
-}
-
-/// Returns the reason why a node refuses a job that needs an ability of a later version.
-pub(crate) fn lacking_ability(manifest: &Manifest) -> Option<StandbyNotice> {
-    let lacking = manifest.needs().into_iter().find(|need| !ability::KNOWN.contains(need))?;
-    let reason = format!("the job needs the ability `{lacking}`, which this version lacks");
-    Some(StandbyNotice::other_version(reason))
 }
 
 #[cfg(test)]

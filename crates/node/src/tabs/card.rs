@@ -72,7 +72,7 @@ impl Card {
     }
 }
 
-/// Message in the network of a link. New ones go to the end. The numbers identify a visit, which lasts from a
+/// Message in the network of a link. The numbers identify a visit, which lasts from a
 /// volunteer's `Hello` to a `Farewell` of either side.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Word {
@@ -91,7 +91,7 @@ pub enum Word {
 }
 
 impl Word {
-    /// Decodes a message. Returns `None` if it is malformed, or of a later version.
+    /// Decodes a message. Returns `None` if it is malformed.
     #[must_use]
     pub fn read(message: &[u8]) -> Option<Word> {
         decode(message, WORD_BYTES).ok()

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_jobs::NodeId;
 use essaim_net::{
-    self as net, Event, Events, Internet, Multiaddr, NetError, Verdict, swarm_of_link,
+    self as net, Event, Events, Internet, Multiaddr, NetError, RefusedPeer, Verdict, swarm_of_link,
 };
 use futures::{sink, stream};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::card::{AT_WORK, Word};
@@ -32,6 +32,7 @@ pub struct GateConfig {
 pub struct Gate {
     open: oneshot::Sender<()>,
     task: JoinHandle<()>,
+    refused: watch::Receiver<Vec<RefusedPeer>>,
 }
 
 impl Gate {
@@ -68,7 +69,14 @@ impl Gate {
         net.seek_member(true);
         net.subscribe(AT_WORK).await;
         let (open, closed) = oneshot::channel();
-        Ok(Gate { open, task: tokio::spawn(run(reception, net, events, closed)) })
+        let refused = net.refused();
+        Ok(Gate { open, task: tokio::spawn(run(reception, net, events, closed)), refused })
+    }
+
+    /// Returns the latest nodes of volunteers that have another protocol number.
+    #[must_use]
+    pub fn refused(&self) -> watch::Receiver<Vec<RefusedPeer>> {
+        self.refused.clone()
     }
 
     /// Sends the last messages, and has the router close its ports.

@@ -1,6 +1,5 @@
 //! Messages between a node and a tab. Each is a binary message of a WebSocket: the length of a JSON
-//! object in four bytes (little-endian), this object, and a payload. A page that stays open, and the node of
-//! a volunteer, may be of another version: add fields only with defaults.
+//! object in four bytes (little-endian), this object, and a payload.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -32,7 +31,6 @@ pub const OUTPUT_BYTES: usize = 16 << 20;
 /// Kind of the device with a browser, as the browser reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Device {
     /// A mobile phone.
     Phone,
@@ -61,7 +59,6 @@ pub struct TabHello {
     pub(super) device: Device,
     pub(super) cores: u16,
     /// True if the visitor agrees to be named in public.
-    #[serde(default)]
     pub(super) is_named: bool,
     /// True if the tab is a node, whose key has been verified.
     #[serde(skip)]
@@ -71,7 +68,6 @@ pub struct TabHello {
 /// Reason why the node ends the connection of a tab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Farewell {
     /// The link has ended, or the node has.
     Ended,
@@ -84,10 +80,8 @@ pub enum Farewell {
     /// The connection has failed, or the tab has been silent for long.
     Lost,
     /// The node has ended, but the link stays valid.
-    #[doc(hidden)]
     Away,
     /// The tab, or a copy of it, has connected again.
-    #[doc(hidden)]
     Replaced,
 }
 

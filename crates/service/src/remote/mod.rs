@@ -17,6 +17,4 @@ mod worker;
 pub use hosts::Hosts;
 pub use login::{Login, read_logins};
 pub use session::Ssh;
-pub use worker::{ARGUMENT, Order, PROBE, tether};
-#[doc(hidden)]
-pub use worker::{NamedOrder, PROBE_LASTING, pass_on};
+pub use worker::{ARGUMENT, Order, pass_on, probe, tether};

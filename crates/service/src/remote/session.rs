@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use essaim_jobs::{NodeId, printable_line};
+use essaim_jobs::{NodeId, Version, printable_line};
 use essaim_net as net;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -23,7 +23,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::login::Login;
-use super::worker::{JOINED, NamedOrder, Order, PROBE, PROBE_LASTING, READY};
+use super::worker::{JOINED, Order, READY, probe};
 use crate::report::{Error, Reporter, format};
 
 /// Number of logins that are begun at once. sshd refuses some beyond 10 (`MaxStartups`), and all
@@ -191,9 +191,10 @@ impl Sessions {
         let script = lines.filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join(" ");
         let mut ssh = std::process::Command::new("ssh");
         ssh.arg("-T").args(OPTIONS.into_iter().flat_map(|option| ["-o", option]));
-        let probe = if self.ssh.is_lasting { PROBE_LASTING } else { PROBE };
+        let probe = probe();
+        let stay = if self.ssh.is_lasting { "lasting" } else { "passing" };
         let copy = copy_name(self.ssh.command.as_deref());
-        ssh.args(login.arguments()).arg(format!("sh -c '{script}' sh {copy} {probe}"));
+        ssh.args(login.arguments()).arg(format!("sh -c '{script}' sh {copy} {probe} {stay}"));
         essaim_os::process::apart_from_terminal(&mut ssh);
         let mut ssh = Command::from(ssh);
         ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
@@ -235,8 +236,8 @@ impl Sessions {
         // If this node opens no port to its network, its workers do not either.
         let is_open = self.net.addresses().iter().any(|at| !net::is_on_loopback(at));
         options.extend((!is_open).then(|| "--listen=/ip4/127.0.0.1/tcp/0".to_owned()));
-        let order = Order { key: self.net.swarm().key_text().unwrap_or_default(), options };
-        let order = NamedOrder { order, host: Some(login.to_string()) };
+        let key = self.net.swarm().key_text().unwrap_or_default();
+        let order = Order { key, options, host: Some(login.to_string()) };
         streams.to.write_all(order.line().as_bytes()).await?;
         streams.wait_for(JOINED).await?;
         streams.stage = Stage::Connection;
@@ -286,11 +287,13 @@ impl Sessions {
 
     /// Returns the packed command for a host whose `uname -sm` prints `system`.
     async fn copy_for(&self, system: &str) -> Result<&[u8], Error> {
-        let version = env!("CARGO_PKG_VERSION");
+        let version = Version::ours();
         let install = |reason: String| {
-            let hint =
-                format!("install essaim {version} or later there, in the PATH or ~/.local/bin");
-            Error::new(format!("essaim is missing or too old there, and {reason}"), hint)
+            let hint = format!("install {version} there, in the PATH or ~/.local/bin");
+            Error::new(
+                format!("essaim is missing there, or is of another version, and {reason}"),
+                hint,
+            )
         };
         if !system
             .replace("Darwin", "macos")

@@ -1,9 +1,10 @@
 # Starts essaim as a worker on a host. `session.rs` joins these lines, and puts them between single quotes for any login shell.
 # So each ends with `;` or a keyword, and none has a single quote, a backslash or an exclamation mark. $1 names the copy.
-# $2 is the argument by which a command shows that it is new enough.
+# $2 is the argument by which a command shows that it has the same protocol number. $3 says if the worker outlives the login.
+probe=$2;
 scope=;
 # systemd may end all processes of a login with it, but not those of a user who lingers.
-if [ "$2" = --probe-lasting ] && busctl get-property org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.login1.Manager KillUserProcesses 2>/dev/null </dev/null | grep -q true; then
+if [ "$3" = lasting ] && busctl get-property org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.login1.Manager KillUserProcesses 2>/dev/null </dev/null | grep -q true; then
     if loginctl show-user -p Linger "$(id -u)" 2>/dev/null </dev/null | grep -q yes && systemd-run --user --scope --quiet true 2>/dev/null </dev/null; then
         scope="systemd-run --user --scope --quiet";
     else
@@ -15,7 +16,7 @@ folder="${XDG_CACHE_HOME:-$HOME/.cache}/essaim/bin";
 copy="$folder/$1";
 touch -c "$copy" 2>/dev/null;
 for essaim in "$copy" essaim "$HOME/.local/bin/essaim" "$HOME/.cargo/bin/essaim"; do
-    if "$essaim" remote-worker "$2" </dev/null >/dev/null 2>&1; then exec $scope "$essaim" remote-worker; fi;
+    if "$essaim" remote-worker "$probe" </dev/null >/dev/null 2>&1; then exec $scope "$essaim" remote-worker; fi;
 done;
 # Saves a copy as $part. Fails if it cannot be written or run in this folder, and exits if it would run in none.
 receive() {
@@ -23,7 +24,7 @@ receive() {
     echo "essaim-missing $(uname -sm)";
     read -r bytes || exit;
     head -c "$bytes" | { gzip -d >"$part" || { cat >/dev/null; false; }; } && chmod 700 "$part" || return;
-    "$part" remote-worker --probe </dev/null >/dev/null;
+    "$part" remote-worker "$probe" </dev/null >/dev/null;
     case $? in 0) ;; 126) false ;; *) exit 1 ;; esac;
 };
 part=;

@@ -4,6 +4,7 @@ use std::io::{self, BufRead, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpStream};
 use std::thread;
 
+use essaim_jobs::PROTOCOL;
 use essaim_node::Node;
 use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
@@ -12,16 +13,19 @@ use tokio::sync::mpsc;
 
 /// First command-line argument of a worker that another machine starts. It is not meant for users.
 pub const ARGUMENT: &str = "remote-worker";
-/// Second argument with which the command only shows, by its exit status, that it knows the first.
-pub const PROBE: &str = "--probe";
-/// Such an argument that only a command knows whose workers can outlive their logins.
-pub const PROBE_LASTING: &str = "--probe-lasting";
 /// Line by which a worker asks for its order.
 pub(super) const READY: &str = "essaim-ready";
 /// Line after which the streams of a worker carry its connection.
 pub(super) const JOINED: &str = "essaim-joined";
 /// Maximum length of an order, in bytes.
 const ORDER_BYTES: u64 = 64 << 10;
+
+/// Returns the second argument with which the command only shows, by its exit status, that it has this
+/// protocol number. A command with another number takes the argument for a file, and fails.
+#[must_use]
+pub fn probe() -> String {
+    format!("--protocol={PROTOCOL}")
+}
 
 /// Order for a worker. It is one line of JSON.
 #[derive(Serialize, Deserialize)]
@@ -31,39 +35,8 @@ pub struct Order {
     pub key: String,
     /// Options of `essaim join`.
     pub options: Vec<String>,
-}
-
-/// Order with the name of its host. Workers of the releases ignore the name.
-#[derive(Serialize, Deserialize)]
-#[allow(missing_debug_implementations, reason = "it contains a secret")]
-pub struct NamedOrder {
-    #[serde(flatten)]
-    pub order: Order,
     /// Name by which the author knows the host. Equal orders with the same name are for the same worker.
-    #[serde(default)]
     pub host: Option<String>,
-}
-
-impl NamedOrder {
-    /// Returns the order as a line.
-    #[must_use]
-    pub fn line(&self) -> String {
-        serde_json::to_string(self).unwrap_or_default() + "\n"
-    }
-
-    /// Reads an order.
-    pub fn read(from: impl BufRead) -> io::Result<NamedOrder> {
-        let mut line = String::new();
-        from.take(ORDER_BYTES).read_line(&mut line)?;
-        Ok(serde_json::from_str(&line)?)
-    }
-
-    /// Asks the machine at the other end of the streams for an order.
-    pub fn ask(from: impl BufRead, mut to: impl Write) -> io::Result<NamedOrder> {
-        // A login script may have printed a part of a line.
-        write!(to, "\n{READY}\n").and_then(|()| to.flush())?;
-        NamedOrder::read(from)
-    }
 }
 
 impl Order {
@@ -74,19 +47,17 @@ impl Order {
     }
 
     /// Reads an order.
-    ///
-    /// # Errors
-    /// Returns an error if the next line is no order.
     pub fn read(from: impl BufRead) -> io::Result<Order> {
-        NamedOrder::read(from).map(|named| named.order)
+        let mut line = String::new();
+        from.take(ORDER_BYTES).read_line(&mut line)?;
+        Ok(serde_json::from_str(&line)?)
     }
 
     /// Asks the machine at the other end of the streams for an order.
-    ///
-    /// # Errors
-    /// Returns an error if that machine has gone.
-    pub fn ask(from: impl BufRead, to: impl Write) -> io::Result<Order> {
-        NamedOrder::ask(from, to).map(|named| named.order)
+    pub fn ask(from: impl BufRead, mut to: impl Write) -> io::Result<Order> {
+        // A login script may have printed a part of a line.
+        write!(to, "\n{READY}\n").and_then(|()| to.flush())?;
+        Order::read(from)
     }
 }
 

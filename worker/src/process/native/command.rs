@@ -28,7 +28,7 @@ const CORES: [&str; 9] = [
 /// Variable that also binds a program that asks OpenMP for a fixed number of threads.
 const THREAD_LIMIT: &str = "OMP_THREAD_LIMIT";
 
-/// Variable that tells an interpreter that the worker keeps the access times of its folders. The releases change them.
+/// Variable that tells an interpreter that the worker keeps the access times of its folders.
 const KEEPS_ATIME: &str = "ESSAIM_KEEPS_ATIME";
 
 /// What the commands of one sandbox process have in common.

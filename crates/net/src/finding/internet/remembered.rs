@@ -119,7 +119,7 @@ mod tests {
             addresses,
             rtt: None,
             is_relayed: false,
-            agent: String::new(),
+            is_identified: false,
         }
     }
 

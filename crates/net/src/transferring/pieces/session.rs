@@ -4,7 +4,7 @@
 //! and that many bytes. A frame contains a message of the exchange, or a part of a piece, which
 //! begins with the piece's number (u32, big-endian). The parts of a piece are sent in order, with
 //! messages between them; the last part has a kind of its own, and another one if the piece is
-//! compressed. The releases read parts of at most 32 KiB.
+//! compressed.
 
 use std::collections::VecDeque;
 use std::io;
@@ -308,7 +308,7 @@ impl SessionContext {
     /// Returns a piece as it is to be sent, and the kind of its last part. `untried` counts the next pieces
     /// that are not compressed.
     async fn pack(&self, piece: Bytes, untried: &mut u32) -> io::Result<(Bytes, u8)> {
-        if *untried > 0 || !self.packer.is_reader(&self.peer) || !self.packer.has_time() {
+        if *untried > 0 || !self.packer.has_time() {
             *untried = untried.saturating_sub(1);
             return Ok((piece, LAST));
         }
@@ -342,7 +342,7 @@ impl SessionContext {
                 Some((piece, bytes)) = pieces_out.recv() => {
                     let (bytes, last) = self.pack(bytes, &mut untried).await?;
                     let oldest = (sent_at.len() == FAST_PIECES).then(|| sent_at.pop_front()).flatten();
-                    let is_fast = oldest.is_some_and(|at| at.elapsed() < FAST_WINDOW) && !self.upload.is_limited && self.packer.is_wide(&self.peer);
+                    let is_fast = oldest.is_some_and(|at| at.elapsed() < FAST_WINDOW) && !self.upload.is_limited;
                     self.write_piece(&mut stream, &mut messages, piece, &bytes, last, is_fast).await?;
                     sent_at.push_back(Instant::now());
                     self.tell(Input::PieceSent { to: self.peer, piece, sent: true }).await?;

@@ -87,9 +87,8 @@ fn is_refused(
     notices: &BTreeMap<NodeId, StandbyNotice>,
     waited: Duration,
 ) -> bool {
-    let refuses = |notice: &StandbyNotice| {
-        matches!(notice.cause, Cause::Refuses | Cause::ProgramRefused | Cause::OtherVersion)
-    };
+    let refuses =
+        |notice: &StandbyNotice| matches!(notice.cause, Cause::Refuses | Cause::ProgramRefused);
     let members = state
         .member
         .view()

@@ -37,9 +37,9 @@ pub enum Cause {
     /// The disk of a peer or of the author is full. If the finding names no peer, the disk is the
     /// author's.
     DiskFull,
-    /// A peer runs a different version of essaim.
+    /// A peer has another protocol number.
     OtherVersion,
-    /// A peer does not work on the job, for a reason unknown to this version of essaim.
+    /// A peer does not work on the job, for another reason.
     Refuses,
     /// A chunk failed, for example because of an error in the program. If the finding names no
     /// chunk, the fold of the outputs has failed.
@@ -86,14 +86,14 @@ impl Cause {
         name.and_then(|name| name.as_str().map(str::to_owned)).unwrap_or_default()
     }
 
-    /// Parses a peer's reason for not working on a job. A name from a later version becomes
+    /// Parses a peer's reason for not working on a job. Any other name becomes
     /// [`Cause::Refuses`].
     #[must_use]
     pub fn of_peer(name: &str) -> Cause {
         let known = serde_json::from_value(name.into()).ok();
         known
             .filter(|cause| {
-                (Cause::Preparing..=Cause::Refuses).contains(cause) || *cause == Cause::LongRunning
+                (Cause::Preparing..=Cause::DiskFull).contains(cause) || *cause == Cause::LongRunning
             })
             .unwrap_or(Cause::Refuses)
     }
@@ -302,8 +302,8 @@ mod tests {
     #[test]
     fn a_standby_notice_names_only_causes_at_a_peer() {
         assert_eq!(Cause::of_peer(&Cause::Paused.name()), Cause::Paused);
-        assert_eq!(Cause::of_peer(&Cause::OtherVersion.name()), Cause::OtherVersion);
-        for name in ["", "done", "no-peers", "of a later version"] {
+        assert_eq!(Cause::of_peer(&Cause::DiskFull.name()), Cause::DiskFull);
+        for name in ["", "done", "no-peers", "other-version", "nonsense"] {
             assert_eq!(Cause::of_peer(name), Cause::Refuses, "{name}");
         }
     }
@@ -314,7 +314,6 @@ mod tests {
         let cause = |kind| Finding::of_failure(&note(kind)).cause;
         assert_eq!(cause(FailureKind::DiskFull), Cause::DiskFull);
         assert_eq!(cause(FailureKind::Exit), Cause::ChunkFails);
-        assert_eq!(cause(FailureKind::Unknown(200)), Cause::ChunkFails);
         assert_eq!(cause(FailureKind::Limit), Cause::ChunkFails, "a limit without a number");
     }
 

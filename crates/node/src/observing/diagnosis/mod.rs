@@ -6,12 +6,11 @@ mod evidence;
 mod finding;
 pub mod standby;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coordinator_free::io::{ChunkView, Holder, MemberView};
 use essaim_jobs::{Diagnostic, NodeId};
-use essaim_net::{PeerInfo, versions};
+use essaim_net::RefusedPeer;
 use tokio::time::Instant;
 
 use self::standby::StandbyNotice;
@@ -22,6 +21,8 @@ pub use finding::{Cause, Finding};
 
 /// Maximum number of reasons reported by one diagnosis.
 pub const FINDINGS: usize = 12;
+/// Maximum number of peers of other versions in one diagnosis. Anybody can invent peers.
+const REFUSED: usize = 4;
 /// Silence after which a member is alive only for the sake of its chunks.
 const AWAITED: Duration = Duration::from_secs(6);
 
@@ -48,10 +49,10 @@ pub struct Diagnosis<'a> {
     /// Function that returns true if a chunk has failed and will not run again. Such a chunk is
     /// sealed, too.
     pub given_up: &'a dyn Fn(u32) -> bool,
-    /// Optional abilities that a peer needs to work on the job.
-    pub needs: &'a [&'a str],
-    /// Peers connected to this node.
-    pub connected: &'a [PeerInfo],
+    /// Number of peers connected to this node.
+    pub connected: usize,
+    /// Peers with another protocol number, the newest last.
+    pub refused: &'a [RefusedPeer],
     /// Recorded events that may explain why the job is not finished, such as failed chunks.
     pub evidence: &'a Evidence,
     /// Time at which the job is diagnosed.
@@ -264,9 +265,9 @@ impl Diagnosis<'_> {
         if self.lends && !self.ready && !on_standby(&self.me) {
             found.push(Finding::of(Cause::Preparing).at(self.me, self.me));
         }
-        if found.is_empty() {
+        if found.iter().all(|found| found.cause == Cause::OtherVersion) {
             found.push(Finding {
-                number: Some(self.connected.len() as u64),
+                number: Some(self.connected as u64),
                 ..Finding::of(Cause::NoPeers)
             });
         }
@@ -276,22 +277,19 @@ impl Diagnosis<'_> {
     /// Reports the peers that do not take part in the job. Some have sent a notice, and others run
     /// another version of essaim.
     fn on_standby(&self) -> impl Iterator<Item = Finding> {
-        let other_version = |peer: &PeerInfo| {
-            let Diagnostic { message, hint } = versions::obstacle(&peer.agent, self.needs)?;
-            let found = Finding {
-                words: Some(message),
-                hint: Some(hint),
-                number: versions::manifest_version(&peer.agent).map(u64::from),
-                ..Finding::of(Cause::OtherVersion).at(peer.node, self.me)
-            };
-            Some((peer.node, found))
-        };
         let notices = self.evidence.standby.iter();
-        let notices =
-            notices.map(|(peer, (notice, at))| (*peer, self.of_notice(*peer, notice, *at)));
-        // This node knows more about an older peer's version than that peer's own notice says.
-        let all = notices.chain(self.connected.iter().filter_map(other_version));
-        all.collect::<BTreeMap<_, _>>().into_values()
+        let notices = notices.map(|(peer, (notice, at))| self.of_notice(*peer, notice, *at));
+        notices.chain(self.refused.iter().rev().take(REFUSED).map(|peer| self.of_refused(peer)))
+    }
+
+    fn of_refused(&self, peer: &RefusedPeer) -> Finding {
+        let Diagnostic { message, hint } = peer.version.refusal("it");
+        Finding {
+            words: Some(message),
+            hint: Some(hint),
+            number: peer.version.protocol().map(u64::from),
+            ..Finding::of(Cause::OtherVersion).at(peer.node, self.me)
+        }
     }
 
     fn of_notice(&self, peer: NodeId, notice: &StandbyNotice, at: Instant) -> Finding {

@@ -8,7 +8,6 @@ use std::fmt::Display;
 
 use bytesize::ByteSize;
 use essaim_jobs::{Diagnostic, JobId, NodeId};
-use essaim_net::versions;
 use essaim_store::NoRoom;
 use essaim_worker::{Compilation, Shortage};
 use tokio::time::Instant;
@@ -98,12 +97,6 @@ impl StandbyNotice {
         StandbyNotice::of(Cause::Preparing, message, hint)
     }
 
-    /// Creates a notice that this version of essaim cannot work on a job, for the given reason.
-    pub(crate) fn other_version(reason: impl Display) -> StandbyNotice {
-        let message = format!("it runs essaim {}: {reason}", env!("CARGO_PKG_VERSION"));
-        StandbyNotice::of(Cause::OtherVersion, message, versions::UPGRADE)
-    }
-
     /// Creates a notice that a node works on a job slowly, because other programs use its machine.
     pub fn slowed() -> StandbyNotice {
         StandbyNotice::of(Cause::Slowed, CROWDED, "wait, or add machines")
@@ -117,7 +110,7 @@ fn size(bytes: u64) -> String {
 
 /// Creates the message that tells an author why this node does not work on a job. Without a notice,
 /// the message says that this node works on the job again.
-pub fn message(job: Option<JobId>, notice: Option<&StandbyNotice>) -> Direct {
+pub fn message(job: JobId, notice: Option<&StandbyNotice>) -> Direct {
     let (reason, Diagnostic { message, hint }) =
         notice.map_or_else(Default::default, |notice| (notice.cause.name(), notice.text.clone()));
     Direct::Standby {
@@ -132,7 +125,7 @@ pub fn message(job: Option<JobId>, notice: Option<&StandbyNotice>) -> Direct {
 #[derive(Debug)]
 struct SentNotice {
     author: NodeId,
-    job: Option<JobId>,
+    job: JobId,
     notice: Option<StandbyNotice>,
     /// Time at which the reason was sent. `None` if the author may have forgotten it.
     at: Option<Instant>,
@@ -149,7 +142,7 @@ impl SentNotices {
     pub fn is_news(
         &mut self,
         author: NodeId,
-        job: Option<JobId>,
+        job: JobId,
         notice: Option<&StandbyNotice>,
         now: Instant,
     ) -> bool {
@@ -192,7 +185,7 @@ mod tests {
         let mut sent = SentNotices::default();
         let now = Instant::now();
         let author = NodeId([1; 32]);
-        let job = Some(JobId([2; 32]));
+        let job = JobId([2; 32]);
         let paused = StandbyNotice::new(Cause::Paused, Diagnostic::new("paused", ""));
         let full = StandbyNotice::new(Cause::DiskFull, Diagnostic::new("full", ""));
         let mut is_sent = |notice: Option<&StandbyNotice>, seconds| {
@@ -236,7 +229,7 @@ mod tests {
         for n in 0..1_000_u32 {
             let mut author = NodeId([0; 32]);
             author.0[..4].copy_from_slice(&n.to_be_bytes());
-            assert!(sent.is_news(author, None, Some(&busy), now));
+            assert!(sent.is_news(author, JobId([2; 32]), Some(&busy), now));
         }
         assert_eq!(sent.0.len(), REMEMBERED);
     }

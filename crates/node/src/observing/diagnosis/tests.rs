@@ -26,23 +26,12 @@ fn member(node: NodeId, threads: u16, behind: u64) -> MemberView {
     }
 }
 
-fn connected(node: NodeId, agent: &str) -> PeerInfo {
-    PeerInfo {
-        node,
-        addresses: Vec::new(),
-        rtt: None,
-        is_relayed: false,
-        network: None,
-        agent: agent.to_owned(),
-    }
-}
-
 /// Test job in which chunk 0 is finished (sealed), chunk 1 has failed for good, and chunk 7 still
 /// needs a result.
 struct Job {
     members: Vec<MemberView>,
     half_heard: Vec<(u32, Vec<NodeId>)>,
-    connected: Vec<PeerInfo>,
+    refused: Vec<RefusedPeer>,
     evidence: Evidence,
     lends: bool,
     copies: u8,
@@ -54,7 +43,7 @@ impl Job {
         Job {
             members,
             half_heard: Vec::new(),
-            connected: Vec::new(),
+            refused: Vec::new(),
             evidence: Evidence::default(),
             lends: false,
             copies: 1,
@@ -72,8 +61,8 @@ impl Job {
             open: &|_| vec![7],
             sealed: &|chunk| chunk <= 1,
             given_up: &|chunk| chunk == 1,
-            needs: &[],
-            connected: &self.connected,
+            connected: 0,
+            refused: &self.refused,
             evidence: &self.evidence,
             now: Instant::now(),
         })
@@ -119,8 +108,7 @@ fn no_peers_is_the_cause_only_if_no_member_can_run_anything() {
     assert_eq!(job.found(), [(Cause::GoesOn, Vec::new())]);
     let job = Job::new(vec![member(peer(1), 0, 0)]);
     assert_eq!(job.found(), [at(Cause::Preparing, peer(1))]);
-    let mut job = Job::new(vec![MemberView { alive: false, ..member(peer(1), 2, 0) }]);
-    job.connected = vec![connected(peer(1), "essaim/0.1.0")];
+    let job = Job::new(vec![MemberView { alive: false, ..member(peer(1), 2, 0) }]);
     assert_eq!(job.found(), [(Cause::NoPeers, Vec::new())]);
 }
 
@@ -175,15 +163,16 @@ fn a_peer_that_gets_ready_or_is_slow_is_no_mystery() {
 }
 
 #[test]
-fn another_version_is_seen_in_the_agent_string() {
+fn peers_of_other_versions_are_named_but_hide_no_other_cause() {
     let mut job = Job::new(Vec::new());
-    let agent = essaim_net::agent();
-    job.connected = vec![
-        connected(peer(1), "essaim/9.0.0 manifest/9"),
-        connected(peer(2), &agent),
-        connected(peer(3), "something else"),
-    ];
-    assert_eq!(job.found(), [at(Cause::OtherVersion, peer(1))]);
+    for number in 1..=20 {
+        let version = essaim_jobs::Version::new("9.0.0", Some(99));
+        job.refused.push(RefusedPeer { node: peer(number), label: String::new(), version });
+    }
+    let mut expected =
+        [20, 19, 18, 17].map(|number| at(Cause::OtherVersion, peer(number))).to_vec();
+    expected.push((Cause::NoPeers, Vec::new()));
+    assert_eq!(job.found(), expected);
 }
 
 #[test]
