@@ -161,7 +161,7 @@ impl Endless {
         });
         let workers = workers.unwrap();
         let mut spec = ProgramSpec::default();
-        spec.limits.millis = millis;
+        spec.limits.millis = Some(millis);
         let program = ProgramId::plain([2; 32]);
         workers
             .submit(Request::Load { program, bytes: std::fs::read(guest("loop")).unwrap().into() });

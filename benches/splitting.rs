@@ -115,7 +115,7 @@ impl Compiled {
     /// Returns the CPU time of one program run, in seconds. The best of three runs counts.
     fn seconds(&self, input: &[u8]) -> f64 {
         let mut spec = ProgramSpec::default();
-        spec.limits.millis = 600_000;
+        spec.limits.millis = Some(600_000);
         let run = || {
             let input = bytes::Bytes::copy_from_slice(input);
             self.0.run(&spec, ChunkSpec::map(0), input, &StopFlag::default()).unwrap().cpu_micros

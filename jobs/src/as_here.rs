@@ -1,13 +1,9 @@
-//! Native jobs whose chunks get the files of their author's machine on demand. The manifest of such a job needs the ability
-//! [`crate::ability::VIEW`], and has its [`AsHere`] among its environment variables.
+//! Native jobs whose chunks get the files of their author's machine on demand.
 
 use serde::{Deserialize, Serialize};
 
-use crate::native::to_digits;
-use crate::{BlobId, Manifest, ability, bounds};
+use crate::{BlobId, bounds};
 
-/// Name of the environment variable of a manifest that has its [`AsHere`].
-pub const VARIABLE: &str = "ESSAIM_AS_HERE";
 /// Path of the list of a chunk's changes in the archive of its output.
 pub const CHANGES: &str = "/dev/changes";
 /// Beginning of the paths of the changed files there. Their numbers follow, from 0 on.
@@ -17,31 +13,30 @@ pub const CHANGED: &str = "/dev/changed/";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AsHere {
     /// Name or path of the program, as the user has typed it.
+    #[serde(deserialize_with = "bounds::text::<_, { bounds::ARG_BYTES }>")]
     pub program: String,
     /// System and processor of the author's machine, as [`crate::native::platform`] names them.
+    #[serde(deserialize_with = "bounds::text::<_, { bounds::ARG_BYTES }>")]
     pub platform: String,
     /// Commands that a worker must have if the author's software does not run there.
-    #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::TAGS }>")]
+    #[serde(deserialize_with = "bounds::words::<_, { bounds::TAGS }>")]
     pub requires: Vec<String>,
     /// Environment of the author's that the program needs, and that is not among the job's layers.
+    #[serde(deserialize_with = "bounds::optional_text::<_, { bounds::ARG_BYTES }>")]
     pub unsent: Option<String>,
+    /// True if only the author's software may run, so that a worker must show all of the author's files.
+    pub needs_view: bool,
+    /// True if the files are among the job's data, as a [pack](crate::MountKind::Pack).
+    pub has_pack: bool,
     /// Identifier of the run in the author's home. Each step of an open job has one of its own instead.
     pub run: Option<BlobId>,
 }
 
 impl AsHere {
-    /// Returns the facts in a manifest, if it has valid ones.
-    #[must_use]
-    pub fn of(manifest: &Manifest) -> Option<AsHere> {
-        if !manifest.is_native() || !manifest.needs().contains(&ability::VIEW) {
-            return None;
-        }
-        manifest.facts_in(VARIABLE)
-    }
-
-    /// Returns the name and the value of the environment variable.
-    #[must_use]
-    pub fn variable(&self) -> (String, String) {
-        (VARIABLE.to_owned(), to_digits(self))
+    /// True if all fields are within their bounds.
+    pub(crate) fn is_valid(&self) -> bool {
+        let mut texts = [&self.program, &self.platform].into_iter().chain(&self.unsent);
+        texts.all(|text| text.len() <= bounds::ARG_BYTES)
+            && bounds::are_words(&self.requires, bounds::TAGS)
     }
 }

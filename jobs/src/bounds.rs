@@ -53,12 +53,12 @@ pub const NATIVE_MEMORY_BYTES: u64 = 16 << 40;
 pub const CHUNK_MILLIS: u64 = 7 * 24 * 3_600_000;
 /// Maximum time that peers keep a job while its author is away: 30 days, in seconds.
 pub const KEEP_SECONDS: u32 = 30 * 24 * 3_600;
-/// Time that stands for "until the job is fetched or cancelled". Only a private swarm keeps a job for so long.
-pub const KEEP_ENDLESS: u32 = u32::MAX;
-/// Maximum length of an encoded manifest, in bytes.
-pub const MANIFEST_BYTES: usize = 65_536;
-/// Maximum length of a blob that is in memory as a whole, in bytes. A job with a longer one needs the
-/// ability [`crate::ability::LARGE`].
+/// Maximum length of the encoded manifest of a new job, in bytes.
+pub const NEW_MANIFEST_BYTES: usize = 65_536;
+/// Maximum length of any encoded manifest, in bytes. That of a converted job also has the bytes of
+/// its [former identifier](crate::manifest::Former).
+pub const MANIFEST_BYTES: usize = 2 * NEW_MANIFEST_BYTES + 256;
+/// Maximum length of a blob that is in memory as a whole, in bytes.
 pub const BLOB_BYTES: u64 = 256 << 20;
 /// Maximum length of any blob, in bytes. A blob is a program, a file, an input, an output, or a page.
 pub const FILE_BYTES: u64 = 2 << 40;
@@ -168,6 +168,46 @@ where
         }
     }
     deserializer.deserialize_str(Bounded::<N>)
+}
+
+/// Decodes an optional text of at most `N` bytes.
+///
+/// # Errors
+/// Returns an error if the text is longer.
+pub fn optional_text<'de, D, const N: usize>(deserializer: D) -> Result<Option<String>, D::Error>
+where
+    D: Deserializer<'de>,
+{
+    Ok(Option::<Text<N>>::deserialize(deserializer)?.map(|text| text.0))
+}
+
+/// Decodes at most `N` texts of at most [`ARG_BYTES`] each.
+///
+/// # Errors
+/// Returns an error if there are more texts, or if one is longer.
+pub fn words<'de, D, const N: usize>(deserializer: D) -> Result<Vec<String>, D::Error>
+where
+    D: Deserializer<'de>,
+{
+    let words = seq::<D, Text<ARG_BYTES>, N>(deserializer)?;
+    Ok(words.into_iter().map(|word| word.0).collect())
+}
+
+/// True if [`words`] would decode the texts with the bound `most`.
+pub(crate) fn are_words(words: &[String], most: usize) -> bool {
+    words.len() <= most && words.iter().all(|word| word.len() <= ARG_BYTES)
+}
+
+/// Decodes the names and the values of at most [`ENV`] environment variables.
+///
+/// # Errors
+/// Returns an error if there are more variables, or if a text is longer than [`ARG_BYTES`].
+pub fn variables<'de, D>(deserializer: D) -> Result<Vec<(String, String)>, D::Error>
+where
+    D: Deserializer<'de>,
+{
+    let variables = seq::<D, (Text<ARG_BYTES>, Text<ARG_BYTES>), ENV>(deserializer)?;
+    Ok(variables.into_iter().map(|(name, value)| (name.0, value.0)).collect())
 }
 
 /// Decodes a byte string of at most `N` bytes.

@@ -11,22 +11,18 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 #![warn(missing_docs)]
 
-pub mod ability;
 pub mod archive;
-#[doc(hidden)]
 pub mod as_here;
 pub mod bounds;
+pub mod checkpoint;
 pub mod chunk;
 pub mod chunk_index;
+pub mod description;
 pub mod diagnostic;
-pub mod extras;
 pub mod failure;
 pub mod halt;
 pub mod id;
 pub mod interval;
-#[doc(hidden)]
-pub mod lasting;
-pub mod legacy;
 pub mod logs;
 pub mod manifest;
 mod names;
@@ -40,21 +36,20 @@ pub mod seed;
 pub mod sign;
 pub mod software;
 pub mod split;
-#[doc(hidden)]
 pub mod step;
-#[doc(hidden)]
 pub mod tree;
 pub mod version;
 pub mod wire;
 
 pub use chunk::{ChunkInput, FileName, Page};
 pub use chunk_index::{ChunkIndex, ChunkSet};
+pub use description::{Description, Mount, MountKind, Program, Purpose, Wasm};
 pub use diagnostic::{Diagnostic, printable, printable_line};
 pub use failure::{FailureKind, FailureNote, Limit, Resource};
 pub use halt::{Halt, HaltError};
 pub use id::{AuthorId, BlobId, BlobRef, JobId, NodeId};
 pub use interval::IntervalSet;
-pub use manifest::{Manifest, ManifestError, Mount};
+pub use manifest::{Manifest, ManifestError};
 pub use options::{ExitStatuses, JobOptions, Limits, Trust};
 pub use output::OutFile;
 pub use receipt::{Leaf, Receipt, Results};

@@ -1,20 +1,19 @@
 //! Native programs: commands of the operating system that run chunks instead of WebAssembly. Only
 //! private swarms have them.
-//!
-//! The manifest of such a job needs the ability [`crate::ability::NATIVE`], and has the description
-//! of the program among its environment variables.
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::as_here::AsHere;
 use crate::bounds;
-use crate::wire::{decode, encode};
+use crate::checkpoint::CHECKPOINT_PATHS;
+use crate::logs::LOG_FILES;
+use crate::names::check_names;
+use crate::step::Step;
 
-/// Name of the environment variable of a manifest that describes its native program.
-pub const VARIABLE: &str = "ESSAIM_NATIVE";
-/// Folder of the data files that are no files of a chunk, but the parts of the layers of an
-/// environment. Their names go on with the number of the layer, a slash, and that of the part.
-pub const ENVIRONMENT: &str = "essaim/environment/";
+/// Placeholder for the slot of a native chunk.
+pub const SLOT: &str = "{%}";
+/// Value of [`Native::gpus`] for one whole device.
+pub const WHOLE_GPU: u16 = 100;
 /// Text that stands for the folder of the environment, in the arguments and the variables of a
 /// program from there, and in the variables of a job with [software](crate::software).
 pub const ENVIRONMENT_FOLDER: &str = "{environment}";
@@ -38,19 +37,38 @@ pub struct Native {
     /// Place from which a worker gets the program.
     pub origin: Origin,
     /// Name of the program's file, or its path in the environment.
+    #[serde(deserialize_with = "bounds::text::<_, { bounds::ARG_BYTES }>")]
     pub command: String,
     /// Commands that a worker must have, such as the interpreter of a script.
-    #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::TAGS }>")]
+    #[serde(deserialize_with = "bounds::words::<_, { bounds::TAGS }>")]
     pub requires: Vec<String>,
     /// System and processor that a worker must have, as [`platform`] names them. `None` allows all.
+    #[serde(deserialize_with = "bounds::optional_text::<_, { bounds::ARG_BYTES }>")]
     pub platform: Option<String>,
     /// Tags that a worker must have.
-    #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::TAGS }>")]
+    #[serde(deserialize_with = "bounds::words::<_, { bounds::TAGS }>")]
     pub tags: Vec<String>,
     /// Number of cores for each chunk; at least 1.
     pub cores: u16,
     /// True if a copy of a slow chunk may run at the same time (speculative execution).
     pub speculates: bool,
+    /// Number of GPUs for each chunk, in hundredths. Above one, it is a whole number.
+    pub gpus: u16,
+    /// Folders with commands in the job's [software](crate::software), in the order of the search.
+    #[serde(deserialize_with = "bounds::words::<_, { bounds::ENV }>")]
+    pub software: Vec<String>,
+    /// True if each plain [`SLOT`] in the arguments stands for the slot.
+    pub has_slot: bool,
+    /// Paths of the files whose ends belong to the [logs](crate::logs) of a failed chunk, with placeholders.
+    #[serde(deserialize_with = "bounds::words::<_, LOG_FILES>")]
+    pub logs: Vec<String>,
+    /// Paths of the files and folders in which the program saves its progress. They have placeholders, except for a step.
+    #[serde(deserialize_with = "bounds::words::<_, CHECKPOINT_PATHS>")]
+    pub checkpoint: Vec<String>,
+    /// Step as which each chunk runs, although the job is not open. Its arguments are those of the job.
+    pub step: Option<Step>,
+    /// Facts about a program that gets its author's files on demand.
+    pub as_here: Option<AsHere>,
 }
 
 impl Native {
@@ -68,44 +86,45 @@ impl Native {
             tags: Vec::new(),
             cores: 1,
             speculates: false,
+            gpus: 0,
+            software: Vec::new(),
+            has_slot: false,
+            logs: Vec::new(),
+            checkpoint: Vec::new(),
+            step: None,
+            as_here: None,
         }
     }
 
-    /// Returns the name and the value of the environment variable that makes a job native.
+    /// Returns the fields that decide what a worker prepares for the program. Jobs that agree in
+    /// them, and in their blobs, can share processes.
     #[must_use]
-    pub fn variable(&self) -> (String, String) {
-        (VARIABLE.to_owned(), to_digits(self))
+    pub fn preparation(&self) -> impl Serialize + PartialEq {
+        let view = self.as_here.as_ref().map(|as_here| (&as_here.platform, as_here.has_pack));
+        let worker = (&self.requires, &self.platform, &self.tags, self.cores, self.gpus > 0);
+        (self.origin, &self.command, &self.software, worker, view)
     }
 
-    /// Reads the value of [`VARIABLE`]. Returns `None` if it is malformed, or if the command would
-    /// lie outside its folder.
-    #[must_use]
-    pub fn parse(digits: &str) -> Option<Native> {
-        let native: Native = from_digits(digits)?;
-        let is_plain = crate::names::check_names([native.command.as_str()].into_iter()).is_ok();
-        (is_plain && native.cores > 0).then_some(native)
+    /// True if all fields are within their bounds, and no path leaves its folder.
+    pub(crate) fn is_valid(&self) -> bool {
+        let is_plain = |path: &String| check_names([path.as_str()].into_iter()).is_ok();
+        is_plain(&self.command)
+            && self.software.iter().all(is_plain)
+            && self.cores > 0
+            && bounds::are_words(std::slice::from_ref(&self.command), 1)
+            && bounds::are_words(self.platform.as_slice(), 1)
+            && bounds::are_words(&self.requires, bounds::TAGS)
+            && bounds::are_words(&self.tags, bounds::TAGS)
+            && bounds::are_words(&self.software, bounds::ENV)
+            && bounds::are_words(&self.logs, LOG_FILES)
+            && bounds::are_words(&self.checkpoint, CHECKPOINT_PATHS)
+            && self.step.as_ref().is_none_or(Step::fits_manifest)
+            && self.as_here.as_ref().is_none_or(AsHere::is_valid)
     }
-}
-
-/// Encodes a value as hexadecimal digits.
-pub(crate) fn to_digits(value: &impl Serialize) -> String {
-    encode(value).iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-pub(crate) fn from_digits<T: DeserializeOwned>(digits: &str) -> Option<T> {
-    let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>()?;
-    decode(&bytes, bounds::ARG_BYTES).ok()
 }
 
 /// Returns the name of this machine's system and processor, such as `linux-x86_64`.
 #[must_use]
 pub fn platform() -> String {
     format!("{}-{}", std::env::consts::OS, std::env::consts::ARCH)
-}
-
-/// Returns the name of the layer to which a data file of a native job belongs, if there is one.
-#[must_use]
-pub fn layer_of(name: &str) -> Option<&str> {
-    Some(name.strip_prefix(ENVIRONMENT)?.split_once('/')?.0)
 }

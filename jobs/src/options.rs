@@ -1,9 +1,12 @@
 //! Job options chosen by the author, including the resource limits of chunks.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::bounds;
 use crate::halt::Halt;
+use crate::manifest::ManifestError;
 
 /// Resource limits for one chunk, such as maximum memory. A chunk that exceeds a limit fails, and
 /// the failure names the limit.
@@ -11,11 +14,14 @@ use crate::halt::Halt;
 pub struct Limits {
     /// Maximum memory of a chunk, in bytes.
     pub memory_bytes: u64,
+    /// Memory that is booked for a chunk at first, in bytes, if that grows with the chunk's needs
+    /// up to the limit. A machine that cannot book more for a running chunk allows only this.
+    pub first_memory_bytes: Option<u64>,
     /// Maximum length of a chunk's output, in bytes.
     pub output_bytes: u64,
     /// Maximum CPU time of a chunk, in milliseconds. Time in which the chunk waits for a core does
-    /// not count.
-    pub millis: u64,
+    /// not count. Only a native program can have no limit.
+    pub millis: Option<u64>,
     /// Maximum number of WebAssembly instructions that a chunk may execute. Most count 1, and the
     /// count is the same on every machine. With this limit, the program is compiled with code that
     /// counts, which makes it slower.
@@ -24,20 +30,57 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Limits {
-        Limits { memory_bytes: 512 << 20, output_bytes: 64 << 20, millis: 60_000, fuel: None }
+        Limits {
+            memory_bytes: 512 << 20,
+            first_memory_bytes: None,
+            output_bytes: 64 << 20,
+            millis: Some(60_000),
+            fuel: None,
+        }
     }
 }
 
 impl Limits {
-    /// True if no limit is higher than the same limit in `other`.
+    /// Returns the memory that a chunk gets on every machine that runs it, in bytes.
+    #[must_use]
+    pub fn assured_memory_bytes(&self) -> u64 {
+        self.first_memory_bytes.unwrap_or(self.memory_bytes)
+    }
+
+    /// Returns the limits with which the memory of a chunk grows from the present limit on, as far
+    /// as a program of its kind can use it.
+    #[must_use]
+    pub fn with_growth(self, is_native: bool) -> Limits {
+        let first_memory_bytes = Some(self.assured_memory_bytes());
+        Limits { memory_bytes: most_memory(is_native), first_memory_bytes, ..self }
+    }
+
+    /// Returns the limits with which a chunk has only its assured memory.
+    #[must_use]
+    pub fn without_growth(self) -> Limits {
+        Limits { memory_bytes: self.assured_memory_bytes(), first_memory_bytes: None, ..self }
+    }
+
+    /// Returns the maximum CPU time of a chunk, if it has one.
+    #[must_use]
+    pub fn time(&self) -> Option<Duration> {
+        self.millis.map(Duration::from_millis)
+    }
+
+    /// True if no limit is higher than the same limit in `other`. Of the memory, the assured part counts.
     #[must_use]
     pub fn are_within(&self, other: &Limits) -> bool {
-        let Limits { memory_bytes, output_bytes, millis, fuel } = *self;
-        memory_bytes <= other.memory_bytes
+        let Limits { output_bytes, millis, fuel, .. } = *self;
+        self.assured_memory_bytes() <= other.assured_memory_bytes()
             && output_bytes <= other.output_bytes
-            && millis <= other.millis
+            && other.millis.is_none_or(|most| millis.is_some_and(|millis| millis <= most))
             && other.fuel.is_none_or(|most| fuel.is_some_and(|fuel| fuel <= most))
     }
+}
+
+/// Returns the highest memory limit that a program can have, in bytes.
+fn most_memory(is_native: bool) -> u64 {
+    if is_native { bounds::NATIVE_MEMORY_BYTES } else { bounds::CHUNK_MEMORY_BYTES }
 }
 
 /// Exit statuses of a program that count as success. The status 0 always does.
@@ -87,9 +130,6 @@ pub enum Trust {
 }
 
 /// Options of a job. The defaults are those of the command `essaim run`.
-///
-/// The options are a consecutive part of the encoded [`crate::Manifest`], so the order of the
-/// fields is part of the wire form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobOptions {
     /// Resource limits for one chunk, such as maximum memory.
@@ -112,9 +152,13 @@ pub struct JobOptions {
     pub halt: Halt,
     /// True if the program reduces the outputs to one result. Only the author reads this field.
     pub reduces: bool,
-    /// Time that peers keep the job while its author is away, in seconds. It is at most
-    /// [`bounds::KEEP_SECONDS`], or else [`bounds::KEEP_ENDLESS`].
-    pub keep_seconds: u32,
+    /// True if the author divides a chunk that needs more memory, and lets the memory of a part
+    /// grow once it cannot be divided further. Only the author reads this field.
+    pub parts_may_grow: bool,
+    /// Time that peers keep the job while its author is away, in seconds; at most
+    /// [`bounds::KEEP_SECONDS`]. With `None`, they keep it until it is fetched or cancelled, which
+    /// only a private swarm does.
+    pub keep_seconds: Option<u32>,
 }
 
 impl Default for JobOptions {
@@ -128,7 +172,8 @@ impl Default for JobOptions {
             retries: 1,
             halt: Halt::default(),
             reduces: false,
-            keep_seconds: 7 * 24 * 3_600,
+            parts_may_grow: false,
+            keep_seconds: Some(7 * 24 * 3_600),
         }
     }
 }
@@ -138,12 +183,6 @@ impl JobOptions {
     #[must_use]
     pub fn are_results_checked(&self) -> bool {
         self.trust != Trust::Own || self.copies > 1
-    }
-
-    /// True if peers keep the job until it is fetched or cancelled.
-    #[must_use]
-    pub fn is_kept_endlessly(&self) -> bool {
-        self.keep_seconds == bounds::KEEP_ENDLESS
     }
 
     /// Returns a score for how strictly the job's results are checked; higher is stricter. Results
@@ -158,20 +197,23 @@ impl JobOptions {
         }
     }
 
-    /// Returns the name of the first out-of-range option. `is_native` is true if the job has a
+    /// Checks that all options are within their bounds. `is_native` is true if the job has a
     /// native program, whose results cannot be compared.
-    pub(crate) fn out_of_bounds(&self, is_native: bool) -> Option<&'static str> {
-        let Limits { memory_bytes, output_bytes, millis, fuel: _ } = self.limits;
-        let most = if is_native { bounds::NATIVE_MEMORY_BYTES } else { bounds::CHUNK_MEMORY_BYTES };
-        let checks = [
+    pub(crate) fn check(&self, is_native: bool) -> Result<(), ManifestError> {
+        let Limits { memory_bytes, first_memory_bytes, output_bytes, millis, fuel: _ } =
+            self.limits;
+        // Checked results must not depend on the memory of a machine.
+        let may_grow = |first| first <= memory_bytes && !self.are_results_checked();
+        let is_timely = |millis| (1..=bounds::CHUNK_MILLIS).contains(&millis);
+        ManifestError::unless_all(&[
             ("trust", !is_native || !self.are_results_checked()),
             ("copies", (1..=bounds::COPIES).contains(&self.copies)),
-            ("keep time", self.keep_seconds <= bounds::KEEP_SECONDS || self.is_kept_endlessly()),
-            ("memory limit", memory_bytes <= most),
+            ("keep time", self.keep_seconds.is_none_or(|keep| keep <= bounds::KEEP_SECONDS)),
+            ("memory limit", memory_bytes <= most_memory(is_native)),
+            ("first memory", first_memory_bytes.is_none_or(may_grow)),
             ("output limit", output_bytes <= bounds::FILE_BYTES),
-            ("time limit", (1..=bounds::CHUNK_MILLIS).contains(&millis)),
-        ];
-        checks.iter().find(|(_, fits)| !fits).map(|(name, _)| *name)
+            ("time limit", millis.map_or(is_native, is_timely)),
+        ])
     }
 }
 

@@ -57,13 +57,6 @@ pub struct Signed<T> {
     halves: [[u8; 32]; 2],
 }
 
-impl<T> Signed<T> {
-    /// Converts the statement, and keeps the signer and the signature.
-    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Signed<U> {
-        Signed { body: convert(self.body), signer: self.signer, halves: self.halves }
-    }
-}
-
 impl<T: Signable> Signed<T> {
     /// Signs the statement `body` with `keypair`.
     #[must_use]

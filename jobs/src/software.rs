@@ -1,4 +1,4 @@
-//! Software that travels with a native job: a list of layers ([`crate::native::ENVIRONMENT`]), which a worker merges
+//! Software that travels with a native job: a list of layers ([`crate::MountKind::Layer`]), which a worker merges
 //! into one tree. A file has the same path in this tree as on the author's machine. Of two entries with one path, the
 //! first counts.
 //!

@@ -1,8 +1,9 @@
 //! Steps: chunks with a command line and files of their own, which an author pushes into an open job.
 //!
-//! An open job needs the ability [`crate::ability::OPEN`]. Its manifest has all that its steps share: the program, its software
-//! and its resources. Each step is a further chunk, whose [`Entry`] the author sends with the order to run it. The table has
-//! one empty chunk, which means nothing: nodes of the releases do not answer a manifest without any.
+//! The manifest of an open job has all that its steps share: the program, its software and its resources. Its table is
+//! empty. Each step is a further chunk, whose [`Entry`] the author sends with the order to run it.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -13,11 +14,11 @@ use crate::tree::TreeRef;
 use crate::{BlobRef, ChunkInput, OutFile};
 
 /// Maximum number of the steps of an open job.
-#[doc(hidden)]
 pub const STEPS_PER_JOB: u32 = 1 << 20;
-/// Number of the chunks of an open job of the release 69f0fbff.
-#[doc(hidden)]
-pub const RUNS: u32 = bounds::PAGE_CHUNKS as u32;
+/// Age from which a chunk is worth that it outlives a lost login, or the crash of its command.
+pub const LONG: Duration = Duration::from_secs(10);
+/// Time for which the result of such a step waits for its author.
+pub const STEP_KEPT: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum length of an encoded [`Entry`], in bytes.
 pub const ENTRY_BYTES: usize = 1 << 20;
 /// Maximum number of a step's arguments, of its outputs, and of its logs.
@@ -48,6 +49,12 @@ pub struct Step {
 }
 
 impl Step {
+    /// True if the step is short enough to be the [one of a job](crate::native::Native::step).
+    #[must_use]
+    pub fn fits_manifest(&self) -> bool {
+        crate::wire::encode(self).len() <= bounds::ARG_BYTES
+    }
+
     /// Returns the outputs as those of a job that consists of this step alone.
     ///
     /// # Errors
@@ -72,7 +79,6 @@ pub struct Entry {
 
 /// Name and ends of a long output that is only what a step has printed. They reach the author before the output does, and a step
 /// that needs the output can then start where it was made.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preview {
     /// Name of the output.

@@ -1,12 +1,12 @@
 //! Tree: files, empty folders and links with their paths, as a chunk finds them or leaves them. Only jobs
-//! that need the ability [`crate::ability::TREES`] have trees.
+//! with [`has_trees`](crate::Description::has_trees) have trees.
 //!
 //! The blob of a tree has the form of an [archive]: the contents of its small files, the
 //! encoded [`Tree`], and the length of that. Each other file is a blob of its own.
 //!
 //! | tree | place |
 //! | --- | --- |
-//! | for all chunks | the data files whose names begin with [`MOUNTS`]: first the tree's blob, then its others |
+//! | for all chunks | the data of the kind [`Tree`](crate::MountKind::Tree): first the tree's blob, then its others |
 //! | for one chunk | a [`TreeRef`] behind the inputs in a page of the chunk table ([`TablePage`]) |
 //! | of an output | the entry [`ATTRIBUTES`] in its archive, which has the contents of the files |
 
@@ -22,8 +22,6 @@ use crate::id::BlobRef;
 use crate::names::check_names;
 use crate::wire::{WireError, decode, encode};
 
-/// Beginning of the names of the data files that are the tree for all chunks.
-pub const MOUNTS: &str = "essaim/tree/";
 /// Path of the tree of an output in the output's archive.
 pub const ATTRIBUTES: &str = "/dev/tree";
 /// Maximum number of the files of a tree that are blobs of their own.
@@ -212,6 +210,16 @@ impl TablePage {
     /// Maximum length of an encoded page, in bytes.
     pub const MAX_BYTES: usize = 2 * Page::MAX_BYTES;
 
+    /// Returns the mean size of the blobs that a member fetches for one of the page's chunks, in bytes.
+    #[must_use]
+    pub fn mean_bytes(&self) -> u64 {
+        let trees = self.trees.iter().map(|files| &files.tree);
+        let blobs = self.inputs.iter().chain(trees).filter_map(ChunkInput::blob);
+        let lengths = blobs.map(|blob| blob.len).chain(self.trees.iter().map(|tree| tree.bytes));
+        let bytes = lengths.fold(0, u64::saturating_add);
+        bytes.checked_div(self.inputs.len() as u64).unwrap_or(0)
+    }
+
     /// Encodes the page.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -287,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_without_trees_has_the_form_of_the_releases() {
+    fn a_page_has_trees_for_all_chunks_or_for_none() {
         let inputs = vec![ChunkInput::of(&"a".into()), ChunkInput::Blob(BlobRef::of(b"b"))];
         let mut page = TablePage { inputs: inputs.clone(), trees: Vec::new() };
         assert_eq!(page.encode(), encode(&Page(inputs.clone())));

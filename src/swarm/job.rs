@@ -30,7 +30,7 @@ pub async fn run<T: Send + 'static>(
 ) -> Result<(), Error> {
     let lane = swarm.shared.lane.clone();
     let mut spec = ProgramSpec::default();
-    check_cores(work.draft.demands().wrong_below, lane.service.cores())?;
+    check_cores(work.draft.wrong_below(), lane.service.cores())?;
     let open = async {
         let job = swarm.shared.node.submit_or_attach(work, None::<fn(&SavedJob) -> bool>).await?;
         spec = job.spec();

@@ -74,7 +74,7 @@ impl<O> Map<O> {
 
     /// Sets the maximum processor time of a chunk. The default is 60 seconds.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.options.run.limits.millis = timeout.as_millis().try_into().unwrap_or(u64::MAX);
+        self.options.run.limits.millis = Some(timeout.as_millis().try_into().unwrap_or(u64::MAX));
         self
     }
 
@@ -179,6 +179,7 @@ impl<O> Map<O> {
         run.cache = defaults.cache;
         run.keep = KEEP;
         run.wrong_below = defaults.wrong_below;
+        run.is_swarm_private = defaults.is_swarm_private;
         run.limits_memory = defaults.limits_memory;
         // Each output is decoded in memory.
         run.limits_output = true;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use essaim_base::blob::HEAVY_BYTES;
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::{BlobRef, Mount, bounds};
+use essaim_jobs::{BlobRef, Mount, MountKind, bounds};
 use essaim_node::NewJob;
 use essaim_run::RunOptions;
 use essaim_store::Draft;
@@ -57,6 +57,6 @@ fn mount(name: &str, path: &Path, draft: &mut Draft) -> Result<Mount, Error> {
         _ => BlobRef::of_reader(&*file).map_err(unread)?,
     };
     draft.data(blob, number);
-    let name = name.to_owned().try_into().map_err(|_| Error::DataName(name.to_owned()))?;
-    Ok(Mount { name, blob })
+    let kind = MountKind::file(name).map_err(|_| Error::DataName(name.to_owned()))?;
+    Ok(Mount { kind, blob })
 }

@@ -70,7 +70,7 @@ pub fn finished(job: Reading, to: &mpsc::Sender<Event>) -> Result<(), Error> {
     let outputs = &job.segment.outputs;
     for nth in 0..manifest.chunks as usize {
         let Some((chunk, sealed)) = outputs.wait_nth(nth) else { break };
-        let input = manifest.first_chunk as usize + chunk as usize;
+        let input = manifest.description.first_chunk as usize + chunk as usize;
         let finished = Finished::read(input, &sealed).map_err(StoreError::from)?;
         if to.blocking_send(Event::Finished(finished)).is_err() {
             break;

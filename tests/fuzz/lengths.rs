@@ -8,7 +8,6 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use coordinator_free::message::{Heartbeat, Message};
-use essaim_jobs::manifest::Arg;
 use essaim_jobs::step::{Entry, Preview};
 use essaim_jobs::tree::TreeRef;
 use essaim_jobs::{
@@ -47,8 +46,6 @@ fn lengths(message: &mut Direct) -> Lengths<'_> {
         Direct::Kept { job: _, number: _, without: _ }
         | Direct::Standby { job: _, reason: _, message: _, hint: _ }
         | Direct::Fellows { job: _, fellows: _ }
-        | Direct::Files { .. }
-        | Direct::Endless { .. }
         | Direct::Watch { job: _ }
         | Direct::Logs { job: _, excerpts: _ }
         | Direct::Stepping { job: _, chunk: _, pieces: _ }
@@ -67,28 +64,9 @@ fn of_blob(BlobRef { id: _, len }: &mut BlobRef) -> &mut u64 {
 }
 
 fn of_manifest(manifest: &mut Manifest) -> Lengths<'_> {
-    let Manifest {
-        version: _,
-        swarm: _,
-        name: _,
-        program,
-        role: _,
-        argv: _,
-        values: _,
-        invoke: _,
-        env: _,
-        data,
-        out_files: _,
-        chunks: _,
-        first_chunk: _,
-        pages,
-        options: _,
-        author: _,
-        created_ms: _,
-        nonce: _,
-    } = manifest;
-    let data = data.iter_mut().map(|Mount { name: _, blob }| blob);
-    [program].into_iter().chain(data).chain(pages).map(of_blob).collect()
+    let Manifest { description, code, pages, .. } = manifest;
+    let data = description.data.iter_mut().map(|Mount { kind: _, blob }| blob);
+    [code].into_iter().chain(data).chain(pages).map(of_blob).collect()
 }
 
 fn of_member(message: &mut Message) -> Lengths<'_> {
@@ -192,8 +170,8 @@ fn an_announcement_is_no_longer_in_a_direct_message_than_in_gossip() {
     let message =
         |announcement: &Announcement| encode(&Direct::Announce(Box::new(announcement.clone())));
     assert!(Direct::read(&message(&announcement)).is_ok());
-    let argument: Arg = "x".repeat(bounds::ARG_BYTES).try_into().unwrap();
-    announcement.manifest.body.argv = vec![argument; 10];
+    let argument = "x".repeat(bounds::ARG_BYTES);
+    announcement.manifest.body.description.argv = vec![argument; 20];
     let long = message(&announcement);
     assert!(decode::<Direct>(&long, long.len()).is_ok(), "only its length is wrong");
     assert!(matches!(Direct::read(&long), Err(WireError::TooLarge { .. })));

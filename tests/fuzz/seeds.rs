@@ -8,16 +8,18 @@ use coordinator_free::message::{
 };
 use essaim_guest::codec;
 use essaim_jobs::archive::{Entry, Index};
+use essaim_jobs::as_here::AsHere;
 use essaim_jobs::bounds::Text;
 use essaim_jobs::logs::{Piece, Pieces};
-use essaim_jobs::manifest::VERSION;
+use essaim_jobs::manifest::Former;
+use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::output::{STDERR, to_tail};
 use essaim_jobs::step::{self, Step};
 use essaim_jobs::tree::{self, Content, Kind, Tree, TreeRef};
 use essaim_jobs::{
-    AuthorId, BlobRef, ChunkIndex, ChunkInput, ChunkSet, FailureKind, FailureNote, JobId,
-    JobOptions, Keypair, Leaf, Limits, Manifest, Mount, NodeId, OutFile, Page, Receipt, Results,
-    Role, Signed, encode,
+    AuthorId, BlobRef, ChunkIndex, ChunkInput, ChunkSet, Description, FailureKind, FailureNote,
+    JobId, JobOptions, Keypair, Leaf, Limits, Manifest, Mount, MountKind, NodeId, OutFile, Page,
+    Program, Purpose, Receipt, Results, Signed, Trust, Wasm, encode,
 };
 use essaim_net::{Advert, decoders};
 use essaim_node::wire::{
@@ -185,36 +187,47 @@ fn outputs() -> Vec<Vec<u8>> {
 
 fn manifest(data: u8) -> Signed<Manifest> {
     let mount = |number: u8| Mount {
-        name: format!("data/{number}").try_into().unwrap(),
+        kind: MountKind::file(&format!("data/{number}")).unwrap(),
         blob: BlobRef::of(&[number]),
     };
     let out_file = |number: u8| OutFile {
         path: format!("/tmp/{number}.png").try_into().unwrap(),
         destination: (number > 0).then(|| "small/{/}".to_owned().try_into().unwrap()),
     };
-    let manifest = Manifest {
-        version: VERSION,
-        name: "prîmes".to_owned().try_into().unwrap(),
-        program: BlobRef::of(b"program"),
-        role: if data > 1 { Role::Combine } else { Role::Map },
-        argv: (0..data.min(3)).map(|number| format!("-{number}").try_into().unwrap()).collect(),
-        values: 0,
-        invoke: (data > 1).then(|| "run".to_owned().try_into().unwrap()),
-        env: (0..data.min(2))
-            .map(|_| ("A".to_owned().try_into().unwrap(), "b".to_owned().try_into().unwrap()))
-            .collect(),
+    let native = Native {
+        software: vec!["opt/bin".into()],
+        checkpoint: vec!["{}.state".into()],
+        step: Some(step().step),
+        as_here: Some(AsHere { unsent: Some("/opt".into()), ..AsHere::default() }),
+        ..Native::new(Origin::Job, "run".into())
+    };
+    let wasm = Wasm { invoke: (data > 1).then(|| "run".into()), argv0: None };
+    let is_native = data == 1;
+    let description = Description {
+        name: "prîmes".into(),
+        program: if is_native { native.into() } else { Program::Wasm(wasm) },
+        purpose: if data > 1 { Purpose::Combine(JOB) } else { Purpose::User },
+        argv: (0..data.min(3)).map(|number| format!("-{number}")).collect(),
+        env: (0..data.min(2)).map(|_| ("A".into(), "b".into())).collect(),
         data: (0..data).map(mount).collect(),
         out_files: (0..data.min(2)).map(out_file).collect(),
-        chunks: 10,
-        first_chunk: 0,
-        pages: vec![BlobRef::of(b"page")],
         options: JobOptions {
             limits: Limits { fuel: Some(u64::from(data)), ..Limits::default() },
             strict: data > 0,
             ok: (0..data).collect(),
             reduces: data > 0,
+            trust: if is_native { Trust::Own } else { Trust::Audit },
             ..JobOptions::default()
         },
+        ..Description::default()
+    };
+    let manifest = Manifest {
+        description,
+        code: BlobRef::of(b"program"),
+        chunks: 10,
+        pages: vec![BlobRef::of(b"page")],
+        input_bytes: 1 << 40,
+        former: (data > 1).then(|| Former { before: "before".into(), after: "after".into() }),
         author: AuthorId(key().public()),
         swarm: [2; 32],
         created_ms: 1_700_000_000_000,
@@ -328,7 +341,6 @@ fn directs() -> Vec<Direct> {
         Direct::Keep { job: JOB, number: 1, blobs },
         Direct::Kept { job: JOB, number: 1, without: vec![0, 1] },
         Direct::Owner(Signed::sign(Ownership { swarm: [1; 32], node: NODE }, &key())),
-        Direct::Files { job: JOB, is_unbounded: true, input_bytes: 1 << 40, grows: false },
         Direct::Standby { job: JOB, reason: text("paused"), message: text("a"), hint: text("b") },
         Direct::Fellows {
             job: JOB,
@@ -339,7 +351,6 @@ fn directs() -> Vec<Direct> {
         Direct::Step { job: JOB, chunk: ChunkIndex(1), entry: Box::new(step()) },
         Direct::Stepping { job: JOB, chunk: ChunkIndex(1), pieces },
         Direct::Made { job: JOB, chunk: ChunkIndex(1), preview },
-        Direct::Endless { job: JOB },
     ];
     directs.extend(messages().into_iter().step_by(3).map(member));
     directs

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
+use essaim_jobs::MountKind;
 use essaim_jobs::archive::{Entry, Index};
 use essaim_test_support::{until, until_every};
 use essaim_worker::{DataFile, Failure};
@@ -20,7 +21,7 @@ fn folders(count: usize, depth: usize) -> Vec<DataFile> {
     let entry = |number| Entry { path: format!("{above}{number}/").try_into().unwrap(), len: 0 };
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(&Index((0..count).map(entry).collect()).to_end()).unwrap();
-    vec![DataFile::of(String::new(), Arc::new(file)).unwrap()]
+    vec![DataFile::of(MountKind::Archive, Arc::new(file)).unwrap()]
 }
 
 #[test]
@@ -56,7 +57,7 @@ fn a_chunk_that_removes_the_data_files_leaves_them_to_the_next() {
 fn the_time_for_reading_an_archive_counts_for_the_chunk() {
     let mut node = Node::start();
     let archive = folders(65_000, 62);
-    let job = node.load_with(NOTHING, limits(|l| l.millis = 1), archive).unwrap();
+    let job = node.load_with(NOTHING, limits(|l| l.millis = Some(1)), archive).unwrap();
     let failure = node.run(job, "").unwrap_err();
     assert!(matches!(failure, Failure::TimedOut { millis: 1, .. }), "{failure:?}");
     node.is_well();
@@ -116,7 +117,7 @@ fn chunks_of_a_job_without_data_do_not_keep_the_data_files_of_an_ended_job_open(
     let file = tempfile::NamedTempFile::new().unwrap();
     let locked = Arc::new(file.reopen().unwrap());
     locked.lock().unwrap();
-    let data = vec![DataFile::of("data".into(), locked).unwrap()];
+    let data = vec![DataFile::of(MountKind::file("data").unwrap(), locked).unwrap()];
     let job = node.load_with(NOTHING, limits(|_| {}), data).unwrap();
     assert!(node.run(job, "").unwrap().is_empty());
     assert!(essaim_os::file::try_lock(file.as_file()).is_err());

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::sync::Arc;
 
+use essaim_jobs::MountKind;
 use essaim_worker::{DataFile, ProgramError};
 
 use crate::corpus::{self, REACHING};
@@ -38,7 +39,7 @@ fn no_path_leads_out_of_the_mounted_files() {
     essaim_os::testing::symlink("secret", dir.path().join("link")).unwrap();
     let file = |path: &str| Arc::new(File::open(dir.path().join(path)).unwrap());
     let mut node = Node::start();
-    let data = vec![DataFile::of("folder/data".into(), file("data")).unwrap()];
+    let data = vec![DataFile::of(MountKind::file("folder/data").unwrap(), file("data")).unwrap()];
     let job = node.load_with(CAT, limits(|_| {}), data).unwrap();
     assert_eq!(node.run(job, "folder/data").unwrap(), "data of the job");
     assert_eq!(node.run(job, "folder/../folder/./data").unwrap(), "data of the job");
@@ -83,7 +84,10 @@ fn a_job_sees_no_files_of_an_earlier_job_with_its_number() {
     for content in ["first", "second"] {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(content.as_bytes()).unwrap();
-        let job = node.job_of(program, vec![DataFile::of("data".into(), file.into()).unwrap()]);
+        let job = node.job_of(
+            program,
+            vec![DataFile::of(MountKind::file("data").unwrap(), file.into()).unwrap()],
+        );
         assert_eq!(node.run(job, "data").unwrap(), content);
     }
 }

@@ -22,10 +22,11 @@ fn no_more_chunks_run_at_once_than_memory_allows() {
         config.cpus = 4;
     });
     let spin = node
-        .load(corpus::SPIN, limits(|l| (l.memory_bytes, l.millis) = (64 << 20, 3_600_000)))
+        .load(corpus::SPIN, limits(|l| (l.memory_bytes, l.millis) = (64 << 20, Some(3_600_000))))
         .unwrap();
-    let small =
-        node.load(corpus::SPIN, limits(|l| (l.memory_bytes, l.millis) = (4 << 20, 200))).unwrap();
+    let small = node
+        .load(corpus::SPIN, limits(|l| (l.memory_bytes, l.millis) = (4 << 20, Some(200))))
+        .unwrap();
     node.begin(spin, 0..6);
     let mut running = BTreeSet::new();
     for over in 0..6 {
@@ -71,7 +72,8 @@ fn freed_memory_admits_as_many_chunks_as_fit() {
     });
     let [large, two, small] = [128, 64, 4].map(|mib| {
         let program = if mib == 4 { ECHO } else { corpus::SPIN };
-        node.load(program, limits(|l| (l.memory_bytes, l.millis) = (mib << 20, 3_600_000))).unwrap()
+        node.load(program, limits(|l| (l.memory_bytes, l.millis) = (mib << 20, Some(3_600_000))))
+            .unwrap()
     });
     node.begin(large, [0]);
     while node.next() != (Report::Started { ticket: 0 }) {}
@@ -96,7 +98,7 @@ fn a_suspended_chunk_that_holds_all_memory_is_resumed() {
         config.cpus = 2;
     });
     let spin = node
-        .load(corpus::SPIN, limits(|l| (l.memory_bytes, l.millis) = (64 << 20, 1_000)))
+        .load(corpus::SPIN, limits(|l| (l.memory_bytes, l.millis) = (64 << 20, Some(1_000))))
         .unwrap();
     let large = node.load(ECHO, limits(|l| l.memory_bytes = 128 << 20)).unwrap();
     node.begin(spin, [0, 1]);

@@ -15,7 +15,7 @@ use crate::node::{Node, limits};
 #[test]
 fn an_endless_loop_is_out_of_time() {
     let mut node = Node::start();
-    let failure = node.attack(corpus::SPIN, limits(|l| l.millis = 300)).unwrap_err();
+    let failure = node.attack(corpus::SPIN, limits(|l| l.millis = Some(300))).unwrap_err();
     assert!(matches!(failure, Failure::TimedOut { millis: 300, .. }), "{failure:?}");
 }
 
@@ -84,7 +84,7 @@ fn a_hundred_thousand_folders_inside_each_other_need_only_memory() {
 fn temporary_files_without_end_need_only_time() {
     let mut node = Node::start();
     for operation in corpus::TEMPORARY_FILES {
-        let little = limits(|l| (l.memory_bytes, l.millis) = (1 << 20, 500));
+        let little = limits(|l| (l.memory_bytes, l.millis) = (1 << 20, Some(500)));
         let failure = node.attack(&corpus::files_without_end(operation), little).unwrap_err();
         assert!(
             matches!(failure, Failure::TimedOut { millis: 500, .. }),
@@ -168,7 +168,7 @@ fn a_flood_of_output_is_cut_off() {
 fn a_flood_on_standard_error_uses_only_the_chunks_time() {
     // If all of standard error were kept, the process would exceed its memory before its time.
     let mut node = Node::with(|config| config.memory_bytes = 1 << 20);
-    let failure = node.attack(&corpus::flood(2), limits(|l| l.millis = 2_000)).unwrap_err();
+    let failure = node.attack(&corpus::flood(2), limits(|l| l.millis = Some(2_000))).unwrap_err();
     assert!(matches!(failure, Failure::TimedOut { .. }), "{failure:?}");
 }
 
@@ -235,7 +235,7 @@ fn a_forgotten_program_leaves_no_process() {
 #[test]
 fn chunks_behind_a_killed_chunk_are_run() {
     let mut node = Node::start();
-    let job = node.load(corpus::SPIN_OR_ECHO, limits(|l| l.millis = 500)).unwrap();
+    let job = node.load(corpus::SPIN_OR_ECHO, limits(|l| l.millis = Some(500))).unwrap();
     // Short chunks first, so that the node hands over many chunks at once.
     assert!(
         node.run_all(job, &["a"; 50])

@@ -21,7 +21,7 @@ fn author(number: u8) -> Author {
 
 /// Starts a chunk that never ends, and waits until it runs.
 fn spin(node: &mut Node, ticket: u64) {
-    let endless = limits(|l| (l.memory_bytes, l.millis) = (MEMORY, 24 * 3_600_000));
+    let endless = limits(|l| (l.memory_bytes, l.millis) = (MEMORY, Some(24 * 3_600_000)));
     let job = node.load(corpus::SPIN, endless).unwrap();
     node.begin(job, [ticket]);
     while node.next() != (Report::Started { ticket }) {}
@@ -49,7 +49,7 @@ fn chunks_that_are_stopped_early_count_for_their_author() {
     let honest = node.ids()[0];
     let used = |id: u32| process::cpu_seconds(&id.to_string());
     node.author = author(2);
-    let endless = limits(|l| (l.memory_bytes, l.millis) = (MEMORY, 24 * 3_600_000));
+    let endless = limits(|l| (l.memory_bytes, l.millis) = (MEMORY, Some(24 * 3_600_000)));
     let job = node.load(corpus::SPIN, endless).unwrap();
     node.begin(job, 0..=5);
     while node.next() != (Report::Started { ticket: 0 }) {}

@@ -4,8 +4,7 @@ use std::fs;
 use std::process::Stdio;
 
 use coordinator_free::message::Reason;
-use essaim_base::description::Description;
-use essaim_jobs::Limits;
+use essaim_jobs::{Description, Limits};
 use essaim_node::{Cause, Config, Job, LendingLimit, NewJob, Node, Terms};
 use essaim_store::{Draft, Home, SavedJob};
 use essaim_test_support::{Events, PATIENCE, Process, World, essaim, guest, process, spawn, until};
@@ -84,7 +83,7 @@ impl Lender {
         (0..chunks).for_each(|number| draft.push_inline(&[number]).unwrap());
         let description = Description { name: program.into(), ..Description::default() };
         let program = fs::read(guest(program)).unwrap().into();
-        let work = NewJob { description, program, draft, reuse: false };
+        let work = NewJob { description, program, draft, reuse: false, is_fresh: false };
         let submitted = self.node.submit_or_attach(work, None::<fn(&SavedJob) -> bool>);
         self.runtime.block_on(submitted).unwrap()
     }

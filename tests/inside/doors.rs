@@ -74,7 +74,10 @@ fn every_door_gives_the_same_bytes_failures_and_settings() {
             let (options, of_swarm, failures) = submitted(&home);
             assert_eq!((of_swarm, failures), (swarm.id(), failed), "{case:?}");
             let set = (options.trust, options.retries, options.limits.millis);
-            assert_eq!((set, options.limits.memory_bytes), ((Trust::Quorum, 0, 7_000), 32 << 20));
+            assert_eq!(
+                (set, options.limits.memory_bytes),
+                ((Trust::Quorum, 0, Some(7_000)), 32 << 20)
+            );
             assert_eq!(*first.get_or_insert(options), options, "{case:?}");
         }
     }
@@ -87,7 +90,7 @@ fn submitted(home: &Path) -> (JobOptions, [u8; 32], u32) {
     let id = JobId::parse(&outcome.job).unwrap();
     let saved = SavedJob::find(&home, id).unwrap().or_else(|| SavedJob::ended(&home, id)).unwrap();
     let manifest = &saved.row().manifest.body;
-    (manifest.options, manifest.swarm, outcome.failed)
+    (manifest.description.options, manifest.swarm, outcome.failed)
 }
 
 /// Returns the options of a spec as on the command line.

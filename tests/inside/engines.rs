@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use essaim_base::blob::Blob;
 use essaim_jobs::{AuthorId, JobId, Manifest, NodeId, Signed};
-use essaim_store::Demands;
 use essaim_store::{CacheKey, Draft, Home, JobRow, Output, SavedJob};
 use essaim_test_support::{Ran, World, guest, run};
 
@@ -56,7 +55,7 @@ fn begun(world: &World, engine: &str, chunks: u32, wrong_below: Option<f64>) -> 
     for input in ["a", "b"] {
         draft.push_inline(input.as_bytes()).unwrap();
     }
-    draft.set_demands(Demands { wrong_below, ..Demands::default() });
+    draft.set_wrong_below(wrong_below);
     let own = home.keypair("node").unwrap().public();
     let manifest =
         Manifest { author: AuthorId(author.public()), ..model.row().manifest.body.clone() };

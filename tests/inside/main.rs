@@ -42,7 +42,6 @@ mod native {
     mod consent;
 }
 mod saved {
-    mod lists;
     mod records;
     mod settings;
 }

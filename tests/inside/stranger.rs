@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use coordinator_free::Invitation;
 use coordinator_free::message::{Load, Message, Record};
-use essaim_jobs::manifest::VERSION;
 use essaim_jobs::{
-    AuthorId, BlobRef, ChunkSet, FailureKind, FailureNote, JobId, JobOptions, Keypair, Leaf,
-    Manifest, Mount, NodeId, Receipt, Results, Role, Signed, decode, encode,
+    AuthorId, BlobRef, ChunkSet, Description, FailureKind, FailureNote, JobId, Keypair, Leaf,
+    Manifest, Mount, MountKind, NodeId, Receipt, Results, Signed, decode, encode,
 };
 use essaim_net::{self as net, Config, Event, Events, Handle, SwarmName, Topic};
 use essaim_node::wire::{ANNOUNCEMENT_BYTES, Announcement, AuthorLocation, Direct};
@@ -25,26 +24,15 @@ pub fn announcement(
     program: BlobRef,
     data: Option<BlobRef>,
 ) -> Announcement {
-    let name = || "stranger".to_owned().try_into().unwrap();
+    let mount = |blob| Mount { kind: MountKind::file("stranger").unwrap(), blob };
+    let data = data.into_iter().map(mount).collect();
+    let description = Description { name: "stranger".into(), data, ..Description::default() };
     let manifest = Manifest {
-        version: VERSION,
-        name: name(),
-        program,
-        role: Role::Map,
-        argv: Vec::new(),
-        values: 0,
-        invoke: None,
-        env: Vec::new(),
-        data: data.into_iter().map(|blob| Mount { name: name(), blob }).collect(),
-        out_files: Vec::new(),
         chunks: 1,
-        first_chunk: 0,
         pages: vec![BlobRef::of(b"page")],
-        options: JobOptions::default(),
         author: AuthorId(author.public()),
         swarm: swarm.parse::<SwarmName>().unwrap().id(),
-        created_ms: 0,
-        nonce: 0,
+        ..Manifest::new(description, program)
     };
     let location = AuthorLocation {
         job: manifest.id(),

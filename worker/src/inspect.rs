@@ -79,21 +79,10 @@ impl ProgramInfo {
     }
 }
 
-/// True if a program in binary or text form imports a function that creates symbolic or hard links.
-#[must_use]
-pub fn makes_links(wasm: &[u8]) -> bool {
-    imports_any(wasm, &["path_link", "path_symlink"])
-}
-
-/// True if such a program imports the function that opens files.
+/// True if a program in binary or text form imports the function of WASI that opens files. Reads a binary module only up to
+/// its imports. False if the program is malformed.
 #[must_use]
 pub fn opens_files(wasm: &[u8]) -> bool {
-    imports_any(wasm, &["path_open"])
-}
-
-/// True if a program imports one of some functions of WASI. Reads a binary module only up to its imports. False if the
-/// program is malformed.
-fn imports_any(wasm: &[u8], names: &[&str]) -> bool {
     let Ok(binary) = to_binary(wasm) else { return false };
     for payload in Parser::new(0).parse_all(&binary).map_while(Result::ok) {
         match payload {
@@ -102,7 +91,7 @@ fn imports_any(wasm: &[u8], names: &[&str]) -> bool {
                 return all
                     .into_imports()
                     .map_while(Result::ok)
-                    .any(|import| import.module == WASI && names.contains(&import.name));
+                    .any(|import| import.module == WASI && import.name == "path_open");
             }
             // The imports precede all other sections.
             _ => break,
@@ -200,21 +189,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_makes_links_if_it_imports_a_function_for_them() {
-        for (module, name, expected) in [
-            (WASI, "path_link", true),
-            (WASI, "path_symlink", true),
-            (WASI, "path_readlink", false),
-            ("env", "path_link", false),
-        ] {
+    fn a_program_opens_files_if_it_imports_the_function_for_that() {
+        for (module, name, expected) in
+            [(WASI, "path_open", true), (WASI, "path_readlink", false), ("env", "path_open", false)]
+        {
             let text = format!(
                 r#"(module (import "{WASI}" "fd_close" (func)) (import "{module}" "{name}" (func)))"#
             );
-            assert_eq!(makes_links(text.as_bytes()), expected, "{text}");
-            assert_eq!(makes_links(&wat::parse_str(&text).unwrap()), expected, "{text}");
+            assert_eq!(opens_files(text.as_bytes()), expected, "{text}");
+            assert_eq!(opens_files(&wat::parse_str(&text).unwrap()), expected, "{text}");
         }
-        for other in [&b"(module (func (export \"path_link\")))"[..], b"\0asm", b"path_link"] {
-            assert!(!makes_links(other));
+        for other in [&b"(module (func (export \"path_open\")))"[..], b"\0asm", b"path_open"] {
+            assert!(!opens_files(other));
         }
     }
 }

@@ -40,7 +40,7 @@ pub use essaim_wasi::{
     Author, Chunk, ChunkSpec, Data, DataFile, Handle, Held, Input, ProgramSpec, StopFlag, Stretch,
 };
 pub use feature::Feature;
-pub use inspect::{ProgramInfo, makes_links, opens_files};
+pub use inspect::{ProgramInfo, opens_files};
 pub use message::{Compilation, ProgramId, Report, Request, Shortage};
 pub use meter::thread_cpu;
 pub use module::PROGRAM_BYTES;

@@ -455,7 +455,7 @@ impl Shared {
         while let Some(Item { work, chunk }) = self.next(me) {
             let ticket = chunk.ticket;
             let stop = &self.stops[me];
-            outbox.begin(ticket, work.spec.first_memory);
+            outbox.begin(ticket, work.spec.limits.first_memory_bytes);
             let parts = Arc::clone(&outbox);
             let hooks = Hooks {
                 on_turn: Some(on_turn.clone()),

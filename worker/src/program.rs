@@ -4,7 +4,6 @@
 use std::borrow::Cow;
 use std::io::{ErrorKind, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Duration;
 use std::{fmt, iter};
 
 use bytes::Bytes;
@@ -188,7 +187,7 @@ impl Program {
         given.extend(file.map(|name| Given::file(&name, input.clone())));
         let sink = Sink::Output(Collector::new(job.limits.output_bytes, drain));
         let stdio = Stdio::new(input.into(), sink);
-        let deadline = thread_cpu().checked_add(Duration::from_millis(job.limits.millis));
+        let deadline = job.limits.time().and_then(|time| thread_cpu().checked_add(time));
         let watch = Watch { stop: stop.clone(), deadline, on_turn };
         self.guarded(
             &job,
@@ -251,8 +250,8 @@ impl Program {
         context: Context,
     ) -> Result<UntimedOutcome, Failure> {
         let Context { watch, progress, disk } = context;
-        self.check_function(job.invoke.as_deref()).map_err(|_| Failure::NoFunction {
-            name: bounded(job.invoke.as_deref().unwrap_or(START)),
+        self.check_function(job.program.invoke()).map_err(|_| Failure::NoFunction {
+            name: bounded(job.program.invoke().unwrap_or(START)),
         })?;
         // The time for reading the lists of files in archives counts for the chunk.
         let _running = self.engine.enter(watch.on_turn.as_ref());
@@ -320,14 +319,14 @@ impl Program {
         instance: Instance,
         job: &ProgramSpec,
     ) -> wasmtime::Result<()> {
-        match (&job.invoke, &self.start) {
+        match (job.program.invoke(), &self.start) {
             (None, Some(start)) => {
                 let start = instance.get_module_export(&mut *store, start);
                 let start = start.and_then(Extern::into_func);
                 let start = start.ok_or_else(|| wasmtime::Error::msg("`_start` is gone"))?;
                 start.typed::<(), ()>(&*store)?.call(store, ())
             }
-            (name, _) => invoke(store, instance, name.as_deref().unwrap_or(START)),
+            (name, _) => invoke(store, instance, name.unwrap_or(START)),
         }
     }
 }
@@ -392,7 +391,9 @@ fn failure(
                 let unread = job.values == 0 && guest.stdio.is_unread();
                 Some(Failure::Exit { code: *code, unread, stderr })
             }
-            Breach::TimedOut => Some(Failure::TimedOut { millis: limits.millis, stderr }),
+            Breach::TimedOut => {
+                Some(Failure::TimedOut { millis: limits.millis.unwrap_or_default(), stderr })
+            }
             Breach::Stopped => Some(Failure::Stopped),
             Breach::Output => Some(Failure::OutputTooLarge { bytes: limits.output_bytes, stderr }),
             Breach::Input(error) => Some(Failure::Internal {

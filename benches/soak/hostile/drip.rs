@@ -50,7 +50,7 @@ pub async fn run(field: &Field, count: Count) {
                     if latest.replace(job.location.body.job) == Some(job.location.body.job) {
                         continue;
                     }
-                    let file = job.manifest.body.data[0].blob;
+                    let file = job.manifest.body.description.data[0].blob;
                     client.behaviour_mut().request = encode_blob_request(file).into();
                     let author = job.location.body.addresses.iter().map(|text| text.as_str());
                     let others = field.victims.iter().map(|victim| victim.address.as_str());

@@ -186,7 +186,7 @@ impl Field {
 /// everything else.
 fn honest_job(message: &[u8]) -> Option<Announcement> {
     let announcement: Announcement = decode(message, ANNOUNCEMENT_BYTES).ok()?;
-    (announcement.manifest.body.name.as_str() == PROGRAM).then_some(announcement)
+    (announcement.manifest.body.description.name.as_str() == PROGRAM).then_some(announcement)
 }
 
 /// Receives the events of a node, and ignores them. Returns when its network has ended.

@@ -288,7 +288,7 @@ fn of_stored(home: &Path, job: JobId, chunk: u32) -> Option<Finding> {
     let manifest = Arc::new(row.manifest.body);
     let inputs = Arc::new(inputs);
     let outputs = Arc::new(outputs);
-    let chunk = chunk.checked_sub(manifest.first_chunk)?;
+    let chunk = chunk.checked_sub(manifest.description.first_chunk)?;
     let output = outputs.standing_for(chunk, outputs.get(chunk)?).ok()?.pop()?;
     let mut found = [Finding::of_output(chunk, &output, me)];
     ChunkLabels::new(Segment { manifest, inputs, outputs }).complete(&mut found, me);

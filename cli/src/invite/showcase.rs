@@ -63,7 +63,7 @@ impl View {
     fn new(job: JobId, manifest: &Manifest) -> View {
         let per_cell = manifest.chunks.div_ceil(CELLS).max(1);
         View {
-            name: printable_line(manifest.name.as_str()),
+            name: printable_line(manifest.description.name.as_str()),
             chunks: manifest.chunks,
             sealed: 0,
             failed: 0,
@@ -255,6 +255,6 @@ fn stored(node: &Node, job: JobId) -> Option<(View, Arc<Outputs>)> {
     let home = node.home();
     let saved = SavedJob::find(home, job).ok()?.or_else(|| SavedJob::ended(home, job))?;
     let (row, _, outputs) = saved.read().ok()?;
-    let is_of_user = outputs.runs().serves().is_none();
+    let is_of_user = row.manifest.body.description.purpose.serves().is_none();
     is_of_user.then(|| (View::new(job, &row.manifest.body), outputs.into()))
 }

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::Instant;
 
-use essaim_base::description::Description;
 use essaim_net::SwarmName;
 use essaim_run::stored::Attaching;
 use essaim_service::control::{self, LendingRequest};
@@ -61,7 +60,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
                         None => options.of_job(&home, &job, &hosts),
                     };
                     let is_native = manifest.is_native() && options.swarm.is_private();
-                    let terms = native.terms_for(Description::of(manifest).extras.gpus > 0);
+                    let terms = native.terms_for(manifest.description.program.gpus() > 0);
                     let options = &options.with_native(is_native.then_some(terms));
                     if let Ok(Some(saved)) = SavedJob::find(&home, job.id()) {
                         if options.is_offline()
@@ -103,7 +102,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
         Err(unavailable) => return Err(unavailable.into()),
     };
     node::add_hosts(console, &service, hosts, Vec::new()).await?;
-    let copies = job.row().manifest.body.options.copies;
+    let copies = job.row().manifest.body.description.options.copies;
     let interrupts = Interrupts::listen();
     let failure = to.failure();
     let run = to.start(&service, job, began).await?;

@@ -9,11 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use essaim_base::blob::Blob;
-use essaim_base::description::Description;
 use essaim_base::saved::whole;
-use essaim_jobs::native::ENVIRONMENT;
 use essaim_jobs::tree::{BLOBS, Kind};
-use essaim_jobs::{BlobRef, Mount, bounds};
+use essaim_jobs::{BlobRef, Description, Mount, MountKind, bounds};
 use essaim_net::SwarmName;
 use essaim_node::NewJob;
 use essaim_os::file::{Stamp, stamp};
@@ -62,25 +60,23 @@ impl KnownFiles {
             trees.next().map_or(Ok(()), |files| self.add_tree(files, &job.values, &mut draft))?;
             draft.push_copy(input).map_err(unwritten)?;
         }
-        let mut files = job.data;
+        let named = |(name, path): (String, _)| kind_of(&name).map(|kind| (kind, path));
+        let mut files: Vec<_> = job.data.into_iter().map(named).collect::<Result<_, _>>()?;
         let native = job.native.as_ref().map(NativeRequest::program);
-        let as_here = job.native.as_ref().and_then(NativeRequest::as_here);
         let program = match job.native {
             Some(native) => {
                 run.env.extend(native.variables);
-                for (layer, parts) in native.environment.into_iter().enumerate() {
-                    let name = |part| format!("{ENVIRONMENT}{layer}/{part}");
-                    files.extend((0..).map(name).zip(parts));
+                for (layer, parts) in (0..).zip(native.environment) {
+                    files.extend(parts.into_iter().map(|part| (MountKind::Layer(layer), part)));
                 }
                 Code::Bytes(native.command.into())
             }
             None => Code::File(job.program.clone(), self.program(&job.program)?),
         };
-        let data = files.into_iter().map(|(name, path)| self.mount(name, &path, &mut draft));
+        let data = files.into_iter().map(|(kind, path)| self.mount(kind, &path, &mut draft));
         let description = Description {
             data: data.collect::<Result<_, _>>()?,
             has_trees: !job.trees.is_empty(),
-            as_here,
             ..run.describe(job.name, native)
         };
         Ok(run.job(description, program, draft))
@@ -103,7 +99,7 @@ impl KnownFiles {
             let content = match values.get(name) {
                 Some(value) if has_room => writer.refer(self.add_value(value, path, draft)?),
                 Some(value) => writer.copy(path, value.offset, value.len)?,
-                None if has_room => writer.refer(self.mount(name.clone(), path, draft)?.blob),
+                None if has_room => writer.refer(self.mount(MountKind::Tree, path, draft)?.blob),
                 None => {
                     let about = path.metadata().map_err(|error| unread(path, &error))?;
                     writer.copy(path, 0, about.len())?
@@ -156,14 +152,15 @@ impl KnownFiles {
     }
 
     /// Adds a data file to the draft of a job.
-    fn mount(&mut self, name: String, path: &Path, draft: &mut Draft) -> Result<Mount, Fail> {
+    fn mount(&mut self, kind: MountKind, path: &Path, draft: &mut Draft) -> Result<Mount, Fail> {
         let unread = |error| unread(path, &error);
         let file = Arc::new(File::open(path).map_err(unread)?);
         let about = file.metadata().map_err(unread)?;
         if about.len() > bounds::FILE_BYTES {
             let len = size(about.len());
             let most = size(bounds::FILE_BYTES);
-            let message = format!("the data file {name} has {len}; the maximum is {most}");
+            let message =
+                format!("the data file {} has {len}; the maximum is {most}", path.display());
             return Err(Fail::new(message, "split it into several files"));
         }
         if self.data.len() == REMEMBERED {
@@ -175,8 +172,16 @@ impl KnownFiles {
         self.data.insert(path.to_owned(), (stamp(&about), blob));
         let number = draft.file(path, file).map_err(unread)?;
         draft.data(blob, number);
-        let name = name.try_into().map_err(|error| Fail::of(&error, "choose a shorter name"))?;
-        Ok(Mount { name, blob })
+        Ok(Mount { kind, blob })
+    }
+}
+
+/// Returns the meaning of a data file, by the name that the client has given it.
+fn kind_of(name: &str) -> Result<MountKind, Fail> {
+    match name {
+        "" => Ok(MountKind::Archive),
+        "essaim/image" => Ok(MountKind::Image),
+        _ => MountKind::file(name).map_err(|error| Fail::of(&error, "choose a shorter name")),
     }
 }
 

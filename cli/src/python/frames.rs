@@ -131,20 +131,17 @@ pub struct HereRequest {
 impl NativeRequest {
     /// Describes the program, without the options of its job.
     pub fn program(&self) -> Native {
-        if self.as_here.is_none() {
+        let Some(request) = &self.as_here else {
             return Native::new(Origin::Environment, self.command.clone());
-        }
-        Native { requires: Vec::new(), ..Native::new(Origin::Worker, "python".to_owned()) }
-    }
-
-    /// Describes a program that runs as here. No other interpreter can take its place.
-    pub fn as_here(&self) -> Option<AsHere> {
-        Some(AsHere {
+        };
+        // No other interpreter can take the place of one that runs as here.
+        let as_here = Some(AsHere {
             program: self.command.clone(),
             platform: platform(),
-            unsent: Some(self.as_here.as_ref()?.prefix.clone()),
+            unsent: Some(request.prefix.clone()),
             ..AsHere::default()
-        })
+        });
+        Native { requires: Vec::new(), as_here, ..Native::new(Origin::Worker, "python".to_owned()) }
     }
 }
 

@@ -135,7 +135,7 @@ fn settings(swarm: &SwarmName) -> Result<Map<String, Value>, Fail> {
         ("copies", json!(run.copies)),
         ("wrong-below", json!(run.wrong_below)),
         ("retries", json!(run.retries)),
-        ("timeout", json!(run.limits.millis as f64 / 1e3)),
+        ("timeout", json!(run.limits.time().map(|time| time.as_secs_f64()))),
         ("memory", json!(run.limits.memory_bytes)),
     ];
     let is_set = |(name, _): &(&str, Value)| *name == "trust" || settings.of_run(name).is_some();
@@ -262,9 +262,9 @@ impl Server {
             block_in_place(|| self.files.submission(&home, &self.options.swarm, job, inputs))?;
         if self.is_alone
             && let Some(node) = self.service.node()
-            && let Some(native) = &work.description.native
+            && let Some(native) = work.description.program.native()
         {
-            crate::native::check_alone(node, native, &[], work.description.extras.gpus)?;
+            crate::native::check_alone(node, native, &[], work.description.program.gpus())?;
         }
         Ok(work)
     }

@@ -4,7 +4,6 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 
 pub mod blob;
-pub mod description;
 pub mod holdings;
 pub mod keyed_semaphore;
 pub mod locking;

@@ -42,7 +42,7 @@ impl Guest {
         let piece = pieces(input, 1).swap_remove(0);
         let mut spec =
             ProgramSpec { argv: vec![workload.kernel.to_owned()], ..ProgramSpec::default() };
-        spec.limits.millis = LIMIT_MS;
+        spec.limits.millis = Some(LIMIT_MS);
         let mut ratios = Vec::new();
         for _ in 0..TRIES {
             let began = thread_cpu();

@@ -120,7 +120,7 @@ fn is_valid_message(job: JobId, message: &Message) -> bool {
 #[cfg(test)]
 mod tests {
     use essaim_jobs::native::{Native, Origin};
-    use essaim_jobs::{Keypair, Signed, Trust, ability, encode};
+    use essaim_jobs::{Keypair, Signed, Trust, encode};
 
     use super::*;
     use crate::wire::tests::{DAY, END, SWARM, announced};
@@ -143,10 +143,8 @@ mod tests {
         let key = Keypair::from_seed(&[7; 32]);
         let Announcement { manifest, location } = announced(&key, 1);
         let mut manifest = manifest.body;
-        let (name, value) = Native::new(Origin::Worker, "id".into()).variable();
-        manifest.env.push((name.try_into().unwrap(), value.try_into().unwrap()));
-        manifest.options.trust = Trust::Own;
-        let manifest = manifest.needing(&[ability::NATIVE]).unwrap();
+        manifest.description.program = Native::new(Origin::Worker, "id".into()).into();
+        manifest.description.options.trust = Trust::Own;
         let location = Signed::sign(AuthorLocation { job: manifest.id(), ..location.body }, &key);
         let bytes = encode(&Announcement { manifest: Signed::sign(manifest, &key), location });
         let verdict =

@@ -7,11 +7,9 @@ use std::time::Duration;
 
 use coordinator_free::{Bound, Load, Member, MemberView, Notice, Resume};
 use essaim_base::blob::Pieces;
-use essaim_base::description::{Description, Purpose};
 use essaim_base::machine::all_cpus;
 use essaim_jobs::{
-    AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, JobId, Keypair, Manifest, NodeId,
-    Signed,
+    AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, Keypair, Manifest, NodeId, Signed,
 };
 use essaim_store::{CachedBlob, FatalFailure, Inputs, Outputs, SealedChunk};
 use essaim_worker::kind;
@@ -51,11 +49,9 @@ pub struct JobState {
     pub number: u32,
     /// Manifest that describes the job.
     pub manifest: Arc<Manifest>,
-    /// Description of the job, decoded from its manifest.
-    pub description: Description,
     /// Identifier of the job's program in the worker pool.
     pub program: essaim_worker::ProgramId,
-    /// Description of the job for the worker pool. Its limit on outputs can exceed the manifest's.
+    /// Description of the job for the worker pool. Its limits can be lower than the manifest's.
     pub spec: essaim_worker::ProgramSpec,
     /// State machine that decides what this node does for the job.
     pub member: Member,
@@ -121,13 +117,12 @@ pub struct JobState {
 impl JobState {
     /// True unless the job only serves another one.
     pub fn is_of_user(&self) -> bool {
-        self.description.purpose == Purpose::User
-            && self.author.as_ref().is_none_or(|author| author.serves.is_none())
+        !self.manifest.is_auxiliary()
     }
 
     /// True if the job is open, and runs steps.
     pub fn is_open(&self) -> bool {
-        self.description.purpose == Purpose::Steps
+        self.manifest.is_open()
     }
 
     /// Returns the author whose share of this node's disk and memory the job uses. Returns `None`
@@ -175,7 +170,7 @@ impl JobState {
             announcement: self.announcement.as_ref(),
             is_absent: self.is_author_absent(),
             author_heard: self.author_heard,
-            program: self.manifest.program,
+            program: self.manifest.code,
             held: &self.held,
         };
         Save::due(self.safekeeping.as_mut()?, &current, is_last)
@@ -191,24 +186,13 @@ impl JobState {
     /// Returns the job's large blobs that are complete on this node.
     pub fn large_blobs(&self) -> impl Iterator<Item = BlobId> {
         let authored = self.author.is_some().then_some(&*self.manifest).into_iter();
-        let complete =
-            authored.flat_map(|job| job.data.iter().map(|mount| mount.blob).chain([job.program]));
+        let complete = authored
+            .flat_map(|job| job.description.data.iter().map(|mount| mount.blob).chain([job.code]));
         let held =
             self.held.iter().filter(|partial| partial.is_complete()).map(|partial| partial.name());
         let all = complete.chain(held).chain(self.custody.iter().copied());
         all.filter(|blob| blob.len >= LARGE_BYTES).map(|blob| blob.id)
     }
-}
-
-/// Limits of a job that are only defaults, so that a private swarm may exceed them.
-#[derive(Clone, Copy, Default)]
-pub struct DefaultLimits {
-    /// True if the limit on the job's outputs is only a default.
-    pub is_unbounded: bool,
-    /// True if the limit on the job's memory is only a default.
-    pub grows: bool,
-    /// True if the limit on the time of the job's native chunks is only the highest that a manifest can have.
-    pub is_endless: bool,
 }
 
 /// Part of a job's state that exists only on the author's node.
@@ -252,8 +236,6 @@ pub struct AuthorSide {
     pub given_up: u32,
     /// Number of chunks with final (sealed) results, for each node that ran them.
     pub by: BTreeMap<NodeId, u32>,
-    /// Job whose chunks this one divides, or whose outputs it combines.
-    pub serves: Option<JobId>,
     /// Nodes that may not work on the job, because they were banned from earlier jobs.
     pub distrusted: Vec<NodeId>,
     /// Nodes whose results passed checks in earlier jobs, with the number of passed checks.
@@ -270,11 +252,6 @@ pub struct AuthorSide {
     pub acquainted: BTreeSet<NodeId>,
     /// Those of them whose addresses the earlier ones have not got yet.
     pub newcomers: BTreeSet<NodeId>,
-    /// Mean size of the inputs that members must fetch for a chunk, in bytes.
-    pub input_bytes: u64,
-    pub defaults: DefaultLimits,
-    /// Members that were told about the job's files, each with the time of that.
-    pub informed: HashMap<NodeId, Instant>,
     /// Error that makes this node leave the job.
     pub trouble: Option<String>,
     /// Recorded events that explain the job's delays and failures.
@@ -314,7 +291,7 @@ impl AuthorSide {
 
     /// Counts the processor time that a node has `reported` for an accepted output.
     pub fn count_time(&mut self, worker: NodeId, reported: Duration) {
-        let limit = Duration::from_millis(self.manifest.body.options.limits.millis);
+        let limit = self.manifest.body.description.options.limits.time().unwrap_or(Duration::MAX);
         self.work.add(worker, reported.min(limit));
     }
 
@@ -348,7 +325,7 @@ impl AuthorSide {
     /// Returns the sealed chunks of this job that may be from strangers, by node. The outputs do not
     /// show which of those of this node, `me`, are from its browsers.
     fn sealed_by_strangers(&self, me: NodeId) -> Vec<(NodeId, ChunkSet)> {
-        let is_checked = self.manifest.body.options.are_results_checked();
+        let is_checked = self.manifest.body.description.options.are_results_checked();
         let is_helped = self.outputs.runs().is_helped();
         let mut by = BTreeMap::<NodeId, Vec<u32>>::new();
         self.outputs.for_each_after(0, |SealedChunk { chunk, worker, failed, .. }| {

@@ -72,7 +72,6 @@ pub use authoring::survey::{SurveyPurpose, SurveyedJob, onlooker, survey};
 pub use config::{Config, StartError, Volunteering};
 pub use coordinator_free::message::Reason;
 pub use coordinator_free::{Bound, Checks};
-pub use essaim_base::description::ALLOW_BROWSERS;
 pub use essaim_net::Reachability;
 pub use failure::NodeFailure;
 pub use lending::admission::{Admission, JOBS_PER_AUTHOR};

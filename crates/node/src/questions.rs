@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator_free::message::Close;
-use essaim_jobs::lasting::PIECE_BYTES;
+use essaim_jobs::checkpoint::PIECE_BYTES;
 use essaim_jobs::{BlobId, JobId, NodeId, Signed, bounds, decode, encode};
 use essaim_net as net;
 use essaim_store::checkpoints::Generation;

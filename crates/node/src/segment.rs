@@ -21,6 +21,6 @@ impl Segment {
     /// Returns the index of a chunk in the whole run, which may consist of several jobs.
     #[must_use]
     pub fn number(&self, chunk: u32) -> u32 {
-        self.manifest.first_chunk + chunk
+        self.manifest.description.first_chunk + chunk
     }
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use essaim_base::description::Description;
+use essaim_jobs::Description;
 use essaim_jobs::{BlobRef, ChunkIndex, ChunkInput, Page, encode};
 use essaim_worker::{Engine, EngineConfig, Sandbox, Workers};
 use tempfile::TempDir;
@@ -108,11 +108,10 @@ async fn the_inputs_of_dropped_chunks_are_not_fetched_any_further() {
         checkpoints: None,
         pack: None,
         number: 1,
-        description: Description::default(),
         manifest: Arc::new(essaim_jobs::Manifest {
             chunks: 101,
             pages: vec![page],
-            ..Description::default().manifest(BlobRef::of(b"program"), &[]).unwrap()
+            ..essaim_jobs::Manifest::new(Description::default(), BlobRef::of(b"program"))
         }),
         source: node.source().await,
         host: None,

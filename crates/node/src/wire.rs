@@ -217,7 +217,7 @@ impl VerifiedAnnouncement {
     #[must_use]
     pub fn age(&self, now: Duration) -> Duration {
         let until = Duration::from_millis(self.location.until_ms);
-        now.saturating_sub(until.saturating_sub(keep_time(&self.manifest.options)))
+        now.saturating_sub(until.saturating_sub(keep_time(&self.manifest.description.options)))
     }
 }
 
@@ -284,17 +284,6 @@ pub enum Direct {
         #[serde(deserialize_with = "bounds::seq::<_, _, FELLOWS>")]
         fellows: Vec<Fellow>,
     },
-    /// Facts about the files of a job that its manifest lacks, from the author's node.
-    Files {
-        /// Identifier of the job.
-        job: JobId,
-        /// True if outputs may exceed the manifest's limit. Only a private swarm heeds that.
-        is_unbounded: bool,
-        /// Mean size of a chunk's inputs, in bytes.
-        input_bytes: u64,
-        /// True if chunks may exceed the manifest's limit on memory. Only a private swarm heeds that.
-        grows: bool,
-    },
     /// Request for the logs of a job's running chunks, from the author's node. It holds for some seconds.
     Watch {
         /// Identifier of the job.
@@ -335,11 +324,6 @@ pub enum Direct {
         /// Name and ends of the output.
         preview: Preview,
     },
-    /// News that the native chunks of a job have no time limit, from the author's node.
-    Endless {
-        /// Identifier of the job.
-        job: JobId,
-    },
 }
 
 /// Member of a job, with its network addresses.
@@ -363,13 +347,11 @@ impl Direct {
             Direct::Standby { .. } => "standby",
             Direct::Owner(_) => "owner",
             Direct::Fellows { .. } => "fellows",
-            Direct::Files { .. } => "files",
             Direct::Watch { .. } => "watch",
             Direct::Logs { .. } => "logs",
             Direct::Step { .. } => "step",
             Direct::Stepping { .. } => "stepping",
             Direct::Made { .. } => "made",
-            Direct::Endless { .. } => "endless",
         }
     }
 
@@ -389,13 +371,11 @@ impl Direct {
             | Direct::Member { job, .. }
             | Direct::Standby { job, .. }
             | Direct::Fellows { job, .. }
-            | Direct::Files { job, .. }
             | Direct::Watch { job, .. }
             | Direct::Logs { job, .. }
             | Direct::Step { job, .. }
             | Direct::Stepping { job, .. }
-            | Direct::Made { job, .. }
-            | Direct::Endless { job, .. } => Some(*job),
+            | Direct::Made { job, .. } => Some(*job),
             Direct::Owner(_) => None,
         }
     }
@@ -415,7 +395,8 @@ impl Direct {
 /// Returns the time for which nodes without a limit of their own keep a job while its author is
 /// absent.
 pub(crate) fn keep_time(options: &JobOptions) -> Duration {
-    Duration::from_secs(options.keep_seconds.into()).max(LEAST_KEPT)
+    // No clock overflows with 136 years.
+    Duration::from_secs(options.keep_seconds.unwrap_or(u32::MAX).into()).max(LEAST_KEPT)
 }
 
 #[cfg(test)]
@@ -425,7 +406,7 @@ pub(super) mod tests {
     use std::collections::BTreeSet;
 
     use coordinator_free::message::{Ban, Close, Record, Seal};
-    use essaim_base::description::Description;
+    use essaim_jobs::Description;
     use essaim_jobs::{Keypair, Receipt};
 
     use super::*;
@@ -443,7 +424,7 @@ pub(super) mod tests {
     /// Creates the announcement number `seq` of the only job of an author.
     pub fn announced(author: &Keypair, seq: u64) -> Announcement {
         let job = Description { name: "test".into(), ..Description::default() };
-        let manifest = job.manifest(BlobRef::of(b"program"), &[]).unwrap();
+        let manifest = Manifest::new(job, BlobRef::of(b"program"));
         let pages = vec![BlobRef::of(b"page")];
         let id = AuthorId(author.public());
         let manifest = Manifest { chunks: 1, pages, author: id, swarm: SWARM, ..manifest };
@@ -482,7 +463,7 @@ pub(super) mod tests {
     #[test]
     fn an_announcement_ages_until_its_author_renews_it() {
         let announcement = recorded().verify(&SWARM, END).unwrap();
-        let made = END - keep_time(&announcement.manifest().options);
+        let made = END - keep_time(&announcement.manifest().description.options);
         assert_eq!(announcement.age(made + DAY), DAY);
         assert_eq!(announcement.age(made - DAY), Duration::ZERO, "this clock is slow");
     }

@@ -20,8 +20,6 @@ use super::trees::Listing;
 const ENTRY_BYTES: u64 = 16;
 /// Maximum length of a file in an archive, in bytes. The rest is for its entry in the index.
 const FILE_BYTES: u64 = bounds::BLOB_BYTES - bounds::PATH_BYTES as u64 - 2 * ENTRY_BYTES;
-/// Folder in which the name of a blob has a meaning for workers, such as [`essaim_jobs::tree::MOUNTS`].
-const RESERVED_FOLDER: &str = "essaim/";
 
 /// File or empty folder to be packed.
 #[derive(Debug)]
@@ -119,8 +117,7 @@ pub fn count(items: &[Item]) -> Option<usize> {
 /// Removes the heavy files from `items`, the longest first, and returns at most `most`. In an archive, such a file
 /// would travel again with each other set of files.
 pub fn take_heavy(items: &mut Vec<Item>, most: usize) -> Vec<Item> {
-    let can_be_named =
-        |path: &str| path.len() <= bounds::NAME_BYTES && !path.starts_with(RESERVED_FOLDER);
+    let can_be_named = |path: &str| path.len() <= bounds::NAME_BYTES;
     let heavy = items.iter().filter(|item| item.len >= HEAVY_BYTES && can_be_named(&item.path));
     let mut heavy: Vec<&Item> = heavy.collect();
     heavy.sort_by_key(|item| Reverse(item.len));

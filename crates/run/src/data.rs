@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::native::ENVIRONMENT;
-use essaim_jobs::tree::{self, Tree};
-use essaim_jobs::{BlobRef, Mount, bounds};
+use essaim_jobs::tree::Tree;
+use essaim_jobs::{BlobRef, Mount, MountKind, bounds};
 use essaim_service::Storage;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::{Draft, FileNumber};
@@ -113,7 +112,7 @@ impl Data {
             if is_native && !input.is_copy && !is_dash(file) {
                 listing.add_data(file, &name)?;
             } else if files <= SINGLE_FILES {
-                data.add(name, Some(file.as_path()), input, draft)?;
+                data.add(named(&name)?, Some(file.as_path()), input, draft)?;
             } else {
                 packed.push((name.clone(), file));
                 items.push(Item::file(name, file, &input));
@@ -132,11 +131,11 @@ impl Data {
             let Item { path: name, file: Some(number), original, len } = item else { continue };
             let file = copies.open(number).map_err(|error| unreadable(name.as_ref(), &error))?;
             let input = StoredInput { number, file, len, is_copy: original.is_none() };
-            data.add(name, original.as_deref(), input, draft)?;
+            data.add(named(&name)?, original.as_deref(), input, draft)?;
         }
         if !items.is_empty() {
             for archive in archive::pack(items, home, &mut copies)? {
-                data.add(String::new(), None, archive, draft)?;
+                data.add(MountKind::Archive, None, archive, draft)?;
             }
         }
         if !listing.is_empty() {
@@ -151,7 +150,7 @@ impl Data {
 
     /// Checks the names and the number of all data files, including those to be packed.
     fn check_names(&self, items: &[Item], listing: &Listing) -> Result<(), Error> {
-        let names = self.mounts.iter().map(|data| data.name.as_str());
+        let names = self.mounts.iter().filter_map(|data| data.kind.path());
         let packed = items.iter().map(|item| match item.file {
             Some(_) => item.path.as_str(),
             None => item.path.trim_end_matches('/'),
@@ -179,11 +178,10 @@ impl Data {
         let (tree, large) =
             listing.pack(&file, home.dir(), &self.times, most, &mut Known::new(), copies)?;
         let len = file.metadata().map_err(not_stored)?.len();
-        let name = |part: usize| format!("{}{part}", tree::MOUNTS);
-        self.add(name(0), None, StoredInput { number, file, len, is_copy: true }, copies)?;
-        for (part, Large { blob, path }) in (1..).zip(large) {
+        self.add(MountKind::Tree, None, StoredInput { number, file, len, is_copy: true }, copies)?;
+        for Large { blob, path } in large {
             let file = File::open(&path).map_err(|error| unreadable(path.as_os_str(), &error))?;
-            self.mount(name(part), Location { blob, file: Arc::new(file), place: Ok(path) })?;
+            self.mount(MountKind::Tree, Location { blob, file: Arc::new(file), place: Ok(path) });
         }
         self.tree = tree;
         Ok(())
@@ -194,24 +192,21 @@ impl Data {
     /// # Errors
     /// Returns an error if a layer cannot be read.
     pub fn add_layers(&mut self, layers: Vec<Layer>, draft: &mut Draft) -> Result<(), Error> {
-        for (number, Layer { blob, path, file }) in layers.into_iter().enumerate() {
+        for (number, Layer { blob, path, file }) in (0..).zip(layers) {
             let unread = |error| unreadable(path.as_os_str(), &error);
             draft
                 .file(&path, Arc::clone(&file))
                 .map(|number| draft.data(blob, number))
                 .map_err(unread)?;
-            self.mount(
-                format!("{ENVIRONMENT}{number}/0"),
-                Location { blob, file, place: Ok(path) },
-            )?;
+            self.mount(MountKind::Layer(number), Location { blob, file, place: Ok(path) });
         }
         Ok(())
     }
 
-    /// Adds a data file, or an archive without a name.
+    /// Adds a blob for all chunks.
     fn add(
         &mut self,
-        name: String,
+        kind: MountKind,
         path: Option<&Path>,
         input: StoredInput,
         draft: &Draft,
@@ -223,19 +218,16 @@ impl Data {
             Some(path) if !is_copy => Ok(path.to_owned()),
             _ => Err(number),
         };
-        self.mount(name, Location { blob, file, place })
+        self.mount(kind, Location { blob, file, place });
+        Ok(())
     }
 
-    fn mount(&mut self, name: String, location: Location) -> Result<(), Error> {
+    fn mount(&mut self, kind: MountKind, location: Location) {
         let blob = location.blob;
         let file = Handle::new(Arc::clone(&location.file));
-        self.mounted.push(DataFile { name: name.clone(), len: blob.len, file });
-        let name = name
-            .try_into()
-            .map_err(|error| Error::new(error, "give it a shorter name with --data NAME=FILE"))?;
-        self.mounts.push(Mount { name, blob });
+        self.mounted.push(DataFile { kind: kind.clone(), len: blob.len, file });
+        self.mounts.push(Mount { kind, blob });
         self.locations.push(location);
-        Ok(())
     }
 
     /// Adds the data files to a job in preparation. Blocks.
@@ -254,6 +246,12 @@ impl Data {
         }
         Ok(())
     }
+}
+
+/// Returns the kind of a data file that travels alone.
+fn named(name: &str) -> Result<MountKind, Error> {
+    let hint = "give it a shorter name with --data NAME=FILE";
+    MountKind::file(name).map_err(|error| Error::new(error, hint))
 }
 
 /// Opens a data file. Anything but a file is copied into `copies`.

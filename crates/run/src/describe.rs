@@ -1,36 +1,44 @@
 //! Conversion of a run's options into the description of a job, which becomes its manifest.
 
-use essaim_base::description::Description;
-use essaim_jobs::extras::Extras;
-use essaim_jobs::lasting::Lasting;
 use essaim_jobs::native::{Native, Origin};
-use essaim_jobs::{JobOptions, bounds};
+use essaim_jobs::{Description, JobOptions, Program, Wasm, bounds};
 use essaim_node::NewJob;
-use essaim_store::{Code, Demands, Draft};
+use essaim_store::{Code, Draft};
 
 use crate::options::RunOptions;
 
+/// Environment variable by which a user lets the members of a private swarm pass a job on to their browsers. Its
+/// value is `1`.
+pub(crate) const ALLOW_BROWSERS: &str = "ESSAIM_ALLOW_BROWSERS";
+
 impl RunOptions {
     /// Describes a job of the program `name`, as far as its options decide that. Every door begins with this, and
-    /// adds what it has read from files. Of a `native` program, only its origin and its command count.
+    /// adds what it has read from files. A `native` program gets the resources and the checkpoint of the options.
     #[must_use]
     pub fn describe(&self, name: String, native: Option<Native>) -> Description {
-        let RunOptions { cores, speculates, .. } = *self;
-        let tags = self.tags.clone();
+        let RunOptions { cores, speculates, gpus, .. } = *self;
+        let program = match native {
+            Some(native) => {
+                let tags = self.tags.clone();
+                let checkpoint = self.checkpoint.clone();
+                Native { cores, tags, speculates, gpus, checkpoint, ..native }.into()
+            }
+            None => Program::Wasm(Wasm { invoke: self.invoke.clone(), argv0: None }),
+        };
         let mut options = self.of_job();
         if self.detach && self.waits_endlessly {
-            options.keep_seconds = bounds::KEEP_ENDLESS;
+            options.keep_seconds = None;
         }
         Description {
             name,
-            native: native.map(|program| Native { cores, tags, speculates, ..program }),
+            program,
             argv: self.args.clone(),
-            invoke: self.invoke.clone(),
             env: self.env.clone(),
+            chunk_memory: self.chunk_memory.clone(),
             out_files: self.out_files.clone(),
             has_trees: self.has_trees,
-            extras: Extras { gpus: self.gpus, ..Extras::default() },
-            lasting: Lasting { checkpoint: self.checkpoint.clone(), ..Lasting::default() },
+            allows_browsers: self.env.iter().any(|(name, on)| name == ALLOW_BROWSERS && on == "1"),
+            is_of_command: self.is_of_command,
             options,
             ..Description::default()
         }
@@ -38,41 +46,43 @@ impl RunOptions {
 
     /// True if the limit on a chunk's memory is only a first guess. Checked results must not depend on the machine.
     pub(crate) fn memory_grows(&self) -> bool {
-        !self.limits_memory && !self.of_job().are_results_checked()
+        self.is_swarm_private && !self.limits_memory && !self.of_job().are_results_checked()
     }
 
-    /// Completes a job with these options, whose chunks are in `draft`.
+    /// Completes a job with these options, whose chunks are in `draft`. In a private swarm, the job gets the highest
+    /// limits on memory and output where its user has set none.
     #[must_use]
-    pub fn job(&self, description: Description, program: Code, mut draft: Draft) -> NewJob {
-        let options = &description.options;
+    pub fn job(&self, mut description: Description, program: Code, mut draft: Draft) -> NewJob {
+        let is_native = description.is_native();
+        let options = &mut description.options;
         let is_bounded = self.limits_output || options.reduces || options.are_results_checked();
-        draft.set_demands(Demands {
-            is_fresh: self.is_fresh(),
-            wrong_below: self.wrong_below,
-            serves: None,
-            is_unbounded: !is_bounded,
-            grows: self.memory_grows(),
-            is_endless: description.native.is_some()
-                && !self.limits_time
-                && options.limits.millis == bounds::CHUNK_MILLIS,
-        });
+        if self.is_swarm_private && !is_bounded {
+            options.limits.output_bytes = bounds::FILE_BYTES;
+        }
+        if self.memory_grows() && draft.has_cutting() {
+            // A chunk that can be divided needs no more memory.
+            options.parts_may_grow = true;
+        } else if self.memory_grows() {
+            options.limits = options.limits.with_growth(is_native);
+        }
         // Python looks after the files of its calls itself, and a view after all.
-        let may_write = match (&description.native, &program) {
-            (Some(native), _) => {
-                native.origin != Origin::Environment && description.as_here.is_none()
+        let may_write = match (&description.program, &program) {
+            (Program::Native(native), _) => {
+                native.origin != Origin::Environment && native.as_here.is_none()
             }
-            (None, Code::Bytes(code)) => essaim_worker::opens_files(code),
-            (None, Code::File(..)) => false,
+            (Program::Wasm(_), Code::Bytes(code)) => essaim_worker::opens_files(code),
+            (Program::Wasm(_), Code::File(..)) => false,
         };
-        let description = Description { keeps_rest: may_write && !self.discards, ..description };
-        NewJob { description, program, draft, reuse: self.cache }
+        description.keeps_rest = may_write && !self.discards;
+        draft.set_wrong_below(self.wrong_below);
+        NewJob { description, program, draft, reuse: self.cache, is_fresh: self.is_fresh() }
     }
 
     /// Returns the options that a manifest contains, for a job that does not fold its outputs.
     #[must_use]
     pub fn of_job(&self) -> JobOptions {
         let RunOptions { limits, strict, ok, trust, copies, retries, halt, .. } = *self;
-        let keep_seconds = self.keep.as_secs().try_into().unwrap_or(u32::MAX);
+        let keep_seconds = Some(self.keep.as_secs().try_into().unwrap_or(u32::MAX));
         JobOptions {
             limits,
             strict,
@@ -82,6 +92,7 @@ impl RunOptions {
             retries,
             halt,
             reduces: false,
+            parts_may_grow: false,
             keep_seconds,
         }
     }

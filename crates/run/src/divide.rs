@@ -9,11 +9,12 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use essaim_base::blob::Blob;
-use essaim_base::description::{Description, Purpose, first_part};
-use essaim_jobs::{FailureKind, FailureNote, Halt, JobOptions, NodeId};
+use essaim_jobs::{
+    BlobId, Description, FailureKind, FailureNote, Halt, JobOptions, NodeId, Purpose,
+};
 use essaim_node::{ChunkLabels, Lost, NewJob, Reason, Segment, TextPosition};
 use essaim_service::report::{Error, Reporter};
-use essaim_store::{Demands, Parts, SealedOutput};
+use essaim_store::{Parts, SealedOutput};
 use serde_json::json;
 
 use super::cutting::{Cutting, Piece};
@@ -266,7 +267,7 @@ impl Division<'_> {
         shared.reporter.record("given-up", fields);
         let mut divided = shared.divided();
         divided.failed += 1;
-        if divided.failed > self.segment.manifest.options.halt.tolerated_failures() {
+        if divided.failed > self.segment.manifest.description.options.halt.tolerated_failures() {
             return Err(failed.ending_the_job());
         }
         divided.failures.add_failed(failed);
@@ -278,42 +279,37 @@ impl Division<'_> {
     fn submission(&self, first: u32, pieces: &[Piece], is_retried: bool) -> io::Result<NewJob> {
         let Segment { manifest, inputs, outputs } = self.segment;
         let mut draft = self.shared.lane.service.home().draft()?;
-        let wrong_below = outputs.runs().wrong_below();
-        let serves = Some(manifest.id());
-        let is_unbounded = outputs.runs().is_unbounded();
-        let grows = outputs.runs().grows();
-        let is_endless = outputs.runs().is_endless();
-        draft.set_demands(Demands {
-            wrong_below,
-            serves,
-            is_fresh: false,
-            is_unbounded,
-            grows,
-            is_endless,
-        });
+        draft.set_wrong_below(outputs.runs().wrong_below());
         if let Some(cutting) = inputs.cutting()
             && !is_retried
         {
             draft.set_cutting(cutting);
         }
-        for data in &manifest.data {
+        for data in &manifest.description.data {
             let (path, _) = inputs.place(&data.blob.id).ok_or(io::ErrorKind::NotFound)?;
             let number = draft.file(&path, Arc::new(std::fs::File::open(&path)?))?;
             draft.data(data.blob, number);
         }
         pieces.iter().try_for_each(|piece| draft.push_copy(&piece.input))?;
-        let program = inputs.find(&manifest.program.id).ok_or(io::ErrorKind::NotFound)?;
-        let description = Description {
-            purpose: Purpose::Part,
-            first_chunk: first,
-            values: 0,
-            out_files: Vec::new(),
-            options: JobOptions { halt: Halt::Never, reduces: false, ..manifest.options },
-            ..Description::of(manifest)
-        };
+        let program = inputs.find(&manifest.code.id).ok_or(io::ErrorKind::NotFound)?;
+        let whole = manifest.description.clone().for_purpose(Purpose::Part(manifest.id()));
+        let mut options = JobOptions { halt: Halt::Never, reduces: false, ..whole.options };
+        if options.parts_may_grow && !draft.has_cutting() {
+            options.parts_may_grow = false;
+            options.limits = options.limits.with_growth(whole.is_native());
+        }
+        let description =
+            Description { first_chunk: first, values: 0, out_files: Vec::new(), options, ..whole };
         let program = program.read(0, program.len() as usize)?.into();
-        Ok(NewJob { description, program, draft, reuse: false })
+        Ok(NewJob { description, program, draft, reuse: false, is_fresh: false })
     }
+}
+
+/// Returns the number of the first part of the chunk or part with the number `whole`. Parts have high numbers, so
+/// that they share no stream of random bytes with a chunk, and hardly ever with one another.
+fn first_part(whole: u32) -> u32 {
+    let [a, b, c, d, ..] = BlobId::of(&whole.to_le_bytes()).0;
+    (1 << 31) + (u32::from_le_bytes([a, b, c, d]) >> 2)
 }
 
 fn changed() -> Error {

@@ -94,7 +94,7 @@ impl Failures {
     pub fn add(&mut self, segment: &Segment, me: NodeId, divides: bool) {
         self.chunks += u64::from(segment.manifest.chunks);
         self.is_native |= segment.manifest.is_native();
-        self.folds |= segment.manifest.options.reduces;
+        self.folds |= segment.manifest.description.options.reduces;
         let mut labels = ChunkLabels::new(segment.clone());
         for index in segment.outputs.failed().iter() {
             if !divides && self.failed.len() >= MAX_READ {

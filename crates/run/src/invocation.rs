@@ -6,10 +6,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use essaim_jobs::as_here::AsHere;
 use essaim_jobs::bounds;
-use essaim_jobs::extras::{self as of_job, Extras};
-use essaim_jobs::native::{Native, Origin, VARIABLE};
+use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::placeholder::without_values;
 use essaim_jobs::split::{List, Source, parameter_lists};
 use essaim_os::file::name_of_bytes;
@@ -19,7 +17,7 @@ use essaim_store::Home;
 use super::files::{check, metadata};
 use super::input::{self, InPaths, Method, file_names};
 use super::software::{Software, names};
-use super::{as_here, extras, inner_names, native, program, variables, writes};
+use super::{as_here, inner_names, native, program, resources, variables, writes};
 use crate::compile;
 use crate::options::{DataOption, RunOptions, is_dash};
 use crate::used_files::{Purpose, UsedFiles};
@@ -51,9 +49,6 @@ pub struct Invocation {
     pub files: Vec<OsString>,
     /// Method for splitting the input into chunks.
     pub(super) method: Method,
-    pub(super) extras: Extras,
-    /// Facts about a program that gets the files of this machine on demand.
-    pub(super) as_here: Option<AsHere>,
     /// Environment variables with placeholders, which `options` lacks.
     pub(super) chunk_env: Vec<(String, String)>,
     pub(super) software: Software,
@@ -86,7 +81,7 @@ impl Invocation {
             options.is_live = true;
             (options.halt, options.tags) = Default::default();
         }
-        let has_slot = extras::hide_slots(&mut options)?;
+        let has_slot = resources::hide_slots(&mut options)?;
         let mut software = Software::default();
         let mut native = None;
         let typed_variables = options.env.len();
@@ -94,12 +89,10 @@ impl Invocation {
         options.env.extend(of_shell);
         check_words(&options)?;
         as_here::check(&options)?;
-        let mut as_here = None;
         if options.is_as_here {
             let described = as_here::describe(&options)?;
             software = described.0;
             native = Some(described.1);
-            as_here = Some(described.2);
             options.named = std::mem::take(&mut options.in_paths);
             options.has_trees = false;
         } else if options.is_native {
@@ -120,11 +113,12 @@ impl Invocation {
             Some(list) => file_names(list, &options.input, &reporter)?,
             None => options.input.files.clone(),
         };
-        let extras = Extras {
-            has_slot,
-            software: software.folders(),
-            ..extras::of(&mut options, &method, &files)?
-        };
+        resources::check(&mut options, &method, &files)?;
+        if let Some(native) = &mut native {
+            native.has_slot = has_slot;
+            native.software = software.folders();
+            native.logs = resources::logs(&options);
+        }
         let chunk_env =
             variables::take_of_chunks(&mut options, has_slot, &method, &files, &reporter)?;
         options.env.extend(of_shell);
@@ -148,8 +142,6 @@ impl Invocation {
             in_paths: InPaths::of(&options.in_paths, &method, &files)?,
             program: options.program.clone(),
             native,
-            as_here,
-            extras,
             chunk_env,
             software,
             script: None,
@@ -245,7 +237,7 @@ impl Invocation {
         let names = self
             .native
             .iter()
-            .filter(|_| self.as_here.is_none())
+            .filter(|native| native.as_here.is_none())
             .flat_map(|native| names(&self.options, native));
         names.filter(|name| !self.software.has(name)).collect()
     }
@@ -282,15 +274,6 @@ fn check_words(options: &RunOptions) -> Result<(), Error> {
             "an argument or environment variable has {len} bytes, and at most {most} are allowed"
         );
         return wrong(message, "put it into a file, and name the file with --data");
-    }
-    if let Some((name, _)) = env.iter().find(|(name, _)| {
-        [VARIABLE, of_job::VARIABLE, essaim_jobs::as_here::VARIABLE, essaim_jobs::lasting::VARIABLE]
-            .contains(&name.as_str())
-    }) {
-        return wrong(
-            format!("the environment variable {name} is essaim's own"),
-            "choose another name",
-        );
     }
     let mut names = BTreeSet::new();
     match env.iter().map(|(name, _)| name).find(|name| !names.insert(*name)) {

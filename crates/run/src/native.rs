@@ -19,8 +19,7 @@ const FIRST_LINE: u64 = 256;
 pub(super) fn set_defaults(run: &mut RunOptions) {
     run.is_native = true;
     run.trust = Trust::Own;
-    // Workers are told that this is no limit, unless the user has set it.
-    run.limits.millis = bounds::CHUNK_MILLIS;
+    run.limits.millis = None;
 }
 
 /// Checks that the options of a run fit the kind of its program.

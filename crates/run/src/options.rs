@@ -97,8 +97,6 @@ pub struct RunOptions {
     pub limits_output: bool,
     /// True if the user has set the limit on a chunk's memory.
     pub limits_memory: bool,
-    /// True if the user has set the limit on a chunk's time.
-    pub limits_time: bool,
     /// Paths of the files and folders in which the program saves its progress, with placeholders.
     pub checkpoint: Vec<String>,
     /// Text with placeholders for the limit on memory.
@@ -125,6 +123,8 @@ pub struct RunOptions {
     pub repeated: Option<u32>,
     /// True if the job, once it is detached, waits at its machines until it is fetched or cancelled.
     pub waits_endlessly: bool,
+    /// True if the job is for a private swarm, whose machines allow more than the default limits.
+    pub is_swarm_private: bool,
     /// True if a command line has started the run. The same one then continues an unfinished job.
     pub is_of_command: bool,
 }
@@ -171,7 +171,6 @@ impl RunOptions {
             discards: false,
             limits_output: false,
             limits_memory: false,
-            limits_time: false,
             checkpoint: Vec::new(),
             chunk_memory: None,
             passed: Vec::new(),
@@ -185,6 +184,7 @@ impl RunOptions {
             is_live: false,
             repeated: None,
             waits_endlessly: false,
+            is_swarm_private: false,
             is_of_command: false,
         }
     }

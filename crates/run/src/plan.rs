@@ -7,10 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::time::Instant;
 
-use essaim_base::description::Description;
-use essaim_jobs::lasting::Lasting;
-use essaim_jobs::native::Native;
-use essaim_jobs::{BlobId, Halt, JobOptions, Limits, Trust, bounds, encode};
+use essaim_jobs::{BlobId, Description, Halt, Limits, Trust, bounds, encode};
 use essaim_os::file::is_executable;
 use essaim_os::stdio::stdin_path;
 use essaim_service::Storage;
@@ -88,7 +85,6 @@ impl Plan {
             None => CheckedProgram::read(reporter, program, options)?,
         };
         program.name = options.arg0.clone().or(script).unwrap_or(program.name);
-        let limits = options.limits;
         let mut draft = home.draft().map_err(|error| not_stored(home.dir(), &error))?;
         let common = Listing::default().with(&invocation.in_paths.common, options.is_native)?;
         let has_warned = input::warn_of_moved(&common, reporter);
@@ -105,7 +101,7 @@ impl Plan {
         let values = method.values_for(
             &Vec::from_iter(
                 args.iter()
-                    .chain(&invocation.extras.memory)
+                    .chain(&options.chunk_memory)
                     .chain(&options.checkpoint)
                     .chain(variables)
                     .cloned(),
@@ -121,31 +117,23 @@ impl Plan {
             && (has_other_files || files.iter().any(may_run));
         let returns_tree = options.is_native && !options.out_files.is_empty();
         let has_trees = options.has_trees || has_other_files || has_input || returns_tree;
-        let spec = ProgramSpec {
-            name: program.name.clone(),
-            argv: args.clone(),
+        let mut description = Description {
+            argv: args,
             values,
-            invoke: options.invoke.clone(),
-            ok: options.ok,
-            env: options.env.clone(),
-            chunk_env: invocation.chunk_env.clone(),
-            data: data.mounted.clone().into(),
-            seed,
-            limits,
-            native: invocation.native.clone(),
-            as_here: invocation.as_here.clone(),
+            chunk_env: invocation.chunk_env,
+            data: data.mounts.clone(),
             has_trees,
-            ..ProgramSpec::default()
+            ..options.describe(program.name.clone(), invocation.native)
         };
+        let spec = ProgramSpec::of(&description, seed, &data.mounted);
+        // A trial runs pieces of chunks, which need not write their files.
+        let spec = ProgramSpec { out_files: Vec::new(), ..spec };
         let work = encode(&(
             seed,
             &spec.argv,
-            &spec.invoke,
-            spec.env
-                .iter()
-                .cloned()
-                .chain(spec.native.as_ref().map(Native::variable))
-                .collect::<Vec<_>>(),
+            spec.program.invoke(),
+            spec.program.native().map(|native| native.preparation()),
+            &spec.env,
             &data.mounts,
             // With a higher limit, the chunks must stay the same, or none of them is reused.
             Limits::default().memory_bytes,
@@ -195,11 +183,10 @@ impl Plan {
             keep_only(&mut draft, chunk, &cut)?;
         }
         let notes = notes(&sources, &draft, &cut, &options.output);
-        let mut as_here = invocation.as_here;
         let mut view = None;
-        let mut mounts = data.mounts.clone();
-        if let Some(as_here) = &mut as_here {
-            let words = [&[as_here.program.clone()][..], &args, &options.named].concat();
+        let args = &description.argv;
+        if let Some(as_here) = description.program.as_here_mut() {
+            let words = [&[as_here.program.clone()][..], args, &options.named].concat();
             let id = *as_here.run.insert(as_here::new_id());
             let survey = as_here::survey(words, options)?;
             let survey = crate::Survey { is_elsewhere: options.detach, ..survey };
@@ -210,25 +197,12 @@ impl Plan {
                     name_values(&mut run, &mut draft, &words, values, 0)
                         .map_err(|error| not_stored(home.dir(), &error))?;
                 }
-                mounts.extend(as_here::pack(&run, &invocation.software, &mut draft, reporter)?);
+                let pack = as_here::pack(&run, &invocation.software, &mut draft, reporter)?;
+                description.data.extend(pack);
             }
             view = Some(Mutex::new(run));
         }
-        let described = options.describe(program.name.clone(), invocation.native);
-        let lasting =
-            Lasting { has_pack: as_here.is_some() && options.detach, ..described.lasting.clone() };
-        let description = Description {
-            as_here,
-            argv: args,
-            values,
-            chunk_env: invocation.chunk_env,
-            data: mounts,
-            lasting,
-            has_trees,
-            extras: invocation.extras,
-            options: JobOptions { reduces: folds, ..described.options },
-            ..described
-        };
+        description.options.reduces = folds;
         let template = JobTemplate {
             description,
             program: program.bytes.clone(),
@@ -258,7 +232,7 @@ impl Plan {
         let chunks = count(self.draft.chunks(), "chunk");
         let bytes = size(self.draft.bytes());
         let more = if self.cut.rest.is_some() { ", and more is being read" } else { "" };
-        let size = self.cut.size.text(Duration::from_millis(self.template.options.limits.millis));
+        let size = self.cut.size.text(self.template.options.limits.time().unwrap_or(Duration::MAX));
         format!("{}: {chunks} ({bytes}, {size}{more})", self.program.name)
     }
 

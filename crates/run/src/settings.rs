@@ -6,7 +6,6 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::{env, io};
 
-use essaim_base::description::ALLOW_BROWSERS;
 use essaim_base::saved::text::decode_string;
 use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::{Trust, printable_line, split};
@@ -21,6 +20,7 @@ use super::row::{Case, Change, Given, OptionKind, Row};
 use super::spec::{JobSpec, Options, current};
 use super::table::TABLE;
 use super::{native, values};
+use crate::describe::ALLOW_BROWSERS;
 
 /// Settings whose values are paths, or end with one behind `=`.
 const PATHS: [&str; 15] = [
@@ -184,6 +184,7 @@ impl Settings {
         if swarm.is_private() && !is_asked && !given.is_on("trust") {
             run.trust = Trust::Own;
         }
+        run.is_swarm_private = swarm.is_private();
         run.waits_endlessly = swarm.is_private() && !given.is_on("keep");
         native::check(&run)?;
         if is_asked {

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use essaim_base::description::Description;
 use essaim_jobs::{Diagnostic, Manifest};
 use essaim_node::obstacle_for_tabs;
 use essaim_service::report::format::{age, count};
@@ -102,9 +101,9 @@ impl Plan {
         if job.again {
             notes.store(&reporter, home.dir(), job.id);
             // With a view, the job has a run of its own.
-            let earlier = Description::of(&job.manifest);
+            let earlier = &job.manifest.description;
             check_unedited(home.dir(), &job.manifest, || job.outputs.sealed().len())?;
-            to = to.map(|to| to.bringing_home(home.dir(), &earlier)).transpose()?;
+            to = to.map(|to| to.bringing_home(home.dir(), earlier)).transpose()?;
         }
         let fields = json!({
             "job": job.id.to_string(),
@@ -165,7 +164,9 @@ impl Plan {
     pub fn needs_own_job(&self) -> Option<&'static str> {
         if self.template.is_streamed {
             Some("an input that is still being read cannot be compared")
-        } else if self.template.description.as_here.is_some() && !self.template.options.resume {
+        } else if self.template.description.program.as_here().is_some()
+            && !self.template.options.resume
+        {
             // Its results may have been removed since. A shell would run all commands again, too.
             Some("with --as-here, only --resume or `essaim attach` continues a job")
         } else if self.template.options.detach && !self.template.reuse {
@@ -223,7 +224,7 @@ fn origins(origins: &[Origin]) -> String {
 /// Says that invited browsers cannot run a job. Otherwise, if the node `is_shared` with other commands,
 /// says who can read the job.
 fn report_browsers(reporter: &Reporter, manifest: &Manifest, is_shared: bool) {
-    if let Some(Diagnostic { message, hint }) = obstacle_for_tabs(&Description::of(manifest)) {
+    if let Some(Diagnostic { message, hint }) = obstacle_for_tabs(&manifest.description) {
         let message = format!("volunteers do not work on this job: {message}");
         reporter.warn(&Diagnostic::new(message, hint), "no-browsers");
     } else if is_shared {

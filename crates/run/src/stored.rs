@@ -4,8 +4,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use essaim_base::description::Description;
-use essaim_jobs::as_here::AsHere;
 use essaim_jobs::{Diagnostic, Manifest};
 use essaim_node::{
     ChunkLabels, Fold, Segment, bound_fields, bound_lines, doubt, earlier_bound, mounted,
@@ -98,12 +96,11 @@ impl Attaching {
         began: Instant,
     ) -> Result<Run, Error> {
         let Attaching { output, is_new, to, reporter, failure } = self;
-        let description = Description::of(&files.row().manifest.body);
+        let description = &files.row().manifest.body.description;
         let finished = || files.open().map_or(0, |(_, outputs)| outputs.sealed().len());
         check_unedited(service.home().dir(), &files.row().manifest.body, finished)?;
         let of_steps = step_reader(service, &files, is_new, &reporter, failure)?;
-        let to =
-            to.with_files_of(files.row())?.bringing_home(service.home().dir(), &description)?;
+        let to = to.with_files_of(files.row())?.bringing_home(service.home().dir(), description)?;
         // If the program does not compile, the stored job is unchanged.
         let reducer = is_reduced(&files, &output)?.then(|| blocking(|| compile(&files)));
         let reducer = reducer.transpose()?;
@@ -119,7 +116,7 @@ impl Attaching {
         reporter.report(format!("essaim: {}: {here}", summary.name), "attached", json!(summary));
         let folds = reducer.is_some();
         let (jobs, lane) = Jobs::new(service, reporter.clone());
-        let divider = match output.can_divide() && job.manifest.out_files.is_empty() {
+        let divider = match output.can_divide() && job.manifest.description.out_files.is_empty() {
             true => Divider::new(&lane, &reporter),
             false => Divider::default(),
         };
@@ -139,7 +136,7 @@ pub(crate) fn check_unedited(
     job: &Manifest,
     finished: impl FnOnce() -> u64,
 ) -> Result<(), Error> {
-    let run = AsHere::of(job).and_then(|job| job.run);
+    let run = job.description.program.as_here().and_then(|job| job.run);
     let Some(file) = run.and_then(|run| blocking(|| first_edit(home, run))) else { return Ok(()) };
     if finished() == u64::from(job.chunks) {
         return Ok(());
@@ -162,8 +159,8 @@ fn step_reader(
     reporter: &Reporter,
     failure: Arc<OnceLock<Error>>,
 ) -> Result<Option<Reader>, Error> {
-    let Description { lasting, as_here, .. } = Description::of(&job.row().manifest.body);
-    if lasting.step.is_none() {
+    let program = &job.row().manifest.body.description.program;
+    if program.step().is_none() {
         return Ok(None);
     } else if other_places {
         let message = "a detached command prints and saves as it would have here";
@@ -178,7 +175,7 @@ fn step_reader(
     let landing: crate::exec::Landing =
         serde_json::from_value(Remembered::of(job).landing).map_err(|_| unknown())?;
     let open = |run| Trace::open(service.home().dir(), run, reporter.clone());
-    let trace = as_here.and_then(|job| job.run).map(open).transpose()?;
+    let trace = program.as_here().and_then(|job| job.run).map(open).transpose()?;
     Ok(Some(landing.reader(service.home().dir().to_owned(), trace, reporter.clone(), failure)))
 }
 
@@ -191,7 +188,7 @@ fn destination(
     base: PathBuf,
     key: Option<&Path>,
 ) -> Result<Destination, Error> {
-    if job.is_some_and(|job| job.row().manifest.body.program.len == 0) {
+    if job.is_some_and(|job| job.row().manifest.body.code.len == 0) {
         let message = "an older essaim has kept this job without its program: these are the \
                        outputs of its chunks, not reduced to one result";
         let hint = "if the program has a function `reduce`, run the job again";
@@ -233,8 +230,10 @@ pub fn write(
     };
     let folds = is_reduced(job, output)?;
     if folds && sealed < chunks {
-        let reason =
-            format!("{} folds its outputs, which needs all of them", manifest.name.as_str());
+        let reason = format!(
+            "{} folds its outputs, which needs all of them",
+            manifest.description.name.as_str()
+        );
         return Err(incomplete(&reason, "--results DIR writes those that are here to files"));
     }
     let fold = folds.then(|| fold(job, &inputs)).transpose()?;
@@ -250,8 +249,8 @@ pub fn write(
     let to = to
         .with_files_of(job.row())?
         .sparing(submitted)
-        .bringing_home(home.dir(), &Description::of(&manifest))?;
-    if output.folder.is_none() && !manifest.out_files.is_empty() {
+        .bringing_home(home.dir(), &manifest.description)?;
+    if output.folder.is_none() && !manifest.description.out_files.is_empty() {
         let message =
             "essaim: the job's output files are written again, from the current folder on";
         reporter.report(message, "out-files", json!({}));
@@ -324,10 +323,10 @@ fn explain_end(segment: Segment, output: &OutputOptions) -> (String, &'static st
 /// are also wanted unordered.
 fn is_reduced(job: &JobFiles, output: &OutputOptions) -> Result<bool, Error> {
     let manifest = &job.row().manifest.body;
-    let is_reduced = manifest.options.reduces && output.can_fold();
+    let is_reduced = manifest.description.options.reduces && output.can_fold();
     if is_reduced && output.unordered {
         let other = "--results DIR writes each output to a file";
-        return Err(folded_in_order(manifest.name.as_str(), other));
+        return Err(folded_in_order(manifest.description.name.as_str(), other));
     }
     Ok(is_reduced)
 }
@@ -340,11 +339,11 @@ fn is_reduced(job: &JobFiles, output: &OutputOptions) -> Result<bool, Error> {
 pub fn fold(job: &JobFiles, inputs: &Inputs) -> Result<Fold, Error> {
     let program = compile(job)?;
     let manifest = &job.row().manifest.body;
-    Ok(Fold { program, spec: spec(manifest, mounted(inputs, manifest, true)?) })
+    Ok(Fold { program, spec: spec(manifest, &mounted(inputs, manifest, true)?) })
 }
 
 fn compile(job: &JobFiles) -> Result<Program, Error> {
-    let engine = engine(job.row().manifest.body.options.strict)?;
+    let engine = engine(job.row().manifest.body.description.options.strict)?;
     let bytes = job.program().map_err(|e| {
         Error::new(
             format!("cannot read the job's program: {e}"),

@@ -7,9 +7,9 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use essaim_base::description::ALLOW_BROWSERS;
 use essaim_service::report::Error;
 
+use crate::describe::ALLOW_BROWSERS;
 use crate::native;
 use crate::options::RunOptions;
 use crate::row::{Change, OptionKind, Row};
@@ -206,7 +206,7 @@ pub static TABLE: &[Row] = rows! {
     /// The default holds only for WebAssembly: a native chunk has no limit. If you set one, a
     /// native chunk may also sleep only for that long.
     "timeout": Text "TIME" [heading: "Limits", default: "60s"],
-        chunk_time => |run, time| { run.limits.millis = time.as_millis() as u64; run.limits_time = true };
+        chunk_time => |run, time| run.limits.millis = Some(time.as_millis() as u64);
     /// Limit each chunk to SIZE of memory, as in 4GiB or {2}GiB
     ///
     /// With a high limit, fewer chunks may run at once. For native programs, and in a private swarm

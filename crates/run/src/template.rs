@@ -5,11 +5,10 @@ use std::io;
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use essaim_base::description::{Description, Purpose};
-use essaim_jobs::{Halt, JobId, JobOptions};
+use essaim_jobs::{Description, Halt, JobId, JobOptions, Purpose};
 use essaim_node::NewJob;
 use essaim_service::Storage;
-use essaim_store::{Demands, Draft};
+use essaim_store::Draft;
 
 use super::cutting::Cutting;
 use super::data::Data;
@@ -46,7 +45,7 @@ pub struct JobTemplate {
 impl JobTemplate {
     /// True if `--resume` applies. The jobs of a stream with a view must all belong to one run.
     pub(crate) fn resumes(&self) -> bool {
-        self.options.resume && !(self.is_streamed && self.description.as_here.is_some())
+        self.options.resume && !(self.is_streamed && self.description.program.as_here().is_some())
     }
 
     /// Creates a job that is ready to be submitted. `draft` contains the chunks. `first_chunk` is
@@ -84,16 +83,10 @@ impl JobTemplate {
     /// Creates a job that combines the outputs of the run. `draft` contains the chunks, which are
     /// numbered from `first_chunk` on. The job is of use only to the run of the job that it `serves`.
     pub fn combine_submission(&self, draft: Draft, first_chunk: u32, serves: JobId) -> NewJob {
-        let mut work = self.describe(draft, first_chunk);
-        work.draft.set_demands(Demands { serves: Some(serves), ..work.draft.demands() });
-        let options =
-            JobOptions { halt: Halt::default(), reduces: false, ..work.description.options };
-        let description = Description {
-            purpose: Purpose::Combine,
-            out_files: Vec::new(),
-            options,
-            ..work.description
-        };
+        let work = self.describe(draft, first_chunk);
+        let job = work.description.for_purpose(Purpose::Combine(serves));
+        let options = JobOptions { halt: Halt::default(), reduces: false, ..job.options };
+        let description = Description { out_files: Vec::new(), options, ..job };
         NewJob { description, reuse: false, ..work }
     }
 

@@ -355,7 +355,7 @@ impl Trial<'_> {
     /// Returns an error if the program does not compile.
     fn run(&self, input: Bytes, millis: u64) -> Result<Result<Outcome, (Failure, u64)>, Error> {
         let mut spec = self.spec.clone();
-        spec.limits.millis = spec.limits.millis.min(millis);
+        spec.limits.millis = Some(spec.limits.millis.map_or(millis, |most| most.min(millis)));
         let program = self.program.compiled_first()?;
         Ok(program.run(&spec, ChunkSpec::map(0), input, &StopFlag::default()))
     }

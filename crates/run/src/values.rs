@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use encoding_rs::Encoding;
 use essaim_base::saved::format::Format;
-use essaim_jobs::extras::WHOLE_GPU;
 use essaim_jobs::manifest::{Arg, Name};
+use essaim_jobs::native::WHOLE_GPU;
 use essaim_jobs::{ExitStatuses, Halt, HaltError, OutFile, Trust, bounds, split};
 use essaim_os::file::with_slashes;
 use essaim_service::report::Error;

@@ -5,7 +5,7 @@ use std::env::{self, VarError};
 use std::ffi::OsString;
 use std::path::Path;
 
-use essaim_jobs::extras::SLOT;
+use essaim_jobs::native::SLOT;
 use essaim_jobs::placeholder::without_values;
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_service::report::{Error, Reporter};
@@ -103,7 +103,7 @@ pub fn resolve_relative_command(options: &mut RunOptions) {
 }
 
 /// Removes the variables whose values differ between chunks from a run, and returns them. The values of
-/// the others become plain text. `has_slot` is the result of [`crate::extras::hide_slots`].
+/// the others become plain text. `has_slot` is the result of [`crate::resources::hide_slots`].
 ///
 /// # Errors
 /// Returns an error if a placeholder does not stand for one value of each chunk.

@@ -7,7 +7,6 @@ use std::ffi::OsString;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
-use essaim_base::description::Description;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::replace_in_path;
 use essaim_jobs::{ChunkInput, OutFile, bounds};
@@ -133,13 +132,17 @@ pub fn check_stored(
     let outputs = outputs.into();
     let mut labels = ChunkLabels::new(Segment { manifest: Arc::clone(&manifest), inputs, outputs });
     let chunks = (0..manifest.chunks).map(|chunk| {
-        let input = (manifest.values > 0).then(|| labels.values(chunk)).flatten();
+        let input = (manifest.description.values > 0).then(|| labels.values(chunk)).flatten();
         let input = input.unwrap_or_default().to_vec();
         Chunk { number: labels.number(chunk), input, name: labels.short_name(chunk) }
     });
-    let has_trees = Description::of(&manifest).has_trees;
-    let writes =
-        Writes { out_files: &manifest.out_files, values: manifest.values, has_trees, ..writes };
+    let has_trees = manifest.description.has_trees;
+    let writes = Writes {
+        out_files: &manifest.description.out_files,
+        values: manifest.description.values,
+        has_trees,
+        ..writes
+    };
     writes.check(sources, chunks)
 }
 

@@ -281,18 +281,18 @@ impl Host {
             return Err(
                 Error::new("this essaim works for the author of a link alone", hint).wrong_use()
             );
-        } else if work.description.native.is_some() && self.node.native().is_none() {
+        } else if work.description.is_native() && self.node.native().is_none() {
             let hint = "start it with --native, in a private swarm (`essaim pair`)";
             return Err(
                 Error::new("this essaim was not started for native programs", hint).wrong_use()
             );
         }
-        check_cores(work.draft.demands().wrong_below, cores.max(self.about.cpus))?;
+        check_cores(work.draft.wrong_below(), cores.max(self.about.cpus))?;
         let options = work.description.options;
         let files = work.draft.files();
         let reuse = work.reuse;
         let is_same = |saved: &SavedJob| {
-            saved.row().manifest.body.options == options
+            saved.row().manifest.body.description.options == options
                 && saved.row().files == files
                 && saved.cache_key().is_ok_and(|key| key.is_some() == reuse)
                 && saved.is_of_command()

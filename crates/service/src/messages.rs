@@ -8,9 +8,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use coordinator_free::io::Notice;
-use essaim_base::description::Description;
 use essaim_jobs::step::Step;
-use essaim_jobs::{BlobId, BlobRef, FailureNote, JobId, NodeId, decode, encode};
+use essaim_jobs::{BlobId, BlobRef, Description, FailureNote, JobId, NodeId, decode, encode};
 use essaim_node::{End, LogReader, NewJob, Progress, StepEnd, StepNews, SubmitError};
 use essaim_store::{
     ChunkSizeKey, Code, Draft, DraftParcel, Home, IndexPart, JobFiles, StoreError, StoredChunkSize,
@@ -257,29 +256,32 @@ pub struct Parcel {
     program: Result<Vec<u8>, (OsString, BlobRef)>,
     draft: DraftParcel,
     reuse: bool,
+    is_fresh: bool,
 }
 
 /// Packs a job. Its draft must live until the node has answered. Blocks.
 pub fn pack(
-    NewJob { description, program, mut draft, reuse }: NewJob,
+    NewJob { description, program, mut draft, reuse, is_fresh }: NewJob,
 ) -> Result<(Parcel, Draft), Error> {
+    // The node could not decode a description that is out of bounds.
+    description.check().map_err(SubmitError::from)?;
     let program = match program {
         Code::Bytes(bytes) => Ok(bytes.into()),
         Code::File(path, blob) => Err((std::path::absolute(&path).unwrap_or(path).into(), blob)),
     };
     let packed = draft.parcel().map_err(StoreError::from)?;
-    Ok((Parcel { description, program, draft: packed, reuse }, draft))
+    Ok((Parcel { description, program, draft: packed, reuse, is_fresh }, draft))
 }
 
 /// Unpacks a job in the node with the given home. Blocks.
 pub fn unpack(
-    Parcel { description, program, draft, reuse }: Parcel,
+    Parcel { description, program, draft, reuse, is_fresh }: Parcel,
     home: &Home,
 ) -> Result<NewJob, Error> {
     let hint = "with --home DIR, the command does without the running essaim";
     let draft = Draft::of_parcel(home, draft).map_err(|error| Error::of(&error, hint))?;
     let program = program.map_or_else(|(path, blob)| Code::File(path.into(), blob), Code::from);
-    Ok(NewJob { description, program, draft, reuse })
+    Ok(NewJob { description, program, draft, reuse, is_fresh })
 }
 
 impl From<StoreError> for Error {

@@ -158,9 +158,9 @@ impl JobSummary {
     pub fn new(job: JobId, manifest: &Manifest, progress: &Progress, followed: bool) -> JobSummary {
         JobSummary {
             job,
-            name: manifest.name.as_str().to_owned(),
+            name: manifest.description.name.clone(),
             chunks: manifest.chunks,
-            first_chunk: manifest.first_chunk,
+            first_chunk: manifest.description.first_chunk,
             sealed: progress.sealed,
             failed: progress.given_up,
             created_ms: manifest.created_ms,

@@ -5,10 +5,9 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
-use essaim_base::description::{Description, Purpose};
-use essaim_jobs::lasting::{LONG, STEP_KEPT};
 use essaim_jobs::step::{ENTRY_BYTES, Entry, Step};
-use essaim_jobs::{BlobId, BlobRef, Halt, JobId, encode};
+use essaim_jobs::step::{LONG, STEP_KEPT};
+use essaim_jobs::{BlobId, BlobRef, Halt, JobId, Purpose, encode};
 use essaim_node::{NewJob, NewStep, StepEnd, StepNews, SubmitError};
 use essaim_store::{Draft, Inputs, StoreError};
 use futures::future::{MaybeDone, maybe_done};
@@ -222,7 +221,7 @@ impl Checked {
             let kind = BlobId::of(&encode(&(
                 &work.description,
                 work.program.blob(),
-                work.draft.demands(),
+                work.draft.wrong_below(),
                 (cores, group),
             )));
             let job = {
@@ -264,8 +263,8 @@ impl Checked {
                     let most = peers.iter().map(|peer| peer.advert.cores).fold(cores, u16::max);
                     let native = work
                         .description
-                        .native
-                        .as_mut()
+                        .program
+                        .native_mut()
                         .filter(|native| (1..native.cores).contains(&most));
                     native.ok_or(refusal)?.cores = most;
                     let _ = news.send(StepNews::Shrunk(most)).await;
@@ -311,19 +310,20 @@ async fn open(
 ) -> Result<JobId, Error> {
     let fill = || {
         let mut draft = host.node.draft()?;
-        draft.set_demands(work.draft.demands());
+        draft.set_wrong_below(work.draft.wrong_below());
         for mount in &work.description.data {
             let (path, _) = inputs.place(&mount.blob.id).ok_or(io::ErrorKind::NotFound)?;
             let number = draft.file(&path, Arc::new(File::open(&path)?))?;
             draft.data(mount.blob, number);
         }
-        draft.push_inline(&[]).map(|()| draft)
+        Ok::<_, io::Error>(draft)
     };
     let draft = blocking(fill).map_err(StoreError::from)?;
-    let mut description = Description { purpose: Purpose::Steps, ..work.description.clone() };
+    let mut description = work.description.clone().for_purpose(Purpose::Steps);
     // Each step has a client of its own, which decides what a failure means.
     description.options.halt = Halt::Never;
-    let work = NewJob { description, program: work.program.clone(), draft, reuse: false };
+    let work =
+        NewJob { description, program: work.program.clone(), draft, reuse: false, is_fresh: false };
     let host = Arc::clone(host);
     // The job must not be left half open if the client leaves.
     let opening = tokio::spawn(async move {

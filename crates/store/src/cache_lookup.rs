@@ -19,7 +19,9 @@ use std::{iter, mem};
 
 use essaim_base::private_files;
 use essaim_jobs::tree::TablePage;
-use essaim_jobs::{BlobId, IntervalSet, JobId, Limits, Manifest, NodeId, bounds, encode};
+use essaim_jobs::{
+    BlobId, Description, IntervalSet, JobId, Limits, Manifest, NodeId, bounds, encode,
+};
 use essaim_os::file::AtOffset;
 
 use super::inputs::{PROGRAM, Table};
@@ -253,9 +255,11 @@ fn uses_numbers(dir: &Path, manifest: &Manifest) -> bool {
     let mut script = Vec::new();
     let read = File::open(dir.join(PROGRAM))
         .and_then(|file| file.take(SCRIPT_BYTES).read_to_end(&mut script));
-    let paths = manifest.out_files.iter().map(|file| &file.path);
-    let variables = manifest.env.iter().map(|(_, value)| value);
-    let mut words = manifest.argv.iter().chain(paths).chain(variables).map(|word| word.as_str());
+    let paths = manifest.description.out_files.iter().map(|file| file.path.as_str());
+    let Description { env, chunk_env, .. } = &manifest.description;
+    let variables = env.iter().chain(chunk_env).map(|(_, value)| value);
+    let mut words =
+        manifest.description.argv.iter().chain(variables).map(String::as_str).chain(paths);
     read.is_err()
         || memchr::memmem::find(&script, b"ESSAIM_CHUNK").is_some()
         || words.any(|word| word.contains("{#}") || word.contains("ESSAIM_CHUNK"))
@@ -276,7 +280,7 @@ fn candidates(
     manifest: &Manifest,
     is_fresh: bool,
 ) -> Vec<Candidate> {
-    cached.retain(|(_, past)| past.copies >= manifest.options.assurance());
+    cached.retain(|(_, past)| past.copies >= manifest.description.options.assurance());
     cached.retain(|(_, past)| !is_fresh || past.pages == manifest.pages);
     cached.sort_by_key(|(_, past)| Reverse(past.used));
     let open = |(job, _)| {
@@ -285,7 +289,12 @@ fn candidates(
     let candidates = cached.into_iter().filter_map(open);
     if !manifest.is_native() {
         let is_within = |cached: &Candidate| {
-            cached.manifest.options.limits.are_within(&manifest.options.limits)
+            cached
+                .manifest
+                .description
+                .options
+                .limits
+                .are_within(&manifest.description.options.limits)
         };
         return candidates.filter(is_within).take(COMPARED).collect();
     }
@@ -299,12 +308,11 @@ fn candidates(
 /// Removes the places of a cached job's chunks whose outputs may differ with the new job's limits.
 /// Returns the chunks of the new job that have met a limit if they take the other outputs.
 fn apply_limits(places: &mut Places, theirs: &Candidate, ours: Limits) -> IntervalSet {
-    let limits = theirs.manifest.options.limits;
+    let limits = theirs.manifest.description.options.limits;
     if !limits.are_within(&ours) {
         places.clear();
     }
-    let is_raised =
-        (limits.memory_bytes, limits.output_bytes) != (ours.memory_bytes, ours.output_bytes);
+    let is_raised = Limits { millis: ours.millis, fuel: ours.fuel, ..limits } != ours;
     let limited = runs::limited(&theirs.dir);
     let len = places.len();
     let limited = limited.iter().map(|chunk| chunk as usize).take_while(|chunk| *chunk < len);
@@ -360,7 +368,10 @@ pub(super) fn look_up(
         let has_moved =
             (0..).zip(&places).any(|(chunk, place)| place.is_some_and(|place| place != chunk));
         let decided = if manifest.is_native() { places.clone() } else { Vec::new() };
-        runs::add_limited(dir, &apply_limits(&mut places, &theirs, manifest.options.limits))?;
+        runs::add_limited(
+            dir,
+            &apply_limits(&mut places, &theirs, manifest.description.options.limits),
+        )?;
         taking.take_all(job, &outputs, &places)?;
         let chunks = before - taking.count_missing();
         let created_ms = theirs.manifest.created_ms;

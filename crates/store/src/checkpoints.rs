@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use essaim_base::private_files;
 use essaim_base::saved::whole;
-use essaim_jobs::lasting::{PIECE_BYTES, PIECES};
+use essaim_jobs::checkpoint::{PIECE_BYTES, PIECES};
 use essaim_jobs::{BlobId, JobId, bounds, decode, encode};
 use serde::{Deserialize, Serialize};
 

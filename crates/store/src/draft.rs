@@ -12,7 +12,7 @@ use bytes::Bytes;
 use essaim_base::blob::Blob;
 use essaim_base::private_files;
 use essaim_jobs::tree::{TablePage, TreeRef};
-use essaim_jobs::{BlobRef, ChunkInput, FileName, JobId, bounds, encode};
+use essaim_jobs::{BlobRef, ChunkInput, FileName, bounds, encode};
 use essaim_os::file::{AtOffset, rename, sync, try_lock};
 use tempfile::TempDir;
 
@@ -69,26 +69,7 @@ struct Copies {
     end: u64,
 }
 
-/// What a run demands of one of its jobs. It concerns only the author's node.
-#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
-pub struct Demands {
-    /// True if the job takes no results of earlier jobs, even if it keeps its own for later ones.
-    pub is_fresh: bool,
-    /// Share of the strangers' results that the wrong ones must be shown to stay below. Such a job
-    /// takes no results of earlier jobs either.
-    pub wrong_below: Option<f64>,
-    /// Job whose chunks this one divides, or whose outputs it combines.
-    pub serves: Option<JobId>,
-    /// True if the limit on the outputs is only the default, which is for strangers and for releases.
-    pub is_unbounded: bool,
-    /// True if the limit on memory is only the default, which in a private swarm is a first guess.
-    pub grows: bool,
-    /// True if the limit on time is only the highest that a manifest can have.
-    pub is_endless: bool,
-}
-
-/// What a draft knows about its job, and has not written to its folder yet. Clients send it to their
-/// node, so its encoding must not change.
+/// Facts about a draft's job that are not in its folder yet. Clients send them to their node.
 #[derive(Debug, Default, serde::Serialize, serde::Deserialize)]
 struct Contents {
     page_refs: Vec<BlobRef>,
@@ -103,9 +84,10 @@ struct Contents {
     command: Option<String>,
     notes: Option<Vec<u8>>,
     cutting: Option<Vec<u8>>,
-    /// True if the input of a chunk is too long for the chunk table, and no whole file.
-    has_blobs: bool,
-    demands: Demands,
+    /// Mean size of the blobs of a chunk in the first page, in bytes.
+    input_bytes: u64,
+    /// Share of the strangers' results that the wrong ones must be shown to stay below.
+    wrong_below: Option<f64>,
 }
 
 /// A job that is still being prepared, and that no other node knows yet. Dropping the draft deletes
@@ -255,7 +237,6 @@ impl Draft {
     }
 
     /// Works as [`Draft::data`] does, for a blob that stands at `offset` of `file`.
-    #[doc(hidden)]
     pub fn data_at(&mut self, blob: BlobRef, file: FileNumber, offset: u64) {
         self.contents.locations.push(BlobLocation { blob, file, offset });
     }
@@ -319,7 +300,6 @@ impl Draft {
     /// Returns the system's error if the disk is full.
     pub fn push_blob(&mut self, blob: BlobRef, file: FileNumber, offset: u64) -> io::Result<()> {
         self.contents.locations.push(BlobLocation { blob, file, offset });
-        self.contents.has_blobs = true;
         self.add(ChunkInput::Blob(blob))
     }
 
@@ -351,6 +331,9 @@ impl Draft {
     }
 
     fn end_page(&mut self) -> io::Result<()> {
+        if self.contents.page_refs.is_empty() {
+            self.contents.input_bytes = self.page.mean_bytes();
+        }
         let page = std::mem::take(&mut self.page).encode();
         self.contents.page_refs.push(BlobRef::of(&page));
         self.pages.write_all(&page)
@@ -394,8 +377,9 @@ impl Draft {
     ) -> Result<SavedJob, StoreError> {
         let job = row.manifest.body.id();
         let row = JobRow { files: self.files.paths(), ..row };
-        let Contents { mut locations, positions, names, command, notes, cutting, demands, .. } =
-            self.contents;
+        let Contents {
+            mut locations, positions, names, command, notes, cutting, wrong_below, ..
+        } = self.contents;
         let path = |name| self.dir.path().join(name);
         let write = |name, content: Option<Vec<u8>>| {
             content.map_or(Ok(()), |content| private_files::write(&path(name), &content))
@@ -406,11 +390,7 @@ impl Draft {
         write(inputs::NAMES, Some(names).filter(|names| !names.is_empty()))?;
         write(inputs::NOTES, notes)?;
         write(inputs::CUTTING, cutting)?;
-        write(super::runs::WRONG_BELOW, demands.wrong_below.as_ref().map(encode))?;
-        write(super::runs::SERVES, demands.serves.as_ref().map(encode))?;
-        write(super::runs::UNBOUNDED, demands.is_unbounded.then(Vec::new))?;
-        write(super::runs::GROWS, demands.grows.then(Vec::new))?;
-        write(super::runs::ENDLESS, demands.is_endless.then(Vec::new))?;
+        write(super::runs::WRONG_BELOW, wrong_below.as_ref().map(encode))?;
         self.pages.flush()?;
         for entry in fs::read_dir(self.dir.path())? {
             sync(&entry?.path())?;
@@ -430,17 +410,14 @@ impl Draft {
         home.store().put_job(job, &row, key)?;
         Ok(SavedJob::of(home, job, row, dir, self.files))
     }
-}
 
-impl Draft {
-    /// True if the input of a chunk is too long for the chunk table, and no whole file.
-    #[doc(hidden)]
-    pub fn has_blobs(&self) -> bool {
-        self.contents.has_blobs
+    /// Returns [`Manifest::input_bytes`](essaim_jobs::Manifest::input_bytes), once [`Draft::pages`] has completed the table.
+    #[must_use]
+    pub fn input_bytes(&self) -> u64 {
+        self.contents.input_bytes
     }
 
     /// Returns the file to which the blob of the next chunk's tree is to be written, at its position.
-    #[doc(hidden)]
     pub fn begin_tree(&mut self) -> io::Result<Arc<File>> {
         let Copies { file, end, .. } = self.copies()?;
         (&**file).seek(SeekFrom::Start(*end)).map(|_| Arc::clone(file))
@@ -448,7 +425,6 @@ impl Draft {
 
     /// Gives the next chunk the tree that was written since [`Draft::begin_tree`]. `blobs` are the
     /// tree's others, which [`Draft::data`] has added. Either all chunks have trees, or none.
-    #[doc(hidden)]
     pub fn end_tree(&mut self, blobs: &[BlobRef]) -> io::Result<()> {
         let Copies { number, file, end } = self.copies()?;
         let offset = *end;
@@ -469,13 +445,11 @@ impl Draft {
     }
 
     /// Notes that an input of `len` bytes is also in the tree of its chunk, so that [`Draft::bytes`] has it once.
-    #[doc(hidden)]
     pub fn count_once(&mut self, len: u64) {
         self.contents.bytes -= len;
     }
 
     /// Removes all chunks but one. Fails with [`io::ErrorKind::NotFound`] if there is no such chunk.
-    #[doc(hidden)]
     pub fn keep_only(&mut self, chunk: usize) -> io::Result<()> {
         let pages = self.pages()?;
         let count = self.chunks() as usize;
@@ -502,7 +476,6 @@ impl Draft {
     }
 
     /// Makes the inputs of a complete draft readable without saving it, for as long as it lives. Also returns its first page.
-    #[doc(hidden)]
     pub fn inputs(&mut self) -> io::Result<(Inputs, TablePage)> {
         let pages = self.pages()?;
         let dir = self.dir.path();
@@ -518,7 +491,6 @@ impl Draft {
     }
 
     /// Calls `each` with the number and the input of every chunk whose input stands in the table. No chunk can follow.
-    #[doc(hidden)]
     pub fn for_each_inline(&mut self, mut each: impl FnMut(u32, &[u8])) -> io::Result<()> {
         let pages = self.pages()?;
         self.pages.flush()?;
@@ -538,68 +510,61 @@ impl Draft {
     }
 
     /// Declares that the files are those of a step, which an earlier one may just have written.
-    #[doc(hidden)]
     pub fn expect_transient_files(&mut self) {
         self.hashes.skips_transient = true;
     }
 
     /// Closes the files of a draft that waits beside many others. They are opened again when they are read.
-    #[doc(hidden)]
     pub fn close_files(&mut self) {
         self.files = Files::of(self.dir.path().to_owned(), self.files.paths());
     }
 
     /// Returns the folder of the draft. All in it is deleted with the draft.
-    #[doc(hidden)]
     pub fn folder(&self) -> &Path {
         self.dir.path()
     }
 
-    /// True if a blob of the job is too long for the releases.
-    #[doc(hidden)]
-    pub fn is_large(&self) -> bool {
-        self.contents.locations.iter().any(|location| location.blob.len > bounds::BLOB_BYTES)
-    }
-
     /// Returns the name of the first `len` bytes of one of the user's files. Blocks.
-    #[doc(hidden)]
     pub fn name_of(&self, file: &Arc<File>, len: u64) -> io::Result<BlobRef> {
         self.hashes.name(&Blob::File { file: Arc::clone(file), offset: 0, len })
     }
 
     /// Does the work of [`Draft::name_of`] for many files at once, where it can be remembered.
-    #[doc(hidden)]
     pub fn prepare_names<'a>(&self, paths: impl Iterator<Item = &'a Path>) {
         self.hashes.prepare(paths);
     }
 
     /// Stores how the input was cut. A chunk that exceeds a limit then does not end the job, since
     /// the reader of the outputs divides it.
-    #[doc(hidden)]
     pub fn set_cutting(&mut self, cutting: Vec<u8>) {
         self.contents.cutting = Some(cutting);
     }
 
+    /// True if [`Draft::set_cutting`] was called.
+    #[must_use]
+    pub fn has_cutting(&self) -> bool {
+        self.contents.cutting.is_some()
+    }
+
     /// Adds a chunk that consists of a heading and a part of a text, which begins at `offset`.
-    #[doc(hidden)]
     pub fn push_headed(&mut self, content: &[u8], text: FileNumber, offset: u64) -> io::Result<()> {
         self.contents.positions.extend(inputs::encode_position(text, offset));
         self.push_copy(content)
     }
 
-    /// Returns what the job's user demands of its results.
-    #[doc(hidden)]
-    pub fn demands(&self) -> Demands {
-        self.contents.demands
+    /// Returns the share of [`Draft::set_wrong_below`].
+    #[must_use]
+    pub fn wrong_below(&self) -> Option<f64> {
+        self.contents.wrong_below
     }
 
-    #[doc(hidden)]
-    pub fn set_demands(&mut self, demands: Demands) {
-        self.contents.demands = demands;
+    /// Stores the share of the strangers' results that the wrong ones must be shown to stay below. Such a job takes no
+    /// results of earlier jobs. No other machine learns the share, which tells how many results are checked.
+    pub fn set_wrong_below(&mut self, share: Option<f64>) {
+        self.contents.wrong_below = share;
     }
 
     /// Creates an empty draft in a home folder that another process may be using.
-    #[doc(hidden)]
     pub fn in_home(home: &Path) -> io::Result<Draft> {
         Draft::with_files(home, None)
     }

@@ -213,7 +213,7 @@ impl Inputs {
             table.pages.clear();
         }
         let file = File::open(dir.join(PROGRAM))?;
-        let BlobRef { id, len } = manifest.program;
+        let BlobRef { id, len } = manifest.code;
         Inputs::of(dir, id, Blob::File { file: Arc::new(file), offset: 0, len }, table, files)
     }
 
@@ -236,19 +236,6 @@ impl Inputs {
             dir: dir.to_owned(),
             unsendable: OnceLock::new(),
         })
-    }
-
-    /// Returns the mean size of the inputs that members must fetch, in bytes, as far as the first
-    /// page of the chunk table shows it.
-    #[must_use]
-    pub fn mean_bytes(&self) -> u64 {
-        let page = self.table.pages.first().and_then(|_| self.table.page(0).ok());
-        let TablePage { inputs, trees } = page.unwrap_or_default();
-        let blobs =
-            inputs.iter().chain(trees.iter().map(|files| &files.tree)).filter_map(ChunkInput::blob);
-        let lengths = blobs.map(|blob| blob.len).chain(trees.iter().map(|tree| tree.bytes));
-        let bytes = lengths.fold(0, u64::saturating_add);
-        bytes.checked_div(inputs.len() as u64).unwrap_or(0)
     }
 
     /// Returns the blob with the hash `id`, if it belongs to the job and can still be read.

@@ -64,7 +64,7 @@ pub use closed_jobs::{CLOSED_KEPT, ClosedJob};
 pub use complete_blob::CompleteBlob;
 pub use database::{PEERS_KEPT, Reputation, Store};
 pub use disk_budget::{NoRoom, free_bytes, is_full, usual_budget};
-pub use draft::{Code, Demands, Draft, DraftParcel};
+pub use draft::{Code, Draft, DraftParcel};
 pub use error::StoreError;
 pub use hashes::Hashes;
 pub use helpers::{read_helpers, write_helpers};

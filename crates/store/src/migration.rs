@@ -1,5 +1,5 @@
 //! Migration of a home that an earlier release has written, and refusal of one that a later release
-//! has written. The readers of old forms are in [`essaim_jobs::legacy`].
+//! has written.
 //!
 //! A migration runs whenever a home is opened, and does nothing if it finds nothing old. It deletes
 //! an old form only once the new one would survive a loss of power.
@@ -10,9 +10,8 @@ use std::path::Path;
 
 use essaim_base::private_files;
 use essaim_base::saved::whole;
-use essaim_jobs::legacy::manifest_2;
 use essaim_jobs::{
-    AuthorId, BlobRef, JobId, JobOptions, Keypair, Manifest, Role, Signed, bounds, encode,
+    AuthorId, BlobRef, Description, JobId, Keypair, Manifest, Signed, bounds, encode,
 };
 use essaim_os::file::sync;
 use redb::{ReadOnlyDatabase, ReadableDatabase, ReadableTable, TableDefinition};
@@ -114,25 +113,13 @@ fn ended_row(outcome: &[u8], pages: Vec<BlobRef>) -> Option<JobRow> {
     }
     let Outcome { name, chunks, ended_ms } = serde_json::from_slice(outcome).ok()?;
     let nobody = Keypair::from_seed(&[0; 32]);
+    let name = bounds::cut(name, bounds::NAME_BYTES);
     let manifest = Manifest {
-        version: manifest_2::VERSION,
-        name: bounds::cut(name, bounds::NAME_BYTES).try_into().ok()?,
-        program: BlobRef::of(b""),
-        role: Role::Map,
-        argv: Vec::new(),
-        values: 0,
-        invoke: None,
-        env: Vec::new(),
-        data: Vec::new(),
-        out_files: Vec::new(),
         chunks,
-        first_chunk: 0,
         pages,
-        options: JobOptions::default(),
         author: AuthorId(nobody.public()),
-        swarm: [0; 32],
         created_ms: ended_ms,
-        nonce: 0,
+        ..Manifest::new(Description { name, ..Description::default() }, BlobRef::of(b""))
     };
     Some(JobRow::new(Signed::sign(manifest, &nobody)))
 }

@@ -12,18 +12,15 @@ use essaim_os::file::{remove_folder, rename, sync};
 
 use super::backup::{Backup, path};
 use super::error::unless_full;
-use super::layout::{JOBS, LOST, OUTPUTS, PAST, STORE, job_dir, unless_missing};
+use super::layout::{JOBS, LOST, OUTPUTS, PAST, STORE, unless_missing};
 use super::rows::{Batch, JobRow};
-use super::runs::is_auxiliary;
 use super::{Store, StoreError, database_file, migration};
 
 /// Deletes the folders of unfinished drafts and of jobs missing from the database. Combine jobs,
 /// which only serve the run that submitted them, are deleted too.
 pub(super) fn sweep_jobs(home: &Path, store: &Store) -> Result<(), StoreError> {
-    let (jobs, orphans): (Vec<_>, Vec<_>) = store
-        .jobs()?
-        .into_iter()
-        .partition(|(job, row)| !is_auxiliary(&row.manifest.body, &job_dir(home, *job)));
+    let (jobs, orphans): (Vec<_>, Vec<_>) =
+        store.jobs()?.into_iter().partition(|(_, row)| !row.manifest.body.is_auxiliary());
     orphans.iter().try_for_each(|(job, _)| unless_full(store.remove_job(*job)))?;
     jobs.iter().try_for_each(|(job, row)| migration::move_key(home, store, *job, row))?;
     // The folders of jobs that another version saved are kept for that version.

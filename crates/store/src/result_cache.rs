@@ -47,8 +47,7 @@ pub(super) fn find(home: &Path, job: JobId) -> Option<(PathBuf, JobRow)> {
     let dir = folder(home, job);
     let bytes = whole::read(dir.join(ROW), TABLE_BYTES).ok()?;
     let row: JobRow = decode(&bytes, bytes.len()).ok()?;
-    let is_readable = row.manifest.body.has_known_version() && dir.join(OUTPUTS).exists();
-    is_readable.then_some((dir, row))
+    dir.join(OUTPUTS).exists().then_some((dir, row))
 }
 
 /// Moves the outputs of the finished `job` to the result cache, if there are any. Later jobs can
@@ -97,12 +96,15 @@ pub(super) fn keep(
     }
     let all = store.cached_jobs()?;
     let used = all.iter().map(|(_, past)| past.used).max().unwrap_or(0) + 1;
-    let copies = if runs::is_unchecked(&dir) { 0 } else { manifest.options.assurance() };
+    let copies =
+        if runs::is_unchecked(&dir) { 0 } else { manifest.description.options.assurance() };
     let ours = reusable(store, job, manifest.chunks)?;
     let mut superseded = Vec::new();
     for (other, past) in &all {
         let is_alike = past.key == key && past.pages == manifest.pages && past.copies <= copies;
-        let is_same = |row: JobRow| row.manifest.body.options.limits == manifest.options.limits;
+        let is_same = |row: JobRow| {
+            row.manifest.body.description.options.limits == manifest.description.options.limits
+        };
         if is_alike && find(home, *other).is_some_and(|(_, row)| is_same(row)) {
             let theirs = reusable(store, *other, manifest.chunks)?;
             if theirs.iter().zip(&ours).all(|(theirs, ours)| *ours || !*theirs) {
@@ -137,7 +139,7 @@ fn needed(dir: &Path, manifest: &Manifest) -> Vec<String> {
     let optional = [NAMES, NOTES].into_iter().chain(runs::FILES);
     names.extend(optional.filter(|name| dir.join(name).exists()));
     // Outputs that are printed as they are need no program, and a program can be large.
-    names.extend(manifest.options.reduces.then_some(PROGRAM));
+    names.extend(manifest.description.options.reduces.then_some(PROGRAM));
     names.into_iter().map(Into::into).chain(runs::parts(dir)).collect()
 }
 

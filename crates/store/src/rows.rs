@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use essaim_jobs::legacy::manifest_2;
-use essaim_jobs::{BlobRef, JobId, JobOptions, Manifest, NodeId, Signed, decode, encode};
+use essaim_jobs::{
+    BlobRef, Description, JobId, JobOptions, Manifest, NodeId, Signed, decode, encode,
+};
 use serde::{Deserialize, Serialize};
 
 /// The database row of a job.
@@ -51,16 +52,9 @@ impl JobRow {
     }
 }
 
-/// Decodes the database row of the job `job`, with a manifest of any version that a release has
-/// written.
-pub(super) fn job_row(job: JobId, bytes: &[u8]) -> Option<JobRow> {
-    let read = |bytes: &[u8]| decode::<JobRow>(bytes, bytes.len()).ok();
-    let converted = || {
-        let (manifest, rest) = manifest_2::read(bytes)?;
-        let row = read(&[&encode(&manifest), rest].concat())?;
-        (row.manifest.body.id() == job).then_some(row)
-    };
-    converted().or_else(|| read(bytes)).filter(|row| row.manifest.body.has_known_version())
+/// Decodes the database row of a job.
+pub(super) fn job_row(_job: JobId, bytes: &[u8]) -> Option<JobRow> {
+    decode(bytes, bytes.len()).ok()
 }
 
 /// Batch of outputs written together to a job's output file. They are adjacent in the file.
@@ -127,20 +121,22 @@ impl CacheKey {
     #[must_use]
     pub fn of(manifest: &Manifest, engine: &str) -> CacheKey {
         // All fields are listed, so that a new field must be included or excluded explicitly.
-        let Manifest {
-            version,
-            name,
+        let Description {
+            name: _,
             program,
-            role,
+            purpose,
+            first_chunk,
             argv,
             values,
-            invoke,
             env,
+            chunk_env,
+            chunk_memory,
             data,
             out_files,
-            chunks: _,
-            first_chunk,
-            pages: _,
+            has_trees,
+            keeps_rest,
+            allows_browsers: _,
+            is_of_command: _,
             options:
                 JobOptions {
                     limits: _,
@@ -151,19 +147,17 @@ impl CacheKey {
                     retries: _,
                     halt: _,
                     reduces: _,
+                    parts_may_grow: _,
                     keep_seconds: _,
                 },
-            author: _,
-            swarm: _,
-            created_ms: _,
-            nonce: _,
-        } = manifest;
+        } = &manifest.description;
         let out_files: Vec<_> = out_files.iter().map(|file| &file.path).collect();
         let all = encode(&(
-            (env!("CARGO_PKG_VERSION"), engine, version, strict, ok),
-            (name, program, role, first_chunk, argv, values, invoke, env, data, out_files),
+            (env!("CARGO_PKG_VERSION"), engine, strict, ok),
+            (manifest.description.argv0(), manifest.code, program, purpose.role(), first_chunk),
+            (argv, values, env, chunk_env, chunk_memory, data, out_files, has_trees, keeps_rest),
         ));
-        CacheKey(blake3::derive_key("essaim 2026 key of results v4", &all))
+        CacheKey(blake3::derive_key("essaim 2026 key of results v5", &all))
     }
 }
 

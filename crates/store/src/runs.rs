@@ -1,6 +1,6 @@
 //! Facts about the runs of a job's chunks, beside their outputs: when each chunk ended and how long
 //! it took, which chunks met a limit, which failure ended the job, and how far its results are to be
-//! trusted. Each is a file in the job's folder, which the jobs of older versions lack.
+//! trusted. Each is a file in the job's folder.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, SHORT_BYTES, TABLE_BYTES};
-use essaim_jobs::{FailureKind, FailureNote, IntervalSet, JobId, Manifest, NodeId, decode, encode};
+use essaim_jobs::{FailureKind, FailureNote, IntervalSet, JobId, NodeId, decode, encode};
 use essaim_os::file::{AtOffset, sync};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -31,14 +31,6 @@ const STOPPED: &str = "stopped";
 const ORIGINS: &str = "origins";
 /// Name of the file with the encoded share that the job's wrong results must be shown to stay below.
 pub(super) const WRONG_BELOW: &str = "wrong-below";
-/// Name of the file with the encoded identifier of the job that this one serves.
-pub(super) const SERVES: &str = "serves";
-/// Name of the empty file that a job has if its outputs may exceed the limit in its manifest.
-pub(super) const UNBOUNDED: &str = "unbounded";
-/// Name of the empty file that a job has if its chunks may exceed the memory limit in its manifest.
-pub(super) const GROWS: &str = "grows";
-/// Name of the empty file that a job has if its chunks may exceed the time limit in its manifest.
-pub(super) const ENDLESS: &str = "endless";
 /// Beginning of the name of a file with the outputs of a chunk's parts. The index of the chunk follows.
 pub(super) const PARTS: &str = "parts-";
 /// Name of the file with the encoded [`Tabs`].
@@ -195,54 +187,29 @@ impl Runs {
             tracing::warn!(%error, name, "a fact about a job was not recorded");
         }
     }
-}
 
-impl Runs {
     /// Returns the evidence of each job from which this one has taken outputs. Reads the disk.
-    #[doc(hidden)]
     pub fn earlier_evidence<T: DeserializeOwned>(&self) -> Vec<T> {
         let all = self.dir.as_deref().map(earlier_bounds).unwrap_or_default();
         all.iter().filter_map(|bytes| decode(bytes, bytes.len()).ok()).collect()
     }
 
     /// Returns the evidence of [`Runs::set_evidence`]. Reads the disk.
-    #[doc(hidden)]
     pub fn evidence<T: DeserializeOwned>(&self) -> Option<T> {
         read(self.dir.as_ref()?, BOUND)
     }
 
     /// True if [`Runs::add_tab`] was called for the job. Reads the disk.
-    #[doc(hidden)]
     pub fn is_helped(&self) -> bool {
         self.dir.as_ref().is_some_and(|dir| dir.join(HELPED).exists())
     }
 
-    /// True if the job's user has set no limit on its outputs. Reads the disk.
-    #[doc(hidden)]
-    pub fn is_unbounded(&self) -> bool {
-        self.dir.as_ref().is_some_and(|dir| dir.join(UNBOUNDED).exists())
-    }
-
-    /// True if the job's user has set no limit on the memory of its chunks. Reads the disk.
-    #[doc(hidden)]
-    pub fn grows(&self) -> bool {
-        self.dir.as_ref().is_some_and(|dir| dir.join(GROWS).exists())
-    }
-
-    /// True if the job's user has set no limit on the time of its native chunks. Reads the disk.
-    #[doc(hidden)]
-    pub fn is_endless(&self) -> bool {
-        self.dir.as_ref().is_some_and(|dir| dir.join(ENDLESS).exists())
-    }
-
     /// Stores the evidence that the job has earned. An error is only logged.
-    #[doc(hidden)]
     pub fn set_evidence(&self, evidence: &impl Serialize) {
         self.write(BOUND, evidence);
     }
 
     /// Records that the author's node takes the output of a chunk from a tab for its own.
-    #[doc(hidden)]
     pub fn add_tab(&self, chunk: u32, id: NodeId, name: impl FnOnce() -> String) {
         let Tabs { names, of_chunk } = &mut *self.tabs.locked();
         if names.is_empty() {
@@ -254,55 +221,42 @@ impl Runs {
     }
 
     /// Returns the identifier and the name of the tab that has run a chunk, if one has.
-    #[doc(hidden)]
     pub fn tab(&self, chunk: u32) -> Option<(NodeId, String)> {
         let tabs = self.tabs.locked();
         tabs.names.get(*tabs.of_chunk.get(&chunk)?).cloned()
     }
 
     /// Returns the number of chunks that tabs have run.
-    #[doc(hidden)]
     pub fn by_tabs(&self) -> u32 {
         self.tabs.locked().of_chunk.len() as u32
     }
 
     /// Stores which tabs have run which chunks. An error is only logged.
-    #[doc(hidden)]
     pub fn save_tabs(&self) {
         Some(self.tabs.locked())
             .filter(|tabs| !tabs.names.is_empty())
             .inspect(|tabs| self.write(TABS, &**tabs));
     }
 
-    /// Returns the job whose chunks this one divides, or whose outputs it combines. Reads the disk.
-    #[doc(hidden)]
-    pub fn serves(&self) -> Option<JobId> {
-        read(self.dir.as_ref()?, SERVES)
-    }
-
     /// Records that the job has accepted outputs that could not be checked. Later jobs that check
     /// results then take none of its outputs. An error is only logged.
-    #[doc(hidden)]
     pub fn set_unchecked(&self) {
         self.write(UNCHECKED, &());
     }
 
     /// Returns the share of wrong results that the job's user has asked it to stay below. Reads the
     /// disk.
-    #[doc(hidden)]
     pub fn wrong_below(&self) -> Option<f64> {
         read(self.dir.as_ref()?, WRONG_BELOW)
     }
 
     /// Records that the job's time limit stops it, so that the same command continues it. An error
     /// is only logged.
-    #[doc(hidden)]
     pub fn set_stopped(&self) {
         self.write(STOPPED, &());
     }
 
     /// Returns the jobs from which this one has taken outputs, the latest first. Reads the disk.
-    #[doc(hidden)]
     pub fn origins(&self) -> Vec<Origin> {
         self.dir.as_ref().and_then(|dir| read(dir, ORIGINS)).unwrap_or_default()
     }
@@ -383,12 +337,6 @@ pub(super) fn add_limited(dir: &Path, chunks: &IntervalSet) -> io::Result<()> {
 
 fn since_1970() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
-/// True if the job with the folder `dir` only serves another one. Older versions have left that to the
-/// manifest, which does not always show it.
-pub(super) fn is_auxiliary(manifest: &Manifest, dir: &Path) -> bool {
-    manifest.is_auxiliary() || dir.join(SERVES).exists()
 }
 
 /// Returns the names of the finished files with parts in the folder of a job.

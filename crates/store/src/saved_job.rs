@@ -8,10 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use essaim_base::blob::Blob;
-use essaim_base::description::is_command_line;
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, TABLE_BYTES};
-use essaim_jobs::{ChunkIndex, ChunkSet, IntervalSet, JobId, Manifest, Signed};
+use essaim_jobs::{ChunkIndex, ChunkSet, IntervalSet, JobId};
 use essaim_os::file::remove_folder;
 
 use super::error::unless_full;
@@ -161,7 +160,7 @@ impl SavedJob {
         // The time is rounded down, and an archive is often packed within the same millisecond.
         let submitted = UNIX_EPOCH + Duration::from_millis(manifest.created_ms.saturating_add(1));
         let Ok(inputs) = Inputs::open(&self.dir, manifest, self.files) else { return false };
-        manifest.data.iter().all(|data| {
+        manifest.description.data.iter().all(|data| {
             let Some(blob) = inputs.find(&data.blob.id) else { return false };
             let Blob::File { file, .. } = &blob else { return false };
             let untouched =
@@ -264,13 +263,6 @@ impl SavedJob {
 }
 
 impl SavedJob {
-    /// Replaces the job's manifest, in memory only, by one with the same identifier.
-    #[doc(hidden)]
-    pub fn set_manifest(&mut self, manifest: Signed<Manifest>) {
-        assert_eq!(manifest.body.id(), self.id, "the manifest belongs to another job");
-        self.row.manifest = manifest;
-    }
-
     /// Works as [`SavedJob::reuse`] does. A job that `is_fresh` only continues a stopped one.
     #[doc(hidden)]
     pub fn take_earlier(&self, is_fresh: bool) -> Result<u32, StoreError> {
@@ -294,13 +286,13 @@ impl SavedJob {
     /// True if the job only serves another one.
     #[doc(hidden)]
     pub fn is_auxiliary(&self) -> bool {
-        super::runs::is_auxiliary(&self.row.manifest.body, &self.dir)
+        self.row.manifest.body.is_auxiliary()
     }
 
     /// True if a command line has submitted the job.
     #[doc(hidden)]
     pub fn is_of_command(&self) -> bool {
-        self.command().is_some_and(|command| is_command_line(&command))
+        self.row.manifest.body.description.is_of_command
     }
 
     /// Replaces the notes of an unfinished job in a home that may be in use.

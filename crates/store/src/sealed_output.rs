@@ -16,7 +16,7 @@ use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::{MODES, STDERR, STDERR_BYTES, archive_range};
 use essaim_jobs::step::ENDING;
 use essaim_jobs::tree::{ATTRIBUTES, Kind, Tree};
-use essaim_jobs::{FailureKind, FailureNote, NodeId, bounds, decode, legacy};
+use essaim_jobs::{FailureKind, FailureNote, NodeId, bounds, decode};
 
 /// Final (sealed) output of a chunk, stored safely by the author.
 #[derive(Clone, Debug)]
@@ -49,7 +49,7 @@ impl SealedOutput {
     pub fn failure(&self) -> Option<FailureNote> {
         let decoded = || {
             let bytes = self.bytes.read(0, bounds::FAILURE_BYTES).ok()?;
-            decode(&bytes, bounds::FAILURE_BYTES).ok().or_else(|| legacy::failure(&bytes))
+            decode(&bytes, bounds::FAILURE_BYTES).ok()
         };
         let unreadable = || {
             let message = "the stored failure cannot be read";

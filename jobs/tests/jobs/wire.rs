@@ -7,13 +7,16 @@ use std::cell::Cell;
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use essaim_jobs::as_here::AsHere;
 use essaim_jobs::bounds::{self, Text};
-use essaim_jobs::manifest::VERSION;
+use essaim_jobs::manifest::Former;
+use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::wire::decode_canonical;
 use essaim_jobs::{
-    AuthorId, BlobId, BlobRef, ChunkIndex, ChunkInput, FailureKind, FailureNote, Halt, IntervalSet,
-    JobId, JobOptions, Keypair, Leaf, Limit, Limits, Manifest, ManifestError, Mount, OutFile, Page,
-    Receipt, Resource, Results, Role, Signed, Trust, WireError, decode, encode,
+    AuthorId, BlobId, BlobRef, ChunkIndex, ChunkInput, Description, FailureKind, FailureNote, Halt,
+    IntervalSet, JobId, JobOptions, Keypair, Leaf, Limit, Limits, Manifest, ManifestError, Mount,
+    MountKind, OutFile, Page, Program, Purpose, Receipt, Resource, Results, Signed, Trust, Wasm,
+    WireError, decode, encode,
 };
 use proptest::prelude::*;
 use serde::Serialize;
@@ -102,27 +105,40 @@ fn key() -> Keypair {
     Keypair::from_seed(&[7; 32])
 }
 
+fn word() -> impl Strategy<Value = String> {
+    "[ -~é漢]{0,20}"
+}
+
 prop_compose! {
     fn manifest()(
-        name in text(), program in blob_up_to(bounds::PROGRAM_BYTES), argv in prop::collection::vec(text(), 0..4),
-        env in prop::collection::vec((text(), text()), 0..3), data in prop::collection::vec(blob(), 0..3),
+        name in word(), code in blob_up_to(bounds::PROGRAM_BYTES), argv in prop::collection::vec(word(), 0..4),
+        env in prop::collection::vec((word(), word()), 0..3), data in prop::collection::vec(blob(), 0..3),
         out_files in prop::collection::vec((text(), prop::option::of(text())), 0..3),
         chunks in 1_u32..10_000, page in blob_up_to(Page::MAX_BYTES as u64), copies in 1..=bounds::COPIES, millis in 1_u64..100_000, fuel: Option<u64>, strict: bool, nonce: u64,
-        retries in 0..u32::MAX / 2, reduces: bool, keep_seconds in 0..bounds::KEEP_SECONDS,
+        retries in 0..u32::MAX / 2, reduces: bool, keep_seconds in prop::option::of(0..bounds::KEEP_SECONDS),
     ) -> Manifest {
-        Manifest {
-            version: VERSION, name, program, role: if strict { Role::Combine } else { Role::Map }, argv, values: copies - 1,
-            invoke: reduces.then(|| format!("run{copies}").try_into().unwrap()), env,
-            data: (0_u8..).zip(data).map(|(number, blob)| Mount { name: format!("data/{number}").try_into().unwrap(), blob }).collect(),
+        let options = JobOptions {
+            limits: Limits { millis: Some(millis), fuel, ..Limits::default() },
+            strict, ok: (0..copies).map(|number| number * 31).collect(), trust: [Trust::Own, Trust::Audit, Trust::Quorum][retries as usize % 3], copies, retries,
+            halt: [Halt::Now(retries), Halt::Soon(retries), Halt::Never][retries as usize % 3],
+            reduces, parts_may_grow: strict, keep_seconds,
+        };
+        let program = if options.are_results_checked() {
+            Program::Wasm(Wasm { invoke: reduces.then(|| format!("run{copies}")), argv0: strict.then(|| name.clone()) })
+        } else {
+            let as_here = strict.then(|| AsHere { requires: argv.clone(), unsent: Some(name.clone()), ..AsHere::default() });
+            Native { logs: argv.clone(), checkpoint: argv.clone(), as_here, ..Native::new(Origin::Job, "run".into()) }.into()
+        };
+        let description = Description {
+            name, program, purpose: if strict { Purpose::Combine(JobId([copies; 32])) } else { Purpose::User },
+            argv, values: copies - 1, chunk_env: env.clone(), env, first_chunk: retries, options,
+            data: (0_u8..).zip(data).map(|(number, blob)| Mount { kind: MountKind::file(&format!("data/{number}")).unwrap(), blob }).collect(),
             out_files: out_files.into_iter().map(|(path, destination)| OutFile { path, destination }).collect(),
-            chunks, first_chunk: retries, pages: vec![page; (chunks as usize).div_ceil(bounds::PAGE_CHUNKS)],
-                options: JobOptions {
-                limits: Limits { millis, fuel, ..Limits::default() },
-                strict, ok: (0..copies).map(|number| number * 31).collect(), trust: [Trust::Own, Trust::Audit, Trust::Quorum][retries as usize % 3], copies, retries,
-                halt: [Halt::Now(retries), Halt::Soon(retries), Halt::Never][retries as usize % 3],
-                reduces, keep_seconds,
-            },
-            author: AuthorId(key().public()), swarm: [copies; 32], created_ms: nonce / 2, nonce,
+            ..Description::default()
+        };
+        Manifest {
+            description, code, chunks, pages: vec![page; (chunks as usize).div_ceil(bounds::PAGE_CHUNKS)], input_bytes: nonce,
+            former: None, author: AuthorId(key().public()), swarm: [copies; 32], created_ms: nonce / 2, nonce,
         }
     }
 }
@@ -173,19 +189,6 @@ proptest! {
         other.body.nonce ^= 1;
         prop_assert_ne!(other.body.id(), manifest.id());
         prop_assert_eq!(other.into_checked(), Err(ManifestError::NotTheAuthor));
-    }
-
-    #[test]
-    fn a_manifest_is_encoded_as_its_fields_in_a_row(manifest in manifest()) {
-        let m = manifest.clone();
-        let JobOptions { limits, strict, ok, trust, copies, retries, halt, reduces, keep_seconds } = m.options;
-        let row = (
-            (m.version, m.name, m.program, m.role, m.argv, m.values, m.invoke, m.env, m.data, m.out_files),
-            (m.chunks, m.first_chunk, m.pages),
-            (limits, strict, ok, trust, copies, retries, halt, reduces, keep_seconds),
-            (m.author, m.swarm, m.created_ms, m.nonce),
-        );
-        prop_assert_eq!(encode(&manifest), encode(&row));
     }
 
     #[test]
@@ -309,63 +312,148 @@ fn a_reference_to_a_blob_that_is_too_long_is_refused() {
     }
 }
 
+fn plain_manifest() -> Manifest {
+    let blob = BlobRef { id: BlobId([0; 32]), len: 1 };
+    let author = AuthorId(key().public());
+    Manifest { chunks: 1, pages: vec![blob], author, ..Manifest::new(Description::default(), blob) }
+}
+
+fn mount(kind: MountKind) -> Mount {
+    Mount { kind, blob: BlobRef::of(b"data") }
+}
+
+/// Makes a job a native one, and returns its program.
+fn native(job: &mut Description) -> &mut Native {
+    job.options.trust = Trust::Own;
+    job.program = Native::new(Origin::Worker, "xz".into()).into();
+    job.program.native_mut().unwrap()
+}
+
 #[test]
 fn the_error_for_a_manifest_names_the_field() {
-    let good = Manifest {
-        version: VERSION,
-        name: Text::try_from("n".to_owned()).unwrap(),
-        program: BlobRef { id: BlobId([0; 32]), len: 1 },
-        role: Role::Map,
-        argv: vec![],
-        values: 0,
-        invoke: None,
-        env: vec![],
-        data: vec![],
-        out_files: vec![],
-        chunks: 1,
-        first_chunk: 0,
-        pages: vec![BlobRef { id: BlobId([0; 32]), len: 1 }],
-        options: JobOptions::default(),
-        author: AuthorId(key().public()),
-        swarm: [0; 32],
-        created_ms: 0,
-        nonce: 0,
-    };
+    let good = plain_manifest();
     assert_eq!(good.check(), Ok(()));
     type Spoil = fn(&mut Manifest);
-    let cases: [(&str, Spoil); 16] = [
+    let cases: [(&str, Spoil); 7] = [
         ("number of chunks", |m| m.chunks = 0),
-        ("first chunk's number", |m| m.first_chunk = u32::MAX),
+        ("number of chunks", |m| m.description.purpose = Purpose::Steps),
+        ("first chunk's number", |m| m.description.first_chunk = u32::MAX),
         ("number of pages", |m| m.chunks = 5_000),
-        ("role", |m| m.role = Role::Reduce),
-        ("number of arguments", |m| m.argv = vec![Text::default(); bounds::ARGV + 1]),
-        ("number of environment variables", |m| m.env = vec![Default::default(); bounds::ENV + 1]),
-        ("number of data files", |m| {
-            let data = Mount { name: Text::default(), blob: m.program };
-            m.data = vec![data; bounds::MOUNTS + 1];
-        }),
-        ("number of output files", |m| {
-            let file = OutFile { path: Text::default(), destination: None };
-            m.out_files = vec![file; bounds::OUT_FILES + 1];
-        }),
-        ("copies", |m| m.options.copies = 0),
-        ("copies", |m| m.options.copies = bounds::COPIES + 1),
-        ("program's length", |m| m.program.len = bounds::PROGRAM_BYTES + 1),
+        ("program's length", |m| m.code.len = bounds::PROGRAM_BYTES + 1),
         ("length of a page", |m| m.pages[0].len = Page::MAX_BYTES as u64 + 1),
-        ("length of a data file", |m| {
-            let blob = BlobRef { len: bounds::FILE_BYTES + 1, ..m.program };
-            m.data = vec![Mount { name: Text::try_from("data".to_owned()).unwrap(), blob }];
+        ("former identifier", |m| {
+            m.former = Some(Former { before: Bytes::new(), after: vec![0; 65].into() });
         }),
-        ("data names", |m| {
-            m.data =
-                vec![Mount { name: Text::try_from("../up".to_owned()).unwrap(), blob: m.program }];
-        }),
-        ("memory limit", |m| m.options.limits.memory_bytes = (4 << 30) + 1),
-        ("time limit", |m| m.options.limits.millis = 0),
     ];
     for (field, spoil) in cases {
         let mut bad = good.clone();
         spoil(&mut bad);
         assert_eq!(bad.check(), Err(ManifestError::OutOfBounds(field)));
+    }
+}
+
+#[test]
+fn the_error_for_a_description_names_the_field() {
+    type Spoil = fn(&mut Description);
+    let cases: &[(&str, Spoil)] = &[
+        ("number of environment variables", |job| {
+            job.env = vec![Default::default(); bounds::ENV];
+            job.chunk_env = vec![Default::default()];
+        }),
+        ("number of data files", |job| {
+            job.data = vec![mount(MountKind::Archive); bounds::MOUNTS + 1];
+        }),
+        ("kind of a data file", |job| job.data = vec![mount(MountKind::Tree)]),
+        ("kind of a data file", |job| job.data = vec![mount(MountKind::Layer(0))]),
+        ("kind of a data file", |job| job.data = vec![mount(MountKind::Pack)]),
+        ("length of a data file", |job| {
+            job.data = vec![mount(MountKind::Archive)];
+            job.data[0].blob.len = bounds::FILE_BYTES + 1;
+        }),
+        ("data names", |job| job.data = vec![mount(MountKind::file("../up").unwrap())]),
+        ("data names", |job| job.data = vec![mount(MountKind::file("").unwrap())]),
+        ("program", |job| native(job).command = "../xz".into()),
+        ("program", |job| native(job).software = vec!["/bin".into()]),
+        ("program", |job| native(job).cores = 0),
+        ("trust", |job| job.program = Native::new(Origin::Worker, "xz".into()).into()),
+        ("copies", |job| job.options.copies = 0),
+        ("copies", |job| job.options.copies = bounds::COPIES + 1),
+        ("keep time", |job| job.options.keep_seconds = Some(u32::MAX)),
+        ("memory limit", |job| job.options.limits.memory_bytes = (4 << 30) + 1),
+        ("first memory", |job| job.options.limits = job.options.limits.with_growth(false)),
+        ("first memory", |job| {
+            native(job);
+            job.options.limits.first_memory_bytes = Some(u64::MAX);
+        }),
+        ("time limit", |job| job.options.limits.millis = Some(0)),
+        ("time limit", |job| job.options.limits.millis = None),
+    ];
+    for (field, spoil) in cases {
+        let mut bad = plain_manifest();
+        spoil(&mut bad.description);
+        assert_eq!(bad.check(), Err(ManifestError::OutOfBounds(field)));
+    }
+}
+
+#[test]
+fn a_description_with_too_much_is_neither_sent_nor_decoded() {
+    fn long(bytes: usize) -> String {
+        "x".repeat(bytes + 1)
+    }
+    fn many(most: usize) -> Vec<String> {
+        vec!["x".to_owned(); most + 1]
+    }
+    let cases: &[fn(&mut Description)] = &[
+        |job| job.name = long(bounds::NAME_BYTES),
+        |job| job.argv = many(bounds::ARGV),
+        |job| job.argv = vec![long(bounds::ARG_BYTES)],
+        |job| job.env = vec![Default::default(); bounds::ENV + 1],
+        |job| job.env = vec![(long(bounds::ARG_BYTES), String::new())],
+        |job| job.chunk_env = vec![(String::new(), long(bounds::ARG_BYTES))],
+        |job| job.chunk_memory = Some(long(bounds::ARG_BYTES)),
+        |job| {
+            let file = OutFile { path: Text::default(), destination: None };
+            job.out_files = vec![file; bounds::OUT_FILES + 1];
+        },
+        |job| {
+            job.program =
+                Program::Wasm(Wasm { invoke: Some(long(bounds::NAME_BYTES)), argv0: None });
+        },
+        |job| native(job).requires = many(bounds::TAGS),
+        |job| native(job).tags = vec![long(bounds::ARG_BYTES)],
+        |job| native(job).platform = Some(long(bounds::ARG_BYTES)),
+        |job| native(job).software = many(bounds::ENV),
+        |job| native(job).logs = many(essaim_jobs::logs::LOG_FILES),
+        |job| native(job).checkpoint = many(essaim_jobs::checkpoint::CHECKPOINT_PATHS),
+        |job| {
+            let unsent = Some(long(bounds::ARG_BYTES));
+            native(job).as_here = Some(AsHere { unsent, ..AsHere::default() });
+        },
+    ];
+    for (number, spoil) in cases.iter().enumerate() {
+        let mut job = Description::default();
+        spoil(&mut job);
+        assert!(job.check().is_err(), "case {number}");
+        assert!(decode::<Description>(&encode(&job), usize::MAX).is_err(), "case {number}");
+    }
+}
+
+#[test]
+fn only_its_author_can_claim_the_former_identifier_of_a_job() {
+    let stored = [&b"an older form"[..], &key().public(), b"its end"].concat();
+    let noted = JobId(BlobId::of(&stored).0);
+    let former = Some(Former { before: "an older form".into(), after: "its end".into() });
+    let converted = Manifest { former, ..plain_manifest() };
+    round_trip(&converted);
+    assert_eq!(Signed::sign(converted.clone(), &key()).into_checked().unwrap().id(), noted);
+
+    let stranger = Keypair::from_seed(&[8; 32]);
+    let copied = Signed::sign(converted.clone(), &stranger).into_checked();
+    assert_eq!(copied, Err(ManifestError::NotTheAuthor));
+    let author = AuthorId(stranger.public());
+    let whole = Some(Former { before: stored.into(), after: Bytes::new() });
+    for former in [converted.former.clone(), whole] {
+        let own = Signed::sign(Manifest { author, former, ..plain_manifest() }, &stranger);
+        assert_ne!(own.into_checked().unwrap().id(), noted);
     }
 }

@@ -1,11 +1,11 @@
 //! Tests of native jobs that are offered without the right to do so.
 
 use essaim_jobs::native::{Native, Origin};
-use essaim_jobs::{BlobRef, JobId, Keypair, Signed, Trust, ability, encode};
+use essaim_jobs::{BlobRef, Description, JobId, Keypair, Signed, Trust, encode};
 use essaim_node::wire::{Announcement, AuthorLocation, Direct};
 use essaim_test_support::http::Server;
-use essaim_test_support::native::{fails, private};
-use essaim_test_support::{Worker, World, guest, run};
+use essaim_test_support::native::private;
+use essaim_test_support::{Worker, World};
 use serde_json::json;
 
 use crate::bare_net::BareNode;
@@ -18,7 +18,7 @@ fn a_node_of_a_public_swarm_ignores_a_native_job_whatever_a_peer_claims() {
     let mut liar = BareNode::start(&world, &[&worker.address]);
     let node = liar.meets();
     let key = Keypair::from_seed(&[3; 32]);
-    let announce = |need: &str| -> JobId {
+    let announce = |change: fn(&mut Description)| -> JobId {
         let Announcement { manifest, location } = announcement(
             world.swarm(),
             &key,
@@ -27,10 +27,8 @@ fn a_node_of_a_public_swarm_ignores_a_native_job_whatever_a_peer_claims() {
             None,
         );
         let mut manifest = manifest.body;
-        let (name, value) = Native::new(Origin::Worker, "id".into()).variable();
-        manifest.env.push((name.try_into().unwrap(), value.try_into().unwrap()));
-        manifest.options.trust = Trust::Own;
-        let manifest = manifest.needing(&[need]).unwrap();
+        manifest.description.options.trust = Trust::Own;
+        change(&mut manifest.description);
         let job = manifest.id();
         let location = location.body;
         let location = Signed::sign(AuthorLocation { job, ..location }, &key);
@@ -38,9 +36,9 @@ fn a_node_of_a_public_swarm_ignores_a_native_job_whatever_a_peer_claims() {
         liar.says(node, encode(&Direct::Announce(Box::new(announcement))));
         job
     };
-    announce(ability::NATIVE);
+    announce(|job| job.program = Native::new(Origin::Worker, "id".into()).into());
     // The node answers in order, and refuses the second job aloud.
-    let second = announce("flight");
+    let second = announce(|job| job.options.keep_seconds = None);
     let first_answer = liar.hears(|_, direct| match direct {
         Direct::Standby { job, .. } => Some(job),
         _ => None,
@@ -59,11 +57,6 @@ fn http_accepts_a_native_job_only_if_the_node_was_started_for_it() {
     assert!(
         submit(&plain, "echo", &["--native"], 422).to_string().contains("not started for native")
     );
-    // The description of a native program must not pass as a variable.
-    let (name, value) = Native::new(Origin::Worker, "id".into()).variable();
-    let mut forged = world.alone("run");
-    forged.args(["--env", &format!("{name}={value}")]).arg(guest("echo")).args([":::", "a"]);
-    fails(&run(&mut forged, b""), &["is essaim's own"]);
     let server = Server::start(world.alone("serve").args(["--json", "--native"]));
     assert!(submit(&server, "/bin/echo", &["--native"], 422).to_string().contains("no slash"));
     assert!(

@@ -117,7 +117,6 @@ fn a_cached_file_is_not_copied_again_from_a_shared_folder() {
 fn a_program_reads_more_large_data_files_than_a_job_has_blobs() {
     let world = World::new("heavy");
     let mut names = Vec::new();
-    // The worker gives a meaning to the name of a blob in the folder `essaim`.
     for folder in ["essaim/tree", "model", &["long"; 60].join("/")] {
         open_folder(&world, &format!("all/{folder}"));
         for number in 0..if folder == "model" { 17 } else { 1 } {

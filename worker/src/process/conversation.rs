@@ -116,7 +116,8 @@ impl Process {
     /// Lets the process serve the program of a batch, if only its environment has to grow. Returns false if the batch needs
     /// a new process.
     pub(super) fn adapt_to(&mut self, batch: &Batch) -> bool {
-        let is_related = self.service.author == batch.service.author && batch.spec.native.is_some();
+        let is_related =
+            self.service.author == batch.service.author && batch.spec.program.is_native();
         if self.service != batch.service
             && is_related
             && let Some(grown) =
@@ -137,7 +138,7 @@ pub(super) fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
     let say = |request: &Request| send_with(to, request, []);
     if process.jobs.get(&job).is_none_or(|sent| sent.as_ptr() != Arc::as_ptr(&spec)) {
         process.serves =
-            spec.native.as_ref().is_some_and(|native| native.origin == Origin::Environment);
+            spec.program.native().is_some_and(|native| native.origin == Origin::Environment);
         let has_data = !spec.data.files().is_empty();
         if has_data || process.data_job.is_some() || process.jobs.len() >= KNOWN_JOBS {
             process.jobs.drain().try_for_each(|(job, _)| say(&Request::ForgetJob { job }))?;
@@ -223,8 +224,9 @@ pub(super) fn sort(
             let bytes =
                 state.window[at].chunk.inputs().map(|input| input.len()).chain(data).sum::<u64>();
             let copying = Duration::from_secs(bytes / COPY_RATE);
-            let grace = if spec.native.is_some() { NATIVE_GRACE + copying } else { Duration::ZERO };
-            let limit = Duration::from_millis(spec.limits.millis) + grace;
+            let grace =
+                if spec.program.is_native() { NATIVE_GRACE + copying } else { Duration::ZERO };
+            let limit = spec.limits.time().map_or(Duration::MAX, |time| time.saturating_add(grace));
             let base = cpu.saturating_sub(START_REPORT_DELAY);
             process.started = Some(StartedChunk { ticket, base, limit });
             state.started = Some(ticket);
@@ -282,7 +284,9 @@ pub(super) fn sort(
                 state.started = None;
                 process.started = None;
             }
-            sorted.ended.extend(item.spec.first_memory.map(|_| (item.job, item.needed)));
+            sorted
+                .ended
+                .extend(item.spec.limits.first_memory_bytes.map(|_| (item.job, item.needed)));
             let recalled = state.recalled.remove(&ticket);
             let abandoned = state.abandoned.remove(&ticket);
             if abandoned {
@@ -323,7 +327,7 @@ fn validated(process: &mut Process, item: &Item, report: Report) -> Report {
             failed(ticket, Failure::Internal { message })
         }
         // A process for native programs cannot give chunks back, so it gets them one by one.
-        Report::Finished { wall_micros, .. } if item.spec.native.is_none() => {
+        Report::Finished { wall_micros, .. } if !item.spec.program.is_native() => {
             process.micros = if process.micros == 0 {
                 wall_micros
             } else {

@@ -143,7 +143,7 @@ pub(super) struct Item {
 impl Item {
     /// Returns the number of cores that the chunk uses.
     fn cores(&self) -> usize {
-        self.spec.native.as_ref().map_or(1, |native| native.cores.into())
+        self.spec.program.native().map_or(1, |native| native.cores.into())
     }
 }
 
@@ -582,7 +582,7 @@ impl Queue {
         // A batch is at most a share of the queue, so that other processes have chunks too.
         let share = (self.ready.count(service) as u64).div_ceil(2 * self.cores().max(1) as u64);
         let mut first = self.ready.pop(service, memory, now)?;
-        if first.spec.native.is_some() {
+        if first.spec.program.is_native() {
             self.equip(worker, &mut first, now);
         }
         let most = BATCH_MICROS.checked_div(micros).unwrap_or(1).clamp(1, BATCH_CHUNKS);
@@ -607,7 +607,7 @@ impl Queue {
             taken.push(item);
         }
         self.waiting -= taken.len();
-        for item in taken.iter().filter(|item| item.spec.native.is_some()) {
+        for item in taken.iter().filter(|item| item.spec.program.is_native()) {
             self.pauses.note_start(item);
         }
         let Item { job, ref spec, role, .. } = taken[0];

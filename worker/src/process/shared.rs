@@ -246,7 +246,7 @@ impl Shared {
         self.report(stopped(&abandoned));
         if let Some((bytes, cancel)) = source {
             self.cache.remove(&cache::name(program));
-            let native = damaged.spec.native.is_some().then(|| Arc::clone(&damaged.spec));
+            let native = damaged.spec.program.is_native().then(|| Arc::clone(&damaged.spec));
             self.queue().uncompiled.push(Uncompiled { program, bytes, cancel, native });
             self.cores.notify_all();
         }

@@ -219,7 +219,7 @@ impl Processes {
                 };
                 queue.programs.insert(program, loading);
                 let is_native =
-                    |(of, job): &&(_, Arc<ProgramSpec>)| *of == program && job.native.is_some();
+                    |(of, job): &&(_, Arc<ProgramSpec>)| *of == program && job.program.is_native();
                 let native = queue.jobs.values().find(is_native).map(|(_, job)| Arc::clone(job));
                 queue.uncompiled.push(Uncompiled { program, bytes, cancel, native });
                 drop(queue);

@@ -125,7 +125,7 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
     let service = batch.service;
     let mode = service.program.mode.word().to_owned();
     let nice = shared.config.nice_for(Some(service.author));
-    let is_native = batch.spec.native.is_some();
+    let is_native = batch.spec.program.is_native();
     let (purpose, memory_bytes) = match is_native {
         true => (runner::RUN, shared.config.total_bytes),
         false => (child::RUN, shared.config.memory_bytes),
@@ -322,7 +322,8 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
         let ran = cpu.saturating_sub(base);
         if ran >= limit {
             let item = state.window.iter().find(|item| item.chunk.ticket == ticket);
-            let millis = item.map_or(limit.as_millis() as u64, |item| item.spec.limits.millis);
+            let millis =
+                item.and_then(|item| item.spec.limits.millis).unwrap_or(limit.as_millis() as u64);
             state.kill(ticket, Failure::TimedOut { millis, stderr: String::new() });
             return MAX_POLL_INTERVAL;
         }

@@ -1,7 +1,7 @@
 //! Tests of programs that use more of WebAssembly than the usual compilers' output: exceptions, tail
 //! calls, deep recursion, and libraries.
 
-use essaim_jobs::ExitStatuses;
+use essaim_jobs::{ExitStatuses, Wasm};
 use essaim_worker::{Engine, EngineConfig, Failure, Feature, ProgramError, ProgramSpec};
 
 use crate::guests::{command, engine, job, limits, load, run, start};
@@ -101,7 +101,9 @@ fn a_function_of_a_library_runs_after_its_initialization() {
     );
     let call = |name: &str, ok: &[u8]| {
         let ok = ok.iter().copied().collect();
-        let job = ProgramSpec { invoke: Some(name.to_owned()), ok, ..job() };
+        let program =
+            essaim_jobs::Program::Wasm(Wasm { invoke: Some(name.to_owned()), argv0: None });
+        let job = ProgramSpec { program, ok, ..job() };
         run(&load(&library), &job, "")
     };
     assert_eq!(call("tell", &[]), Ok(vec![7]));

@@ -4,6 +4,7 @@ use std::fs;
 use std::fs::File;
 use std::sync::Arc;
 
+use essaim_jobs::MountKind;
 use essaim_worker::{DataFile, Failure, Program, ProgramSpec};
 
 use crate::guests::{job, limits, load, run};
@@ -70,7 +71,7 @@ fn a_program_changes_its_own_view_of_a_data_file() {
     let path = dir.path().join("data");
     fs::write(&path, "data").unwrap();
     let file = Arc::new(File::open(&path).unwrap());
-    let data = vec![DataFile::of("folder/data".into(), file).unwrap()].into();
+    let data = vec![DataFile::of(MountKind::file("folder/data").unwrap(), file).unwrap()].into();
     let job = ProgramSpec { data, ..job() };
     // Prints the file, writes the input over its beginning, and prints it again.
     let change = with_files(
@@ -88,7 +89,8 @@ fn a_program_changes_its_own_view_of_a_data_file() {
 fn a_data_file_that_this_machine_cannot_read_ends_the_chunk() {
     let file = Arc::new(tempfile::tempfile().unwrap());
     file.set_len(10).unwrap();
-    let data = vec![DataFile::of("data".into(), Arc::clone(&file)).unwrap()].into();
+    let data =
+        vec![DataFile::of(MountKind::file("data").unwrap(), Arc::clone(&file)).unwrap()].into();
     let job = ProgramSpec { data, ..job() };
     // As after an error of the disk, the file has less data than before.
     file.set_len(0).unwrap();

@@ -1,5 +1,6 @@
 //! Programs that start from a memory image.
 
+use essaim_jobs::MountKind;
 use essaim_os::file::AtOffset;
 use std::fs::File;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ fn with_image(job: ProgramSpec) -> (Arc<File>, ProgramSpec) {
     file.write_all_at(b"first", 1_024).unwrap();
     file.write_all_at(b"other", PAGE).unwrap();
     file.write_all_at(b"third", 2 * PAGE).unwrap();
-    let data = vec![DataFile::of("essaim/image".into(), Arc::clone(&file)).unwrap()].into();
+    let data = vec![DataFile::of(MountKind::Image, Arc::clone(&file)).unwrap()].into();
     (file, ProgramSpec { data, ..job })
 }
 

@@ -209,8 +209,8 @@ fn failures_come_with_their_ticket() {
 #[test]
 fn stopping_a_running_and_a_queued_chunk() {
     let mut harness = Harness::new(1);
-    harness.load(1, &spin(), limits(|l| l.millis = u64::MAX));
-    harness.load(2, &spin(), limits(|l| l.millis = 100));
+    harness.load(1, &spin(), limits(|l| l.millis = None));
+    harness.load(2, &spin(), limits(|l| l.millis = Some(100)));
     harness.load(3, &echo(), job());
     for program in 1..=3 {
         harness.wait_for(|report| *report == Report::Loaded { program: self::program(program) });
@@ -240,7 +240,7 @@ fn reports_do_not_wait_behind_a_long_chunk() {
     let mut harness = Harness::new(1);
     harness.load(1, &echo(), job());
     harness.wait_for(|report| matches!(report, Report::Loaded { .. }));
-    harness.load(2, &spin(), limits(|l| l.millis = u64::MAX));
+    harness.load(2, &spin(), limits(|l| l.millis = None));
     harness.wait_for(|report| matches!(report, Report::Loaded { .. }));
     harness.run(1, [1]);
     harness.run(2, [2]);
@@ -308,7 +308,7 @@ fn what_is_said_of_a_program_holds_when_it_is_heard() {
 #[test]
 fn dropping_the_pool_stops_what_runs() {
     let mut harness = Harness::new(2);
-    harness.load(1, &spin(), limits(|l| l.millis = u64::MAX));
+    harness.load(1, &spin(), limits(|l| l.millis = None));
     harness.run(1, 0..100);
     harness.wait_for(|report| matches!(report, Report::Started { .. }));
     drop(harness.pool);
@@ -327,8 +327,8 @@ fn with_memory_for_two() -> Harness {
 #[test]
 fn no_more_run_at_once_than_there_is_memory_for() {
     let mut harness = with_memory_for_two();
-    harness.load(1, &spin(), limits(|l| (l.memory_bytes, l.millis) = (64 << 20, u64::MAX)));
-    harness.load(2, &spin(), limits(|l| (l.memory_bytes, l.millis) = (4 << 20, 200)));
+    harness.load(1, &spin(), limits(|l| (l.memory_bytes, l.millis) = (64 << 20, None)));
+    harness.load(2, &spin(), limits(|l| (l.memory_bytes, l.millis) = (4 << 20, Some(200))));
     harness.run(1, 0..6);
     let mut running = BTreeSet::new();
     for over in 0..6 {
@@ -369,8 +369,8 @@ fn no_more_run_at_once_than_there_is_memory_for() {
 #[test]
 fn what_falls_free_is_for_as_many_as_there_is_room_for() {
     let mut harness = with_memory_for_two();
-    harness.load(1, &spin(), limits(|l| (l.memory_bytes, l.millis) = (128 << 20, u64::MAX)));
-    harness.load(2, &spin(), limits(|l| (l.memory_bytes, l.millis) = (64 << 20, u64::MAX)));
+    harness.load(1, &spin(), limits(|l| (l.memory_bytes, l.millis) = (128 << 20, None)));
+    harness.load(2, &spin(), limits(|l| (l.memory_bytes, l.millis) = (64 << 20, None)));
     harness.load(3, &empty(), limits(|l| l.memory_bytes = 4 << 20));
     harness.run(1, [0]);
     while harness.next() != (Report::Started { ticket: 0 }) {}

@@ -137,7 +137,7 @@ fn the_processor_time_and_too_many_random_bytes_are_refused() {
 
 #[test]
 fn an_endless_loop_runs_out_of_time() {
-    let failure = run(&load(&spin()), &limits(|l| l.millis = 200), "").unwrap_err();
+    let failure = run(&load(&spin()), &limits(|l| l.millis = Some(200)), "").unwrap_err();
     assert!(matches!(failure, Failure::TimedOut { millis: 200, .. }), "{failure:?}");
     assert!(failure.to_string().contains("200 ms") && !failure.is_deterministic());
 }
@@ -152,7 +152,7 @@ fn endless_sleep_runs_out_of_time_too() {
           (if (call $poll (i32.const 1000) (i32.const 2000) (i32.const 1) (i32.const 3000)) (then unreachable))
           (br $again))",
     ));
-    let failure = run(&sleep, &limits(|l| l.millis = 50), "").unwrap_err();
+    let failure = run(&sleep, &limits(|l| l.millis = Some(50)), "").unwrap_err();
     assert!(matches!(failure, Failure::TimedOut { millis: 50, .. }), "{failure:?}");
 }
 
@@ -236,7 +236,7 @@ fn noise_on_stderr_without_end_is_bounded_by_time() {
         "1",
         "(loop $more (call $print (i32.const 2) (i32.const 0) (i32.const 4096)) (br $more))",
     ));
-    let failure = run(&noise, &limits(|l| l.millis = 50), "").unwrap_err();
+    let failure = run(&noise, &limits(|l| l.millis = Some(50)), "").unwrap_err();
     assert!(matches!(failure, Failure::TimedOut { .. }) && failure.stderr().len() <= STDERR_BYTES);
 }
 
@@ -314,7 +314,7 @@ fn sleep_passes_at_once_and_the_clock_tells() {
         (call $print (i32.const 1) (i32.const 2000) (i32.const 8))
         (call $print (i32.const 1) (i32.const 3000) (i32.const 4))",
     ));
-    let output = run(&sleep, &limits(|l| l.millis = 60_000), "").unwrap();
+    let output = run(&sleep, &limits(|l| l.millis = Some(60_000)), "").unwrap();
     let number = |at: usize| u64::from_le_bytes(output[at..at + 8].try_into().unwrap());
     assert_eq!(number(8) - number(0), 3_600_000_000_000 + 1_000);
     assert_eq!(number(16), 77);

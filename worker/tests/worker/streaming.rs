@@ -54,7 +54,7 @@ fn a_stream_longer_than_any_limit_in_bounded_memory() {
     let job = limits(|l| {
         l.output_bytes = 1;
         l.memory_bytes = 1 << 20;
-        l.millis = 1;
+        l.millis = Some(1);
     });
     let outcome = load(&echo())
         .run_streaming(

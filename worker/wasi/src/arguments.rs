@@ -2,12 +2,10 @@
 //! the placeholders.
 
 use std::borrow::Cow;
+use std::mem::take;
 
-use essaim_jobs::Limits;
-use essaim_jobs::extras::Extras;
-use essaim_jobs::lasting::Lasting;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path, replace_placeholders};
-use essaim_jobs::{Role, bounds};
+use essaim_jobs::{Limits, Role, bounds};
 
 use crate::error::ChunkError;
 use crate::given::{self, Given};
@@ -26,16 +24,19 @@ pub fn with_values<'a>(
     chunk: &Chunk,
 ) -> Result<Cow<'a, ProgramSpec>, ChunkError> {
     let Some(step) = &chunk.step else { return filled(job, role, chunk) };
-    let out_files = [&step.outputs[..], &step.logs].concat();
-    let lasting = job.lasting.clone();
-    let job = match lasting.step {
-        Some(_) => {
-            filled(&ProgramSpec { lasting: Default::default(), ..job.clone() }, role, chunk)?
-                .into_owned()
+    let mut own = job.clone();
+    if job.program.step().is_some() {
+        // The checkpoint of a step has no placeholders.
+        let checkpoint = own.program.native_mut().map(|native| take(&mut native.checkpoint));
+        own = filled(&own, role, chunk)?.into_owned();
+        if let Some((native, checkpoint)) = own.program.native_mut().zip(checkpoint) {
+            native.checkpoint = checkpoint;
         }
-        None => ProgramSpec { argv: step.argv.clone(), ..job.clone() },
-    };
-    Ok(Cow::Owned(ProgramSpec { out_files, lasting, ..job }))
+    } else {
+        own.argv.clone_from(&step.argv);
+    }
+    own.out_files = [&step.outputs[..], &step.logs].concat();
+    Ok(Cow::Owned(own))
 }
 
 /// Replaces the placeholders of a job with the values of a chunk.
@@ -44,7 +45,7 @@ fn filled<'a>(
     role: Role,
     chunk: &Chunk,
 ) -> Result<Cow<'a, ProgramSpec>, ChunkError> {
-    let has_paths = !job.out_files.is_empty() || !job.lasting.checkpoint.is_empty();
+    let has_paths = !job.out_files.is_empty() || !job.program.checkpoint().is_empty();
     if role != Role::Map || job.values == 0 && !has_paths && job.chunk_env.is_empty() {
         return Ok(Cow::Borrowed(job));
     }
@@ -72,17 +73,20 @@ fn filled<'a>(
         }
         let replace = |path: &String| replace_in_path(path, values, input, number);
         let out_files: Result<Vec<String>, _> = job.out_files.iter().map(replace).collect();
-        let logs: Result<Vec<String>, _> = job.extras.logs.iter().map(replace).collect();
+        let logs: Result<Vec<String>, _> = job.program.logs().iter().map(replace).collect();
         let checkpoint: Result<Vec<String>, _> =
-            job.lasting.checkpoint.iter().map(replace).collect();
+            job.program.checkpoint().iter().map(replace).collect();
         Ok::<_, PlaceholderError>((argv, env, out_files?, logs?, checkpoint?))
     };
     let (argv, env, out_files, logs, checkpoint) =
         replaced().map_err(|error| ChunkError::Arguments(error.to_string()))?;
     let limits = Limits { memory_bytes: job.memory_of(chunk), ..job.limits };
-    let extras = Extras { logs, ..job.extras.clone() };
-    let lasting = Lasting { checkpoint, ..job.lasting.clone() };
-    Ok(Cow::Owned(ProgramSpec { argv, env, out_files, limits, extras, lasting, ..job.clone() }))
+    let mut own = ProgramSpec { argv, env, out_files, limits, ..job.clone() };
+    if let Some(native) = own.program.native_mut() {
+        native.logs = logs;
+        native.checkpoint = checkpoint;
+    }
+    Ok(Cow::Owned(own))
 }
 
 /// Reads the values of a chunk from a file. Of values that are too long, it reads just enough for
@@ -124,6 +128,7 @@ impl Given {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use essaim_jobs::native::{Native, Origin};
 
     use super::*;
 
@@ -161,10 +166,10 @@ mod tests {
     #[test]
     fn each_chunk_has_a_checkpoint_of_its_own() {
         let checkpoint = vec!["{.}-{#}.state".to_owned()];
-        let lasting = Lasting { checkpoint, ..Lasting::default() };
-        let job = ProgramSpec { lasting, values: 1, ..ProgramSpec::default() };
+        let program = Native { checkpoint, ..Native::new(Origin::Worker, "sh".into()) }.into();
+        let job = ProgramSpec { program, values: 1, ..ProgramSpec::default() };
         let chunk = Chunk::new(0, 6, Bytes::from_static(b"a/b.c"));
         let own = with_values(&job, Role::Map, &chunk).unwrap();
-        assert_eq!(own.lasting.checkpoint, ["a/b-7.state"]);
+        assert_eq!(own.program.checkpoint(), ["a/b-7.state"]);
     }
 }

@@ -5,16 +5,13 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use essaim_jobs::archive::malformed;
-use essaim_jobs::bounds;
+use essaim_jobs::{MountKind, bounds};
 use serde::{Deserialize, Serialize};
 
 use crate::clock::WALL_START;
 use crate::errno;
 use crate::given::{DataFile, Given};
 use crate::tree::{Device, Folder, NODE_BYTES, NodeData, Tree};
-
-/// Name of the data file that contains the memory image from which a program starts.
-const IMAGE: &str = "essaim/image";
 
 /// Devices that each program finds.
 const DEVICES: [(&str, Device); 6] = [
@@ -68,7 +65,7 @@ impl Data {
     /// Returns the data file with the memory from address 0 on, if the job has such an image.
     #[must_use]
     pub fn image(&self) -> Option<&DataFile> {
-        self.files.iter().find(|file| file.name == IMAGE)
+        self.files.iter().find(|file| file.kind == MountKind::Image)
     }
 
     /// Reads the lists of files in the archives. Must be called before a program runs, and does
@@ -135,7 +132,9 @@ mod tests {
     fn data_file(name: &str, content: &[u8]) -> DataFile {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(content).unwrap();
-        DataFile::of(name.to_owned(), Arc::new(file)).unwrap()
+        let kind =
+            if name.is_empty() { MountKind::Archive } else { MountKind::file(name).unwrap() };
+        DataFile::of(kind, Arc::new(file)).unwrap()
     }
 
     fn entry(path: &str, len: u64) -> Entry {

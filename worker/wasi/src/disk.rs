@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
+use essaim_jobs::MountKind;
 use essaim_os::file::{AtOffset, copy_range, hand_on};
 
 use crate::given::DataFile;
@@ -64,7 +65,7 @@ impl DataFile {
     ///
     /// # Errors
     /// Returns an error if the length of the file is unknown.
-    pub fn of(name: String, file: Arc<File>) -> io::Result<DataFile> {
-        Ok(DataFile { name, len: file.metadata()?.len(), file: Handle::new(file) })
+    pub fn of(kind: MountKind, file: Arc<File>) -> io::Result<DataFile> {
+        Ok(DataFile { kind, len: file.metadata()?.len(), file: Handle::new(file) })
     }
 }

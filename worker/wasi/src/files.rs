@@ -214,7 +214,11 @@ mod tests {
         let random = open(&mut files, "dev/urandom", READ).unwrap();
         assert_eq!(files.get(random).unwrap().kind, Kind::Device(Device::Random));
         // A data file can have the name of a folder.
-        let data = DataFile { name: "dev".into(), len: 0, file: Default::default() };
+        let data = DataFile {
+            kind: essaim_jobs::MountKind::file("dev").unwrap(),
+            len: 0,
+            file: Default::default(),
+        };
         let data = Data::from(vec![data]);
         data.load(u64::MAX).unwrap();
         let mut files = Files::new(&data);

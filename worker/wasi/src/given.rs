@@ -3,8 +3,9 @@
 
 use std::io;
 
+use essaim_jobs::MountKind;
 use essaim_jobs::archive::{self, Index, malformed};
-use essaim_jobs::tree::{self, Content, Kind, Tree};
+use essaim_jobs::tree::{Content, Kind, Tree};
 use serde::{Deserialize, Serialize};
 
 use crate::input::{Handle, Input, Stretch};
@@ -12,9 +13,8 @@ use crate::input::{Handle, Input, Stretch};
 /// Data file that the programs of a job may read, or archive of several.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataFile {
-    /// Path of the data file below the program's root folder, such as `model/weights.bin`. Empty
-    /// for an archive ([`essaim_jobs::archive`]).
-    pub name: String,
+    /// Meaning of the file.
+    pub kind: MountKind,
     /// Length of the data file, in bytes.
     pub len: u64,
     /// Open file that contains the data.
@@ -50,26 +50,28 @@ impl Given {
         mut add: impl FnMut(Given) -> io::Result<()>,
     ) -> io::Result<()> {
         let mut parts = Vec::new();
-        for DataFile { name, len, file } in files {
+        for DataFile { kind, len, file } in files {
             let whole = Input::File(Stretch::of(file.clone(), *len));
-            let mut at = 0;
-            if name.starts_with(tree::MOUNTS) {
-                parts.push(whole);
-                continue;
-            } else if !name.is_empty() {
-                add(Given::file(name, whole))?;
-                continue;
-            }
-            for archive::Entry { path, len } in
-                Index::read(*len, |at, len| whole.part(at, len).bytes())?.0
-            {
-                let given = Given::file(path.as_str().trim_end_matches('/'), whole.part(at, len));
-                let is_folder = given.path.len() < path.as_str().len();
-                add(if is_folder { Given { kind: Kind::Folder, ..given } } else { given })?;
-                at += len;
+            match kind {
+                MountKind::File(path) => add(Given::file(path.as_str(), whole))?,
+                MountKind::Archive => Given::of_archive(&whole, &mut add)?,
+                MountKind::Tree => parts.push(whole),
+                MountKind::Layer(_) | MountKind::Pack | MountKind::Image => {}
             }
         }
         entries(read(&parts)?, &parts).try_for_each(add)
+    }
+
+    fn of_archive(whole: &Input, mut add: impl FnMut(Given) -> io::Result<()>) -> io::Result<()> {
+        let index = Index::read(whole.len(), |at, len| whole.part(at, len).bytes())?;
+        let mut at = 0;
+        for archive::Entry { path, len } in index.0 {
+            let given = Given::file(path.as_str().trim_end_matches('/'), whole.part(at, len));
+            let is_folder = given.path.len() < path.as_str().len();
+            add(if is_folder { Given { kind: Kind::Folder, ..given } } else { given })?;
+            at += len;
+        }
+        Ok(())
     }
 }
 

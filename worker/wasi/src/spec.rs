@@ -2,14 +2,11 @@
 
 use std::sync::Arc;
 
-use essaim_jobs::as_here::AsHere;
-use essaim_jobs::extras::Extras;
-use essaim_jobs::lasting::Lasting;
-use essaim_jobs::native::Native;
-use essaim_jobs::{AuthorId, ExitStatuses, Limits, Role};
+use essaim_jobs::{AuthorId, Description, ExitStatuses, Limits, MountKind, Program, Role};
 use serde::{Deserialize, Serialize};
 
 use crate::data::{Data, Layer};
+use crate::given::DataFile;
 use crate::input::{Held, Input};
 
 /// Author of a job. This node's user comes first; other authors share the cores by their weights.
@@ -22,19 +19,19 @@ pub enum Author {
     Other(AuthorId),
 }
 
-/// Data shared by all chunks of a job.
+/// Job as one machine runs it: the part of its [`Description`] that the program depends on, with
+/// open files in place of blobs. [`crate::with_values`] makes the copy for one chunk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgramSpec {
     /// Name of the program, which precedes its arguments (`argv[0]`).
     pub name: String,
+    /// Kind of the program, with all that only this kind has.
+    pub program: Program,
     /// Command-line arguments of the program.
     pub argv: Vec<String>,
     /// Maximum number of values per chunk for the placeholders in the program's arguments. They
     /// replace the placeholders in `argv` ([`essaim_jobs::placeholder`]); 0 without placeholders.
     pub values: u8,
-    /// Exported function of the program that runs a chunk. It has no parameters. If it returns a
-    /// number, this is the exit status. `None` means the function `_start` of a WASI command.
-    pub invoke: Option<String>,
     /// Exit statuses of the program that count as success.
     pub ok: ExitStatuses,
     /// Environment variables of the program. `ESSAIM_CHUNK` and `ESSAIM_ROLE` are reserved and
@@ -56,26 +53,46 @@ pub struct ProgramSpec {
     pub seed: [u8; 32],
     /// Resource limits of each chunk.
     pub limits: Limits,
-    /// Memory that is booked for a chunk at first, in bytes, if that grows with its needs up to the limit.
-    pub first_memory: Option<u64>,
-    /// Further needs of the chunks.
-    pub extras: Extras,
     /// True if the files that a WebAssembly program writes go to a disk, and take little memory.
     pub has_disk: bool,
     /// Author of the job.
     pub author: Author,
-    /// Native program that runs the chunks, instead of WebAssembly.
-    pub native: Option<Native>,
-    /// Facts about a native program that gets its author's files on demand.
-    pub as_here: Option<AsHere>,
-    /// Needs of a native program that concern long work.
-    pub lasting: Lasting,
     /// Environment of the native program. Only the node needs it.
     #[serde(skip)]
     pub environment: Arc<[Layer]>,
 }
 
 impl ProgramSpec {
+    /// Prepares a job of this node's user. `files` has the content of the job's data, in its order.
+    #[must_use]
+    pub fn of(job: &Description, seed: [u8; 32], files: &[DataFile]) -> ProgramSpec {
+        let is_given =
+            |file: &&DataFile| !matches!(file.kind, MountKind::Layer(_) | MountKind::Pack);
+        let given: Vec<DataFile> = files.iter().filter(is_given).cloned().collect();
+        let layer = |(id, parts): (_, Vec<usize>)| Layer {
+            id,
+            parts: parts.into_iter().filter_map(|at| files.get(at).cloned()).collect(),
+        };
+        ProgramSpec {
+            name: job.argv0().to_owned(),
+            program: job.program.clone(),
+            argv: job.argv.clone(),
+            values: job.values,
+            ok: job.options.ok,
+            env: job.env.clone(),
+            chunk_env: job.chunk_env.clone(),
+            data: given.into(),
+            out_files: job.out_files.iter().map(|file| file.path.as_str().to_owned()).collect(),
+            has_trees: job.has_trees,
+            keeps_rest: job.keeps_rest,
+            seed,
+            limits: job.options.limits,
+            has_disk: false,
+            author: Author::Own,
+            environment: job.layers().into_iter().map(layer).collect(),
+        }
+    }
+
     /// Returns the memory limit of a chunk of the job, in bytes.
     #[must_use]
     pub fn memory_of(&self, chunk: &Chunk) -> u64 {

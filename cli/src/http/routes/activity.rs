@@ -159,7 +159,7 @@ pub async fn show_map(State(api): Shared, Path(path): Path<JobPath>) -> Reply<Ch
     let tally = &record.tally;
     let snapshot = record.snapshot.as_ref();
     let chunks = record.manifest.chunks;
-    let first_chunk = record.manifest.first_chunk;
+    let first_chunk = record.manifest.description.first_chunk;
     let width = tally.width;
     let index = |member: &MemberSnapshot| {
         let node = NodeId::parse(&member.peer)?;
@@ -207,7 +207,7 @@ pub async fn show_activity(State(api): Shared, Path(path): Path<JobPath>) -> Rep
     let bottleneck = api.monitor.node.bottleneck(job).await.map(|found| found.to_string());
     let record = api.monitor.record(job).await?;
     let tally = &record.tally;
-    let options = &record.manifest.options;
+    let options = &record.manifest.description.options;
     let me = api.monitor.node.net().node();
     let tabs = api.monitor.node.tabs().status().tabs;
     let member = |worker: &Worker| {

@@ -191,7 +191,7 @@ impl Chunks {
 
     /// Lists up to `limit` chunks that pass the filter. Blocks.
     fn page(mut self, filter: &Filter, limit: usize) -> ChunkPage {
-        let first = self.segment.manifest.first_chunk;
+        let first = self.segment.manifest.description.first_chunk;
         let count = self.segment.manifest.chunks;
         let mut chunks = Vec::new();
         let mut matching = std::collections::HashMap::new();

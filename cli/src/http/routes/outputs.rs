@@ -86,7 +86,7 @@ pub async fn read_output(
         let message = "the range of chunks ends before it begins";
         return Err(Problem::invalid(message, "exchange `from` and `to`"));
     }
-    if segment.manifest.options.reduces && (wanted.from, wanted.to) == (None, None) {
+    if segment.manifest.description.options.reduces && (wanted.from, wanted.to) == (None, None) {
         wait_until(|| segment.outputs.is_closed()).await;
         check(&segment, from..to, is_partial)?;
         let folded = fold(api, segment.clone()).await?;

@@ -233,8 +233,8 @@ fn needed(
     inputs: &Inputs,
     sealed: &IntervalSet,
 ) -> std::io::Result<Vec<BlobRef>> {
-    let mut blobs = vec![manifest.program];
-    blobs.extend(manifest.data.iter().map(|mount| mount.blob));
+    let mut blobs = vec![manifest.code];
+    blobs.extend(manifest.description.data.iter().map(|mount| mount.blob));
     blobs.extend(manifest.pages.iter().filter(|page| inputs.find(&page.id).is_some()));
     inputs.for_each_chunk(|chunk| !sealed.contains(chunk), |_, own| blobs.extend(own))?;
     let mut seen = BTreeSet::new();

@@ -51,7 +51,7 @@ impl Job {
     /// Returns the arguments, environment and data files of the program.
     #[must_use]
     pub fn spec(&self) -> ProgramSpec {
-        assets::spec(&self.manifest, Arc::clone(&self.data))
+        assets::spec(&self.manifest, &self.data)
     }
 }
 

@@ -113,9 +113,9 @@ pub(super) fn on_custody_request(
     let author = ctx.jobs.get(&job).map(|state| state.manifest.author);
     let has_room = author.is_some_and(|author| kept::has_custody_room(ctx, author, blobs.len()));
     let may_ask = |state: &&mut JobState| {
-        let Manifest { chunks, pages, data, .. } = &*state.manifest;
-        let each = if state.description.has_trees { 2 + essaim_jobs::tree::BLOBS } else { 1 };
-        let most = 1 + data.len() + pages.len() + *chunks as usize * each + MORE_KEPT;
+        let Manifest { chunks, pages, description, .. } = &*state.manifest;
+        let each = if description.has_trees { 2 + essaim_jobs::tree::BLOBS } else { 1 };
+        let most = 1 + description.data.len() + pages.len() + *chunks as usize * each + MORE_KEPT;
         let is_promised = state.custody.len() + blobs.len() <= most;
         state.author_node == Some(from)
             && state.author.is_none()

@@ -194,7 +194,7 @@ impl Announcer {
         }
         let state = ctx.jobs.get(&job)?;
         let author = state.author.as_ref()?;
-        let until = since_1970() + keep_time(&author.manifest.body.options);
+        let until = since_1970() + keep_time(&author.manifest.body.description.options);
         let addresses = ctx.node.net.contact_addresses();
         let addresses =
             addresses.iter().filter_map(|address| Text::try_from(address.to_string()).ok());
@@ -356,7 +356,7 @@ impl Announcer {
 fn needs_near_peers(state: &JobState) -> bool {
     let member = &state.member;
     let author = state.author.as_ref();
-    let is_large = || author.is_some_and(|author| author.inputs.mean_bytes() > SMALL_INPUT);
+    let is_large = || author.is_some_and(|author| author.manifest.body.input_bytes > SMALL_INPUT);
     let is_loading = member.load().threads == 0;
     member.invitation().needed == 0
         && (is_loading && is_large() || member.upload_room() == 0 && !member.has_holders())

@@ -74,7 +74,7 @@ impl EventLoop {
                 || reason == Some(Reason::Failed)
                 || !author.outputs.given_up().is_empty()
         });
-        if state.description.native.is_some() && !may_return && !are_wanted {
+        if state.manifest.description.is_native() && !may_return && !are_wanted {
             let home = self.ctx.node.home.clone();
             let remove = move || essaim_store::checkpoints::remove_checkpoints(&home, job);
             let _ = tokio::task::spawn_blocking(remove).await;
@@ -85,7 +85,7 @@ impl EventLoop {
             self.announcer.offer_waiting_job(&self.ctx, &self.ctx.peers.connected_members(&state));
         }
         if let Some(statement) = statement {
-            self.ends.remember_end(job, statement, keep_time(&state.manifest.options));
+            self.ends.remember_end(job, statement, keep_time(&state.manifest.description.options));
         } else if reason.is_some() {
             self.ends.remember_leaving(&state.location);
         }
@@ -114,7 +114,9 @@ impl EventLoop {
             }
             author.outputs.runs().save_tabs();
             self.ctx.node.blobs.stop_serving(&job);
-            if reason == Some(Reason::Failed) && matches!(manifest.options.halt, Halt::Soon(_)) {
+            if reason == Some(Reason::Failed)
+                && matches!(manifest.description.options.halt, Halt::Soon(_))
+            {
                 author.outputs.skip_missing();
             }
             author.outputs.close();

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coordinator_free::io::Input;
-use essaim_base::description::Description;
-use essaim_jobs::extras::WHOLE_GPU;
-use essaim_jobs::{AuthorId, JobId};
+use essaim_jobs::native::WHOLE_GPU;
+use essaim_jobs::{AuthorId, Description, JobId};
 use essaim_worker::{Shortage, Workers};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -126,7 +125,8 @@ impl Cores {
     /// Notes the jobs whose chunks all wait for a GPU. These get no threads for a while, so the chunks go elsewhere.
     fn note_busy_gpus(&mut self, ctx: &Context) {
         self.without_gpus.retain(|_, since| since.elapsed() < WITHOUT_GPUS);
-        for state in ctx.jobs.states().filter(|state| state.description.extras.gpus > 0) {
+        for state in ctx.jobs.states().filter(|state| state.manifest.description.program.gpus() > 0)
+        {
             if state.member.load().running > 0 {
                 self.without_gpus.remove(&state.number);
             } else if ctx.node.pool.shortage(state.number.into()) == Some(Shortage::Gpus) {
@@ -148,7 +148,7 @@ impl Cores {
 fn cores_in_use(jobs: &[&JobState]) -> BTreeMap<AuthorId, u32> {
     let mut used = BTreeMap::new();
     for state in jobs {
-        let cores = state.description.native.as_ref().map_or(0, |native| native.cores);
+        let cores = state.manifest.description.program.native().map_or(0, |native| native.cores);
         *used.entry(state.manifest.author).or_default() +=
             state.member.load().running * u32::from(cores);
     }
@@ -158,7 +158,7 @@ fn cores_in_use(jobs: &[&JobState]) -> BTreeMap<AuthorId, u32> {
 /// True if a native job of an absent author runs nothing here, because its author's other jobs have the `lent` cores. Without
 /// threads, it gives its chunks to the first member that has a free core.
 fn waits_for_cores(state: &JobState, used: &BTreeMap<AuthorId, u32>, lent: u16) -> bool {
-    state.description.native.is_some()
+    state.manifest.description.is_native()
         && state.is_author_absent()
         && state.member.load().running == 0
         && used.get(&state.manifest.author).is_some_and(|used| *used >= lent.into())
@@ -166,15 +166,14 @@ fn waits_for_cores(state: &JobState, used: &BTreeMap<AuthorId, u32>, lent: u16) 
 
 fn need(ctx: &Context, state: &JobState, lent: u16, claimed: u16) -> Need {
     let cores = if state.author.is_some() { lent.max(claimed) } else { lent };
-    let Description { native, extras, .. } = &state.description;
-    let at_once = native.as_ref().map_or(u16::MAX, |native| (cores / native.cores).max(1));
+    let Description { program, chunk_memory, options, .. } = &state.manifest.description;
+    let at_once = program.native().map_or(u16::MAX, |native| (cores / native.cores).max(1));
     let gpus = ctx.node.native.as_ref().map_or(0, |host| host.gpus().len() as u16);
     let at_once =
-        at_once.min((gpus * WHOLE_GPU).checked_div(extras.gpus).unwrap_or(u16::MAX).max(1));
+        at_once.min((gpus * WHOLE_GPU).checked_div(program.gpus()).unwrap_or(u16::MAX).max(1));
     let load = state.member.load();
     // If each chunk has a limit of its own, only the worker knows how many fit.
-    let limit =
-        if extras.memory.is_some() { 0 } else { state.manifest.options.limits.memory_bytes };
+    let limit = if chunk_memory.is_some() { 0 } else { options.limits.assured_memory_bytes() };
     Need {
         author: state.payer(),
         chunks: load.running + load.queued.saturating_sub(load.blocked),

@@ -60,7 +60,7 @@ impl Diagnoses {
     ) -> Option<(Vec<Finding>, Segment)> {
         // The run of a job that has ended waits for its later steps.
         let serves = |state: &&JobState| {
-            state.author.as_ref().is_some_and(|author| author.serves == Some(job))
+            state.author.is_some() && state.manifest.description.purpose.serves() == Some(job)
         };
         let later = || if chunk.is_none() { ctx.jobs.states().find(serves) } else { None };
         let state = ctx.jobs.get(&job).or_else(later)?;
@@ -76,7 +76,7 @@ impl Diagnoses {
             me: ctx.node.me,
             lends: ctx.node.cpus > 0,
             ready: state.ready,
-            copies: match state.manifest.options {
+            copies: match state.manifest.description.options {
                 JobOptions { trust: Trust::Quorum, copies: 1, .. } => 2,
                 JobOptions { copies, .. } => copies,
             },
@@ -99,7 +99,7 @@ impl Diagnoses {
                 diagnosis.of_job().into_iter().map(limited).collect()
             }
             Some(number) => {
-                let chunk = number.checked_sub(state.manifest.first_chunk)?;
+                let chunk = number.checked_sub(state.manifest.description.first_chunk)?;
                 diagnosis.of_chunk(chunk, &state.member.chunk(ChunkIndex(chunk)).ok()?)
             }
         };

@@ -227,7 +227,7 @@ impl Ends {
         let job = announcement.location().job;
         let manifest = announcement.manifest();
         if let Some(statement) = self.unknown_closes.take(job, manifest.signer()) {
-            self.remember_end(job, statement, keep_time(&manifest.options));
+            self.remember_end(job, statement, keep_time(&manifest.description.options));
         }
         self.close_statement(&job)
     }

@@ -22,7 +22,6 @@ use super::{
     restoring, saving, stepping,
 };
 use crate::authoring::handover::{Answer, CustodyReply};
-use crate::job::DefaultLimits;
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::running::input_watch;
@@ -44,7 +43,6 @@ impl EventLoop {
                 ctx.peers.on_up(peer);
                 self.standby.repeat(peer);
                 ctx.jobs.on_connected(peer);
-                files::on_connected(ctx, peer);
                 ctx.input_all(ctx.peers.origin(peer));
                 ctx.input_all(Input::Up(peer));
                 self.ends.send_close(ctx, peer);
@@ -111,7 +109,6 @@ impl EventLoop {
                 absent_author::on_custody_answer(&self.ctx, job, Answer { node: from, reply });
             }
             Direct::Member { job, message: inner } => {
-                files::inform(&mut self.ctx, job, from);
                 fellows::acquaint(&mut self.ctx, job, from).await;
                 self.on_message(job, from, *inner, bytes);
             }
@@ -122,14 +119,6 @@ impl EventLoop {
             Direct::Owner(statement) => self.accounts.on_owner(&self.ctx, from, &statement),
             Direct::Fellows { job, fellows } => {
                 fellows::on_fellows(&self.ctx, from, job, fellows).await;
-            }
-            Direct::Files { job, is_unbounded, input_bytes, grows } => {
-                let defaults = DefaultLimits { is_unbounded, grows, is_endless: false };
-                files::on_facts(&mut self.ctx, from, job, defaults, Some(input_bytes));
-            }
-            Direct::Endless { job } => {
-                let defaults = DefaultLimits { is_endless: true, ..DefaultLimits::default() };
-                files::on_facts(&mut self.ctx, from, job, defaults, None);
             }
             Direct::Watch { job } => self.logs.on_watch(&self.ctx, from, job),
             Direct::Logs { job, excerpts } => {
@@ -196,7 +185,7 @@ impl EventLoop {
             PoolEvent::Started { number, chunk } => {
                 if let Some(job) = self.ctx.jobs.by_number(number) {
                     if let Some(state) = self.ctx.jobs.get_mut(&job)
-                        && state.description.native.is_some()
+                        && state.manifest.description.is_native()
                     {
                         state.long_runs.on_started(chunk);
                     }

@@ -11,7 +11,7 @@ use super::context::{Context, TaskEvent};
 use super::programs::Programs;
 use super::status::printable;
 use super::{EventLoop, absent_author};
-use crate::lending::admission::{admitted_options, endless_refusal, native_refusal};
+use crate::lending::admission::{endless_refusal, native_refusal};
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::running::assets::{Assets, program_of, unpacked};
@@ -73,7 +73,7 @@ impl EventLoop {
                 "ask its owner",
             )
         });
-        let options = admitted_options(manifest);
+        let options = manifest.description.options;
         let refusal = native
             .or(stopped)
             .or_else(|| endless_refusal(&options, self.ctx.node.net.swarm().is_private()))
@@ -133,7 +133,7 @@ impl EventLoop {
                 // The name may have arrived after the announcement.
                 self.work.meet(announcement.manifest().author, name_of(&self.ctx, node));
                 if let essaim_worker::Input::Bytes(program) = &assets.program {
-                    self.programs.remember(announcement.manifest().program, program.clone());
+                    self.programs.remember(announcement.manifest().code, program.clone());
                 }
                 self.open_announced(announcement, assets).await;
                 self.ctx.jobs.on_announced(&job, node, self.ctx.peers.place_of(node));
@@ -150,7 +150,7 @@ impl EventLoop {
                 };
                 let author = announcement.location().node;
                 self.standby.send(&self.ctx, author, job, Some(&notice));
-                let name = printable(&announcement.manifest().name);
+                let name = printable(&announcement.manifest().description.name);
                 let message = format!("cannot take part in `{name}`: {error}");
                 self.status.on_join_failed(Diagnostic::new(message, ""));
             }
@@ -211,25 +211,29 @@ async fn is_invited(ctx: &Context, announcement: &VerifiedAnnouncement) -> bool 
     let manifest = announcement.manifest();
     let location = announcement.location();
     let is_absent = location.left || announcement.age(since_1970()) >= TUNING.silent_after;
-    let invitation = location.invitation.after_segments(manifest.first_chunk.into());
+    let invitation = location.invitation.after_segments(manifest.description.first_chunk.into());
     let invitation = if is_absent { invitation.without_author() } else { invitation };
-    let data = manifest.data.iter().map(|mount| mount.blob.len);
-    let program = manifest.program.len;
+    let data = manifest.description.data.iter().map(|mount| mount.blob.len);
+    let program = manifest.code.len;
     let data = data.fold(0, u64::saturating_add);
     let joining = if manifest.is_native() {
         let is_here = |blob: &&BlobRef| ctx.node.blobs.cache().has_for(manifest.author, **blob);
         let unpacked = unpacked(manifest, ctx.node.native.as_deref(), false);
-        let all =
-            manifest.data.iter().map(|mount| &mount.blob).filter(|blob| !unpacked.contains(blob));
-        let all = all.chain([&manifest.program]);
+        let all = manifest
+            .description
+            .data
+            .iter()
+            .map(|mount| &mount.blob)
+            .filter(|blob| !unpacked.contains(blob));
+        let all = all.chain([&manifest.code]);
         joining_time(0, all.filter(|blob| !is_here(blob)).map(|blob| blob.len).sum())
-    } else if ctx.node.pool.is_compiled(program_of(manifest, None)) {
+    } else if ctx.node.pool.is_compiled(program_of(manifest)) {
         // The earlier job has probably had the same data.
         joining_time(0, 0)
     } else {
         joining_time(program, program.saturating_add(data))
     };
-    let lot = lot(&manifest.program.id, &manifest.author, &ctx.node.me);
+    let lot = lot(&manifest.code.id, &manifest.author, &ctx.node.me);
     let is_neighbour = ctx.peers.is_connected(&location.node);
     // The user's machines work for one another before strangers do.
     let own = ctx.peers.own.count_with(&location.node);
@@ -267,7 +271,7 @@ fn join(
     }
     let payer = Some(announcement.manifest().author);
     let source = BlobSource::shared(&ctx.node.blobs, &ctx.node.net, holders, payer);
-    let program = programs.recent(announcement.manifest().program);
+    let program = programs.recent(announcement.manifest().code);
     let host = ctx.node.native.clone();
     ctx.tasks.spawn_event(async move {
         if let Some(author) = author {
@@ -286,8 +290,8 @@ fn join(
 fn report_fetching(ctx: &Context, announcement: &VerifiedAnnouncement, author: NodeId) {
     let job = announcement.location().job;
     let manifest = announcement.manifest();
-    let data = manifest.data.iter().map(|mount| mount.blob.len);
-    let bytes = data.fold(manifest.program.len, u64::saturating_add);
+    let data = manifest.description.data.iter().map(|mount| mount.blob.len);
+    let bytes = data.fold(manifest.code.len, u64::saturating_add);
     report_later(ctx, TaskEvent::StillFetching { job, author, payer: manifest.author, bytes });
 }
 

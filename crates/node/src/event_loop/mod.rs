@@ -403,7 +403,7 @@ impl EventLoop {
     fn has_work(&self) -> bool {
         let is_busy = |state: &JobState| {
             state.member.load().running > 0
-                || state.description.native.is_some() && state.member.is_dispatched()
+                || state.manifest.description.is_native() && state.member.is_dispatched()
         };
         self.ctx.jobs.states().any(is_busy) || self.visited().any(|(.., chunks)| chunks > 0)
     }
@@ -442,7 +442,7 @@ impl EventLoop {
             now.jobs
                 .entry(self.work.people.label(job.author))
                 .or_default()
-                .insert(status::printable(&job.name));
+                .insert(status::printable(&job.description.name));
         }
         self.engagement.send_if_modified(|before| std::mem::replace(before, now) != *before);
     }

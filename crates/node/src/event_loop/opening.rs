@@ -7,10 +7,8 @@ use std::time::Duration;
 
 use coordinator_free::io::Input;
 use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Supply, Tuning};
-use essaim_base::description::{Description, Purpose};
-use essaim_jobs::native::layer_of;
 use essaim_jobs::step::STEPS_PER_JOB;
-use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed};
+use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Purpose, Signed, bounds};
 use essaim_store::KeptJob;
 use essaim_store::checkpoints::remains_of;
 use essaim_worker::Author;
@@ -28,7 +26,7 @@ use crate::lending::safekeeping::Safekeeping;
 use crate::lending::weights::Place;
 use crate::observing::outcome;
 use crate::observing::snapshot::Traffic;
-use crate::running::assets::{Assets, packed_view, program_of, spec_of};
+use crate::running::assets::{Assets, packed_view, program_of, spec};
 use crate::running::checkpoints::Checkpoints;
 use crate::running::input_watch::WatchedBlob;
 use crate::running::postponed::Postponed;
@@ -43,7 +41,7 @@ const BATCHES: usize = 8_192;
 /// Longest time for which a silent member is awaited if its chunks have checkpoints.
 const WITH_CHECKPOINTS: Duration = Duration::from_secs(60);
 /// Time for which an open job with long native steps waits for its author, in seconds.
-const STEPS_KEPT: u32 = essaim_jobs::lasting::STEP_KEPT.as_secs() as u32;
+const STEPS_KEPT: u32 = essaim_jobs::step::STEP_KEPT.as_secs() as u32;
 
 impl EventLoop {
     /// Starts work on a job submitted by this node's user.
@@ -143,8 +141,8 @@ impl EventLoop {
         let manifest = Arc::new(manifest.body.clone());
         let job = manifest.id();
         let number = self.ctx.jobs.take_number();
-        let name = manifest.name.as_str();
-        let role = manifest.role.as_str();
+        let name = manifest.description.name.as_str();
+        let role = manifest.description.purpose.role().as_str();
         let by = manifest.author;
         info!(name, role, chunks = manifest.chunks, author = %by, "job opened");
         match author {
@@ -155,31 +153,26 @@ impl EventLoop {
         let safekeeping =
             author.is_none().then(|| safekeeping(&self.ctx, &manifest, &assets, dormant.as_ref()));
         let cores = self.cores.own(&self.ctx).max(self.ctx.node.cpus);
-        let description = Description::of(&manifest);
+        let description = &manifest.description;
         let refusal =
             native_refusal(self.ctx.node.native.as_deref(), &manifest, cores, author.is_some());
         let will_run = self.ctx.node.cpus > 0 && refusal.is_none();
-        let pack = description.lasting.has_pack.then(|| packed_view(&assets.data));
-        let mut spec = spec_of(&manifest, description.clone(), assets.data);
+        let pack = description.program.has_pack().then(|| packed_view(&assets.data));
+        let mut spec = spec(&manifest, &assets.data);
         if let Some(author) = &author {
             spec.author = Author::Own;
-            let data = manifest.data.iter().filter(|file| layer_of(file.name.as_str()).is_none());
+            let data = manifest.description.data.iter().filter(|file| file.kind.layer().is_none());
             let watched = |Mount { blob, .. }: &Mount| {
                 Some(WatchedBlob::unverified(*blob, author.inputs.find(&blob.id)?))
             };
             self.ctx.node.input_watch.watch((number, None), data.filter_map(watched).collect());
         }
-        let mut wide = spec.clone();
-        files::widen(
-            &self.ctx,
-            &mut wide,
-            author.as_ref().map(|author| author.defaults).unwrap_or_default(),
-        );
-        let keep = self.ctx.node.admission.keep(&manifest.options);
+        let mut fitted = spec.clone();
+        files::fit_to_machine(&self.ctx, &mut fitted);
+        let keep = self.ctx.node.admission.keep(&manifest.description.options);
         let node = dormant.as_ref().map_or(location.node, Dormant::stand_in);
         let copies = dormant.as_mut().map(Dormant::take_copies).unwrap_or_default();
-        let mut member =
-            new_member(&self.ctx, &manifest, &description, node, author.as_ref(), copies, will_run);
+        let mut member = new_member(&self.ctx, &manifest, node, author.as_ref(), copies, will_run);
         if self.tabs.are_trusted() {
             member.trust_helpers();
         }
@@ -192,7 +185,7 @@ impl EventLoop {
         });
         let payer = author.is_none().then_some(manifest.author);
         self.quota_owners.add(number, payer, near_bytes(&manifest));
-        let remains = (description.native.is_some() && !manifest.is_open()).then(|| {
+        let remains = (description.is_native() && !manifest.is_open()).then(|| {
             let shelf = Arc::clone(&self.ctx.node.shelf);
             let net = self.ctx.node.net.clone();
             let remains =
@@ -200,18 +193,14 @@ impl EventLoop {
             Arc::new(remains.for_author_alone())
         });
         let (prefetch, checkpoints) =
-            start_prefetch(&self.ctx, number, &manifest, &description, watching, payer, pack);
-        let run = description
-            .as_here
-            .as_ref()
-            .and_then(|as_here| as_here.run)
-            .filter(|_| author.is_some());
+            start_prefetch(&self.ctx, number, &manifest, watching, payer, pack);
+        let run = description.program.as_here().and_then(|as_here| as_here.run);
+        let run = run.filter(|_| author.is_some());
         let mut state = JobState {
             _served: run.map(|run| self.ctx.node.views.serve(run, job, None)),
             number,
-            program: program_of(&manifest, Some(&description)),
-            spec: wide,
-            description,
+            program: program_of(&manifest),
+            spec: fitted,
             manifest,
             member,
             prefetch,
@@ -288,29 +277,32 @@ fn safekeeping(
 fn new_member(
     ctx: &Context,
     manifest: &Manifest,
-    description: &Description,
     author_node: NodeId,
     author: Option<&AuthorSide>,
     copies: Vec<(ChunkIndex, Leaf)>,
     will_run: bool,
 ) -> Member {
-    let is_trusted = ctx.node.net.swarm().is_private() && !manifest.options.are_results_checked();
+    let description = &manifest.description;
+    let is_trusted =
+        ctx.node.net.swarm().is_private() && !description.options.are_results_checked();
     let (supply, chunks) = match description.purpose {
         Purpose::Steps if is_trusted => (Supply::Placed, STEPS_PER_JOB),
         Purpose::Steps => (Supply::Appended, STEPS_PER_JOB),
         _ => (Supply::Table, manifest.chunks),
     };
     // A long step outlasts a night in which its author's machine sleeps. The node drops a job with short ones earlier.
-    let has_native_steps = description.purpose == Purpose::Steps && description.native.is_some();
-    let keep_seconds = if has_native_steps { STEPS_KEPT } else { manifest.options.keep_seconds };
+    let has_native_steps = description.purpose == Purpose::Steps && description.is_native();
+    let keep_seconds =
+        if has_native_steps { Some(STEPS_KEPT) } else { description.options.keep_seconds };
     let author_silence =
-        ctx.node.admission.keep(&essaim_jobs::JobOptions { keep_seconds, ..manifest.options });
-    let longest_chunk = Duration::from_millis(manifest.options.limits.millis);
+        ctx.node.admission.keep(&essaim_jobs::JobOptions { keep_seconds, ..description.options });
+    let longest_chunk =
+        Duration::from_millis(description.options.limits.millis.unwrap_or(bounds::CHUNK_MILLIS));
     // This node may have dropped the job before. Its peers ignore numbers that they have seen,
     // and get less than one message per millisecond from it.
     let uptime_ms = ctx.node.now().as_millis().min(u32::MAX.into()) as u64;
     let mut tuning = Tuning { author_silence, longest_chunk, ..Tuning::of(supply) };
-    if let Some(native) = &description.native {
+    if let Some(native) = description.program.native() {
         tuning.is_reproducible = false;
         tuning.duplicators *= u8::from(native.speculates);
     }
@@ -324,15 +316,15 @@ fn new_member(
         author: manifest.author,
         author_key: author.map(|author| author.key.clone()),
         engine: ctx.node.engine_tag.clone(),
-        trust: manifest.options.trust,
-        copies: manifest.options.copies,
+        trust: description.options.trust,
+        copies: description.options.copies,
         // The member gets threads once the program is compiled.
         threads: 0,
         will_run,
         seed: rand::random(),
         incarnation: ctx.node.incarnation + uptime_ms,
-        retries: manifest.options.retries,
-        bears: manifest.options.halt.tolerated_failures(),
+        retries: description.options.retries,
+        bears: description.options.halt.tolerated_failures(),
         wrong_below: author.and_then(|author| author.outputs.runs().wrong_below()),
         resume: author.map_or(own_copies, |author| author.resume(ctx.node.me)),
         distrusted: author.map_or_else(Vec::new, |author| author.distrusted.clone()),
@@ -340,13 +332,13 @@ fn new_member(
         tuning,
     };
     let mut member = Member::new(config, ctx.node.now());
-    if !description.lasting.checkpoint.is_empty() {
+    if !description.program.checkpoint().is_empty() {
         member.limit_patience(WITH_CHECKPOINTS);
     }
     if crate::explanations::are_wanted() {
         member.record_decisions();
     }
-    member.set_input_bytes(author.map_or(0, |author| author.input_bytes));
+    member.set_input_bytes(manifest.input_bytes);
     for (node, chunks) in author.iter().flat_map(|author| &author.holders) {
         member.add_holder(*node, chunks.clone());
     }
@@ -360,12 +352,11 @@ fn start_prefetch(
     ctx: &Context,
     number: u32,
     manifest: &Arc<Manifest>,
-    description: &Description,
     holders: watch::Receiver<Holders>,
     payer: Option<AuthorId>,
     pack: Option<essaim_worker::Held>,
 ) -> (Prefetch, Option<Arc<Checkpoints>>) {
-    let checkpoints = (!description.lasting.checkpoint.is_empty()).then(|| {
+    let checkpoints = (!manifest.description.program.checkpoint().is_empty()).then(|| {
         let chunks = if manifest.is_open() { STEPS_PER_JOB } else { manifest.chunks };
         let shelf = Arc::clone(&ctx.node.shelf);
         Arc::new(Checkpoints::open(
@@ -380,7 +371,6 @@ fn start_prefetch(
     let config = PrefetchConfig {
         number,
         manifest: Arc::clone(manifest),
-        description: description.clone(),
         source: BlobSource { near_bytes: near_bytes(manifest), ..source },
         views: Arc::clone(&ctx.node.views),
         pack,

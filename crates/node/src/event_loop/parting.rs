@@ -74,11 +74,15 @@ pub(super) fn interrupt(ctx: &mut Context, job: JobId) -> bool {
 /// Leaves the job of another person for good. `wanted` is its name, or the beginning of its identifier. Returns both.
 pub(super) fn stop_job(ctx: &mut Context, wanted: &str) -> Result<Option<String>, Diagnostic> {
     let describe = |state: &JobState| {
-        format!("{} (`{}`)", state.location.job.short(), printable(&state.manifest.name))
+        format!(
+            "{} (`{}`)",
+            state.location.job.short(),
+            printable(&state.manifest.description.name)
+        )
     };
     let is_meant = |state: &&JobState| {
         let has_id = wanted.len() >= 4 && state.location.job.to_string().starts_with(wanted);
-        state.author.is_none() && (has_id || printable(&state.manifest.name) == wanted)
+        state.author.is_none() && (has_id || printable(&state.manifest.description.name) == wanted)
     };
     let (job, described) = match ctx.jobs.states().filter(is_meant).collect::<Vec<_>>()[..] {
         [] => return Ok(None),

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_base::blob::Pieces;
-use essaim_base::description::Description;
 use essaim_base::machine::Memory;
 use essaim_jobs::native::Origin;
 use essaim_jobs::{BlobRef, NodeId};
@@ -61,7 +60,7 @@ impl Programs {
             return;
         }
         self.give(ctx, state.number, state.spec.clone(), state.program, bytes.clone());
-        let verified = if state.description.native.is_some() { &state.held[..] } else { &[] };
+        let verified = if state.manifest.description.is_native() { &state.held[..] } else { &[] };
         self.verified.insert(state.program, verified.iter().map(|blob| blob.pieces()).collect());
     }
 
@@ -83,10 +82,10 @@ impl Programs {
 
     /// Marks the program of a closed job as idle if no other job uses the program.
     pub(super) fn release(&mut self, ctx: &Context, state: &JobState) {
-        let Description { native, extras, .. } = &state.description;
+        let native = state.manifest.description.program.native();
         // An idle process would keep the memory of a GPU that is booked for another.
-        let serves = native.as_ref().is_some_and(|native| native.origin == Origin::Environment)
-            && extras.gpus == 0;
+        let serves =
+            native.is_some_and(|native| native.origin == Origin::Environment && native.gpus == 0);
         if self.loaded.remove(&state.number) && serves {
             self.warm.insert(state.program, (state.location.node, Instant::now()));
         }

@@ -24,7 +24,6 @@ use super::ends::Ends;
 use super::saving::delete;
 use crate::authoring::survey::record_request;
 use crate::job::JobState;
-use crate::lending::admission::admitted_options;
 use crate::lending::safekeeping::{Header, Unreadable};
 use crate::running::assets::Assets;
 use crate::running::source::{BlobSource, Holders, LARGE_BYTES};
@@ -197,14 +196,14 @@ impl DormantJobs {
 
 /// True if the author has closed a job on the disk, or has been absent for too long.
 fn is_over(ctx: &Context, ends: &Ends, dormant: &Dormant) -> bool {
-    let keep = ctx.node.admission.keep(&dormant.announcement.manifest().options);
+    let keep = ctx.node.admission.keep(&dormant.announcement.manifest().description.options);
     ends.has_ended(&dormant.announcement.location().job) || dormant.absent_for() >= keep
 }
 
 /// True if the owner's rules do not allow a job on the disk beside the jobs `allowed`.
 fn is_refused(ctx: &Context, dormant: &Dormant, allowed: &[(Dormant, Option<Assets>)]) -> bool {
     let Manifest { author, swarm, .. } = &**dormant.announcement.manifest();
-    let options = &admitted_options(dormant.announcement.manifest());
+    let options = &dormant.announcement.manifest().description.options;
     let others = allowed.iter().map(|(other, _)| other.announcement.manifest());
     let jobs = others.filter(|other| other.author == *author && other.swarm == *swarm).count();
     let is_here = ctx.node.lends && *swarm == ctx.node.swarm;
@@ -276,9 +275,9 @@ fn open_assets(
         }
         Some(cached)
     };
-    let program = Some(manifest.program).filter(|name| files.find(&name.id).is_none());
+    let program = Some(manifest.code).filter(|name| files.find(&name.id).is_none());
     if program.is_some_and(|name| name.len <= LARGE_BYTES) {
         return None;
     }
-    manifest.data.iter().map(|mount| mount.blob).chain(program).map(open).collect()
+    manifest.description.data.iter().map(|mount| mount.blob).chain(program).map(open).collect()
 }

@@ -64,7 +64,7 @@ pub(super) fn on_saved(ctx: &mut Context, job: JobId, number: u32, mut saved: Sa
         }
     }
     keeping.problem = saved.error.map(|error| {
-        let name = printable(&state.manifest.name);
+        let name = printable(&state.manifest.description.name);
         let message = format!("a restart would lose work for `{name}`: {error}");
         Diagnostic::new(message, "make room on its disk, or let it have more with --disk SIZE")
     });

@@ -76,7 +76,7 @@ impl EventLoop {
         }
         JobSnapshot {
             job: state.manifest.id().to_string(),
-            name: printable(&state.manifest.name),
+            name: printable(&state.manifest.description.name),
             own: state.author.is_some(),
             away: state.is_author_absent(),
             chunks,

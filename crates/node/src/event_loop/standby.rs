@@ -89,11 +89,11 @@ impl Standby {
             && state.opened.elapsed() >= TUNING.preparing_after
             && let Some(compilation) = ctx.node.pool.compilation(program)
         {
-            if state.description.native.is_some() {
+            if state.manifest.description.is_native() {
                 let hint = "wait: it is unpacked once per machine";
                 return Some(StandbyNotice::of(Cause::Preparing, "unpacking the program", hint));
             }
-            let bytes = state.manifest.program.len;
+            let bytes = state.manifest.code.len;
             return Some(StandbyNotice::compiling(bytes, compilation, is_crowded));
         }
         if let Some(shortage) = state.postponed.shortage() {
@@ -117,7 +117,7 @@ impl Standby {
         if let Some(chunk) = state.long_runs.asleep.first() {
             let message = format!(
                 "chunk {} has only slept for a minute or more",
-                state.manifest.first_chunk + chunk.0
+                state.manifest.description.first_chunk + chunk.0
             );
             let hint = "it may wait for something that is not on that machine: `essaim logs` shows what it has printed, and --timeout ends such chunks";
             return Some(StandbyNotice::of(Cause::LongRunning, message, hint));

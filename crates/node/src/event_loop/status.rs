@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use essaim_jobs::manifest::Name;
 use essaim_jobs::{ChunkIndex, Diagnostic, Leaf, Manifest, NodeId, printable_line};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -144,7 +143,7 @@ impl StatusBoard {
             let running = free.min(held);
             free -= running;
             JobStatus {
-                name: printable(&job.name),
+                name: printable(&job.description.name),
                 held,
                 running,
                 percents: self.gauges.of(number),
@@ -160,7 +159,7 @@ impl StatusBoard {
         let (held, running) = me.map_or((0, 0), |me| (me.held, u64::from(me.load.running)));
         let absent_for = state.author_heard.elapsed();
         JobStatus {
-            name: printable(&state.manifest.name),
+            name: printable(&state.manifest.description.name),
             held,
             running,
             percents: self.gauges.of(state.number),
@@ -200,8 +199,8 @@ fn refresh(state: &mut JobState, node: &LocalNode, connected: &HashSet<NodeId>) 
 }
 
 /// Returns a job's name, made safe for printing on a terminal.
-pub(super) fn printable(name: &Name) -> String {
-    printable_line(name.as_str())
+pub(super) fn printable(name: &str) -> String {
+    printable_line(name)
 }
 
 #[cfg(test)]

@@ -84,10 +84,11 @@ impl Tabs {
     ) {
         let manifest = &state.manifest;
         let is_own = state.author.is_some() || manifest.author == ctx.node.owner();
-        let is_allowed =
-            is_own || ctx.node.net.swarm().is_private() && state.description.allows_browsers();
+        let is_allowed = is_own
+            || ctx.node.net.swarm().is_private() && state.manifest.description.allows_browsers;
         if is_allowed && !state.is_open() {
-            let obstacle = offer::obstacle(&state.description);
+            let obstacle = offer::obstacle(&state.manifest.description);
+            let spec = offer::for_volunteers(spec);
             self.candidates.insert(state.number, Candidate { program, spec, obstacle });
         }
     }
@@ -157,7 +158,12 @@ impl Tabs {
             TabEvent::Store(blob, to) => {
                 let jobs = self.chosen.keys().filter_map(|number| ctx.jobs.numbered(*number));
                 let mut files = jobs.flat_map(|job| {
-                    job.manifest.data.iter().map(|file| file.blob).chain([job.manifest.program])
+                    job.manifest
+                        .description
+                        .data
+                        .iter()
+                        .map(|file| file.blob)
+                        .chain([job.manifest.code])
                 });
                 if self.link.is_some() && files.any(|file| file.id == blob) {
                     let _ = to.send(Arc::clone(&ctx.node.blobs));
@@ -320,7 +326,7 @@ impl Tabs {
                 continue;
             };
             if candidate.obstacle.is_none() && state.is_of_user() && jobs.len() < JOBS {
-                jobs.push(printable(&state.manifest.name));
+                jobs.push(printable(&state.manifest.description.name));
             }
             if let Some(author) = &mut state.author {
                 author.evidence.on_standby(BROWSERS, notice, Instant::now());
@@ -404,7 +410,7 @@ fn carry_out(
     }
     let Some(state) = ctx.jobs.get(&job) else { return };
     if !chunks.is_empty() {
-        let role = state.manifest.role;
+        let role = state.manifest.description.purpose.role();
         ctx.node.pool.submit(Request::Run { job: number.into(), role, chunks });
     }
     if !fetched.is_empty() && !state.prefetch.push(fetched.clone()) {

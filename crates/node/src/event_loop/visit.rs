@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use essaim_base::description::Description;
 use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, NodeId, bounds, decode};
 use essaim_store::Blobs;
 use essaim_worker::{Chunk, ProgramId, Request};
@@ -24,7 +23,7 @@ use crate::tabs::messages::{
     ALIVE_EVERY, INPUT_BYTES, JOBS, OUTPUT_BYTES, Order, PART_BYTES, Reply, SILENCE, WINDOW,
     framed, unframed,
 };
-use crate::tabs::offer::obstacle;
+use crate::tabs::offer::{for_volunteers, obstacle};
 
 /// Maximum length of all inputs in memory, in bytes.
 const INPUTS_BYTES: usize = 4 * INPUT_BYTES as usize;
@@ -189,9 +188,12 @@ impl Visit {
         if manifest.author != self.author || self.jobs.len() >= JOBS {
             return Err(format!("it takes {JOBS} jobs, of the link's author alone"));
         }
-        let refusal = ctx.node.admission.refusal(&self.author, &manifest.options, self.jobs.len());
-        let refusal =
-            refusal.map(|notice| notice.text).or_else(|| obstacle(&Description::of(&manifest)));
+        let refusal = ctx.node.admission.refusal(
+            &self.author,
+            &manifest.description.options,
+            self.jobs.len(),
+        );
+        let refusal = refusal.map(|notice| notice.text).or_else(|| obstacle(&manifest.description));
         refusal.map_or(Ok(manifest), |text| Err(text.message))
     }
 
@@ -202,7 +204,7 @@ impl Visit {
             watch::channel(Holders { author: Some(self.gate), others, is_patient: false });
         let source = BlobSource::shared(&ctx.node.blobs, &ctx.node.net, holders, Some(self.author));
         let number = ctx.jobs.take_number();
-        let program = program_of(&manifest, None);
+        let program = program_of(&manifest);
         let described = Arc::clone(&manifest);
         ctx.tasks.spawn_event(async move {
             tokio::select! {
@@ -236,7 +238,13 @@ impl Visit {
         match (assets, self.jobs.values_mut().find(|job| job.number == number)) {
             (Ok(assets), Some(job)) => {
                 let Assets { program, data, .. } = job.assets.insert(assets).clone();
-                programs.give(ctx, number, spec(&job.manifest, data), job.program, program);
+                programs.give(
+                    ctx,
+                    number,
+                    for_volunteers(spec(&job.manifest, &data)),
+                    job.program,
+                    program,
+                );
             }
             (assets, _) => self.answer(|job| job.number == number, assets.err().map(String::from)),
         }
@@ -300,7 +308,7 @@ impl Visit {
         };
         ctx.node.pool.submit(Request::Run {
             job: job.number.into(),
-            role: job.manifest.role,
+            role: job.manifest.description.purpose.role(),
             chunks: vec![chunk],
         });
         Some(())

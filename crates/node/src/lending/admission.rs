@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use essaim_base::description::Description;
-use essaim_jobs::{AuthorId, JobOptions, Manifest, bounds};
+use essaim_jobs::{AuthorId, Description, JobOptions, Manifest};
 use essaim_worker::native::Host;
 
 use crate::observing::diagnosis::Cause;
@@ -68,7 +67,8 @@ impl Admission {
         options: &JobOptions,
         jobs: usize,
     ) -> Option<StandbyNotice> {
-        let chunk_time = Duration::from_millis(options.limits.millis);
+        // A job without a limit is not refused for that: its chunks get the owner's limit.
+        let chunk_time = options.limits.time().unwrap_or_default();
         let (cause, message, hint) = if !self.serves(author) {
             (Cause::Refuses, "it does not work for this author".to_owned(), "ask its owner")
         } else if let Some(most) = self.max_chunk_time.filter(|most| chunk_time > *most) {
@@ -94,16 +94,6 @@ impl Admission {
     }
 }
 
-/// Returns the options by which a job is admitted. A native one with the highest time limit may have none of its user's. It is
-/// not refused for that, but its chunks get the owner's limit.
-pub(crate) fn admitted_options(manifest: &Manifest) -> JobOptions {
-    let mut options = manifest.options;
-    if manifest.is_native() && options.limits.millis == bounds::CHUNK_MILLIS {
-        options.limits.millis = 0;
-    }
-    options
-}
-
 /// Returns the reason why a node with `cores` cores does not run the native program of a job.
 /// `is_own` is true for a job of the node's user.
 pub(crate) fn native_refusal(
@@ -112,21 +102,21 @@ pub(crate) fn native_refusal(
     cores: u16,
     is_own: bool,
 ) -> Option<StandbyNotice> {
-    let Description { native, as_here, env, extras, .. } = Description::of(manifest);
-    let native = native?;
+    let Description { program, env, .. } = &manifest.description;
+    let native = program.native()?;
     let Some(host) = host.filter(|host| is_own || host.terms.lends) else {
         let hint = "its owner can allow native programs with `essaim join --native`";
         return Some(StandbyNotice::of(Cause::Refuses, "it runs no native programs", hint));
     };
-    host.refusal(&native, &env, extras.gpus, cores)
-        .or_else(|| host.refusal_as_here(&as_here?, &env))
+    host.refusal(native, env, native.gpus, cores)
+        .or_else(|| host.refusal_as_here(native.as_here.as_ref()?, env))
         .map(|text| StandbyNotice::new(Cause::Refuses, text))
 }
 
 /// Returns the reason why a node refuses a job that is to be kept without end. Only a private swarm does that.
 pub(crate) fn endless_refusal(options: &JobOptions, is_private: bool) -> Option<StandbyNotice> {
     let message = "it keeps no job of a stranger without end";
-    (options.is_kept_endlessly() && !is_private)
+    (options.keep_seconds.is_none() && !is_private)
         .then(|| StandbyNotice::of(Cause::Refuses, message, "add --keep 7d"))
 }
 
@@ -136,7 +126,7 @@ mod tests {
 
     #[test]
     fn only_a_private_swarm_keeps_a_job_without_end() {
-        let endless = JobOptions { keep_seconds: bounds::KEEP_ENDLESS, ..JobOptions::default() };
+        let endless = JobOptions { keep_seconds: None, ..JobOptions::default() };
         assert!(endless_refusal(&endless, false).is_some());
         assert!(endless_refusal(&endless, true).is_none());
         assert!(endless_refusal(&JobOptions::default(), false).is_none());
@@ -169,14 +159,14 @@ mod tests {
     #[test]
     fn long_chunks_are_refused_and_absent_authors_forgotten_earlier() {
         let options = JobOptions::default();
-        let chunk_time = Duration::from_millis(options.limits.millis);
+        let chunk_time = options.limits.time().unwrap();
         let admission = Admission { max_chunk_time: Some(chunk_time), ..Admission::default() };
         assert_eq!(refuses(&admission, STRANGER, 0), None);
         let less = Some(chunk_time - Duration::from_millis(1));
         let admission = Admission { max_chunk_time: less, ..Admission::default() };
         assert_eq!(refuses(&admission, STRANGER, 0), Some(Cause::Refuses));
 
-        let wanted = Duration::from_secs(options.keep_seconds.into());
+        let wanted = Duration::from_secs(options.keep_seconds.unwrap().into());
         assert_eq!(Admission::default().keep(&options), wanted);
         let [hour, second] = [3_600, 1].map(|seconds| {
             let max_keep = Some(Duration::from_secs(seconds));

@@ -57,7 +57,7 @@ fn need_of(Header { announcement, heard_ms, .. }: &Header) -> Need {
     let manifest = &announcement.manifest.body;
     let absent_for = since_1970().saturating_sub(Duration::from_millis(*heard_ms));
     // The steps of an open job have changed nothing yet, and run again if anybody still waits for them.
-    if manifest.is_open() || absent_for >= keep_time(&manifest.options) {
+    if manifest.is_open() || absent_for >= keep_time(&manifest.description.options) {
         Need::Nothing
     } else if announcement.location.body.left {
         Need::All

@@ -57,7 +57,8 @@ impl Header {
     /// `-S` never has on its disk.
     fn encode(&self, swarm: &SwarmName) -> Vec<u8> {
         let mut bytes = encode(self);
-        let mut variables = self.announcement.manifest.body.variables().iter();
+        let job = &self.announcement.manifest.body.description;
+        let mut variables = job.env.iter().chain(&job.chunk_env);
         let has_secret =
             variables.any(|(name, value)| is_secret_variable(name.as_str(), value.as_str()));
         let Some(key) = swarm.storage_key().filter(|_| has_secret) else { return bytes };

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use essaim_jobs::as_here::AsHere;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
 use essaim_jobs::tree::TablePage;
 use essaim_jobs::{BlobRef, ChunkInput, NodeId, bounds, printable_line};
@@ -90,7 +89,8 @@ impl ChunkLabels {
     #[doc(hidden)]
     #[must_use]
     pub fn needs_cache_option(&self) -> bool {
-        self.segment.manifest.is_native() && AsHere::of(&self.segment.manifest).is_none()
+        self.segment.manifest.is_native()
+            && self.segment.manifest.description.program.as_here().is_none()
     }
 
     /// Returns the number of chunks in the job.
@@ -143,7 +143,9 @@ impl ChunkLabels {
 
     /// Returns the values of a chunk, or its short input, if they are one line.
     fn line(&mut self, chunk: u32) -> Option<Bytes> {
-        if matches!(self.input(chunk)?, ChunkInput::Blob(_)) && self.segment.manifest.values == 0 {
+        if matches!(self.input(chunk)?, ChunkInput::Blob(_))
+            && self.segment.manifest.description.values == 0
+        {
             return None;
         }
         self.values(chunk).filter(|line| !line.contains(&b'\n'))
@@ -155,7 +157,7 @@ impl ChunkLabels {
     /// # Errors
     /// Returns an error if the path does not fit the chunk, or if the chunk table cannot be read.
     pub fn replace_in_path(&mut self, chunk: u32, path: &str) -> Result<String, PlaceholderError> {
-        let values = self.segment.manifest.values;
+        let values = self.segment.manifest.description.values;
         let number = self.number(chunk);
         match (values > 0).then(|| self.values(chunk)).flatten() {
             Some(input) => replace_in_path(path, values, &input, number),
@@ -235,7 +237,7 @@ impl ChunkLabels {
         let inputs = &self.segment.inputs;
         let mut part = inputs.text_part(chunk)?;
         // Only the first job of a run has the beginning of standard input.
-        if part.path.is_none() && self.segment.manifest.first_chunk > 0 {
+        if part.path.is_none() && self.segment.manifest.description.first_chunk > 0 {
             return None;
         }
         // With a heading, an input is longer than its part of the text.

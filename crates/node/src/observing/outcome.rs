@@ -72,9 +72,9 @@ impl JobOutcome {
         ChunkLabels::new(segment).complete(&mut findings, me);
         JobOutcome {
             job: manifest.id().to_string(),
-            name: manifest.name.as_str().to_owned(),
+            name: manifest.description.name.clone(),
             chunks: manifest.chunks,
-            first_chunk: manifest.first_chunk,
+            first_chunk: manifest.description.first_chunk,
             sealed: sealed.len() as u32,
             failed: failed.len() as u32,
             failed_chunks: Some(failed).filter(is_short),
@@ -104,7 +104,7 @@ impl JobOutcome {
         let set = |chunks: &[u32]| Some(chunks.iter().copied().collect()).filter(is_short);
         JobOutcome {
             job: manifest.id().to_string(),
-            name: manifest.name.as_str().to_owned(),
+            name: manifest.description.name.clone(),
             chunks: *count,
             first_chunk: 0,
             sealed: count - cancelled.len() as u32,

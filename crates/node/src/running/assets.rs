@@ -6,14 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_base::blob::Blob;
-use essaim_base::description::Description;
-use essaim_jobs::lasting::PACK;
-use essaim_jobs::native::layer_of;
-use essaim_jobs::{BlobId, BlobRef, Manifest, encode};
+use essaim_jobs::{BlobRef, Manifest, MountKind, encode};
 use essaim_store::CachedBlob;
 use essaim_view::pack::Pack;
 use essaim_view::sight::View;
-use essaim_worker::native::{Host, Layer, has_common_data};
+use essaim_worker::native::{Host, has_common_data};
 use essaim_worker::{
     Author, DataFile, Held, Input, Mode, PROGRAM_BYTES, ProgramId, ProgramSpec, Stretch,
 };
@@ -56,6 +53,7 @@ impl Assets {
                 .unwrap_or_default();
         }
         let absent = manifest
+            .description
             .data
             .iter()
             .map(|file| file.blob)
@@ -64,11 +62,11 @@ impl Assets {
         cache
             .check(source.payer, absent.iter().map(|blob| blob.len).sum())
             .map_err(BlobError::Disk)?;
-        let mut data = Vec::with_capacity(manifest.data.len());
-        for mount in &manifest.data {
-            if spared.contains(&mount.blob) && layer_of(mount.name.as_str()).is_some() {
+        let mut data = Vec::with_capacity(manifest.description.data.len());
+        for mount in &manifest.description.data {
+            if spared.contains(&mount.blob) && mount.kind.layer().is_some() {
                 data.push(DataFile {
-                    name: mount.name.as_str().to_owned(),
+                    kind: mount.kind.clone(),
                     len: mount.blob.len,
                     file: Default::default(),
                 });
@@ -78,20 +76,20 @@ impl Assets {
             let Blob::File { file, .. } = blob else {
                 return Err(missing("its data is not in a file".into()));
             };
-            let file = DataFile::of(mount.name.as_str().to_owned(), file);
+            let file = DataFile::of(mount.kind.clone(), file);
             data.push(
                 file.map_err(|error| missing(format!("cannot read its data: {}", error.kind())))?,
             );
             held.push(partial);
         }
-        if manifest.program.len > PROGRAM_BYTES {
-            return Err(missing(format!("its program has {} bytes", manifest.program.len)));
+        if manifest.code.len > PROGRAM_BYTES {
+            return Err(missing(format!("its program has {} bytes", manifest.code.len)));
         }
         // The program comes last, so that it does not occupy memory while the data files are
         // fetched.
         let found = match program {
             Some(bytes) => (Blob::Memory(bytes), None),
-            None => source.get(manifest.program, Form::BySize).await?,
+            None => source.get(manifest.code, Form::BySize).await?,
         };
         let program = match found {
             (Blob::Memory(bytes), _) => bytes.into(),
@@ -106,36 +104,21 @@ impl Assets {
 }
 
 /// Returns the identifier of a job's program in the worker pool.
-pub fn program_of(manifest: &Manifest, description: Option<&Description>) -> ProgramId {
-    let mode =
-        Mode { metered: manifest.options.limits.fuel.is_some(), strict: manifest.options.strict };
-    let Some(Description { native: Some(native), extras, as_here, lasting, .. }) = description
-    else {
-        return ProgramId { hash: manifest.program.id.0, mode };
+pub fn program_of(manifest: &Manifest) -> ProgramId {
+    let job = &manifest.description;
+    let Some(native) = job.program.native() else {
+        let mode = Mode { metered: job.options.limits.fuel.is_some(), strict: job.options.strict };
+        return ProgramId { hash: manifest.code.id.0, mode };
     };
     let (mut parts, data): (Vec<_>, Vec<_>) =
-        manifest.data.iter().partition(|file| layer_of(file.name.as_str()).is_some());
-    if as_here.is_none() && has_common_data(native, data.iter().map(|file| file.blob.len).sum()) {
+        job.data.iter().partition(|file| file.kind.layer().is_some());
+    let data_bytes = data.iter().map(|file| file.blob.len).sum();
+    if native.as_here.is_none() && has_common_data(native, data_bytes) {
         parts.extend(data);
     }
-    let platform = as_here.as_ref().map(|as_here| (&as_here.platform, lasting.has_pack));
     // No WebAssembly program can have this hash.
-    let hash = blake3::derive_key(
-        "essaim 2026 native program v1",
-        &encode(&(manifest.program, native, parts, &extras.software, extras.gpus > 0, platform)),
-    );
-    ProgramId::plain(hash)
-}
-
-/// Returns the identifier of each layer of a native job's environment, and the indices of its parts among the data files.
-fn layers(manifest: &Manifest) -> Vec<(BlobId, Vec<usize>)> {
-    let layer = |at: &usize| layer_of(manifest.data[*at].name.as_str());
-    let parts: Vec<usize> = (0..manifest.data.len()).filter(|at| layer(at).is_some()).collect();
-    let named = |parts: &[usize]| {
-        let blobs: Vec<BlobRef> = parts.iter().map(|at| manifest.data[*at].blob).collect();
-        (BlobId::of(&encode(&blobs)), parts.to_vec())
-    };
-    parts.chunk_by(|one, other| layer(one) == layer(other)).map(named).collect()
+    let all = encode(&(manifest.code, native.preparation(), parts));
+    ProgramId::plain(blake3::derive_key("essaim 2026 native program v2", &all))
 }
 
 /// Returns the parts of a job's software that need no transfer, because this machine has unpacked their layers for an
@@ -145,87 +128,30 @@ pub fn unpacked(manifest: &Manifest, host: Option<&Host>, is_checked: bool) -> B
     if !has_software(manifest) {
         return BTreeSet::new();
     }
-    let Description { as_here, lasting, .. } = Description::of(manifest);
-    let are_needless = !lasting.has_pack && as_here.is_some_and(|job| host.shows_all(&job));
-    let here = layers(manifest)
+    let as_here = manifest.description.program.as_here();
+    let are_needless = as_here.is_some_and(|job| !job.has_pack && host.shows_all(job));
+    let here = manifest
+        .description
+        .layers()
         .into_iter()
         .filter(|(id, _)| are_needless || host.has_layer(*id, is_checked));
-    here.flat_map(|(_, parts)| parts).map(|at| manifest.data[at].blob).collect()
+    here.flat_map(|(_, parts)| parts).map(|at| manifest.description.data[at].blob).collect()
 }
 
 /// Returns the view that the chunks of a job get of the pack among its data files.
 pub fn packed_view(data: &[DataFile]) -> Held {
-    let parts = data.iter().filter(|file| file.name.starts_with(PACK));
+    let parts = data.iter().filter(|file| file.kind == MountKind::Pack);
     let parts = parts.filter_map(|part| part.file.clone().into_file()).collect();
     Held(Some(Arc::new(View::new(Arc::new(Pack::new(parts))))))
 }
 
 fn has_software(manifest: &Manifest) -> bool {
-    !Description::of(manifest).extras.software.is_empty()
+    !manifest.description.program.software().is_empty()
 }
 
 /// Returns the part of a job's manifest needed by the worker pool. The author counts as a stranger.
-pub fn spec(manifest: &Manifest, data: Arc<[DataFile]>) -> ProgramSpec {
-    spec_of(manifest, Description::of(manifest), data)
-}
-
-/// Works as [`spec`] does, with the decoded description of the job.
-pub fn spec_of(
-    manifest: &Manifest,
-    description: Description,
-    data: Arc<[DataFile]>,
-) -> ProgramSpec {
-    let Description {
-        name,
-        native,
-        as_here,
-        argv,
-        values,
-        invoke,
-        env,
-        chunk_env,
-        has_trees,
-        keeps_rest,
-        extras,
-        lasting,
-        ..
-    } = description;
-    let (environment, data) = match native {
-        Some(_) => {
-            let is_packed = |file: &DataFile| lasting.has_pack && file.name.starts_with(PACK);
-            let others =
-                data.iter().filter(|file| layer_of(&file.name).is_none() && !is_packed(file));
-            let layer = |(id, parts): (_, Vec<usize>)| Layer {
-                id,
-                parts: parts.into_iter().filter_map(|at| data.get(at).cloned()).collect(),
-            };
-            (layers(manifest).into_iter().map(layer).collect(), others.cloned().collect())
-        }
-        None => (Arc::default(), data),
-    };
-    ProgramSpec {
-        native,
-        as_here,
-        lasting,
-        environment,
-        name,
-        argv,
-        values,
-        invoke,
-        ok: manifest.options.ok,
-        env,
-        chunk_env,
-        data: data.into(),
-        out_files: manifest.out_files.iter().map(|file| file.path.as_str().to_owned()).collect(),
-        // The seed depends on the program alone, so that the same chunk gives the same output in
-        // every job.
-        seed: manifest.program.id.0,
-        limits: manifest.options.limits,
-        has_trees,
-        keeps_rest,
-        first_memory: None,
-        extras,
-        has_disk: false,
-        author: Author::Other(manifest.author),
-    }
+pub fn spec(manifest: &Manifest, data: &[DataFile]) -> ProgramSpec {
+    // The seed depends on the program alone, so that the same chunk gives the same output in every job.
+    let spec = ProgramSpec::of(&manifest.description, manifest.code.id.0, data);
+    ProgramSpec { author: Author::Other(manifest.author), ..spec }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_base::locking::Locking;
-use essaim_jobs::lasting::{PIECE_BYTES, PIECES};
+use essaim_jobs::checkpoint::{PIECE_BYTES, PIECES};
 use essaim_jobs::{BlobId, JobId, NodeId, bounds, encode};
 use essaim_net as net;
 use essaim_os::file::AtOffset;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use essaim_jobs::ChunkIndex;
-use essaim_jobs::lasting::LONG;
+use essaim_jobs::step::LONG;
 use tokio::time::Instant;
 
 /// Runs of a job's native chunks at this node.

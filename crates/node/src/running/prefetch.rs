@@ -8,7 +8,6 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use essaim_base::description::{Description, Purpose};
 use essaim_base::locking::Locking;
 use essaim_jobs::placeholder::replace_in_path;
 use essaim_jobs::{ChunkIndex, Manifest};
@@ -67,8 +66,6 @@ pub struct PrefetchConfig {
     pub number: u32,
     /// Manifest that describes the job.
     pub manifest: Arc<Manifest>,
-    /// Description of the job, decoded from the manifest.
-    pub description: Description,
     /// Source of the inputs.
     pub source: BlobSource,
     /// Runs of this node's user, of which the job may be one.
@@ -190,9 +187,10 @@ async fn run(
     let manifest = Arc::clone(&config.manifest);
     let source = config.source.clone();
     let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
-    let is_open = config.description.purpose == Purpose::Steps;
+    let is_open = config.manifest.is_open();
     let job = config.manifest.id();
-    let on_demand = if config.pack.is_some() { None } else { config.description.as_here.as_ref() };
+    let on_demand =
+        if config.pack.is_some() { None } else { config.manifest.description.program.as_here() };
     let views = on_demand.map(|as_here| {
         JobViews::new(
             job,
@@ -273,9 +271,11 @@ async fn run(
                     config.input_watch.watch((config.number, Some(chunk)), watched);
                     let ticket = ticket(config.number, chunk);
                     // The random numbers of a step must not depend on its place in the job.
-                    let chunk = if is_open { 0 } else { config.manifest.first_chunk + chunk.0 };
-                    let step =
-                        step.or_else(|| config.description.lasting.step.clone().map(Box::new));
+                    let chunk =
+                        if is_open { 0 } else { config.manifest.description.first_chunk + chunk.0 };
+                    let step = step.or_else(|| {
+                        config.manifest.description.program.step().cloned().map(Box::new)
+                    });
                     let mut chunk = Chunk {
                         file,
                         tree,
@@ -284,12 +284,10 @@ async fn run(
                         checkpoint,
                         ..Chunk::new(ticket, chunk, input)
                     };
-                    chunk.share.memory_bytes = config
-                        .description
-                        .extras
-                        .memory
-                        .as_ref()
-                        .and_then(|memory| own_limit(memory, config.manifest.values, &chunk));
+                    chunk.share.memory_bytes =
+                        config.manifest.description.chunk_memory.as_ref().and_then(|memory| {
+                            own_limit(memory, config.manifest.description.values, &chunk)
+                        });
                     chunks.push(chunk);
                 }
                 Err(error) => {
@@ -301,7 +299,7 @@ async fn run(
             }
         }
         let job = config.number;
-        let role = config.manifest.role;
+        let role = config.manifest.description.purpose.role();
         match place {
             Some(Ok(place)) => place.send(TabEvent::Fetched(job, chunks)),
             _ => config.pool.submit(Request::Run { job: job.into(), role, chunks }),

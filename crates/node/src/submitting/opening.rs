@@ -4,14 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use essaim_base::blob::{Blob, HEAVY_BYTES};
-use essaim_base::description::Purpose;
-use essaim_jobs::as_here::AsHere;
-use essaim_jobs::bounds::{self};
 use essaim_jobs::{
-    AuthorId, Keypair, Limits, Manifest, ManifestError, Mount, Signed, ability, encode,
+    AuthorId, Keypair, Limits, Manifest, ManifestError, Mount, Signed, bounds, encode,
 };
 use essaim_net as net;
-use essaim_store::{CacheKey, Code, Demands, Draft, Inputs, JobRow, SavedJob, StoreError};
+use essaim_store::{CacheKey, Draft, Inputs, JobRow, SavedJob, StoreError};
 use essaim_view::survey::are_alike;
 use essaim_worker::{DataFile, Input, Stretch};
 use futures::future::Either;
@@ -24,7 +21,7 @@ use crate::authoring::holders::holders;
 use crate::authoring::job_handle::{Job, Progress};
 use crate::authoring::reputation::{credible, distrusted};
 use crate::event_loop::Command;
-use crate::job::{AuthorSide, DefaultLimits, EngineKind};
+use crate::job::{AuthorSide, EngineKind};
 use crate::running::assets::Assets;
 use crate::running::source::{BlobSource, Holders};
 use crate::segment::Segment;
@@ -67,7 +64,7 @@ impl Node {
         manifest: &Manifest,
         is_wanted: impl Fn(&SavedJob) -> bool,
     ) -> Result<Option<SavedJob>, StoreError> {
-        let limits = manifest.options.limits;
+        let limits = manifest.description.options.limits;
         let is_same = |saved: &SavedJob| {
             let row = saved.row();
             let other = &saved.row().manifest.body;
@@ -76,10 +73,10 @@ impl Node {
                 && other.pages == manifest.pages;
             !row.remote
                 && same_work
-                && Limits { millis: limits.millis, ..other.options.limits } == limits
-                && other.options.trust == manifest.options.trust
-                && other.options.copies == manifest.options.copies
-                && other.out_files == manifest.out_files
+                && Limits { millis: limits.millis, ..other.description.options.limits } == limits
+                && other.description.options.trust == manifest.description.options.trust
+                && other.description.options.copies == manifest.description.options.copies
+                && other.description.out_files == manifest.description.out_files
                 && other.author == manifest.author
                 && other.swarm == manifest.swarm
         };
@@ -92,9 +89,9 @@ impl Node {
     /// # Errors
     /// Returns an error if the home has not the author's key, if the job belongs to another swarm,
     /// or if its files cannot be read or fetched.
-    pub async fn attach(&self, mut saved: SavedJob) -> Result<Job, SubmitError> {
+    pub async fn attach(&self, saved: SavedJob) -> Result<Job, SubmitError> {
         let manifest = &saved.row().manifest.body;
-        if manifest.swarm != self.swarm && !manifest.is_converted() {
+        if manifest.swarm != self.swarm {
             return Err(SubmitError::OtherSwarm);
         } else if manifest.is_native() && !self.net.swarm().is_private() {
             return Err(NO_NATIVE.into());
@@ -102,10 +99,6 @@ impl Node {
         let author = self.author(saved.author_key()?)?;
         if manifest.author.0 != author.public() {
             return Err(SubmitError::NotTheAuthor);
-        }
-        if manifest.is_converted() {
-            let signed = Signed::sign(manifest.in_swarm(self.swarm)?, &author);
-            saved.set_manifest(signed);
         }
         self.open(saved, author, true).await
     }
@@ -115,7 +108,7 @@ impl Node {
         // Another version of essaim, whose engine differs, may have submitted the job.
         let for_later = saved.cache_key()? == Some(cache_key(&saved.row().manifest.body));
         let program = Arc::new(saved.program().map_err(StoreError::from)?);
-        let program = Stretch::new(program, 0, saved.row().manifest.body.program.len, None);
+        let program = Stretch::new(program, 0, saved.row().manifest.body.code.len, None);
         let (row, inputs, outputs) = saved.open()?;
         let inputs = Arc::new(inputs);
         let outputs = Arc::new(outputs);
@@ -135,12 +128,11 @@ impl Node {
             watch::channel(Progress { sealed, given_up, chunks, ..Progress::default() });
         let (ended, ending) = oneshot::channel();
         let manifest = Arc::new(row.manifest.body.clone());
-        let kind = || EngineKind::new(manifest.options.strict, &essaim_worker::tag());
-        let input_bytes = inputs.mean_bytes();
+        let kind = || EngineKind::new(manifest.description.options.strict, &essaim_worker::tag());
         let holdings = self.net.holdings().clone();
         let all = Arc::clone(&inputs);
         let done = outputs.sealed();
-        let holders = match input_bytes >= HEAVY_BYTES && !holdings.is_empty() {
+        let holders = match manifest.input_bytes >= HEAVY_BYTES && !holdings.is_empty() {
             true => {
                 spawn_blocking(move || holders(&all, &holdings, &done)).await.unwrap_or_default()
             }
@@ -160,7 +152,6 @@ impl Node {
             sealed,
             given_up,
             by: outputs.counts_by_worker(),
-            serves: outputs.runs().serves(),
             distrusted: distrusted(&self.home)?,
             credible: credible(&self.home)?,
             handed: None,
@@ -174,15 +165,7 @@ impl Node {
             usage: Default::default(),
             acquainted: Default::default(),
             newcomers: Default::default(),
-            input_bytes,
-            defaults: DefaultLimits {
-                is_unbounded: outputs.runs().is_unbounded(),
-                // A chunk that can be divided needs no more memory.
-                grows: outputs.runs().grows() && inputs.cutting().is_none(),
-                is_endless: outputs.runs().is_endless(),
-            },
             holders,
-            informed: Default::default(),
             trouble: None,
             evidence: Default::default(),
         };
@@ -228,22 +211,16 @@ impl Node {
     #[doc(hidden)]
     pub async fn submit_or_find(
         &self,
-        NewJob { description, program, mut draft, reuse }: NewJob,
+        NewJob { description, program, mut draft, reuse, is_fresh }: NewJob,
         is_wanted: Option<impl Fn(&SavedJob) -> bool>,
     ) -> Result<Either<Job, SavedJob>, SubmitError> {
-        let is_native = description.native.is_some();
+        let is_native = description.is_native();
         if is_native && self.native.is_none() {
             return Err(NO_NATIVE.into());
         }
         let author = self.home.keypair("author")?;
         let chunks = draft.chunks() as u32;
         let pages = draft.pages().map_err(StoreError::from)?;
-        let has_values = description.values > 0 && description.purpose != Purpose::Combine;
-        let long_values = (has_values && draft.has_blobs()).then_some(ability::LONG_VALUES);
-        let is_large =
-            draft.is_large() || description.options.limits.output_bytes > bounds::BLOB_BYTES;
-        let mut needs = if is_native { Vec::new() } else { needs(&program).to_vec() };
-        needs.extend(long_values.into_iter().chain(is_large.then_some(ability::LARGE)));
         let manifest = Manifest {
             chunks,
             pages,
@@ -251,14 +228,15 @@ impl Node {
             swarm: self.swarm,
             created_ms: since_1970().as_millis() as u64,
             nonce: rand::random(),
-            ..description.manifest(program.blob(), &needs)?
+            input_bytes: draft.input_bytes(),
+            ..Manifest::new(description, program.blob())
         };
         manifest.check()?;
         let bytes = encode(&manifest).len();
-        if bytes > bounds::MANIFEST_BYTES {
+        if bytes > bounds::NEW_MANIFEST_BYTES {
             return Err(SubmitError::TooLarge(bytes));
         }
-        let Demands { is_fresh, wrong_below: asked, .. } = draft.demands();
+        let asked = draft.wrong_below();
         if let Some(is_wanted) = is_wanted
             && let Some(saved) =
                 self.same_job(&manifest, |saved| saved.wrong_below() == asked && is_wanted(saved))?
@@ -285,23 +263,10 @@ impl Node {
 
 /// Returns the manifest that a `new` job with a view would have in the run of an `old` one, if their runs are alike.
 fn in_run_of(old: &Manifest, new: &Manifest, home: &Path) -> Option<Manifest> {
-    let own = AsHere::of(new)?;
-    let run =
-        AsHere::of(old)?.run.filter(|run| own.run.is_some_and(|own| are_alike(home, [own, *run])));
-    let (name, value) = AsHere { run: Some(run?), ..own }.variable();
+    let run = old.description.program.as_here()?.run?;
     let mut moved = new.clone();
-    moved.env.iter_mut().find(|(other, _)| other.as_str() == name)?.1 = value.try_into().ok()?;
-    Some(moved)
-}
-
-/// Returns the optional abilities that a job with the program `program` needs.
-fn needs(program: &Code) -> &'static [&'static str] {
-    match program {
-        Code::Bytes(code) if essaim_worker::makes_links(code) => &[ability::LINKS],
-        // Programs in files are the interpreters of `essaim serve`. They import every function,
-        // used or not, and pass its errors on to the user's code.
-        Code::Bytes(_) | Code::File(..) => &[],
-    }
+    let own = moved.description.program.as_here_mut()?.run.replace(run)?;
+    are_alike(home, [own, run]).then_some(moved)
 }
 
 /// Returns all connected peers, as possible holders of blobs.
@@ -327,7 +292,10 @@ pub fn saved_progress(saved: &SavedJob) -> Result<Progress, StoreError> {
 /// Returns the cache key that lets later jobs find the outputs of a job. The key is valid for
 /// engines of this node's kind.
 fn cache_key(manifest: &Manifest) -> CacheKey {
-    CacheKey::of(manifest, &essaim_worker::kind(&essaim_worker::tag(), manifest.options.strict))
+    CacheKey::of(
+        manifest,
+        &essaim_worker::kind(&essaim_worker::tag(), manifest.description.options.strict),
+    )
 }
 
 /// Opens the data files of a job submitted by this node's user. The files are read at their
@@ -341,16 +309,16 @@ pub fn mounted(
     manifest: &Manifest,
     checked: bool,
 ) -> Result<Arc<[DataFile]>, SubmitError> {
-    let mount = |Mount { name, blob }: &Mount| {
-        let changed = || SubmitError::Changed(name.as_str().to_owned());
+    let mount = |Mount { kind, blob }: &Mount| {
+        let changed = || SubmitError::Changed(kind.to_string());
         let Some(found) = inputs.find(&blob.id) else { return Err(changed()) };
         let Blob::File { file, .. } = &found else { return Err(changed()) };
         if checked && inputs.hashes().name(&found).ok() != Some(*blob) {
             return Err(changed());
         }
-        let file = DataFile::of(name.as_str().to_owned(), Arc::clone(file));
+        let file = DataFile::of(kind.clone(), Arc::clone(file));
         // If the file has grown since the submission, programs do not see the new part.
         Ok(DataFile { len: blob.len, ..file.map_err(StoreError::from)? })
     };
-    manifest.data.iter().map(mount).collect()
+    manifest.description.data.iter().map(mount).collect()
 }

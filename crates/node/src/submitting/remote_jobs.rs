@@ -37,7 +37,7 @@ impl Node {
         let manifest = announcement.manifest();
         let location = announcement.location();
         let source = self.source().await;
-        let program = source.fetch_now(manifest.program).await.map_err(SubmitError::Unreachable)?;
+        let program = source.fetch_now(manifest.code).await.map_err(SubmitError::Unreachable)?;
         let manifest = manifest.as_signed().clone();
         let row = JobRow { term: location.term + 1, remote: true, ..JobRow::new(manifest) };
         let draft = Draft::new(&self.home).map_err(StoreError::from)?;

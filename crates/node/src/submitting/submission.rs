@@ -1,8 +1,7 @@
 //! Submission of jobs, and the errors that can occur.
 
-use essaim_base::description::Description;
-use essaim_jobs::ManifestError;
-use essaim_jobs::bounds::{self, TooLong};
+use essaim_jobs::bounds;
+use essaim_jobs::{Description, ManifestError};
 use essaim_store::{Code, Draft, HomeError, StoreError};
 
 /// Job to be submitted.
@@ -11,24 +10,23 @@ pub struct NewJob {
     pub description: Description,
     /// Code of the program, or the name of a command that each worker has.
     pub program: Code,
-    /// Inputs of the chunks, of which there is at least one, and the content of the data files.
+    /// Inputs of the chunks, of which only an open job has none, and the content of the data files.
     pub draft: Draft,
     /// True if the job may reuse outputs of earlier jobs. Its own outputs are then kept for later
     /// jobs.
     pub reuse: bool,
+    /// True if the job takes no outputs of earlier jobs, except to continue a stopped one.
+    pub is_fresh: bool,
 }
 
 /// Error that can occur when a job is submitted, continued or ended.
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {
-    /// A name or an argument is too long.
-    #[error(transparent)]
-    TooLong(#[from] TooLong),
     /// The manifest of the job is not valid.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
     /// The program's arguments and environment variables are too long in total.
-    #[error("the job's description is {0} bytes, at most {max} are allowed", max = bounds::MANIFEST_BYTES)]
+    #[error("the job's description is {0} bytes, at most {max} are allowed", max = bounds::NEW_MANIFEST_BYTES)]
     TooLarge(usize),
     /// The job's files cannot be written or read.
     #[error("cannot keep the job")]
@@ -50,7 +48,7 @@ pub enum SubmitError {
     #[error("cannot get the job from other machines: {0}")]
     Unreachable(String),
     /// A data file has changed since the job was submitted.
-    #[error("the data file `{0}` has changed since the job was submitted")]
+    #[error("{0} has changed since the job was submitted")]
     Changed(String),
     /// The author's key cannot be read from the home folder.
     #[error(transparent)]
@@ -65,7 +63,7 @@ impl SubmitError {
     #[must_use]
     pub fn hint(&self) -> String {
         match self {
-            SubmitError::TooLong(_) | SubmitError::Manifest(_) | SubmitError::TooLarge(_) => {
+            SubmitError::Manifest(_) | SubmitError::TooLarge(_) => {
                 "shorten the arguments or put them into the input; limits are listed by `essaim help run`".into()
             }
             SubmitError::Store(e) => e.hint().into(),

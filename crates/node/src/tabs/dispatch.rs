@@ -553,7 +553,7 @@ impl Dispatch {
 /// True if a program of the job can have this output.
 fn can_be(manifest: &Manifest, answer: &Answer) -> bool {
     let output = answer.output();
-    output.len() as u64 <= manifest.options.limits.output_bytes
+    output.len() as u64 <= manifest.description.options.limits.output_bytes
         && Written::of(&Blob::Memory(Bytes::copy_from_slice(output))).is_ok()
 }
 

@@ -94,7 +94,7 @@ impl Givers {
         if self.jobs.len() >= OPENED {
             self.jobs.remove(0);
         }
-        let name = printable_line(manifest.name.as_str());
+        let name = printable_line(manifest.description.name.as_str());
         let at = self.jobs.len();
         self.jobs.push(Opened { job, name, created_ms: manifest.created_ms, is_helped: false });
         &mut self.jobs[at]

@@ -59,7 +59,7 @@ pub fn check(options: &RunOptions) -> Result<(), Error> {
 }
 
 /// Describes the program of a run. Only the software that `--with` names is packed, for the machines without a view.
-pub fn describe(options: &RunOptions) -> Result<(Software, Native, AsHere), Error> {
+pub fn describe(options: &RunOptions) -> Result<(Software, Native), Error> {
     let program = options.program.to_string_lossy().into_owned();
     let file = if program.contains('/') {
         Some(options.program.clone())
@@ -104,19 +104,22 @@ pub fn describe(options: &RunOptions) -> Result<(Software, Native, AsHere), Erro
         platform: platform(),
         requires,
         unsent: all.beyond(&software),
-        run: None,
+        ..AsHere::default()
     };
-    Ok((software, Native { origin: Origin::Worker, platform: None, ..native }, as_here))
+    Ok((
+        software,
+        Native { origin: Origin::Worker, platform: None, as_here: Some(as_here), ..native },
+    ))
 }
 
 /// Describes the program of a run that cannot ask this machine for files. Its environment is packed, and the rest is the worker's.
-fn describe_detached(mut options: RunOptions) -> Result<(Software, Native, AsHere), Error> {
+fn describe_detached(mut options: RunOptions) -> Result<(Software, Native), Error> {
     let mut software = Software::named(&mut options)?;
     let mut native = native::describe(&options)?;
     software.complete(&options, &mut native)?;
     let program = options.program.to_string_lossy().into_owned();
-    let as_here = AsHere { program, platform: platform(), ..AsHere::default() };
-    Ok((software, Native { origin: Origin::Worker, ..native }, as_here))
+    let as_here = AsHere { program, platform: platform(), has_pack: true, ..AsHere::default() };
+    Ok((software, Native { origin: Origin::Worker, as_here: Some(as_here), ..native }))
 }
 
 /// Returns an identifier that no other run has.

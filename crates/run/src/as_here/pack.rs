@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use essaim_jobs::lasting::PACK;
-use essaim_jobs::{Diagnostic, Mount};
+use essaim_jobs::{Diagnostic, Mount, MountKind};
 use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, Reporter};
 use essaim_store::Draft;
@@ -49,14 +48,13 @@ pub fn pack(
     };
     contents.write(create).and_then(|()| run.journal.keep()).map_err(unpacked)?;
     let mut mounts = Vec::new();
-    for (part, (number, file)) in parts.into_iter().enumerate() {
+    for (number, file) in parts {
         let blob = file
             .metadata()
             .and_then(|about| draft.name_of(&file, about.len()))
             .map_err(unpacked)?;
         draft.data(blob, number);
-        let name = format!("{PACK}{part}").try_into().unwrap_or_default();
-        mounts.push(Mount { name, blob });
+        mounts.push(Mount { kind: MountKind::Pack, blob });
     }
     Ok(mounts)
 }

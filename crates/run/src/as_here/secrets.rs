@@ -3,7 +3,7 @@
 use std::env;
 use std::path::Path;
 
-use essaim_base::description::Description;
+use essaim_jobs::Description;
 use essaim_jobs::{BlobId, Diagnostic, printable_line};
 use essaim_service::report::Reporter;
 use essaim_service::{Opened, Service};
@@ -74,8 +74,8 @@ pub fn report_variables(home: &Path, id: BlobId, sent: &[(String, String)], repo
 
 /// Works as [`report_variables`] does, for a job that may run as here.
 pub fn report_of_job(job: &Opened, service: &Service, reporter: &Reporter) {
-    let Description { as_here, env, .. } = Description::of(&job.manifest);
-    if let Some(id) = as_here.and_then(|as_here| as_here.run) {
-        report_variables(service.home().dir(), id, &env, reporter);
+    let Description { program, env, .. } = &job.manifest.description;
+    if let Some(id) = program.as_here().and_then(|as_here| as_here.run) {
+        report_variables(service.home().dir(), id, env, reporter);
     }
 }

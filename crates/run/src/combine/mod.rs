@@ -100,7 +100,7 @@ impl Combiner {
             CombinePolicy::IfLarge => Some(Estimate::new(Arc::clone(&known))),
         };
         let chunks = |segment: &Segment| {
-            u64::from(segment.manifest.first_chunk) + u64::from(segment.manifest.chunks)
+            u64::from(segment.manifest.description.first_chunk) + u64::from(segment.manifest.chunks)
         };
         let segments = segments.inspect(move |segment| known.store(chunks(segment), Relaxed));
         self.combine_outputs(divider.printed(segments), estimate)

@@ -2,9 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use bytes::Bytes;
-use essaim_base::description::{Description, Purpose};
 use essaim_jobs::{
-    AuthorId, BlobRef, ChunkInput, Keypair, Manifest, NodeId, Page, Role, Signed, decode,
+    AuthorId, BlobRef, ChunkInput, Description, Keypair, Manifest, NodeId, Page, Purpose, Role,
+    Signed, decode,
 };
 use essaim_node::Ordered;
 use essaim_store::{Home, Inputs, JobRow, Output};
@@ -56,11 +56,15 @@ struct Swarm {
 fn job(home: &Home, mut draft: Draft, role: Role) -> (Arc<Manifest>, Arc<Inputs>, Arc<Outputs>) {
     let author = Keypair::from_seed(&[7; 32]);
     let chunks = draft.chunks() as u32;
-    let purpose = if role == Role::Combine { Purpose::Combine } else { Purpose::User };
+    let purpose = if role == Role::Combine {
+        Purpose::Combine(essaim_jobs::JobId([1; 32]))
+    } else {
+        Purpose::User
+    };
     let job = Description { name: "test".into(), purpose, ..Description::default() };
     let pages = draft.pages().unwrap();
     let nonce = rand::random();
-    let manifest = job.manifest(BlobRef::of(b"program"), &[]).unwrap();
+    let manifest = Manifest::new(job, BlobRef::of(b"program"));
     let manifest = Manifest { chunks, pages, author: AuthorId(author.public()), nonce, ..manifest };
     let saved =
         draft.save(home, JobRow::new(Signed::sign(manifest, &author)), "program", None).unwrap();
@@ -376,7 +380,9 @@ fn a_combine_job_is_removed_after_a_crash() {
     let home = Home::open(&dir.path().join("home")).unwrap();
     let left = essaim_store::SavedJob::all(&home).unwrap();
     assert_eq!(
-        left.iter().map(|saved| saved.row().manifest.body.role).collect::<Vec<_>>(),
+        left.iter()
+            .map(|saved| saved.row().manifest.body.description.purpose.role())
+            .collect::<Vec<_>>(),
         [Role::Map]
     );
     assert_eq!(std::fs::read_dir(dir.path().join("home/jobs")).unwrap().count(), 1);

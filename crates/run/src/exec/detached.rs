@@ -3,9 +3,7 @@
 
 use std::io::Read;
 
-use essaim_base::description::Description;
 use essaim_jobs::Halt;
-use essaim_jobs::lasting::Lasting;
 use essaim_jobs::step::Step;
 use essaim_node::NewJob;
 use essaim_service::report::{Error, Reporter};
@@ -40,7 +38,9 @@ impl Exec {
         work: &mut NewJob,
     ) -> Result<Journal, Error> {
         let id = as_here::new_id();
-        work.description.as_here.iter_mut().for_each(|job| job.run = Some(id));
+        if let Some(job) = work.description.program.as_here_mut() {
+            job.run = Some(id);
+        }
         as_here::begin(service.home().dir(), id, survey)
     }
 
@@ -52,9 +52,16 @@ impl Exec {
         step: Step,
         journal: Option<Journal>,
     ) -> Result<Run, Error> {
-        if work.description.native.is_none() {
+        let Some(native) = work.description.program.native_mut() else {
             let hint = "start it with `essaim run --detach`";
             return Err(Error::new("a step of WebAssembly cannot be detached", hint).wrong_use());
+        };
+        if !native.step.insert(Step { argv: Vec::new(), ..step }).fits_manifest() {
+            let message = "a detached step has too many outputs";
+            return Err(Error::new(message, "name a folder instead").wrong_use());
+        }
+        if let Some(job) = &mut native.as_here {
+            job.has_pack = journal.is_some();
         }
         if let Some(journal) = &journal {
             let pack = || as_here::pack(journal, &self.software, &mut work.draft, &self.reporter);
@@ -67,19 +74,7 @@ impl Exec {
         let mut notes = Remembered::default();
         notes.landing = serde_json::to_value(landing).unwrap_or_default();
         work.draft.set_notes(notes.encode());
-        let step = Some(Step { argv: Vec::new(), ..step });
-        let lasting =
-            Lasting { step, has_pack: journal.is_some(), ..work.description.lasting.clone() };
-        if lasting.variable().is_some_and(|(_, value)| value.len() > essaim_jobs::bounds::ARG_BYTES)
-        {
-            return Err(Error::new(
-                "a detached step has too many outputs",
-                "name a folder instead",
-            )
-            .wrong_use());
-        }
-        work.description =
-            Description { name: self.landing.name.clone(), lasting, ..work.description };
+        work.description.name.clone_from(&self.landing.name);
         work.description.options.halt = Halt::Never;
         let job = service.open(work, Continuing::Never).await?;
         let (jobs, _) = Jobs::new(service, Reporter::default());

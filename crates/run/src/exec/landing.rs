@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
-use essaim_base::description::Description;
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_node::Segment;
 use essaim_service::report::format::count;
@@ -138,8 +137,8 @@ impl Landing {
                     if let Some(trace) =
                         trace.as_ref().filter(|_| status != 0 && statuses.is_empty())
                     {
-                        let sent = Description::of(&manifest).env;
-                        secrets::report_variables(&home, trace.id(), &sent, &reporter);
+                        let sent = &manifest.description.env;
+                        secrets::report_variables(&home, trace.id(), sent, &reporter);
                     }
                     statuses.extend((status != 0).then_some(status));
                 }

@@ -13,10 +13,12 @@ use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use essaim_base::blob::Blob;
-use essaim_base::description::Description;
 use essaim_base::locking::Locking;
+use essaim_jobs::native::Native;
 use essaim_jobs::step::{Step, WORDS};
-use essaim_jobs::{BlobId, Diagnostic, FailureKind, FailureNote, JobId, encode, printable_line};
+use essaim_jobs::{
+    BlobId, Description, Diagnostic, FailureKind, FailureNote, JobId, encode, printable_line,
+};
 use essaim_node::{NewJob, StepEnd, StepNews};
 use essaim_os::signal::HAS_LAST_WORD;
 use essaim_service::report::{Error, Event, Observer, Reporter};
@@ -37,7 +39,7 @@ use crate::output::{OutputError, unreadable};
 use crate::program::CheckedProgram;
 use crate::software::Software;
 use crate::trees::Listing;
-use crate::{as_here, extras, native, variables};
+use crate::{as_here, native, resources, variables};
 
 pub use self::files::ExecFiles;
 pub(crate) use self::landing::Landing;
@@ -101,13 +103,11 @@ impl Exec {
         let of_shell = variables::of_shell(&options, &reporter)?;
         options.env.extend(of_shell);
         as_here::check(&options)?;
-        extras::check_checkpoint(&options)?;
-        let mut as_here = None;
+        resources::check_checkpoint(&options)?;
         if options.is_as_here {
             let described = as_here::describe(&options)?;
             software = described.0;
             native = Some(described.1);
-            as_here = Some(described.2);
         } else if options.is_native {
             variables::resolve_relative_command(&mut options);
             software = Software::named(&mut options)?;
@@ -145,8 +145,8 @@ impl Exec {
             files::warn_of_paths(&options.args, &listing, &reporter);
             listing.report_withheld(&reporter);
         }
-        let mut description =
-            Description { as_here, ..options.describe(program.name.clone(), native) };
+        let native = native.map(|native| Native { software: software.folders(), ..native });
+        let mut description = options.describe(program.name.clone(), native);
         // Each step brings its own arguments and files.
         description.argv.clear();
         description.out_files.clear();
@@ -155,7 +155,6 @@ impl Exec {
             // The program that has started the step decides if a command runs again after its own failure.
             description.options.retries = 0;
         }
-        description.extras.software = software.folders();
         // The list of jobs must tell many detached commands apart.
         let arguments = if options.detach { &options.args[..] } else { &[] };
         let command = || [std::slice::from_ref(&program.name), arguments].concat().join(" ");
@@ -174,7 +173,7 @@ impl Exec {
             newest: listing.times().first().copied().unwrap_or(SystemTime::UNIX_EPOCH),
             named,
             is_series: false,
-            is_sandboxed: description.native.is_none(),
+            is_sandboxed: !description.is_native(),
         };
         Ok(Exec {
             options,
@@ -212,7 +211,7 @@ impl Exec {
 
     /// Describes the run of a step with `--as-here`.
     fn survey(&self) -> Result<Option<Survey>, Error> {
-        let Some(job) = &self.description.as_here else { return Ok(None) };
+        let Some(job) = self.description.program.as_here() else { return Ok(None) };
         let options = &self.options;
         let ExecFiles { inputs, outputs, logs } = &self.landing.named;
         let words =
@@ -365,7 +364,7 @@ impl Exec {
                     Some(status) if note.kind == FailureKind::Exit => status,
                     _ => return Err(error),
                 };
-                if !is_shown || self.description.native.is_some() {
+                if !is_shown || self.description.is_native() {
                     self.reporter
                         .warn(&Diagnostic::new(error.parts().0, error.parts().1), "failed");
                 }
@@ -383,7 +382,7 @@ impl Exec {
     /// True if the step has `--checkpoint`.
     #[must_use]
     pub fn has_checkpoint(&self) -> bool {
-        !self.description.lasting.checkpoint.is_empty()
+        !self.description.program.checkpoint().is_empty()
     }
 
     /// Saves the latest checkpoint of a step whose files have not come home, as after Ctrl-C. Blocks.

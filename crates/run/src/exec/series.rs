@@ -10,7 +10,7 @@ use std::rc::{Rc, Weak};
 use std::time::{Duration, SystemTime};
 
 use essaim_jobs::bounds::ARG_BYTES;
-use essaim_jobs::extras::SLOT;
+use essaim_jobs::native::SLOT;
 use essaim_jobs::step::Step;
 use essaim_jobs::{Diagnostic, FailureNote};
 use essaim_node::{StepEnd, StepNews};
@@ -136,10 +136,8 @@ impl Series {
         reporter: Reporter,
     ) -> Result<Series, Error> {
         let mut exec = Exec::new(options, &ExecFiles::default(), None, reporter)?;
-        if let Some(job) =
-            exec.description.as_here.as_mut().filter(|_| !are_hosts_named && !exec.options.detach)
-        {
-            job.unsent = Some("software".to_owned());
+        if let Some(job) = exec.description.program.as_here_mut() {
+            job.needs_view = !are_hosts_named && !exec.options.detach;
         }
         exec.landing.is_series = true;
         exec.landing.name = essaim_jobs::bounds::cut(
@@ -224,7 +222,9 @@ impl Series {
         work.description.argv =
             ["PARALLEL_SEQ={#}", &slot, shell, "-c", "{}"].map(String::from).into();
         work.description.values = 1;
-        work.description.extras.has_slot = true;
+        if let Some(native) = work.description.program.native_mut() {
+            native.has_slot = true;
+        }
         self.exec.leave(service, work, Step::default(), Some(journal)).await
     }
 

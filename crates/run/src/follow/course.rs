@@ -68,7 +68,7 @@ impl Course {
     fn push(&mut self, job: Opened, bytes: u64) {
         self.queue.send(job.id, Segment::of(&job));
         self.latest = job.id;
-        self.next_chunk = job.manifest.first_chunk + job.manifest.chunks;
+        self.next_chunk = job.manifest.description.first_chunk + job.manifest.chunks;
         self.jobs.add(LaneKind::Input, job, false).into_iter().for_each(|job| job.bytes = bytes);
         self.stream.iter_mut().for_each(|stream| stream.measure(&self.jobs.lanes));
     }
@@ -121,7 +121,7 @@ impl Course {
         self.order(&service.home());
         let job = service.open(work?, rule).await.map_err(|error| self.end_input(error)).ok()?;
         let id = job.id.to_string();
-        let name = job.manifest.program_name();
+        let name = job.manifest.description.argv0();
         let fields = json!({ "job": id, "name": name, "chunks": chunks, "bytes": bytes });
         self.push(job, bytes);
         Some(fields)

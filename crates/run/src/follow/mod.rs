@@ -208,7 +208,7 @@ async fn follow(
     let me = service.me();
     let earlier = if job.again { view.borrow().sealed } else { 0 };
     let earlier_bound = earlier_bound(&job.outputs);
-    let trusts_all = !job.manifest.options.are_results_checked();
+    let trusts_all = !job.manifest.description.options.are_results_checked();
     if let Some(node) = service.node()
         && detaches
     {

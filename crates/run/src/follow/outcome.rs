@@ -117,15 +117,15 @@ fn left(course: &Course, service: &Service) -> Error {
     let of = count(u64::from(chunks), "chunk");
     let attach = attach_commands(course);
     // Earlier jobs are deleted, so the output of `attach` neither replaces nor continues this one.
-    let again = match first.manifest.first_chunk {
-        _ if !course.is_streamed || first.manifest.options.reduces => String::new(),
+    let again = match first.manifest.description.first_chunk {
+        _ if !course.is_streamed || first.manifest.description.options.reduces => String::new(),
         chunk => {
             format!("\nthe output then begins again at chunk {chunk}, not where it has stopped")
         }
     };
     if course.has_ended() && total.handed.is_none() && sealed == chunks {
         let names = names(course);
-        let (message, rest) = match first.manifest.options.reduces {
+        let (message, rest) = match first.manifest.description.options.reduces {
             true => (
                 format!("stopped: all {of} of {names} are here, and not folded yet"),
                 "folds them, here",

@@ -63,7 +63,7 @@ impl InputCutter<'_> {
                 "wildcard-value",
                 json!({ "value": shown(&value) }),
             );
-        } else if spec.native.is_some()
+        } else if spec.program.is_native()
             && !spec.argv.iter().any(|arg| has_value(arg))
             && !spec.chunk_env.iter().any(|(_, value)| has_value(value))
             && (spec.values == 0 || spec.argv.iter().any(|arg| has_placeholder(arg)))
@@ -73,7 +73,7 @@ impl InputCutter<'_> {
             let are_files = values.all(|value| Path::new(&value).exists());
             return self.warn_of_stdin(Diagnostic::new(message, hint), are_files);
         } else if spec.values == 0
-            || spec.as_here.is_some()
+            || spec.program.as_here().is_some()
             || !spec.data.files().is_empty()
             || !self.own_files.paths.is_empty()
         {
@@ -94,7 +94,7 @@ impl InputCutter<'_> {
 
     /// Warns if the lines of standard input seem to be meant as the arguments of a native program, as for GNU parallel.
     pub(super) fn report_list(&self, stdin: &Blob) {
-        let Some(native) = &self.trial.spec.native else { return };
+        let Some(native) = self.trial.spec.program.native() else { return };
         let Ok(start) = stdin.read(0, LIST_START_BYTES) else { return };
         // The last line may be incomplete.
         let end = start.iter().rposition(|byte| *byte == b'\n').unwrap_or(start.len());

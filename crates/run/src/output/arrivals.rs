@@ -9,7 +9,6 @@ use std::time::{Duration, UNIX_EPOCH};
 use std::{io, iter};
 
 use essaim_base::blob::Blob;
-use essaim_base::description::Description;
 use essaim_base::locking::Locking;
 use essaim_jobs::logs::{FIRST_FILE, Piece};
 use essaim_jobs::output::archive_path;
@@ -150,7 +149,7 @@ impl Arrivals {
 
     /// Saves the log files of the chunks that have failed. An error is only a warning: the failures matter more.
     fn save_logs(&self, segment: &Segment, labels: &mut ChunkLabels) {
-        let paths = Description::of(&segment.manifest).extras.logs;
+        let paths = segment.manifest.description.program.logs();
         let Some(logs) = &self.logs else { return };
         let Some(to) = &self.out_files else { return };
         if paths.is_empty() {
@@ -247,7 +246,8 @@ impl Arrivals {
             return Ok(());
         }
         if let Some(loose) = self.loose.as_ref().filter(|_| self.saves_rest) {
-            let paths = segment.manifest.out_files.iter().map(|file| file.path.as_str());
+            let paths =
+                segment.manifest.description.out_files.iter().map(|file| file.path.as_str());
             let paths = paths.filter_map(|path| labels.replace_in_path(chunk, path).ok());
             let covered: Vec<String> = paths.map(|path| archive_path(&path)).collect();
             loose.bring_rest(sealed, "", &covered)?;

@@ -99,7 +99,7 @@ impl Copier {
             if !self.reporter.0.wants().stderr && live.is_none() {
                 self.stderr_summary.add(segment, chunk, split_remarks(&sealed.stderr()).0);
             }
-        } else if !printed.is_empty() || !segment.manifest.out_files.is_empty() {
+        } else if !printed.is_empty() || !segment.manifest.description.out_files.is_empty() {
             self.has_text = true;
             self.complaint = None;
         } else if !self.has_text && self.complaint.is_none() {

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use essaim_base::blob::{Blob, PIECE};
-use essaim_base::description::Description;
 use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::output::archive_path;
@@ -139,7 +138,7 @@ impl ChunkFiles {
     ) -> Result<(), OutputError> {
         let Contents { files, tree, modes } = &Contents::of(output, segment.manifest.is_native())?;
         let now = SystemTime::now();
-        for wanted @ OutFile { path, destination } in &segment.manifest.out_files {
+        for wanted @ OutFile { path, destination } in &segment.manifest.description.out_files {
             let Some(destination) = destination else { continue };
             let mut replace = |path: &Arg| {
                 let replaced = labels.replace_in_path(chunk, path.as_str());
@@ -175,7 +174,7 @@ impl ChunkFiles {
                 )?;
             } else if path.ends_with('/') || tree.entries.iter().any(is_there) {
                 to.write_tree(&destination, &inside, files, tree, now)?;
-            } else if tree.entries.is_empty() && !Description::of(&segment.manifest).has_trees {
+            } else if tree.entries.is_empty() && !segment.manifest.description.has_trees {
                 return Err(unreadable(&malformed()));
             }
             to.set_modes();

@@ -77,7 +77,7 @@ impl Folder {
             .replace(segment.number(chunk), Some(&names), sealed.failure().is_some())
             .map_err(OutputError::Refused)?;
         let [plain, stdout, stderr, message] = names.map(|name| self.dir.join(name));
-        let has_files = !segment.manifest.out_files.is_empty();
+        let has_files = !segment.manifest.description.out_files.is_empty();
         let output = if has_files { &stdout } else { &plain };
         if let Some(failure) = sealed.failure() {
             let parts = if segment.outputs.divided().contains(chunk) {

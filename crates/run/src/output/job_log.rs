@@ -280,7 +280,7 @@ fn line(segment: &Segment, run: &Run, label: &ChunkLabel) -> String {
     };
     let seq = u64::from(segment.number(run.chunk)) + 1;
     let host = peer_label(&run.worker);
-    let name = printable_line(segment.manifest.name.as_str());
+    let name = printable_line(segment.manifest.description.name.as_str());
     let input = input_column(label);
     format!(
         "{seq}\t{host}\t{begun}\t{took}\t{sent}\t{received}\t{exit}\t{signal}\t{name} {input}\n"

@@ -111,7 +111,12 @@ impl Live {
         self.current = next.map(|segment| Current {
             reader: LogReader::new(segment.manifest.id(), None),
             labels: ChunkLabels::new(segment.clone()),
-            only: segment.manifest.options.are_results_checked().then(|| self.logs.service.me()),
+            only: segment
+                .manifest
+                .description
+                .options
+                .are_results_checked()
+                .then(|| self.logs.service.me()),
             printed: HashMap::new(),
             finished: IntervalSet::new(),
         });

@@ -27,8 +27,8 @@ use std::thread::JoinHandle;
 use std::time::SystemTime;
 
 use essaim_base::blob::{Blob, PIECE};
-use essaim_base::description::Description;
 use essaim_base::locking::Locking;
+use essaim_jobs::Description;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
 use essaim_jobs::{FailureNote, OutFile, printable_line};
@@ -186,9 +186,9 @@ impl Destination {
     /// # Errors
     /// Returns an error if the job has `--as-here`, and this home has no journal of its run.
     pub fn bringing_home(self, folder: &Path, job: &Description) -> Result<Destination, Error> {
-        let run = job.as_here.as_ref().and_then(|job| job.run);
+        let run = job.program.as_here().and_then(|job| job.run);
         let home = run.map(|id| Home::open(folder, id)).transpose()?;
-        let native_home = job.native.as_ref().map(|_| folder.to_owned());
+        let native_home = job.program.native().map(|_| folder.to_owned());
         Ok(Destination { home: home.map(|home| Arc::new(Mutex::new(home))), native_home, ..self })
     }
 
@@ -220,14 +220,14 @@ impl Destination {
     /// Returns an error if there is no place for one of the files. This includes a file whose name
     /// contains a value of the input, if the job was submitted on another machine.
     pub fn with_files_of(self, job: &JobRow) -> Result<Destination, Error> {
-        let out_files = &job.manifest.body.out_files;
+        let out_files = &job.manifest.body.description.out_files;
         let to = self.with_out_files(out_files)?;
         let mut paths = out_files.iter().flat_map(OutFile::paths);
         let needs_value = |path: &Arg| replace_in_path(path.as_str(), 0, b"", 0).is_err();
         if job.remote && to.has_out_files && paths.any(needs_value) {
             return Err(Error::new(PlaceholderError::Unknown, PlaceholderError::Unknown.hint()));
         }
-        Ok(to.continuing(job.manifest.body.first_chunk))
+        Ok(to.continuing(job.manifest.body.description.first_chunk))
     }
 
     /// Returns the reader that writes the outputs here. With `compile`, they are folded by the

@@ -1,6 +1,6 @@
 //! Summary of what a native program has written to standard error on the chunks that have succeeded.
 
-use essaim_base::description::Description;
+use essaim_jobs::Description;
 use essaim_node::Segment;
 use essaim_service::report::Reporter;
 use essaim_service::report::format::count;
@@ -47,8 +47,11 @@ fn may_hide_failures(job: &Description) -> bool {
     let is_shell = |word: &String| SHELLS.contains(&name(word).as_str());
     let is_script =
         |word: &String| name(word).rsplit_once('.').is_some_and(|(_, kind)| SHELLS.contains(&kind));
-    let mut commands =
-        job.native.iter().flat_map(|native| native.requires.iter().chain([&native.command]));
+    let mut commands = job
+        .program
+        .native()
+        .into_iter()
+        .flat_map(|native| native.requires.iter().chain([&native.command]));
     // As in `timeout 5 sh -c SCRIPT`.
     let starts_shell =
         |pair: &[String]| is_shell(&pair[0]) && (pair[1].starts_with('-') || is_script(&pair[1]));
@@ -67,7 +70,7 @@ impl StderrSummary {
         let has_alarm = is_alarming(&stderr);
         if !stderr.is_empty() && (self.shown.is_none() || has_alarm && self.alarms == 0) {
             self.shown = Some((segment.number(chunk), stderr.to_owned()));
-            self.may_hide_failures = may_hide_failures(&Description::of(&segment.manifest));
+            self.may_hide_failures = may_hide_failures(&segment.manifest.description);
         }
         self.chunks += u64::from(!stderr.is_empty());
         self.alarms += u64::from(has_alarm);

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use essaim_jobs::{
-    AuthorId, BlobRef, ChunkInput, FailureKind, FailureNote, Manifest, NodeId, Page, Role, Signed,
+    AuthorId, BlobRef, ChunkInput, FailureKind, FailureNote, Manifest, NodeId, Page, Signed,
     decode, encode,
 };
 
@@ -62,7 +62,7 @@ fn a_job_finds_all_its_inputs_also_after_a_restart() {
         assert!(outputs.sealed().is_empty());
         let whole =
             |name: BlobRef| found.find(&name.id).unwrap().read(0, name.len as usize).unwrap();
-        assert_eq!(whole(row.manifest.body.program), "program");
+        assert_eq!(whole(row.manifest.body.code), "program");
         let mut listed = Vec::new();
         for page in &row.manifest.body.pages {
             let page: Page = decode(&whole(*page), Page::MAX_BYTES).unwrap();
@@ -80,7 +80,7 @@ fn a_job_finds_all_its_inputs_also_after_a_restart() {
 
     let home = Home::open(&dir.path().join("home")).unwrap();
     let [job] = <[SavedJob; 1]>::try_from(SavedJob::all(&home).unwrap()).unwrap();
-    assert_eq!((job.id(), job.row().manifest.body.options.retries), (id, 3));
+    assert_eq!((job.id(), job.row().manifest.body.description.options.retries), (id, 3));
     check(job);
     SavedJob::remove(&home, id).unwrap();
     assert!(SavedJob::all(&home).unwrap().is_empty());
@@ -177,22 +177,6 @@ fn outputs_arrive_in_any_order_count_once_sealed_and_survive() {
         outputs.counts_by_worker(),
         BTreeMap::from([(NodeId([1; 32]), 1), (NodeId([2; 32]), 2)])
     );
-}
-
-#[test]
-fn a_job_of_another_version_is_kept_for_that_version() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("home");
-    let home = Home::open(&path).unwrap();
-    let (job, _) = saved(&home, dir.path());
-    let folder = home.job_dir(job.id());
-    let mut row = job.row().clone();
-    row.manifest.body.version -= 1;
-    home.store().put_job(job.id(), &row, None).unwrap();
-    drop((job, home));
-    let home = Home::open(&path).unwrap();
-    assert!(SavedJob::all(&home).unwrap().is_empty());
-    assert!(folder.is_dir(), "its inputs and results are gone");
 }
 
 #[test]

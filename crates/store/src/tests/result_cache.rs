@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use essaim_base::blob::Blob;
-use essaim_jobs::manifest::Mount;
-use essaim_jobs::{Halt, OutFile};
+use essaim_jobs::{Halt, JobId, Mount, MountKind, OutFile, Program, Purpose, Wasm};
 
 use super::manifest::manifest;
 use super::*;
@@ -152,8 +151,9 @@ fn an_equal_job_reuses_all_outputs_and_stores_nothing_twice() {
 #[test]
 fn the_latest_of_equal_jobs_can_be_read_again_after_its_end() {
     let setup = Setup::new();
-    let submit =
-        |setup: &Setup| setup.submit(10, |chunk| chunk, |manifest| manifest.options.reduces = true);
+    let submit = |setup: &Setup| {
+        setup.submit(10, |chunk| chunk, |manifest| manifest.description.options.reduces = true)
+    };
     let first = submit(&setup);
     let first_id = first.id();
     setup.run(first, 0..10);
@@ -202,56 +202,67 @@ fn a_job_that_differs_visibly_to_its_chunks_reuses_nothing() {
         |change: &dyn Fn(&mut Manifest)| setup.reuses(&setup.submit(10, |chunk| chunk, change));
     let text = |text: &str| text.to_owned().try_into().unwrap();
     let data = |name: &str, bytes: &[u8]| {
-        vec![Mount { name: name.to_owned().try_into().unwrap(), blob: BlobRef::of(bytes) }]
+        vec![Mount { kind: MountKind::file(name).unwrap(), blob: BlobRef::of(bytes) }]
     };
-    assert_eq!(takes(&|manifest| manifest.program = BlobRef::of(b"another")), 0);
-    assert_eq!(takes(&|manifest| manifest.name = "another".to_owned().try_into().unwrap()), 0);
-    assert_eq!(takes(&|manifest| manifest.argv = vec![text("-v")]), 0);
-    assert_eq!(takes(&|manifest| manifest.env = vec![(text("A"), text("b"))]), 0);
-    assert_eq!(takes(&|manifest| manifest.invoke = Some("f".to_owned().try_into().unwrap())), 0);
-    assert_eq!(takes(&|manifest| manifest.options.ok = [1].into_iter().collect()), 0);
-    assert_eq!(takes(&|manifest| manifest.data = data("a", b"x")), 0);
+    assert_eq!(takes(&|manifest| manifest.code = BlobRef::of(b"another")), 0);
+    assert_eq!(takes(&|manifest| manifest.description.name = "another".into()), 0);
+    assert_eq!(takes(&|manifest| manifest.description.argv = vec!["-v".into()]), 0);
+    assert_eq!(takes(&|manifest| manifest.description.env = vec![("A".into(), "b".into())]), 0);
+    let invoking = || Program::Wasm(Wasm { invoke: Some("f".into()), argv0: None });
+    assert_eq!(takes(&|manifest| manifest.description.program = invoking()), 0);
+    assert_eq!(takes(&|manifest| manifest.description.chunk_env = vec![Default::default()]), 0);
+    assert_eq!(takes(&|manifest| manifest.description.has_trees = true), 0);
+    assert_eq!(takes(&|manifest| manifest.description.keeps_rest = true), 0);
+    assert_eq!(takes(&|manifest| manifest.description.options.ok = [1].into_iter().collect()), 0);
+    assert_eq!(takes(&|manifest| manifest.description.data = data("a", b"x")), 0);
     let file = |path: &str, destination: Option<&str>| {
         vec![OutFile { path: text(path), destination: destination.map(text) }]
     };
-    assert_eq!(takes(&|manifest| manifest.out_files = file("/a", None)), 0);
-    assert_eq!(takes(&|manifest| manifest.role = Role::Combine), 0);
-    assert_eq!(takes(&|manifest| manifest.first_chunk = 1), 0);
-    assert_eq!(takes(&|manifest| manifest.options.strict = true), 0);
-    assert_eq!(takes(&|manifest| manifest.options.limits.memory_bytes -= 1), 0);
-    assert_eq!(takes(&|manifest| manifest.options.limits.output_bytes -= 1), 0);
-    assert_eq!(takes(&|manifest| manifest.options.limits.fuel = Some(1)), 0);
-    assert_eq!(takes(&|manifest| manifest.options.limits.millis -= 1), 0);
+    assert_eq!(takes(&|manifest| manifest.description.out_files = file("/a", None)), 0);
     assert_eq!(
-        takes(&|manifest| manifest.options.copies = 2),
+        takes(&|manifest| manifest.description.purpose = Purpose::Combine(JobId([1; 32]))),
+        0
+    );
+    assert_eq!(takes(&|manifest| manifest.description.first_chunk = 1), 0);
+    assert_eq!(takes(&|manifest| manifest.description.options.strict = true), 0);
+    assert_eq!(takes(&|manifest| manifest.description.options.limits.memory_bytes -= 1), 0);
+    assert_eq!(takes(&|manifest| manifest.description.options.limits.output_bytes -= 1), 0);
+    assert_eq!(takes(&|manifest| manifest.description.options.limits.fuel = Some(1)), 0);
+    assert_eq!(takes(&|manifest| manifest.description.options.limits.millis = Some(59_999)), 0);
+    assert_eq!(
+        takes(&|manifest| manifest.description.options.copies = 2),
         0,
         "only one worker has confirmed the outputs"
     );
     // Fields that a chunk cannot observe.
-    assert_eq!(takes(&|manifest| manifest.options.limits.millis += 1), 10);
-    assert_eq!(takes(&|manifest| manifest.options.limits.memory_bytes += 1), 10);
-    assert_eq!(takes(&|manifest| manifest.options.limits.output_bytes += 1), 10);
-    assert_eq!(takes(&|manifest| manifest.options.retries += 1), 10);
-    assert_eq!(takes(&|manifest| manifest.options.halt = Halt::Never), 10);
-    assert_eq!(takes(&|manifest| manifest.options.reduces = true), 10);
+    assert_eq!(takes(&|manifest| manifest.description.options.limits.millis = Some(60_001)), 10);
+    assert_eq!(takes(&|manifest| manifest.description.options.limits.memory_bytes += 1), 10);
+    assert_eq!(takes(&|manifest| manifest.description.options.limits.output_bytes += 1), 10);
+    assert_eq!(takes(&|manifest| manifest.description.options.retries += 1), 10);
+    assert_eq!(takes(&|manifest| manifest.description.options.halt = Halt::Never), 10);
+    assert_eq!(takes(&|manifest| manifest.description.options.reduces = true), 10);
     assert_eq!(takes(&|manifest| manifest.created_ms += 1), 10);
 
     let key = |manifest: &Manifest, engine| CacheKey::of(manifest, engine);
     let plain = manifest(1, Vec::new(), AuthorId([0; 32]), 0);
     assert_ne!(key(&plain, ENGINE), key(&plain, "engine-2/arch/1"));
-    let kept_at = |place| Manifest { out_files: file("/a", place), ..plain.clone() };
+    let kept_at = |place| {
+        let mut kept = plain.clone();
+        kept.description.out_files = file("/a", place);
+        kept
+    };
     assert_eq!(key(&kept_at(None), ENGINE), key(&kept_at(Some("b")), ENGINE));
     // Values of different fields give different keys.
     let mut one = plain.clone();
     let mut two = plain.clone();
-    (one.argv, two.argv) = (vec![text("ab")], vec![text("a"), text("b")]);
+    (one.description.argv, two.description.argv) =
+        (vec!["ab".into()], vec!["a".into(), "b".into()]);
     assert_ne!(key(&one, ENGINE), key(&two, ENGINE));
-    one.data = data("a", b"x");
-    two.data = data("b", b"x");
-    assert_ne!(
-        key(&Manifest { argv: Vec::new(), ..one }, ENGINE),
-        key(&Manifest { argv: Vec::new(), ..two }, ENGINE)
-    );
+    one.description.data = data("a", b"x");
+    two.description.data = data("b", b"x");
+    one.description.argv.clear();
+    two.description.argv.clear();
+    assert_ne!(key(&one, ENGINE), key(&two, ENGINE));
 }
 
 #[test]
@@ -282,8 +293,13 @@ fn failures_are_not_reused() {
 #[test]
 fn outputs_with_more_votes_serve_a_job_that_needs_fewer() {
     let setup = Setup::new();
-    let of =
-        |copies| setup.submit(10, |chunk| chunk, move |manifest| manifest.options.copies = copies);
+    let of = |copies| {
+        setup.submit(
+            10,
+            |chunk| chunk,
+            move |manifest| manifest.description.options.copies = copies,
+        )
+    };
     setup.run(of(1), 0..10);
     assert_eq!(setup.reuses(&of(2)), 0);
     setup.run(of(3), 0..10);
@@ -448,7 +464,7 @@ fn outputs_of_a_job_whose_data_changed_meanwhile_are_not_kept() {
         draft.data(blob, file);
         let author = setup.home.keypair("author").unwrap();
         let mut manifest = manifest(1, draft.pages().unwrap(), AuthorId(author.public()), 0);
-        manifest.data = vec![Mount { name: "data".to_owned().try_into().unwrap(), blob }];
+        manifest.description.data = vec![Mount { kind: MountKind::file("data").unwrap(), blob }];
         let since = std::time::UNIX_EPOCH.elapsed().unwrap();
         manifest.created_ms = since.as_millis() as u64 + 60_000;
         let key = CacheKey::of(&manifest, ENGINE);

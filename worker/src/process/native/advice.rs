@@ -18,11 +18,12 @@ const OFFLINE: [&str; 5] =
 /// Returns advice for a program of `job` that has failed, and has written `stderr`.
 pub(super) fn of_failure(stderr: &str, job: &ProgramSpec, host: &Place) -> Option<String> {
     let Place { allowance, support, .. } = host;
-    if job.as_here.is_some() {
+    if job.program.as_here().is_some() {
         return of_refusal(stderr, job, allowance);
     }
     let has = |text: &str| stderr.to_lowercase().contains(text);
-    let has_lone_command = job.extras.software.iter().any(|folder| folder.starts_with(".essaim"));
+    let has_lone_command =
+        job.program.software().iter().any(|folder| folder.starts_with(".essaim"));
     of_refusal(stderr, job, allowance).or_else(|| {
         let missing =
             "a chunk has only the files of --in (and of --per-file and --data of `run`), in its working folder; --data DIR/FILE is there as FILE; with --as-here, it finds yours";
@@ -61,7 +62,7 @@ pub(super) fn of_refusal(stderr: &str, job: &ProgramSpec, allowance: &Allowance)
         let has = |text: &str| line.to_lowercase().contains(text);
         if !allowance.has_network && OFFLINE.into_iter().any(has) {
             return Some("chunks have no network, unless their own machine has --allow-network".to_owned());
-        } else if job.as_here.is_some() || !has(DENIED) && !has(READ_ONLY) {
+        } else if job.program.as_here().is_some() || !has(DENIED) && !has(READ_ONLY) {
             return None;
         }
         // The first word is usually the program's own path.

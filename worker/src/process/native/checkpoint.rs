@@ -98,7 +98,7 @@ impl<'a> Saver<'a> {
         temporary: &Path,
         node: &'a ToParent,
     ) -> Result<Option<Saver<'a>>, Failure> {
-        let paths = job.lasting.checkpoint.clone();
+        let paths = job.program.checkpoint().to_vec();
         if paths.is_empty() {
             return Ok(None);
         }

@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::process::Command;
 
-use essaim_jobs::extras::SLOT;
+use essaim_jobs::native::SLOT;
 use essaim_jobs::native::{ENVIRONMENT_FOLDER, Native, Origin};
 use essaim_view::wire::Setting;
 use essaim_wasi::{ProgramSpec, Share};
@@ -62,7 +62,7 @@ impl Commands {
         let own = self
             .software
             .iter()
-            .flat_map(|root| job.extras.software.iter().map(|folder| root.join(folder)));
+            .flat_map(|root| job.program.software().iter().map(|folder| root.join(folder)));
         let own: Vec<PathBuf> = own.collect();
         let file = match (file, origin) {
             (Some(file), _) => file,
@@ -152,7 +152,7 @@ pub(super) fn user_name(host: &Place) -> String {
 
 /// Returns a job with the slot of a chunk in its arguments and variables. Its values are not among them yet.
 pub(super) fn with_slot(job: &ProgramSpec, slot: u16) -> Cow<'_, ProgramSpec> {
-    if !job.extras.has_slot {
+    if !job.program.native().is_some_and(|native| native.has_slot) {
         return Cow::Borrowed(job);
     }
     let plain = if job.values > 0 { format!("\\{SLOT}") } else { SLOT.to_owned() };

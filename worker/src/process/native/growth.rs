@@ -49,8 +49,8 @@ impl Environment {
     pub(in crate::process) fn grown(self, order: &File) -> Option<Environment> {
         let old = &self.order;
         let order = Order::read(order).ok()?;
-        let is_alike = (&old.native, &old.software, &old.host)
-            == (&order.native, &order.software, &order.host);
+        let is_alike = (old.native.preparation(), &old.software, &old.host)
+            == (order.native.preparation(), &order.software, &order.host);
         let more = order.layers.strip_prefix(&old.layers[..])?;
         if !is_alike || self.lacking.exists() {
             return None;

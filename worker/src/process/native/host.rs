@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use bytes::Bytes;
 use essaim_jobs::as_here::AsHere;
-use essaim_jobs::extras::WHOLE_GPU;
+use essaim_jobs::native::WHOLE_GPU;
 use essaim_jobs::native::{Native, Origin, platform};
 use essaim_jobs::{BlobId, BlobRef, Diagnostic};
 use essaim_os::file::AtOffset;
@@ -359,6 +359,14 @@ impl Host {
         } else if !has_deputy || landlock == 0 {
             let hint = "leave out --as-here, and name the files with --in";
             return Some(Diagnostic::new("its system can give programs no files on demand", hint));
+        } else if job.needs_view {
+            return Some(if job.platform == platform() {
+                let (reason, remedy) = no_view(place.support);
+                Diagnostic::new(format!("it cannot run your software: {reason}"), remedy)
+            } else {
+                let message = format!("your software does not run on a {} machine", platform());
+                Diagnostic::new(message, "install the programs there, and name the host with -S")
+            });
         }
         let lacking = job.requires.iter().find(|command| place.find(command, variables).is_none());
         let (message, named) = match (&job.unsent, lacking) {
@@ -454,11 +462,12 @@ impl Host {
     ) -> Result<(File, Held), ProgramError> {
         let prepare = || {
             let mut host = self.state.clone().map_err(|error| io::Error::other(error.message))?;
-            let native = job.native.clone().ok_or(io::ErrorKind::InvalidInput)?;
-            if let Some(as_here) = &job.as_here {
+            let native = job.program.native().cloned().ok_or(io::ErrorKind::InvalidInput)?;
+            if let Some(as_here) = job.program.as_here() {
                 host = host.as_here(as_here);
             }
-            let shows_all = job.as_here.is_some() && host.support.has_view && !job.lasting.has_pack;
+            let shows_all =
+                job.program.as_here().is_some() && host.support.has_view && !job.program.has_pack();
             let executable =
                 if native.origin == Origin::Job { program.bytes()? } else { Bytes::new() };
             // A cleaner of temporary files may have removed the folder.
@@ -467,13 +476,13 @@ impl Host {
             let is_own = job.author == Author::Own;
             let environment = if shows_all { &[] } else { &job.environment[..] };
             let mut layers = layers::unpack(&host.scratch, environment, host.disk_bytes, is_own)?;
-            let has_software = !job.extras.software.is_empty() && !shows_all;
+            let has_software = !job.program.software().is_empty() && !shows_all;
             let tree =
                 has_software.then(|| software::tree(&host.scratch, &std::mem::take(&mut layers)));
             let (software, lock) = tree.transpose()?.unzip();
-            host.gpus.retain(|_| job.extras.gpus > 0);
+            host.gpus.retain(|_| job.program.gpus() > 0);
             let executable = match &software {
-                Some(root) => with_interpreter(executable, root, &job.extras.software),
+                Some(root) => with_interpreter(executable, root, job.program.software()),
                 None => executable,
             };
             let data = job.data.files();
@@ -492,7 +501,7 @@ impl Host {
                 layers,
                 software,
                 common,
-                is_as_here: job.as_here.is_some(),
+                is_as_here: job.program.as_here().is_some(),
                 host,
             });
             file.write_all(&order.map_err(io::Error::other)?)

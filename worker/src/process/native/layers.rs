@@ -245,7 +245,7 @@ mod tests {
         let part = |bytes: &[u8]| {
             let mut file = tempfile::tempfile().unwrap();
             file.write_all(bytes).unwrap();
-            DataFile::of(String::new(), file.into()).unwrap()
+            DataFile::of(essaim_jobs::MountKind::Archive, file.into()).unwrap()
         };
         Layer { id: BlobId::of(&bytes), parts: bytes.chunks(5).map(part).collect() }
     }

@@ -94,7 +94,7 @@ fn add_rest(
     files: &mut Files,
     others: &mut Others,
 ) -> Result<bool, String> {
-    let named = job.out_files.iter().chain(&job.lasting.checkpoint);
+    let named = job.out_files.iter().chain(job.program.checkpoint());
     let mut covered: BTreeSet<PathBuf> = named.map(|path| archive_path(path).into()).collect();
     // A saved link stands for its target.
     let root = scratch.folder.canonicalize().unwrap_or_default();

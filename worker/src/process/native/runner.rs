@@ -139,7 +139,8 @@ impl Runner {
         if result.is_err() {
             system::end_descendants();
         }
-        let (mut pieces, is_first) = self.logs.finish(result.is_ok() && job.lasting.step.is_none());
+        let (mut pieces, is_first) =
+            self.logs.finish(result.is_ok() && job.program.step().is_none());
         let files = std::mem::take(&mut self.log_files);
         if result.is_err() {
             for (stream, path) in (FIRST_FILE..).zip(files) {
@@ -150,7 +151,7 @@ impl Runner {
             frame::write(&*self.node, &Message::Reports(vec![report]))?;
         }
         // Another attempt here would lack the checkpoint that this one has saved.
-        let is_void = is_void(&result) && job.lasting.checkpoint.is_empty();
+        let is_void = is_void(&result) && job.program.checkpoint().is_empty();
         self.server.take_if(|_| is_void);
         let mut is_clean = true;
         if self.server.is_none() {
@@ -217,7 +218,7 @@ impl Runner {
         }
         let start = chunk.step.as_ref().map_or("", |step| &step.folder);
         self.fill(&job, &given, start)?;
-        self.log_files.clone_from(&job.extras.logs);
+        job.program.logs().clone_into(&mut self.log_files);
         let folder = self.scratch.folder.join(start);
         let saver = Saver::begin(&job, chunk, &folder, &self.commands.temporary, &to_node)?;
         let began = watch::cpu();
@@ -250,7 +251,7 @@ impl Runner {
                     .collect();
                 let own = command.get_program().to_string_lossy().into_owned();
                 // The name of a detached step is only for people.
-                let name = match &job.lasting.step {
+                let name = match job.program.step() {
                     _ if serves => &own,
                     Some(_) => &self.commands.native.command,
                     None => &job.name,
@@ -272,7 +273,7 @@ impl Runner {
             stderr: Tail::default(),
             errors: chunk.step.as_ref().map(|_| Vec::new()),
         };
-        let asked = job.first_memory;
+        let asked = job.limits.first_memory_bytes;
         let logs = &mut self.logs;
         let mut watch = Watch {
             limits,
@@ -316,7 +317,7 @@ impl Runner {
                 let has_files = |(files, _): (outputs::Files, _)| {
                     files
                         .keys()
-                        .any(|path| job.extras.logs.iter().all(|log| archive_path(log) != *path))
+                        .any(|path| job.program.logs().iter().all(|log| archive_path(log) != *path))
                 };
                 if outputs::find(&self.scratch, &job).is_ok_and(has_files) {
                     let output =

@@ -31,7 +31,7 @@ impl Viewing {
     /// Prepares the view of a chunk. Returns the encoded setting of its run, if the process has to begin a new view.
     pub(in crate::process) fn begin(&mut self, spec: &ProgramSpec, chunk: &Chunk) -> Option<Bytes> {
         self.view = chunk.view.0.clone().and_then(|view| view.downcast().ok());
-        spec.as_here.as_ref()?;
+        spec.program.as_here()?;
         let sight = self.view.as_ref().ok_or(Refusal::NoRun).and_then(|view| view.sight());
         self.refusal = sight.as_ref().err().copied();
         let is_shown =

@@ -268,6 +268,7 @@ impl Watch<'_> {
         }
         self.follow_sleep(slept, (!used.is_busy).then_some(passed), streams);
         let stderr = || streams.stderr.text();
+        let reached = |time: Duration| millis.filter(|millis| time.as_millis() >= (*millis).into());
         Err(if used.threads > THREADS {
             Failure::Native {
                 message: format!("the program has more than {THREADS} processes and threads"),
@@ -280,9 +281,9 @@ impl Watch<'_> {
             Failure::OutOfMemory { bytes: memory_bytes, stderr: stderr() }
         } else if used.memory_bytes > self.memory_bytes {
             Failure::HostMemory { bytes: self.memory_bytes }
-        } else if (reaped_cpu() + used.cpu).saturating_sub(began).as_millis() >= millis.into() {
+        } else if let Some(millis) = reached((reaped_cpu() + used.cpu).saturating_sub(began)) {
             Failure::TimedOut { millis, stderr: stderr() }
-        } else if slept.total.as_millis() >= millis.into() {
+        } else if let Some(millis) = reached(slept.total) {
             Failure::Slept { millis, stderr: stderr() }
         } else {
             return Ok(());

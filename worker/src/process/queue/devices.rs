@@ -7,8 +7,8 @@
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-use essaim_jobs::extras::WHOLE_GPU;
 use essaim_jobs::native::Origin;
+use essaim_jobs::native::WHOLE_GPU;
 use essaim_wasi::ProgramSpec;
 
 use super::{Batch, Item, Queue, WorkerState};
@@ -44,7 +44,7 @@ pub(in crate::process) struct KeptGpus {
 impl KeptGpus {
     /// Returns the GPUs that a sandbox process keeps after a batch, if there are any.
     pub(in crate::process) fn after(batch: &Batch) -> Option<KeptGpus> {
-        batch.spec.native.as_ref().filter(|native| native.origin == Origin::Environment)?;
+        batch.spec.program.native().filter(|native| native.origin == Origin::Environment)?;
         let indices = batch.chunks.first()?.share.gpus.clone();
         (!indices.is_empty()).then(|| KeptGpus { indices, part: part_of(&batch.spec) })
     }
@@ -52,7 +52,7 @@ impl KeptGpus {
 
 /// Returns the part of each of its GPUs that a chunk of a job gets, in hundredths.
 fn part_of(job: &ProgramSpec) -> u16 {
-    job.extras.gpus.min(WHOLE_GPU)
+    job.program.gpus().min(WHOLE_GPU)
 }
 
 impl WorkerState {
@@ -91,7 +91,7 @@ impl Queue {
     /// Returns the GPUs for a chunk of a sandbox process, if enough are known to be free. Those that the process has kept
     /// come first. Otherwise, a fraction goes to the fullest one that has room.
     pub(super) fn free_gpus(&self, worker: usize, item: &Item, now: Instant) -> Option<Vec<u8>> {
-        let count = usize::from(item.spec.extras.gpus.div_ceil(WHOLE_GPU));
+        let count = usize::from(item.spec.program.gpus().div_ceil(WHOLE_GPU));
         if count == 0 {
             return Some(Vec::new());
         }
@@ -127,7 +127,7 @@ impl Queue {
             let used: u16 = self.workers.iter().map(|worker| part(worker, *gpu)).sum();
             !state.is_busy && used + part_of(&item.spec) <= WHOLE_GPU
         };
-        let count = usize::from(item.spec.extras.gpus.div_ceil(WHOLE_GPU));
+        let count = usize::from(item.spec.program.gpus().div_ceil(WHOLE_GPU));
         self.each_gpu().filter(has_room).take(count).count() == count
     }
 
@@ -149,7 +149,7 @@ impl Queue {
 
     /// True if a waiting chunk needs GPUs.
     pub(in crate::process) fn wants_gpus(&self) -> bool {
-        self.ready.iter().filter_map(|lane| lane.front()).any(|item| item.spec.extras.gpus > 0)
+        self.ready.iter().filter_map(|lane| lane.front()).any(|item| item.spec.program.gpus() > 0)
     }
 
     /// True if the driver decides about a GPU, and its latest answer is too old.

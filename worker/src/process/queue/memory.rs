@@ -6,17 +6,23 @@ use super::{Eviction, Item, Queue, WorkerState};
 impl Queue {
     /// Returns the memory that is to be booked for a chunk, in bytes.
     pub(super) fn booking(&self, item: &Item) -> u64 {
-        let most = if item.spec.native.is_some() { self.ready.total() } else { self.memory_bytes };
+        let most =
+            if item.spec.program.is_native() { self.ready.total() } else { self.memory_bytes };
         let learned = || self.learned.get(&item.job).copied().unwrap_or(0);
-        let guess =
-            item.spec.first_memory.map_or(u64::MAX, |first| first.max(item.needed).max(learned()));
+        let guess = item
+            .spec
+            .limits
+            .first_memory_bytes
+            .map_or(u64::MAX, |first| first.max(item.needed).max(learned()));
         guess.min(item.spec.memory_of(&item.chunk)).min(most)
     }
 
     /// Books the memory that the chunks of a sandbox process have asked for.
     pub(in crate::process) fn book(&mut self, worker: usize) {
-        let grown =
-            self.workers[worker].window.iter().filter(|item| item.spec.first_memory.is_some());
+        let grown = self.workers[worker]
+            .window
+            .iter()
+            .filter(|item| item.spec.limits.first_memory_bytes.is_some());
         let Some((job, needed, bytes)) = grown
             .max_by_key(|item| item.needed)
             .map(|item| (item.job, item.needed, self.booking(item)))
@@ -30,8 +36,10 @@ impl Queue {
         let is_own = state.is_own();
         let counts = |other: &WorkerState| other.evicted.is_none() && other.is_own() == is_own;
         let may_end = |other: &&mut WorkerState| {
-            let can_grow =
-                other.window.front().is_some_and(|item| item.spec.first_memory.is_some());
+            let can_grow = other
+                .window
+                .front()
+                .is_some_and(|item| item.spec.limits.first_memory_bytes.is_some());
             can_grow && counts(other) && other.child.is_some() && other.author() == author
         };
         while self.booked_by(counts) > self.ready.total()
@@ -56,7 +64,7 @@ impl Queue {
     fn set_learned(&mut self, job: u64, bytes: u64) {
         let Some((program, spec)) = self.jobs.get(&job) else { return };
         let program = *program;
-        let is_more = spec.first_memory.is_some_and(|first| bytes > first);
+        let is_more = spec.limits.first_memory_bytes.is_some_and(|first| bytes > first);
         let before =
             if is_more { self.learned.insert(job, bytes) } else { self.learned.remove(&job) };
         if before != Some(bytes) {

@@ -251,8 +251,8 @@ fn jobs_of_a_minute_beside_one_of_two_hours_take_less_than_twice_their_time() {
 #[test]
 fn a_paused_job_starts_no_chunk_and_learns_once_of_those_that_have_started() {
     let mut machine = Machine::new(1);
-    let native = Some(Native::new(Origin::Worker, "sh".into()));
-    let spec = Arc::new(ProgramSpec { native, ..ProgramSpec::default() });
+    let program = Native::new(Origin::Worker, "sh".into()).into();
+    let spec = Arc::new(ProgramSpec { program, ..ProgramSpec::default() });
     machine.submit_with(&spec, 3, STEP);
     machine.run(STEP);
     assert_eq!(machine.queue.pauses.begin(0), [0]);
@@ -490,8 +490,9 @@ fn memory_is_short_if_the_machine_or_a_control_group_has_little_left() {
 
 /// Returns a chunk that needs a whole GPU.
 fn gpu_chunk() -> Item {
-    let mut spec = ProgramSpec { author: Author::Own, ..ProgramSpec::default() };
-    spec.extras.gpus = essaim_jobs::extras::WHOLE_GPU;
+    let gpus = essaim_jobs::native::WHOLE_GPU;
+    let program = Native { gpus, ..Native::new(Origin::Worker, "sh".into()) }.into();
+    let spec = ProgramSpec { author: Author::Own, program, ..ProgramSpec::default() };
     let chunk = Chunk::new(0, 0, String::new());
     let spec = Arc::new(spec);
     Item { job: 0, spec, role: Role::Map, chunk, alone: false, evictions: 0, needed: 0 }

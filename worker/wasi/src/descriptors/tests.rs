@@ -9,6 +9,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use essaim_jobs::MountKind;
 use essaim_jobs::archive::{Entry, Index};
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
@@ -146,7 +147,7 @@ impl World {
             entries.push(Entry { path: path.to_owned().try_into().unwrap(), len: len as u64 });
         }
         archive.write_all(&Index(entries).to_end()).unwrap();
-        let data = Data::from(vec![DataFile::of(String::new(), Arc::new(archive)).unwrap()]);
+        let data = Data::from(vec![DataFile::of(MountKind::Archive, Arc::new(archive)).unwrap()]);
         data.load(u64::MAX).unwrap();
         let job = ProgramSpec { data, ..ProgramSpec::default() };
         let output = Sink::Output(crate::Collector::new(0, None));

@@ -54,7 +54,7 @@ impl Context {
     /// Otherwise it could give one away that has already acted on the world.
     fn pause(&mut self, job: JobId) {
         let Some(state) = self.jobs.get_mut(&job) else { return };
-        if state.description.native.is_some() && state.member.must_know_starts() {
+        if state.manifest.description.is_native() && state.member.must_know_starts() {
             state.is_paused = true;
             for ticket in self.node.pool.pause(state.number.into()) {
                 let (_, chunk) = of_ticket(ticket);

@@ -537,7 +537,7 @@ impl Steps {
         } else {
             Delay::None
         };
-        let native = |job: &JobId| ctx.jobs.get(job)?.description.native.as_ref();
+        let native = |job: &JobId| ctx.jobs.get(job)?.manifest.description.program.native();
         self.runs.sample(seatings, time, delay, |job| native(job).map_or(1, |native| native.cores));
     }
 

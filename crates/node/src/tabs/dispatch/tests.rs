@@ -1,4 +1,4 @@
-use essaim_base::description::Description;
+use essaim_jobs::Description;
 use tokio::sync::{mpsc, oneshot};
 
 use super::*;
@@ -11,7 +11,7 @@ fn shares(chunks: u32) -> (usize, Vec<usize>) {
     let manifest = Arc::new(essaim_jobs::Manifest {
         chunks: 1_000,
         pages: Vec::new(),
-        ..Description::default().manifest(BlobRef::of(b"program"), &[]).unwrap()
+        ..essaim_jobs::Manifest::new(Description::default(), BlobRef::of(b"program"))
     });
     let mut dispatch = Dispatch::new(0, manifest, [0; 32]);
     let mut roster = Roster::default();

@@ -124,7 +124,7 @@ impl Visit<'_> {
         if ending::is_void(&result) {
             result = Err(terminated());
         }
-        let (pieces, is_first) = logs.finish(result.is_ok() && self.job.lasting.step.is_none());
+        let (pieces, is_first) = logs.finish(result.is_ok() && self.job.program.step().is_none());
         let spent = Spent {
             cpu_micros: watch::cpu().as_micros() as u64,
             wall_micros: at.elapsed().as_micros() as u64,
@@ -135,7 +135,7 @@ impl Visit<'_> {
     }
 
     fn program(&self) -> &str {
-        self.job.as_here.as_ref().map_or(&self.job.name, |job| &job.program)
+        self.job.program.as_here().map_or(&self.job.name, |job| &job.program)
     }
 
     /// Creates the folders of the chunk, and confines this process.
@@ -167,7 +167,7 @@ impl Visit<'_> {
         let [files, upper, temporary, spare] =
             ["files", "files/upper", "files/shm", "spare"].map(|name| own.join(name));
         create(&[&upper, &temporary, &spare])?;
-        let prepared = if self.job.lasting.has_pack {
+        let prepared = if self.job.program.has_pack() {
             let shown: Vec<_> = rules.read.iter().chain(&rules.software).cloned().collect();
             Prepared::of_this_machine(&upper, lower, &shown, rules)
         } else {
@@ -197,7 +197,7 @@ impl Visit<'_> {
         let share = &self.chunk.share;
         let program = self.program();
         let Root::Mirror(root, mirror) = root else {
-            if job.lasting.has_pack {
+            if job.program.has_pack() {
                 return self.command_with_pack(job);
             }
             let mut command = commands.in_view(program, job, share, self.setting);
@@ -299,7 +299,7 @@ impl Visit<'_> {
             folder: &room.written,
             disk_bytes: host.disk_bytes,
             serves: false,
-            asked: job.first_memory,
+            asked: job.limits.first_memory_bytes,
             ticket,
             say: &say,
             logs,
@@ -408,7 +408,7 @@ impl Visit<'_> {
 
     /// Says that the software of this machine runs, and not the author's.
     fn remark_on_software(&self, streams: &mut Streams) {
-        if self.job.as_here.as_ref().is_some_and(|job| job.platform != platform()) {
+        if self.job.program.as_here().is_some_and(|job| job.platform != platform()) {
             return streams.remark(&format!(
                 "a {} machine gets your files, and runs its own software",
                 platform()

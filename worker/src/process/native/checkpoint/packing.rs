@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::lasting::{PIECE_BYTES, PIECES};
+use essaim_jobs::checkpoint::{PIECE_BYTES, PIECES};
 use essaim_jobs::{bounds, decode, encode};
 use essaim_os::file::{Attributes, Form, set_mode, symlink};
 use essaim_view::wire::RawPath;

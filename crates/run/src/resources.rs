@@ -1,10 +1,10 @@
-//! [`Extras`] of a run, and the checks of their options.
+//! Options for the resources of each chunk: its slot, its GPUs, its memory, its logs and its checkpoint.
 
 use std::ffi::OsString;
 
-use essaim_jobs::extras::{Extras, SLOT};
-use essaim_jobs::lasting::CHECKPOINT_PATHS;
+use essaim_jobs::checkpoint::CHECKPOINT_PATHS;
 use essaim_jobs::logs::LOG_FILES;
+use essaim_jobs::native::SLOT;
 use essaim_jobs::printable_line;
 use essaim_service::report::Error;
 
@@ -32,12 +32,11 @@ pub fn hide_slots(options: &mut RunOptions) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// Returns the extras of a run, without its software and its slots. If each chunk has a memory limit of its own, gives the job
-/// the highest one.
+/// Checks the options. If each chunk has a memory limit of its own, gives the job the highest one.
 ///
 /// # Errors
 /// Returns an error if the options do not fit the program, or if the limit of a chunk is no size.
-pub fn of(options: &mut RunOptions, method: &Method, files: &[OsString]) -> Result<Extras, Error> {
+pub fn check(options: &mut RunOptions, method: &Method, files: &[OsString]) -> Result<(), Error> {
     let wrong = |message: &str, hint: &str| Err(Error::new(message, hint).wrong_use());
     if !options.is_native
         && (options.gpus > 0
@@ -81,17 +80,13 @@ pub fn of(options: &mut RunOptions, method: &Method, files: &[OsString]) -> Resu
         options.limits.memory_bytes = most;
         native::check(options)?;
     }
-    let logs = options
-        .logs
-        .iter()
-        .filter_map(|at| options.out_files.get(*at))
-        .map(|file| file.path.as_str().to_owned());
-    Ok(Extras {
-        gpus: options.gpus,
-        memory: options.chunk_memory.clone(),
-        logs: logs.collect(),
-        ..Extras::default()
-    })
+    Ok(())
+}
+
+/// Returns the paths of the log files of a run.
+pub fn logs(options: &RunOptions) -> Vec<String> {
+    let files = options.logs.iter().filter_map(|at| options.out_files.get(*at));
+    files.map(|file| file.path.as_str().to_owned()).collect()
 }
 
 /// Checks the paths of `--checkpoint`.
