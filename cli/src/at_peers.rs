@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::console::Console;
 use crate::detached::JobHosts;
+use crate::fail::Fail;
 use crate::format::count;
 use crate::node::NodeOptions;
 use crate::node_reports::report_refused;
@@ -37,6 +38,35 @@ pub fn network(options: &NodeOptions) -> Config {
     }
 }
 
+/// Machines that cannot answer now, but will after an upgrade.
+pub struct Unanswered {
+    /// True if an earlier version still runs chunks on a host.
+    is_occupied: bool,
+    of_other_versions: Vec<NodeId>,
+}
+
+impl Unanswered {
+    /// Returns an error if one of them has results of a job. Nobody waits for a stranger, who may never upgrade.
+    fn check(&self, job: &SurveyedJob, id: JobId, is_private: bool) -> Result<(), Fail> {
+        let id = id.short();
+        let message = format!("the results of job {id} cannot be fetched yet");
+        if self.is_occupied {
+            return Err(Fail::new(message, "see the message about the host"));
+        }
+        let Some(peer) =
+            job.silent().find(|peer| is_private && self.of_other_versions.contains(peer))
+        else {
+            return Ok(());
+        };
+        let hint = format!(
+            "upgrade essaim on machine {}, start it there again, and run `essaim attach {id}`; if you only end it there, \
+             its chunks run again",
+            peer.short()
+        );
+        Err(Fail::new(message, hint))
+    }
+}
+
 /// Asks the peers how far `jobs` are, and the `hosts` to which they were left. Without a network, no peer answers,
 /// and without company, none is asked.
 pub async fn ask(
@@ -45,11 +75,16 @@ pub async fn ask(
     hosts: Option<&JobHosts>,
     purpose: SurveyPurpose,
     jobs: &mut [SurveyedJob],
-) {
+) -> Unanswered {
     let of_hosts = hosts.and_then(|hosts| hosts.node_options(options).ok());
+    let mut is_occupied = false;
+    let mut refused = None;
     let log_in = async |net: &Handle| {
         report_refused(console, net.refused());
-        hosts?.visit(console, net).await.ok()
+        refused = Some(net.refused());
+        let hosts = hosts?.visit(console, net).await.ok()?;
+        is_occupied = hosts.is_one_occupied();
+        Some(hosts)
     };
     let network = network(of_hosts.as_ref().unwrap_or(options));
     if !network.is_offline
@@ -57,6 +92,8 @@ pub async fn ask(
     {
         tracing::warn!(%error, "the peers cannot be asked about jobs");
     }
+    let refused = refused.iter().flat_map(|refused| refused.borrow().clone());
+    Unanswered { is_occupied, of_other_versions: refused.map(|peer| peer.node).collect() }
 }
 
 /// Message about the results of a stored job that its peers have kept or lost.
@@ -78,31 +115,35 @@ impl KeptResults {
 
 /// Asks the peers which results of a stored job they have kept. To be called before the job's node
 /// starts. Returns `None` if no peer has worked on the job.
+///
+/// # Errors
+/// Returns an error if a machine cannot give its results yet. Its chunks must not run a second time.
 pub async fn kept_results(
     console: Console,
     options: &NodeOptions,
     home: &Home,
     saved: &SavedJob,
-) -> Option<KeptResults> {
+) -> Result<Option<KeptResults>, Fail> {
     let manifest = &saved.row().manifest.body;
     let mut job = SurveyedJob::new(home.dir().to_owned(), saved.id(), manifest.chunks);
     if job.keepers().next().is_none() || manifest.swarm != options.swarm.id() {
-        return None;
+        return Ok(None);
     }
     // Opening the job reports a database that cannot be read.
-    let here = saved.sealed().ok()?;
+    let Ok(here) = saved.sealed() else { return Ok(None) };
     let missing = u64::from(manifest.chunks).saturating_sub(here.len());
     if missing == 0 {
-        return None;
+        return Ok(None);
     } else if options.is_offline() {
         let message =
             "other machines may have results of this job, but are not asked: the rest runs here";
         console.warn(&Diagnostic::new(message, "add --public to fetch them"), "not-asked");
-        return None;
+        return Ok(None);
     }
     let hosts = JobHosts::of(home.dir(), saved.id());
-    ask(console, options, hosts.as_ref(), SurveyPurpose::Return, std::slice::from_mut(&mut job))
-        .await;
+    let jobs = std::slice::from_mut(&mut job);
+    let unanswered = ask(console, options, hosts.as_ref(), SurveyPurpose::Return, jobs).await;
+    unanswered.check(&job, saved.id(), options.swarm.is_private())?;
     let kept = job.run().difference(&here).len();
     let left = missing.saturating_sub(kept);
     let id = saved.id();
@@ -115,7 +156,7 @@ pub async fn kept_results(
     if left == 0 || forgetful.is_empty() && silent.is_empty() {
         let rest = if left == 0 { String::new() } else { format!(", and none yet of {rest}") };
         let message = format!("other machines have the results of {kept}{rest}");
-        return Some(KeptResults { job: id, results, message, event: "kept", fields });
+        return Ok(Some(KeptResults { job: id, results, message, event: "kept", fields }));
     }
     let reasons =
         [(&forgetful, "has lost", "have lost"), (&silent, "is gone with", "are gone with")];
@@ -144,5 +185,5 @@ pub async fn kept_results(
     fields["message"] = message.as_str().into();
     fields["hint"] = hint.into();
     let message = Diagnostic::new(message, hint).to_string();
-    Some(KeptResults { job: id, results, message, event: "results-lost", fields })
+    Ok(Some(KeptResults { job: id, results, message, event: "results-lost", fields }))
 }

@@ -18,10 +18,6 @@ use toml::Value;
 
 /// Commands that can have their own section (TOML table) in the settings file.
 pub const VERBS: [&str; 3] = ["join", "run", "peers"];
-/// Present name of a renamed option of `essaim run`.
-const MAX_OUTPUT: &str = "max-output";
-/// Earlier name of [`MAX_OUTPUT`]. The settings file may contain both.
-const OLD_MAX_OUTPUT: &str = "output";
 
 /// Contents of the settings file.
 #[derive(Debug, Default)]
@@ -43,8 +39,6 @@ impl Config {
         let mut values = BTreeMap::new();
         let mut insert = |verb: Option<&'static str>, of: &Command, key: String, value: Value| {
             let place = verb.map_or_else(String::new, |verb| format!("[{verb}] "));
-            let key =
-                if key == OLD_MAX_OUTPUT && verb == Some("run") { MAX_OUTPUT.into() } else { key };
             let known = options(of).any(|option| option.get_long() == Some(&key));
             if !known {
                 let all: Vec<&str> = options(of).filter_map(Arg::get_long).collect();
@@ -68,14 +62,7 @@ impl Config {
                     path.display()
                 )
             })?;
-            if values.insert((verb, key), words.clone()).is_some_and(|other| other != words) {
-                let message =
-                    format!("{}: {place}{OLD_MAX_OUTPUT} and {MAX_OUTPUT} differ", path.display());
-                let hint = format!(
-                    "{OLD_MAX_OUTPUT} is the earlier name of {MAX_OUTPUT}: delete its line"
-                );
-                return Err(Diagnostic::new(message, hint).to_string());
-            }
+            values.insert((verb, key), words);
             Ok(())
         };
         for (key, value) in table {
@@ -183,10 +170,6 @@ impl Config {
                 continue;
             };
             let _ = writeln!(text, "{name} = {value} # {origin}");
-            if name == MAX_OUTPUT {
-                text += "# The same under its earlier name:\n";
-                let _ = writeln!(text, "{OLD_MAX_OUTPUT} = {value} # {origin}");
-            }
         }
         text
     }

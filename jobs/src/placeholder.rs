@@ -119,7 +119,8 @@ pub fn has_placeholder(argument: &str) -> bool {
 }
 
 /// Returns an argument that stands for the plain text `text`.
-pub(crate) fn escape(text: &str) -> String {
+#[must_use]
+pub fn escape(text: &str) -> String {
     let mut escaped = String::new();
     let mut rest = text;
     while let Some(brace) = rest.find('{') {

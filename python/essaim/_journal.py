@@ -16,8 +16,8 @@ from typing import IO
 from . import _files, _system
 from ._errors import SwarmError
 
-# Fields of a map's description in every release. A file without them is damaged.
-DESCRIPTION = {"allow_pickle", "calls", "function", "home", "id", "swarm", "time"}
+# Fields of a map's description. A file without them is damaged.
+DESCRIPTION = set("allow_pickle calls files function graphs home id keeps_files native outputs swarm time".split())
 # Maximum number of characters of a line. That of a job with 100,000 chunks has about two million.
 _LINE_LENGTH = 64 << 20
 
@@ -74,7 +74,7 @@ class Journal:
         if not entries or not DESCRIPTION <= entries[0].keys():
             raise SwarmError(f"the file {self._path} is damaged", "delete it, and run the map again")
         jobs, saved = [entry for entry in entries if "job" in entry], [entry["saved"] for entry in entries if "saved" in entry]
-        description = entries[0] | {"classes": jobs[-1].get("classes", []) if jobs else [], "saved": saved}
+        description = entries[0] | {"classes": jobs[-1]["classes"] if jobs else [], "saved": saved}
         return description, [(entry["job"], [range(*pair) for pair in entry["batches"]]) for entry in jobs]
 
     def close(self) -> None:

@@ -345,23 +345,23 @@ class Swarm(Executor):
                 raise SwarmError(
                     f"the map belongs to the swarm {about['swarm']!r}", "attach it from a Swarm with that name or key"
                 )
-            if about.get("native", False) != session.is_native:
+            if about["native"] != session.is_native:
                 mode = "without" if session.is_native else "with"
                 raise SwarmError(
                     "the map runs in another kind of interpreter", f'attach it from a Swarm {mode} python="native"'
                 )
             if about["allow_pickle"] and not session.is_native and not self._options.allow_pickle:
                 raise SwarmError(
-                    "an earlier version has let the results of this map be pickles, which can run any code here",
+                    "the results of this map may be pickles, which can run any code here",
                     "if no volunteer has worked on it, attach it from Swarm(allow_pickle=True); otherwise run it again",
                 )
-            classes, files = dict.fromkeys(about["classes"]), about.get("files", ())
-            has_graphs, discards = about.get("graphs", False), not about.get("keeps_files")
+            classes, files = dict.fromkeys(about["classes"]), about["files"]
+            has_graphs, discards = about["graphs"], not about["keeps_files"]
             unpacker = Unpacker(classes, about["allow_pickle"], session.notices, files, has_graphs, discards)
             results = Results(unpacker, is_stream=False)
             results.total, results.is_kept = about["calls"], True
             calls = Mapped(about["function"], self._settings, Context(), b"", 1, None, results)
-            calls.outputs, calls.saved = about.get("outputs", ()), set(about["saved"])
+            calls.outputs, calls.saved = about["outputs"], set(about["saved"])
             with session.open():
                 dispatcher = session.dispatcher_in(about["home"])
                 session.remember(about, dispatcher, calls)

@@ -209,7 +209,7 @@ def test_a_large_file_that_a_command_has_sent_does_not_travel_again(key, start, 
         return sum(count["received_bytes"] for count in status["traffic"]["streams"].values())
 
     def stored():
-        return sum(file.stat().st_size for file in (tmp_path / "home/blobs").iterdir() if file.stat().st_size >= length)
+        return sum(file.stat().st_size for file in (tmp_path / "home/blobs-2").iterdir() if file.stat().st_size >= length)
 
     job = ["--native", "--cpus", "0", "--peer", address, "--data", "weights", "wc", "--", "-c", "{}", ":::", "weights"]
     subprocess.check_call([command(), "run", *node, *job])

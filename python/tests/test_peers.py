@@ -201,10 +201,13 @@ def test_a_worker_that_lies_is_outvoted(worker, start, tmp_path, capsys):
 
 
 @pytest.mark.parametrize("release", ["81c17053", "069a2dda", "69f0fbff", "d315d5d0"])
-def test_the_journal_of_a_release_is_read(release):
+def test_the_journal_of_a_release_is_read(release, tmp_path):
     with tarfile.open(Path(__file__).parents[2] / f"tests/compatibility/{release}/home.tar.gz") as archive:
         id = json.load(archive.extractfile("expected.json"))["map"]
         (_files.folder("maps") / id).write_bytes(archive.extractfile("journal").read())
+    # The first node in a home converts the journals.
+    with Swarm(cpus=1, home=tmp_path / "home"):
+        pass
     assert (id, "abs", 12) in [(one["id"], one["function"], one["calls"]) for one in _journal.abandoned()]
     journal = _journal.Journal.open(id)
     about, jobs = journal.read()

@@ -113,6 +113,7 @@ def test_values_of_the_standard_library_are_plain_data(private):
 def test_a_stored_map_with_pickles_of_the_sandbox_opens_only_on_request(private):
     node = private._session.dispatcher.node
     about = {"id": "0dd0dd00", "function": "f", "calls": 1, "time": 0, "allow_pickle": True}
+    about |= {"native": False, "files": [], "outputs": [], "graphs": False, "keeps_files": False}
     _journal.Journal.create(about["id"], about | {"home": node["home"], "swarm": node["swarm"]}).close()
     with pytest.raises(SwarmError, match="allow_pickle=True"):
         private.attach(about["id"])

@@ -66,7 +66,7 @@ def banned(user):
     job = ["run", "--cpus", "0", "--no-cache", "--data", "truth", "--copies"]
     peers = [word for worker in workers for word in ["--peer", worker["addresses"][0]]]
     assert user.run(*job, "3", *peers, "cat.wat", ":::", "truth").returncode == 0
-    for copy in (user.folder / "worker0/blobs").rglob("*"):
+    for copy in (user.folder / "worker0/blobs-2").rglob("*"):
         if copy.is_file() and (at := copy.read_bytes().find(b"right" * 10_000)) >= 0:
             with copy.open("r+b") as file:
                 file.seek(at)

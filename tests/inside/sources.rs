@@ -73,7 +73,7 @@ impl Scene {
 
     /// Returns the files in which a node keeps large blobs.
     fn files(&self, home: &str) -> Vec<PathBuf> {
-        let files = fs::read_dir(self.home(home).join("blobs")).into_iter().flatten().flatten();
+        let files = fs::read_dir(self.home(home).join("blobs-2")).into_iter().flatten().flatten();
         files
             .map(|entry| entry.path())
             .filter(|path| path.extension().is_some_and(|kind| kind == "part"))

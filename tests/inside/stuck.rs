@@ -232,7 +232,7 @@ fn after_a_power_cut_a_host_keeps_the_results_of_detached_jobs_and_no_other_file
     let (step, _events) = spawn(step.env("PYTHONPATH", bench.0.path("project")));
     until("the host has the file and its copy", || {
         let copies = bench.copies("patient-4711");
-        copies.contains("/blobs/") && copies.contains("/copy")
+        copies.contains("/blobs-2/") && copies.contains("/copy")
     });
     bench.cut_power();
     drop(step);

@@ -92,7 +92,7 @@ fn a_killed_job_ends_under_its_identifier_and_no_sealed_chunk_runs_again() {
 
 #[test]
 #[cfg(linux)]
-fn killed_jobs_that_need_abilities_end_with_their_outputs() {
+fn killed_jobs_with_manifest_8_end_with_their_outputs() {
     for sample in ["069a2dda", "69f0fbff", "d315d5d0"].map(Sample::of) {
         essaim_test_support::native::open_folder(&sample.world, "");
         let listed = sample.run("jobs", &[]).well().unfinished_jobs();
@@ -120,8 +120,8 @@ fn an_ended_job_still_has_its_outputs() {
 }
 
 #[test]
-fn no_output_of_an_old_engine_serves_a_new_job() {
-    for sample in ["ac0d169", "81c17053"].map(Sample::of) {
+fn no_output_of_a_release_serves_a_new_job() {
+    for sample in RELEASES.map(Sample::of) {
         sample.world.file("echo.wat", include_bytes!("../it/guests/echo.wat"));
         let again = || sample.run("run", &["echo.wat", ":::", "a", "b", "c"]).well().event("done");
         assert_eq!([&again()["reused"], &again()["reused"]], [0, 3]);
@@ -202,14 +202,14 @@ fn snapshot(dir: &Path) -> BTreeMap<PathBuf, String> {
 #[test]
 fn a_home_of_a_later_version_is_refused_untouched() {
     let sample = Sample::of("ac0d169");
-    std::fs::write(sample.home().join("format"), "2\n").unwrap();
+    std::fs::write(sample.home().join("format"), "3\n").unwrap();
     let before = snapshot(&sample.home());
     let commands: [&[&str]; 4] =
         [&["jobs"], &["join"], &["run", "wordcount.wasm", ":::", "a"], &["doctor", "--repair"]];
     for words in commands {
         let ran = sample.run(words[0], &words[1..]);
         let said = format!("{}{}", ran.stderr, String::from_utf8_lossy(&ran.stdout));
-        assert!(ran.status == 1 && said.contains("has format version 2"), "{words:?}: {said}");
+        assert!(ran.status == 1 && said.contains("has format version 3"), "{words:?}: {said}");
         assert_eq!(snapshot(&sample.home()), before, "{words:?}");
     }
 }

@@ -71,9 +71,9 @@ fn ended_jobs_and_caches_of_all_homes_go_and_everything_else_stays() {
     drop(author);
     run(user.command("install", &[]).arg(guest("echo")), b"").well();
     let outside = user.plant("outside/mine");
-    let caches = ["1/blobs/blob", "2/http/uploads/upload", "2/compiled/old/program.cwasm"]
+    let caches = ["1/blobs-2/blob", "2/http/uploads/upload", "2/compiled/old/program.cwasm"]
         .map(|path| user.plant(&format!("data/essaim/{path}")));
-    essaim_os::testing::symlink(user.path("outside"), user.path("data/essaim/1/blobs/link"))
+    essaim_os::testing::symlink(user.path("outside"), user.path("data/essaim/1/blobs-2/link"))
         .unwrap();
     for path in ["1/kept/job/job", "1/lost/outputs", "1/notes.txt", "python.wasm"] {
         user.plant(&format!("data/essaim/{path}"));
@@ -108,7 +108,7 @@ fn ended_jobs_and_caches_of_all_homes_go_and_everything_else_stays() {
 fn a_running_node_deletes_outputs_and_keeps_its_other_files() {
     let user = User(World::new("clean-running"));
     let jobs = [user.ended_job("a"), user.ended_job("b")];
-    let blob = user.plant("data/essaim/1/blobs/blob");
+    let blob = user.plant("data/essaim/1/blobs-2/blob");
     let mut join = user.0.bare("join");
     join.arg("--no-mdns");
     let worker = Worker::start(join);
@@ -156,7 +156,7 @@ fn a_named_job_alone_loses_its_outputs() {
 #[test]
 fn a_folder_that_is_no_home_is_left_alone() {
     let user = User(World::new("clean-foreign"));
-    for path in ["work/past/essay", "work/blobs/photo", "work/compiled/program"] {
+    for path in ["work/past/essay", "work/blobs-2/photo", "work/compiled/program"] {
         user.plant(path);
     }
     let before = files(&user.path("work"));

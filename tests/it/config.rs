@@ -48,13 +48,11 @@ fn every_value_is_shown_with_its_origin() {
 }
 
 #[test]
-fn a_renamed_option_has_both_names() {
+fn a_setting_keeps_its_meaning_under_its_old_name() {
     for name in ["output", "max-output"] {
         let shown = with(&format!("[run]\n{name} = '1KiB'"), &["config"]).stdout;
         let shown = String::from_utf8(shown).unwrap();
-        for line in ["\noutput = \"1KiB\" # essaim.toml", "\nmax-output = \"1KiB\" # essaim.toml"] {
-            assert!(shown.contains(line), "no line {line:?} in\n{shown}");
-        }
+        assert!(shown.contains("\nmax-output = \"1KiB\" # essaim.toml"), "{shown}");
         let flood = guest("flood");
         let words =
             ["run", "--no-mdns", "--listen=127.0.0.1:0", flood.to_str().unwrap(), ":::", "a"];

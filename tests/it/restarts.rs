@@ -204,7 +204,7 @@ fn a_job_goes_on_with_its_data_even_if_the_cache_is_gone() {
     let data = crew.world.file("large", vec![b'x'; 3 << 19]);
     let job = crew.detach_paused(&["--data", data.to_str().unwrap()], "cat", &["large".into()]);
     crew.workers.clear();
-    fs::remove_dir_all(crew.home(0).join("blobs")).unwrap();
+    fs::remove_dir_all(crew.home(0).join("blobs-2")).unwrap();
     crew.start(1, &[]);
     crew.have_results(1);
     assert!(crew.attach(&job).stdout == fs::read(data).unwrap());

@@ -453,7 +453,7 @@ pub enum SandboxArg {
 ///
 /// The output goes where `essaim run` was told to write it, with -o, --results, --joblog, --tag,
 /// --unordered, --out-file and --collect, in whatever folder you are now. Options that you give
-/// here replace those: `-o -` prints the output. Jobs of essaim 0.1.0 need them again.
+/// here replace those: `-o -` prints the output.
 #[derive(Debug, Args)]
 pub struct Attach {
     /// Job from `essaim jobs`; four digits are enough

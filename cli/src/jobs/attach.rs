@@ -69,7 +69,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
                         {
                             return Err(node::no_cores());
                         }
-                        let kept = kept_results(console, options, &home, &saved).await;
+                        let kept = kept_results(console, options, &home, &saved).await?;
                         at_peers = kept.map_or(0, |kept| kept.report(console));
                     }
                     match left_to {

@@ -51,6 +51,11 @@ pub fn knock(folder: &Path, patience: Duration) -> Knocked {
     })
 }
 
+/// True if the worker in a folder has opened its entrance, or had when it died.
+pub fn is_there(folder: &Path) -> bool {
+    folder.join(ENTRANCE).exists()
+}
+
 /// True if the worker in a folder has said that its end would lose no detached job and no long chunk.
 pub fn is_replaceable(folder: &Path) -> bool {
     folder.join(REPLACEABLE).exists()

@@ -4,6 +4,7 @@
 
 mod entrance;
 mod place;
+mod predecessor;
 
 use std::ffi::OsString;
 use std::fs::File;

@@ -18,6 +18,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::entrance::{self, Knocked, is_replaceable, knock};
+use super::predecessor;
 use crate::fail::{Fail, with_hint};
 use crate::stdio;
 
@@ -112,6 +113,11 @@ pub async fn take(name: &str) -> Result<Option<(Home, File)>, Fail> {
             let message = format!("essaim in {} neither answers nor ends", folder.display());
             return Err(Fail::new(message, "end its process"));
         };
+        if predecessor::holds(&folder) {
+            predecessor::end_if_idle(&folder).await?;
+            sleep(POLL).await;
+            continue;
+        }
         worker = worker.or_else(|| lock_holder(&folder));
         let patience = left.min(if is_replaceable(&folder) { ANSWER } else { LONG_ANSWER });
         let knocked_at = folder.clone();

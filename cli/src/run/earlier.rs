@@ -11,6 +11,7 @@ use serde_json::json;
 
 use crate::at_peers::{self, KeptResults};
 use crate::console::Console;
+use crate::fail::Fail;
 use crate::node::NodeOptions;
 
 /// Opens a default home that has an unfinished job of a command, and that no other process uses.
@@ -27,10 +28,11 @@ pub async fn kept_results(
     options: &NodeOptions,
     home: &Home,
     command: &str,
-) -> Option<KeptResults> {
+) -> Result<Option<KeptResults>, Fail> {
     let ids = SavedJob::submitted_by(home.dir(), command).into_iter();
     let saved = ids.filter_map(|id| SavedJob::find(home, id).ok()?);
-    let latest = saved.max_by_key(|saved| saved.row().manifest.body.created_ms)?;
+    let latest = saved.max_by_key(|saved| saved.row().manifest.body.created_ms);
+    let Some(latest) = latest else { return Ok(None) };
     at_peers::kept_results(console, options, home, &latest).await
 }
 

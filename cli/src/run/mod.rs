@@ -101,7 +101,7 @@ pub async fn run(
             }
             let options = options.for_jobs(&home, &hosts)?;
             let kept = match hosts.is_empty() {
-                true => earlier::kept_results(console, &options, &home, &command).await,
+                true => earlier::kept_results(console, &options, &home, &command).await?,
                 false => None,
             };
             let service = options.embed(console, home, machine).await?;

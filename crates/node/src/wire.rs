@@ -180,14 +180,18 @@ impl Announcement {
         if manifest.swarm != *swarm {
             return Err(AnnouncementError::OtherSwarm);
         }
-        if self.location.signer != manifest.signer() || self.location.body.job != manifest.id() {
-            return Err(ManifestError::NotTheAuthor.into());
-        }
-        let location = self.location.into_verified().map_err(|_| ManifestError::NotTheAuthor)?;
-        if location.is_over(now) {
-            return Err(AnnouncementError::Over);
-        }
-        Ok(VerifiedAnnouncement { manifest, location })
+        VerifiedAnnouncement::new(manifest, self.location, now)
+    }
+
+    /// Verifies an announcement from this node's own disk, in any swarm. The store may have converted its manifest, which the
+    /// author has then not signed. The author's signature on the location still covers the job's identifier.
+    ///
+    /// # Errors
+    /// Returns [`AnnouncementError`] for the first check that fails.
+    pub fn verify_stored(self, now: Duration) -> Result<VerifiedAnnouncement, AnnouncementError> {
+        self.manifest.body.check()?;
+        let manifest = self.manifest.into_verified().map_err(|_| ManifestError::NotTheAuthor)?;
+        VerifiedAnnouncement::new(manifest, self.location, now)
     }
 }
 
@@ -200,6 +204,28 @@ pub struct VerifiedAnnouncement {
 }
 
 impl VerifiedAnnouncement {
+    /// Verifies that the author of a job has signed its `location`, which has not ended at the time `now`.
+    fn new(
+        manifest: Verified<Manifest>,
+        location: Signed<AuthorLocation>,
+        now: Duration,
+    ) -> Result<VerifiedAnnouncement, AnnouncementError> {
+        if location.signer != manifest.author.0 || location.body.job != manifest.id() {
+            return Err(ManifestError::NotTheAuthor.into());
+        }
+        let location = location.into_verified().map_err(|_| ManifestError::NotTheAuthor)?;
+        if location.is_over(now) {
+            return Err(AnnouncementError::Over);
+        }
+        Ok(VerifiedAnnouncement { manifest, location })
+    }
+
+    /// True if peers would accept the announcement. They refuse one whose manifest only this node vouches for.
+    #[must_use]
+    pub fn can_be_passed_on(&self) -> bool {
+        self.manifest.signer() == self.manifest.author.0
+    }
+
     /// Returns the manifest of the job.
     #[must_use]
     pub fn manifest(&self) -> &Verified<Manifest> {

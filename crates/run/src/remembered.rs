@@ -1,5 +1,5 @@
 //! Notes that `essaim run` stores with a job: where the output goes, which files were read, and how
-//! the input was split. Jobs of older versions, and those from other machines, have none.
+//! the input was split. Jobs from other machines have none.
 
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -17,7 +17,6 @@ use crate::used_files::{Purpose, UsedFiles};
 
 /// Notes of a job. They are stored as JSON, and all paths in them are absolute.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Remembered {
     /// Folder in which the command was given. The paths of output files begin there.
     folder: Option<OsString>,
@@ -37,7 +36,7 @@ pub struct Remembered {
     /// Chunk size that the command has chosen, with the key of the work.
     pub size: Option<(ChunkSizeKey, StoredChunkSize)>,
     /// Places of the files of a job whose chunks are steps, as a `Landing`.
-    pub landing: serde_json::Value,
+    pub landing: Option<serde_json::Value>,
 }
 
 impl Remembered {

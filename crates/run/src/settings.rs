@@ -74,6 +74,7 @@ impl Settings {
                 return Err(Error::new(message, hint).wrong_use());
             }
         };
+        rename(&mut table).map_err(|error| error.in_context(path.display()).wrong_use())?;
         if let Some(home) = std::env::home_dir() {
             expand_home(&mut table, &home.to_string_lossy());
         }
@@ -338,6 +339,19 @@ fn value_words(lists: &[Vec<String>]) -> Result<Vec<OsString>, Error> {
     let words =
         lists.iter().flat_map(|list| [":::"].into_iter().chain(list.iter().map(String::as_str)));
     Ok(words.map(Into::into).collect())
+}
+
+/// Gives the settings that have been renamed their present names.
+fn rename(table: &mut Table) -> Result<(), Error> {
+    for (section, old, new) in essaim_store::RENAMED_SETTINGS {
+        let Some(Value::Table(values)) = table.get_mut(section) else { continue };
+        let Some(value) = values.remove(old) else { continue };
+        if *values.entry(new).or_insert_with(|| value.clone()) != value {
+            let hint = format!("{old} is the earlier name of {new}: delete its line");
+            return Err(Error::new(format!("[{section}] {old} and {new} differ"), hint));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

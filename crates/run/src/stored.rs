@@ -172,8 +172,8 @@ fn step_reader(
             "attach it where it was started",
         )
     };
-    let landing: crate::exec::Landing =
-        serde_json::from_value(Remembered::of(job).landing).map_err(|_| unknown())?;
+    let landing = Remembered::of(job).landing.ok_or_else(unknown)?;
+    let landing: crate::exec::Landing = serde_json::from_value(landing).map_err(|_| unknown())?;
     let open = |run| Trace::open(service.home().dir(), run, reporter.clone());
     let trace = program.as_here().and_then(|job| job.run).map(open).transpose()?;
     Ok(Some(landing.reader(service.home().dir().to_owned(), trace, reporter.clone(), failure)))
@@ -189,8 +189,8 @@ fn destination(
     key: Option<&Path>,
 ) -> Result<Destination, Error> {
     if job.is_some_and(|job| job.row().manifest.body.code.len == 0) {
-        let message = "an older essaim has kept this job without its program: these are the \
-                       outputs of its chunks, not reduced to one result";
+        let message = "this job was kept without its program: these are the outputs of its \
+                       chunks, not reduced to one result";
         let hint = "if the program has a function `reduce`, run the job again";
         reporter.warn(&Diagnostic::new(message, hint), "unreduced");
     }

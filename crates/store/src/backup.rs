@@ -15,7 +15,7 @@ use super::layout::{job_dir, unless_missing};
 use super::rows::{Batch, BatchDigest, CacheKey, JobRow};
 
 /// Name of the file with the copy of a job's database rows.
-const BACKUP: &str = "backup";
+const BACKUP: &str = "backup-2";
 /// Length of the hash at the beginning of each line, in bytes.
 const HASH_BYTES: usize = 8;
 
@@ -31,28 +31,36 @@ impl Backup {
         Backup::Outputs { number, failed: batch.failed.clone(), batch, digest }
     }
 
-    /// Appends the rows to the backup of the job `job` in the home folder `home`.
-    pub(super) fn append(&self, home: &Path, job: JobId) {
+    /// Returns the rows as a line. The line end comes first, because the line before may be incomplete.
+    pub(super) fn line(&self) -> String {
         let bytes = encode(self);
         let line = BASE64.encode(&[&checksum::<HASH_BYTES>(None, &bytes)[..], &bytes].concat());
+        format!("\n{line}")
+    }
+
+    /// Appends the rows to the backup of the job `job` in the home folder `home`.
+    pub(super) fn append(&self, home: &Path, job: JobId) {
         let file = private_files::options().create(true).append(true).open(path(home, job));
-        // The line end comes first, because the last line may be incomplete.
-        if let Err(error) = file.and_then(|mut file| file.write_all(format!("\n{line}").as_bytes()))
-        {
+        if let Err(error) = file.and_then(|mut file| file.write_all(self.line().as_bytes())) {
             tracing::debug!(%error, "the backup of a job is incomplete");
         }
     }
 
     /// Returns the intact rows in the backup of a job.
     pub(super) fn read(home: &Path, job: JobId) -> io::Result<Vec<Backup>> {
-        let text = unless_missing(whole::read(path(home, job), TABLE_BYTES))?;
-        let intact = |line: &[u8]| {
-            let line = BASE64.decode(line).ok()?;
-            let bytes = verified::<HASH_BYTES>(None, &line)?;
-            decode(bytes, bytes.len()).ok()
-        };
-        Ok(text.split(|byte| *byte == b'\n').filter_map(intact).collect())
+        let lines = lines(&path(home, job))?;
+        Ok(lines.iter().filter_map(|bytes| decode(bytes, bytes.len()).ok()).collect())
     }
+}
+
+/// Returns the contents of the intact lines in the file `path`, which may be missing.
+pub(super) fn lines(path: &Path) -> io::Result<Vec<Vec<u8>>> {
+    let text = unless_missing(whole::read(path, TABLE_BYTES))?;
+    let intact = |line: &[u8]| {
+        let line = BASE64.decode(line).ok()?;
+        verified::<HASH_BYTES>(None, &line).map(<[u8]>::to_vec)
+    };
+    Ok(text.split(|byte| *byte == b'\n').filter_map(intact).collect())
 }
 
 pub(super) fn path(home: &Path, job: JobId) -> PathBuf {

@@ -338,18 +338,18 @@ impl BlobCache {
         self.budget.private.or(payer.map(|author| author.0))
     }
 
-    /// Returns those for whom a blob was stored. The blobs of the releases have no such list.
-    fn owners(&self, name: BlobRef) -> Option<Vec<[u8; 32]>> {
-        Some(whole::read(self.path(name, OWNERS), SHORT_BYTES).ok()?.as_chunks().0.to_vec())
+    /// Returns those for whom a blob was stored.
+    fn owners(&self, name: BlobRef) -> Vec<[u8; 32]> {
+        whole::read(self.path(name, OWNERS), SHORT_BYTES).unwrap_or_default().as_chunks().0.to_vec()
     }
 
-    /// False if the blob `name` was stored only for others than `payer`.
+    /// True if the blob `name` was stored for `payer`, or if that is this node's user.
     fn is_for(&self, payer: Option<AuthorId>, name: BlobRef) -> bool {
-        self.owner(payer).zip(self.owners(name)).is_none_or(|(owner, all)| all.contains(&owner))
+        self.owner(payer).is_none_or(|owner| self.owners(name).contains(&owner))
     }
 
     fn add_owner(&self, payer: Option<AuthorId>, name: BlobRef) -> io::Result<()> {
-        let mut all = self.owners(name).unwrap_or_default();
+        let mut all = self.owners(name);
         let owner = self.owner(payer).unwrap_or_default();
         if all.contains(&owner) {
             return Ok(());

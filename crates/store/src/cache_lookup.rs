@@ -275,6 +275,7 @@ struct Candidate {
 /// Returns the cached jobs from which a new one may take outputs, in the order in which it does. A job
 /// that `is_fresh` only continues the latest one with the same inputs, if its time limit has stopped that.
 fn candidates(
+    store: &Store,
     home: &Path,
     mut cached: Vec<(JobId, CachedJob)>,
     manifest: &Manifest,
@@ -284,7 +285,7 @@ fn candidates(
     cached.retain(|(_, past)| !is_fresh || past.pages == manifest.pages);
     cached.sort_by_key(|(_, past)| Reverse(past.used));
     let open = |(job, _)| {
-        find(home, job).map(|(dir, row)| Candidate { job, dir, manifest: row.manifest.body })
+        find(store, home, job).map(|(dir, row)| Candidate { job, dir, manifest: row.manifest.body })
     };
     let candidates = cached.into_iter().filter_map(open);
     if !manifest.is_native() {
@@ -340,7 +341,7 @@ pub(super) fn look_up(
     let mut cached = store.cached_jobs()?;
     let newest = cached.iter().map(|(_, past)| past.used).max().unwrap_or(0);
     cached.retain(|(_, past)| past.key == key);
-    let candidates = candidates(home, cached, manifest, is_fresh);
+    let candidates = candidates(store, home, cached, manifest, is_fresh);
     if candidates.is_empty() {
         return Ok(0);
     }

@@ -49,10 +49,17 @@ pub(super) fn frame(version: u16, content: &[u8]) -> Vec<u8> {
 
 /// Returns the content of a file of the given version.
 pub(super) fn read(path: &Path, version: u16) -> Result<Vec<u8>, Unusable> {
+    let (found, content) = read_any(path)?;
+    if found == version { Ok(content) } else { Err(Unusable::Unknown) }
+}
+
+/// Returns the version and the content of a file.
+pub(super) fn read_any(path: &Path) -> Result<(u16, Vec<u8>), Unusable> {
     let mut bytes = Vec::new();
     let read =
         File::open(path).and_then(|file| file.take(MAX_BYTES as u64).read_to_end(&mut bytes));
     unless_missing(read).map_err(|_| Unusable::Unknown)?;
     let checked = verified::<32>(None, &bytes).ok_or(Unusable::Damaged)?;
-    checked.strip_prefix(&version.to_le_bytes()).map(<[u8]>::to_vec).ok_or(Unusable::Unknown)
+    let (version, content) = checked.split_first_chunk().ok_or(Unusable::Unknown)?;
+    Ok((u16::from_le_bytes(*version), content.to_vec()))
 }

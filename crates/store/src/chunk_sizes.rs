@@ -9,7 +9,7 @@ use super::database::{all_rows, keep_latest, open_if_any};
 use super::{Store, StoreError};
 
 /// Database table of the chunk sizes used by earlier jobs. Maps a [`ChunkSizeKey`] to an encoded
-/// [`Row`]. Older homes lack this table.
+/// [`Row`].
 const SIZES: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("sizes");
 /// Maximum number of remembered chunk sizes. The earliest chosen are removed first.
 pub(super) const SIZES_KEPT: usize = 1_024;

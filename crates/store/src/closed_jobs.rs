@@ -8,7 +8,7 @@ use super::database::keep_latest;
 use super::{Store, StoreError};
 
 /// Database table of closed jobs. Maps a job to the time until which the job is remembered, in
-/// milliseconds since 1970, and to the author's encoded statement. Older homes lack this table.
+/// milliseconds since 1970, and to the author's encoded statement.
 const CLOSED: TableDefinition<[u8; 32], (u64, &[u8])> = TableDefinition::new("closed");
 /// Maximum number of remembered closed jobs. Those that end first are forgotten first.
 pub const CLOSED_KEPT: usize = 4_096;

@@ -6,14 +6,14 @@
 
 use std::collections::HashSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use essaim_base::private_files;
 use essaim_jobs::{JobId, NodeId, decode, encode};
 use redb::{
     Database, Durability, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable,
-    ReadableTableMetadata, Table, TableDefinition, TableHandle, Value, WriteTransaction,
+    ReadableTableMetadata, Table, TableDefinition, Value, WriteTransaction,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,7 @@ use super::StoreError;
 use super::backup::Backup;
 use super::database_file::{self, DatabaseFile};
 use super::layout::{VERSION, unless_missing};
-use super::rows::{self, Batch, BatchDigest, CacheKey, CachedJob, JobRow};
+use super::rows::{Batch, BatchDigest, CacheKey, CachedJob, JobRow};
 
 /// Maximum length of one database row, in bytes. The longest rows contain a manifest and the paths
 /// of its files.
@@ -34,13 +34,13 @@ type Id = [u8; 32];
 const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
 /// Database table of the jobs submitted by this node's author. Maps a job to its encoded
 /// [`JobRow`].
-const JOBS: TableDefinition<Id, &[u8]> = TableDefinition::new("jobs");
+pub(super) const JOBS: TableDefinition<Id, &[u8]> = TableDefinition::new("jobs");
 /// Database table of the outputs that are safely on disk. Maps a job and a batch number to an
 /// encoded [`Batch`].
-const OUTPUTS: TableDefinition<(Id, u32), &[u8]> = TableDefinition::new("outputs");
+pub(super) const OUTPUTS: TableDefinition<(Id, u32), &[u8]> = TableDefinition::new("outputs");
 /// Database table of the chunks that failed and will not run again. Maps a job and a batch number
 /// to positions in the batch. Few batches have such chunks.
-const FAILURES: TableDefinition<(Id, u32), &[u8]> = TableDefinition::new("failures");
+pub(super) const FAILURES: TableDefinition<(Id, u32), &[u8]> = TableDefinition::new("failures");
 /// Database table of digests of reusable outputs. Maps a job and a batch number to a
 /// [`BatchDigest`].
 const DIGESTS: TableDefinition<(Id, u32), &[u8]> = TableDefinition::new("sums");
@@ -50,12 +50,13 @@ const DIGESTS: TableDefinition<(Id, u32), &[u8]> = TableDefinition::new("sums");
 pub(super) const CACHE_KEYS: TableDefinition<Id, &[u8]> = TableDefinition::new("keys");
 /// Database table of the finished jobs whose outputs are cached. Maps a job to its encoded
 /// [`CachedJob`].
-const CACHED_JOBS: TableDefinition<Id, &[u8]> = TableDefinition::new("past");
+pub(super) const CACHED_JOBS: TableDefinition<Id, &[u8]> = TableDefinition::new("past");
+/// Database table that maps each of these jobs to its encoded [`JobRow`].
+pub(super) const CACHED_ROWS: TableDefinition<Id, &[u8]> = TableDefinition::new("past rows");
 
-/// Database table of other nodes' reputations. Maps a node to its encoded [`Reputation`]. Older
-/// homes lack this table.
+/// Database table of other nodes' reputations. Maps a node to its encoded [`Reputation`].
 const PEERS: TableDefinition<Id, &[u8]> = TableDefinition::new("peers");
-/// Database table of the user's own nodes on other machines. Older homes lack this table.
+/// Database table of the user's own nodes on other machines.
 const OWN: TableDefinition<Id, ()> = TableDefinition::new("own peers");
 /// Maximum number of nodes with a stored reputation. The least recently seen are forgotten first.
 pub const PEERS_KEPT: usize = 4_096;
@@ -79,6 +80,8 @@ pub struct Reputation {
 #[derive(Debug)]
 pub struct Store {
     file: DatabaseFile,
+    /// Folder of the home, if this is only a copy of its database, because its disk is full.
+    full_home: Option<PathBuf>,
 }
 
 impl Store {
@@ -108,26 +111,31 @@ impl Store {
         Ok(store)
     }
 
-    pub(super) fn of(db: Database) -> Result<Store, StoreError> {
-        let store = Store { file: DatabaseFile::new(db) };
-        let found = version_of(&store.read()?)?;
-        let has_all = store.read()?.list_tables()?.any(|table| table.name() == CACHE_KEYS.name());
-        match found {
-            // Tables that an older home lacks are created on its first use.
-            Some(VERSION) if has_all => {}
-            Some(VERSION) | None => store.change(|change| {
-                change.open_table(META)?.insert("version", VERSION)?;
-                change.open_table(JOBS)?;
-                change.open_table(OUTPUTS)?;
-                change.open_table(FAILURES)?;
-                change.open_table(DIGESTS)?;
-                change.open_table(CACHE_KEYS)?;
-                change.open_table(CACHED_JOBS)?;
-                Ok(())
-            })?,
+    pub(super) fn of(database: Database) -> Result<Store, StoreError> {
+        let store = Store::of_any_version(database);
+        match version_of(&store.read()?)? {
+            Some(VERSION) => {}
             Some(other) => return Err(StoreError::Version(other)),
+            None => store.change(|change| {
+                create_tables(change)?;
+                set_version(change)
+            })?,
         }
         Ok(store)
+    }
+
+    pub(super) fn of_any_version(database: Database) -> Store {
+        Store { file: DatabaseFile::new(database), full_home: None }
+    }
+
+    /// Lets all changes fail, as on the full disk of the home folder `home`.
+    pub(super) fn on_full_disk(self, home: &Path) -> Store {
+        Store { full_home: Some(home.to_owned()), ..self }
+    }
+
+    /// True if the database is the one on the disk, and no copy in memory that refuses changes.
+    pub(super) fn is_writable(&self) -> bool {
+        self.full_home.is_none()
     }
 
     /// Runs a database transaction, and returns once the changes are durable.
@@ -135,6 +143,9 @@ impl Store {
         &self,
         of: impl FnOnce(&WriteTransaction) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
+        if let Some(home) = &self.full_home {
+            return Err(StoreError::Full(home.clone()));
+        }
         let run = || {
             let database = self.file.for_writing()?;
             let mut change = database.begin_write()?;
@@ -176,20 +187,19 @@ impl Store {
         })
     }
 
-    /// Returns the jobs of this node's author from the database. Jobs saved by a later version of
-    /// essaim are left out, because this version cannot read them.
+    /// Returns the jobs of this node's author from the database. Damaged ones are left out.
     pub(super) fn jobs(&self) -> Result<Vec<(JobId, JobRow)>, StoreError> {
         let all = self.rows(JOBS, |job, row| Ok((JobId(job), job_row(JobId(job), row))))?;
         Ok(all.into_iter().filter_map(|(job, row)| Some((job, row?))).collect())
     }
 
-    /// Returns the identifiers of all saved jobs, including those of other versions of essaim.
+    /// Returns the identifiers of all saved jobs, including damaged ones.
     pub(super) fn job_ids(&self) -> Result<Vec<JobId>, StoreError> {
         // A missing table must not look like one without jobs, whose folders would be deleted.
         all_rows(&self.read()?.open_table(JOBS)?, |job, _| Ok(JobId(job)))
     }
 
-    /// Works as [`all_rows`] does, on a snapshot. A table that an older home lacks has no rows.
+    /// Works as [`all_rows`] does, on a snapshot. A table that was never written has no rows.
     pub(super) fn rows<V: Value, T>(
         &self,
         table: TableDefinition<Id, V>,
@@ -198,7 +208,7 @@ impl Store {
         open_if_any(&self.read()?, table)?.map_or(Ok(Vec::new()), |table| all_rows(&table, of))
     }
 
-    /// Returns the database row of a job, if there is one that this version of essaim can read.
+    /// Returns the database row of a job, if there is an intact one.
     pub(super) fn job(&self, job: JobId) -> Result<Option<JobRow>, StoreError> {
         let jobs = self.read()?.open_table(JOBS)?;
         Ok(jobs.get(job.0)?.and_then(|row| job_row(job, row.value())))
@@ -314,12 +324,14 @@ impl Store {
     pub(super) fn retire(
         &self,
         job: JobId,
+        row: &JobRow,
         past: &CachedJob,
         others: &[JobId],
     ) -> Result<(), StoreError> {
         self.change(|change| {
             change.open_table(JOBS)?.remove(job.0)?;
             change.open_table(CACHED_JOBS)?.insert(job.0, encode(past).as_slice())?;
+            change.open_table(CACHED_ROWS)?.insert(job.0, encode(row).as_slice())?;
             remove_cached(change, others)
         })
     }
@@ -328,6 +340,12 @@ impl Store {
     pub(super) fn cached_jobs(&self) -> Result<Vec<(JobId, CachedJob)>, StoreError> {
         let table = self.read()?.open_table(CACHED_JOBS)?;
         all_rows(&table, |job, past| Ok((JobId(job), decode(past, ROW_BYTES)?)))
+    }
+
+    /// Returns the row of a cached job, if there is an intact one.
+    pub(super) fn cached_row(&self, job: JobId) -> Result<Option<JobRow>, StoreError> {
+        let rows = self.read()?.open_table(CACHED_ROWS)?;
+        Ok(rows.get(job.0)?.and_then(|row| job_row(job, row.value())))
     }
 
     /// Removes the given cached jobs and their outputs from the database.
@@ -473,18 +491,33 @@ pub(super) fn version_of(read: &ReadTransaction) -> Result<Option<u64>, StoreErr
     Ok(meta.get("version")?.map(|version| version.value()))
 }
 
-/// Decodes the database row of a job. Returns `None` if a later version of essaim has saved it.
-fn job_row(job: JobId, bytes: &[u8]) -> Option<JobRow> {
-    let row = rows::job_row(job, bytes);
-    if row.is_none() {
-        tracing::warn!(job = %job.short(), "a later version of essaim saved this job");
+/// Creates the tables that readers expect.
+pub(super) fn create_tables(change: &WriteTransaction) -> Result<(), StoreError> {
+    for table in [JOBS, CACHE_KEYS, CACHED_JOBS, CACHED_ROWS] {
+        change.open_table(table)?;
     }
-    row
+    for table in [OUTPUTS, FAILURES, DIGESTS] {
+        change.open_table(table)?;
+    }
+    Ok(())
+}
+
+/// Records that a database has today's format.
+pub(super) fn set_version(change: &WriteTransaction) -> Result<(), StoreError> {
+    change.open_table(META)?.insert("version", VERSION)?;
+    Ok(())
+}
+
+/// Decodes the database row of a job. Returns `None` if it is damaged.
+fn job_row(job: JobId, bytes: &[u8]) -> Option<JobRow> {
+    let row = decode(bytes, ROW_BYTES);
+    row.inspect_err(|error| tracing::warn!(job = %job.short(), %error, "a job is damaged")).ok()
 }
 
 fn remove_cached(change: &WriteTransaction, jobs: &[JobId]) -> Result<(), StoreError> {
     for job in jobs {
         change.open_table(CACHED_JOBS)?.remove(job.0)?;
+        change.open_table(CACHED_ROWS)?.remove(job.0)?;
         remove_outputs(change, *job)?;
     }
     Ok(())

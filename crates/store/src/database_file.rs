@@ -10,7 +10,7 @@ use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_os::file::{free_bytes, sync_open};
 use redb::backends::{FileBackend, InMemoryBackend};
-use redb::{Builder, Database, DatabaseError, StorageError};
+use redb::{Builder, Database, DatabaseError, StorageBackend, StorageError};
 
 use super::{StoreError, is_full};
 
@@ -52,6 +52,14 @@ pub(super) fn open_existing(path: &Path) -> Result<Database, DatabaseError> {
 /// Creates a database without a file.
 pub(super) fn in_memory() -> Result<Database, DatabaseError> {
     Builder::new().create_with_backend(InMemoryBackend::new())
+}
+
+/// Opens a database without a file from the bytes of one.
+pub(super) fn in_memory_from(bytes: &[u8]) -> Result<Database, DatabaseError> {
+    let memory = InMemoryBackend::new();
+    memory.set_len(bytes.len() as u64)?;
+    memory.write(0, bytes)?;
+    Builder::new().create_with_backend(memory)
 }
 
 /// True if a database in the folder `dir` cannot grow. Only an attempt reveals a quota.

@@ -16,6 +16,7 @@ use super::layout::{
     TURN,
 };
 use super::lock::{Holder, Lock};
+use super::migration::Disk;
 use super::{Repair, Store, StoreError, database_file, is_full, migration, repair, result_cache};
 
 /// Maximum number of default home folders per user. A node that starts without a named folder uses
@@ -118,8 +119,15 @@ impl Home {
     /// if other files are in the way, [`HomeError::Io`] if the folder cannot be written, and
     /// [`HomeError::Store`] if the home is damaged or belongs to a later version of essaim.
     pub fn open(dir: &Path) -> Result<Home, HomeError> {
-        let home = Home::open_locked(dir, Home::lock(dir, Holder::Node)?)?;
-        result_cache::trim(&home.store, dir).map_err(|e| database_error(dir, e))?;
+        Home::open_on(dir, &mut Disk::default())
+    }
+
+    /// Works as [`Home::open`] does. An older home is converted on `disk`.
+    pub(super) fn open_on(dir: &Path, disk: &mut Disk) -> Result<Home, HomeError> {
+        let home = Home::open_locked(dir, Home::lock(dir, Holder::Node)?, disk)?;
+        if home.store.is_writable() {
+            result_cache::trim(&home.store, dir).map_err(|e| database_error(dir, e))?;
+        }
         Ok(home)
     }
 
@@ -133,7 +141,7 @@ impl Home {
         let lock = Home::lock(dir, Holder::Visitor)?;
         let lost = repair::set_aside_if_damaged(dir).map_err(|e| database_error(dir, e))?;
         let before = layout::jobs_in(&dir.join(JOBS)).len();
-        let home = Home::open_locked(dir, lock)?;
+        let home = Home::open_locked(dir, lock, &mut Disk::default())?;
         let unrestored = before.saturating_sub(layout::jobs_in(&dir.join(JOBS)).len());
         let shortened = repair::forget_missing_outputs(dir, &home.store);
         Ok((
@@ -164,21 +172,20 @@ impl Home {
         Ok(lock)
     }
 
-    fn open_locked(dir: &Path, lock: Lock) -> Result<Home, HomeError> {
+    fn open_locked(dir: &Path, lock: Lock, disk: &mut Disk) -> Result<Home, HomeError> {
         let database_error = |source| database_error(dir, source);
         let jobs = dir.join(JOBS);
         private_files::folder(&jobs).map_err(|source| HomeError::Io { path: jobs, source })?;
-        repair::restore(dir).map_err(database_error)?;
-        let store = Arc::new(Store::open(&dir.join(STORE)).map_err(database_error)?);
-        let home = Home { dir: dir.to_owned(), store, refused: None, lock: lock.into() };
-        migration::run(dir, &home.store, &mut || Ok(()))
-            .and_then(|()| repair::complete_backups(dir, &home.store))
-            .and_then(|()| repair::sweep_jobs(dir, &home.store))
-            .and_then(|()| result_cache::sweep(&home.store, dir))
-            .map_err(database_error)?;
+        let store = match migration::run(dir, disk) {
+            Err(error) if error.is_full() && dir.join(STORE).exists() => {
+                migration::preview(dir, disk)
+            }
+            converted => converted.and_then(|()| open_store(dir)),
+        };
+        let store = Arc::new(store.map_err(database_error)?);
         // A server that was killed has left its address.
         super::HttpFiles::of(dir).withdraw();
-        Ok(home)
+        Ok(Home { dir: dir.to_owned(), store, refused: None, lock: lock.into() })
     }
 
     /// Opens the user's first default home folder that no other node is using. So one machine can
@@ -399,7 +406,7 @@ impl Home {
     /// Returns the errors of [`Home::open`].
     #[doc(hidden)]
     pub fn visit(dir: &Path) -> Result<Home, HomeError> {
-        Home::open_locked(dir, Home::lock(dir, Holder::Visitor)?)
+        Home::open_locked(dir, Home::lock(dir, Holder::Visitor)?, &mut Disk::default())
     }
 
     /// Visits the home that [`Home::open_default`] would open; see [`Home::visit`].
@@ -417,6 +424,16 @@ pub fn author_key_file(home: &Path, job: JobId) -> PathBuf {
     // A job that was submitted with another key has a file of its own.
     let own = layout::job_dir(home, job).join(AUTHOR_KEY);
     if own.exists() { own } else { home.join(AUTHOR_KEY) }
+}
+
+/// Opens the database of the locked home `dir`, and deletes the files that it does not list.
+fn open_store(dir: &Path) -> Result<Store, StoreError> {
+    repair::restore(dir)?;
+    let store = Store::open(&dir.join(STORE))?;
+    repair::complete_backups(dir, &store)?;
+    repair::sweep_jobs(dir, &store)?;
+    result_cache::sweep(&store, dir)?;
+    Ok(store)
 }
 
 /// Returns the error for a home whose database cannot be used.

@@ -7,9 +7,8 @@ use super::database::{all_rows, keep_latest};
 use super::{Store, StoreError};
 
 /// Database table of job outcomes. Maps a job to a number that is higher for later outcomes, and to
-/// the encoded details of the outcome. A clock would not do, because it can be set back. Older
-/// homes lack this table.
-const OUTCOMES: TableDefinition<[u8; 32], (u64, &[u8])> = TableDefinition::new("ends");
+/// the encoded details of the outcome. A clock would not do, because it can be set back.
+pub(super) const OUTCOMES: TableDefinition<[u8; 32], (u64, &[u8])> = TableDefinition::new("ends");
 /// Maximum number of stored job outcomes. The earliest are removed first.
 const KEPT: usize = 64;
 /// Maximum length of the encoded details of a job's outcome, in bytes. All stored outcomes fit into

@@ -17,19 +17,51 @@ use essaim_jobs::{AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, JobId, Leaf};
 use essaim_os::file::{remove_folder, sync};
 use tracing::warn;
 
-use super::BlobCache;
 use super::checked_file::{self, Unusable};
 use super::disk_budget::segment_bytes;
 use super::kept_log::{Entry, KeptResult, Log};
 use super::layout::{KEPT, unless_missing};
+use super::{BlobCache, migration};
 
 /// Version of the format of a job's folder, including the logs and the node's description of the
 /// job. A folder of another version is left alone.
-const VERSION: u16 = 1;
+const VERSION: u16 = 2;
 /// Name of the file that describes the job.
 const HEADER: &str = "job";
 /// Extension of the names of logs. The rest of a name is a number that is higher for later logs.
 const LOG: &str = "log";
+/// First byte of a header that is stored as it is, and of one that is encrypted.
+const PLAIN: u8 = 0;
+const ENCRYPTED: u8 = 1;
+
+/// Key for the headers of jobs with secrets. It follows from the key of a private swarm, which a host of `-S` never has on its
+/// disk.
+#[allow(missing_debug_implementations, reason = "it contains a secret")]
+pub struct HeaderKey {
+    /// Identifier of the swarm.
+    pub swarm: [u8; 32],
+    pub secret: [u8; 32],
+}
+
+impl HeaderKey {
+    fn encrypt(&self, plain: &[u8]) -> Vec<u8> {
+        let nonce: [u8; 32] = rand::random();
+        [&self.swarm[..], &nonce, &self.apply(&nonce, plain)].concat()
+    }
+
+    /// Returns the plain text, or `None` if it was encrypted for another swarm.
+    pub(super) fn decrypt(&self, bytes: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, text) = bytes.strip_prefix(&self.swarm)?.split_first_chunk()?;
+        Some(self.apply(nonce, text))
+    }
+
+    /// Encrypts or decrypts bytes by the exclusive or with BLAKE3's key stream. No `nonce` may serve two texts.
+    fn apply(&self, nonce: &[u8; 32], bytes: &[u8]) -> Vec<u8> {
+        let mut stream = vec![0; bytes.len()];
+        blake3::Hasher::new_keyed(&self.secret).update(nonce).finalize_xof().fill(&mut stream);
+        bytes.iter().zip(stream).map(|(byte, other)| byte ^ other).collect()
+    }
+}
 
 /// Files that a node keeps for one job of another person. Nothing is on the disk before the first
 /// write. All methods that write or read files block the thread.
@@ -93,12 +125,16 @@ impl KeptJob {
     }
 
     /// Returns the jobs that earlier processes have kept in a home folder, each with its header.
-    /// Deletes those without an intact header. Reads no log.
-    pub fn all(home: &Path, cache: &Arc<BlobCache>) -> Vec<(KeptJob, Vec<u8>)> {
+    /// Deletes those without an intact header, and leaves out those that need another key than `key`. Reads no log.
+    pub fn all(
+        home: &Path,
+        cache: &Arc<BlobCache>,
+        key: Option<&HeaderKey>,
+    ) -> Vec<(KeptJob, Vec<u8>)> {
         let open = |dir: PathBuf| {
             let job = JobId::parse(dir.file_name()?.to_str()?.split_once('-')?.0)?;
-            let content = match checked_file::read(&dir.join(HEADER), VERSION) {
-                Ok(content) => content,
+            let (version, content) = match checked_file::read_any(&dir.join(HEADER)) {
+                Ok(read) => read,
                 Err(Unusable::Unknown) => return None,
                 Err(Unusable::Damaged) => {
                     warn!(job = %job.short(), "a job that was kept on the disk is damaged");
@@ -106,11 +142,17 @@ impl KeptJob {
                     return None;
                 }
             };
-            let (payer, header) = content.split_first_chunk()?;
+            let (payer, stored) = content.split_first_chunk()?;
+            let header = match (version, stored) {
+                (VERSION, [PLAIN, header @ ..]) => header.to_vec(),
+                (VERSION, [ENCRYPTED, header @ ..]) => key?.decrypt(header)?,
+                (migration::OLD_KEPT_VERSION, old) => migration::kept_header(job, old, key)?,
+                _ => return None,
+            };
             let mut kept = KeptJob::at(dir, cache, job, AuthorId(*payer));
             *kept.is_stored.get_mut() = true;
             kept.writer.locked().header_bytes = checked_file::frame(VERSION, &content).len() as u64;
-            Some((kept, header.to_vec()))
+            Some((kept, header))
         };
         let entries = fs::read_dir(home.join(KEPT)).into_iter().flatten().flatten();
         entries.filter_map(|entry| open(entry.path())).collect()
@@ -193,9 +235,13 @@ impl KeptJob {
         self.logs.locked().iter().map(count).sum()
     }
 
-    /// Replaces the description of the job.
-    pub fn put_header(&self, header: &[u8]) -> io::Result<()> {
-        let bytes = checked_file::frame(VERSION, &[&self.payer.0[..], header].concat());
+    /// Replaces the description of the job. With a `key`, it is stored encrypted.
+    pub fn put_header(&self, header: &[u8], key: Option<&HeaderKey>) -> io::Result<()> {
+        let content = match key {
+            Some(key) => [&self.payer.0[..], &[ENCRYPTED], &key.encrypt(header)].concat(),
+            None => [&self.payer.0[..], &[PLAIN], header].concat(),
+        };
+        let bytes = checked_file::frame(VERSION, &content);
         self.write(|writer| {
             let more = (bytes.len() as u64).saturating_sub(writer.header_bytes);
             if more > 0 {

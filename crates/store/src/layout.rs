@@ -1,5 +1,7 @@
 //! Names of the files and folders in a home, and the version of their format. Most of them may be
 //! missing.
+//!
+//! The name of a cache ends with the version of its form. A new form gets a new folder, and the old one is thrown away.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -7,7 +9,7 @@ use std::{fs, io};
 use essaim_jobs::JobId;
 
 /// Version of the data format of a home folder.
-pub(super) const VERSION: u64 = 1;
+pub(super) const VERSION: u64 = 2;
 
 /// File name of the database in a home folder.
 pub(super) const STORE: &str = "store.redb";
@@ -15,9 +17,9 @@ pub(super) const LOCK: &str = "lock";
 pub(super) const TURN: &str = "turn";
 pub(super) const JOBS: &str = "jobs";
 pub(super) const KEPT: &str = "kept";
-pub(super) const BLOBS: &str = "blobs";
+pub(super) const BLOBS: &str = "blobs-2";
 /// Name of the folder with the hashes of the user's heavy files, and with the record of their holders.
-pub(super) const HASHES: &str = "hashes";
+pub(super) const HASHES: &str = "hashes-2";
 /// Name of the folder with the logs of failed chunks, in one file per job.
 pub(super) const LOGS: &str = "logs";
 pub(super) const PAST: &str = "past";
@@ -31,8 +33,7 @@ pub const COMPILED: &str = "compiled";
 pub(super) const ACCOUNT: &str = "account";
 /// Name of the folder with the installed programs.
 pub(super) const PROGRAMS: &str = "programs";
-/// Name of the file with the format version of a home, as a decimal number. Homes of version 1 have
-/// none.
+/// Name of the file with the format version of a home, as a decimal number.
 pub(super) const FORMAT: &str = "format";
 /// Name of the folder in a home for the files that a repair cannot use.
 pub(super) const LOST: &str = "lost";

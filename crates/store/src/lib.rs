@@ -77,10 +77,11 @@ pub use job_outcomes::{OUTCOME_BYTES, StoredOutcome};
 #[doc(hidden)]
 pub use keepers::{read_hosts, write_hosts};
 pub use keepers::{read_keepers, write_keepers};
-pub use kept_job::KeptJob;
+pub use kept_job::{HeaderKey, KeptJob};
 pub use kept_log::{KeptResult, KeptRun};
 pub use layout::{COMPILED, timeline_file};
 pub use logs::{read_logs, write_logs};
+pub use migration::{RENAMED_SETTINGS, is_unconverted};
 pub use new_output::NewOutput;
 pub use output_index::{IndexPart, Output};
 pub use outputs::{Outputs, SealedChunk, WriteResult};

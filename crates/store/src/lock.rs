@@ -43,7 +43,7 @@ impl Lock {
         let turn = loop {
             match Locked::new(&dir.join(TURN), false) {
                 Ok(None) if began.elapsed() < VISIT => sleep(POLL),
-                // The home of another release lacks the file, and a full disk may have no room for it.
+                // A full disk may have had no room for the file.
                 turn => break turn.ok().flatten(),
             }
         };

@@ -19,11 +19,10 @@ use super::{Store, StoreError, database_file, migration};
 /// Deletes the folders of unfinished drafts and of jobs missing from the database. Combine jobs,
 /// which only serve the run that submitted them, are deleted too.
 pub(super) fn sweep_jobs(home: &Path, store: &Store) -> Result<(), StoreError> {
-    let (jobs, orphans): (Vec<_>, Vec<_>) =
-        store.jobs()?.into_iter().partition(|(_, row)| !row.manifest.body.is_auxiliary());
+    let mut orphans = store.jobs()?;
+    orphans.retain(|(_, row)| row.manifest.body.is_auxiliary());
     orphans.iter().try_for_each(|(job, _)| unless_full(store.remove_job(*job)))?;
-    jobs.iter().try_for_each(|(job, row)| migration::move_key(home, store, *job, row))?;
-    // The folders of jobs that another version saved are kept for that version.
+    // The folder of a job with a damaged row still has its outputs.
     let kept =
         store.job_ids()?.into_iter().filter(|job| orphans.iter().all(|(other, _)| other != job));
     let names: Vec<String> = kept.map(|job| job.to_string()).collect();
@@ -36,7 +35,7 @@ pub(super) fn sweep_jobs(home: &Path, store: &Store) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Writes the backups that are missing, such as those of jobs that an earlier release has stored.
+/// Writes the backups that are missing.
 pub(super) fn complete_backups(home: &Path, store: &Store) -> Result<(), StoreError> {
     for job in store.job_ids()?.into_iter().filter(|job| !path(home, *job).exists()) {
         let Some(row) = store.job(job)? else { continue };
@@ -71,7 +70,8 @@ pub(super) fn set_aside_if_damaged(home: &Path) -> Result<Option<PathBuf>, Store
     let check = || -> Result<(), StoreError> {
         let mut database = database_file::open_existing(&path)?;
         database.check_integrity()?;
-        let store = Store::of(database)?;
+        let is_old = migration::is_old(&database)?;
+        let store = if is_old { Store::of_any_version(database) } else { Store::of(database)? };
         store.peers()?;
         store.cached_jobs().map(drop)
     };
@@ -84,7 +84,7 @@ pub(super) fn set_aside_if_damaged(home: &Path) -> Result<Option<PathBuf>, Store
 }
 
 /// Moves a file or folder to the folder `lost` of a home, under an unused name.
-fn set_aside(home: &Path, path: &Path) -> io::Result<()> {
+pub(super) fn set_aside(home: &Path, path: &Path) -> io::Result<()> {
     if let Some(name) = path.file_name()
         && path.exists()
     {

@@ -15,8 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use essaim_base::private_files;
-use essaim_base::saved::whole::{self, TABLE_BYTES};
-use essaim_jobs::{JobId, Manifest, decode, encode};
+use essaim_jobs::{JobId, Manifest, encode};
 use essaim_os::file::{free_bytes, remove_folder, sync};
 
 use super::error::unless_full;
@@ -33,20 +32,16 @@ const FREE_DIVISOR: u64 = 10;
 const MAX_JOBS: usize = 256;
 /// Approximate size of an output's entry in the database, in bytes.
 const ROW_BYTES: u64 = 16;
-/// Name of the file with the encoded [`JobRow`] of a cached job.
-pub(super) const ROW: &str = "row";
 
 /// Returns the folder of a cached job in the home folder `home`.
 fn folder(home: &Path, job: JobId) -> PathBuf {
     home.join(PAST).join(job.to_string())
 }
 
-/// Returns the folder and the row of a cached job. Returns `None` if the job is not cached, or if
-/// another version of essaim has cached it.
-pub(super) fn find(home: &Path, job: JobId) -> Option<(PathBuf, JobRow)> {
+/// Returns the folder and the row of a cached job, if both can be read.
+pub(super) fn find(store: &Store, home: &Path, job: JobId) -> Option<(PathBuf, JobRow)> {
     let dir = folder(home, job);
-    let bytes = whole::read(dir.join(ROW), TABLE_BYTES).ok()?;
-    let row: JobRow = decode(&bytes, bytes.len()).ok()?;
+    let row = store.cached_row(job).ok()??;
     dir.join(OUTPUTS).exists().then_some((dir, row))
 }
 
@@ -64,10 +59,9 @@ pub(super) fn keep(
 ) -> Result<bool, StoreError> {
     let (Some(key), Some(row)) = (store.cache_key(job)?, store.job(job)?) else { return Ok(false) };
     let manifest = &row.manifest.body;
-    let encoded = encode(&row);
     let mut good = 0;
     let mut news = 0;
-    let mut bytes = encoded.len() as u64;
+    let mut bytes = encode(&row).len() as u64;
     store.outputs(job, |batch, sum| {
         let here = batch.outputs.len() - batch.failed.len();
         bytes += ROW_BYTES * batch.outputs.len() as u64;
@@ -89,7 +83,7 @@ pub(super) fn keep(
     if !is_valid || !make_room(store, home, bytes)? {
         return Ok(false);
     }
-    if let Err(error) = link(&dir, &names, &folder(home, job), &encoded) {
+    if let Err(error) = link(&dir, &names, &folder(home, job)) {
         tracing::debug!(%error, "the outputs of a job are not cached");
         remove_files(home, job);
         return Ok(false);
@@ -105,7 +99,7 @@ pub(super) fn keep(
         let is_same = |row: JobRow| {
             row.manifest.body.description.options.limits == manifest.description.options.limits
         };
-        if is_alike && find(home, *other).is_some_and(|(_, row)| is_same(row)) {
+        if is_alike && find(store, home, *other).is_some_and(|(_, row)| is_same(row)) {
             let theirs = reusable(store, *other, manifest.chunks)?;
             if theirs.iter().zip(&ours).all(|(theirs, ours)| *ours || !*theirs) {
                 superseded.push(*other);
@@ -113,7 +107,7 @@ pub(super) fn keep(
         }
     }
     let kept = CachedJob { key, copies, pages: manifest.pages.clone(), bytes, used };
-    store.retire(job, &kept, &superseded)?;
+    store.retire(job, &row, &kept, &superseded)?;
     superseded.iter().for_each(|job| remove_files(home, *job));
     Ok(true)
 }
@@ -144,8 +138,7 @@ fn needed(dir: &Path, manifest: &Manifest) -> Vec<String> {
 }
 
 /// Creates the folder of a cached job, with hard links to the files `names` in the folder `from`.
-/// `row` is the job's encoded [`JobRow`].
-fn link(from: &Path, names: &[String], to: &Path, row: &[u8]) -> io::Result<()> {
+fn link(from: &Path, names: &[String], to: &Path) -> io::Result<()> {
     private_files::folder(to)?;
     for name in names {
         fs::hard_link(from.join(name), to.join(name))?;
@@ -154,7 +147,6 @@ fn link(from: &Path, names: &[String], to: &Path, row: &[u8]) -> io::Result<()> 
         // Each job has such a file.
         private_files::write(&to.join(PROGRAM), b"")?;
     }
-    private_files::replace(&to.join(ROW), row)?;
     sync(to)?;
     to.parent().map_or(Ok(()), sync)
 }

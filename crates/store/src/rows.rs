@@ -2,9 +2,7 @@
 
 use std::path::PathBuf;
 
-use essaim_jobs::{
-    BlobRef, Description, JobId, JobOptions, Manifest, NodeId, Signed, decode, encode,
-};
+use essaim_jobs::{BlobRef, Description, JobOptions, Manifest, NodeId, Signed, encode};
 use serde::{Deserialize, Serialize};
 
 /// The database row of a job.
@@ -17,10 +15,6 @@ pub struct JobRow {
     /// True if the job's inputs are stored by peers instead of on this machine. Such a job was
     /// submitted from another home.
     pub remote: bool,
-    /// Seed of the author's key, as older versions stored it. Always `None` in an open home: the
-    /// seed moves to a file of its own. See
-    /// [`SavedJob::author_key`](super::SavedJob::author_key).
-    pub legacy_key: Option<[u8; 32]>,
     /// Files that contain the job's inputs. They are absolute paths, or names in the job's folder.
     #[serde(with = "path_bytes")]
     pub files: Vec<PathBuf>,
@@ -48,13 +42,8 @@ impl JobRow {
     /// Returns the database row of a new job.
     #[must_use]
     pub fn new(manifest: Signed<Manifest>) -> JobRow {
-        JobRow { manifest, term: 0, remote: false, legacy_key: None, files: Vec::new() }
+        JobRow { manifest, term: 0, remote: false, files: Vec::new() }
     }
-}
-
-/// Decodes the database row of a job.
-pub(super) fn job_row(_job: JobId, bytes: &[u8]) -> Option<JobRow> {
-    decode(bytes, bytes.len()).ok()
 }
 
 /// Batch of outputs written together to a job's output file. They are adjacent in the file.
@@ -114,7 +103,7 @@ impl Placed {
 /// determines a chunk's output, except the chunk's number and input and the job's limits. Chunks with
 /// equal number and input have equal outputs in jobs with the same key, unless they meet a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CacheKey([u8; 32]);
+pub struct CacheKey(pub(super) [u8; 32]);
 
 impl CacheKey {
     /// Returns the cache key of a job whose chunks run on `engine`.
@@ -188,6 +177,8 @@ pub(super) struct CachedJob {
 #[cfg(test)]
 #[cfg_attr(not(unix), allow(dead_code, reason = "a test needs Unix"))]
 mod tests {
+
+    use essaim_jobs::decode;
 
     use super::*;
 

@@ -19,7 +19,8 @@ use super::inputs::{COMMAND, Files, Inputs, NOTES, PROGRAM, shortened};
 use super::layout::{AUTHOR_KEY, JOBS, job_dir, jobs_in, unless_missing};
 use super::rows::JobRow;
 use super::{
-    CacheKey, Hashes, Home, HomeError, Outputs, Store, StoreError, cache_lookup, result_cache,
+    CacheKey, Hashes, Home, HomeError, Outputs, Store, StoreError, cache_lookup, migration,
+    result_cache,
 };
 
 /// Prefix of the folder name of a job that is still being prepared.
@@ -75,7 +76,7 @@ impl SavedJob {
     /// if the program reduces the outputs to one result.
     #[must_use]
     pub fn ended(home: &Home, job: JobId) -> Option<SavedJob> {
-        let (dir, row) = result_cache::find(home.dir(), job)?;
+        let (dir, row) = result_cache::find(home.store(), home.dir(), job)?;
         let files = Files::of(dir.clone(), row.files.clone());
         Some(SavedJob::of(home, job, row, dir, files))
     }
@@ -90,6 +91,12 @@ impl SavedJob {
     #[must_use]
     pub fn row(&self) -> &JobRow {
         &self.row
+    }
+
+    /// Prepares the job for a node in the swarm with the identifier `swarm`. This matters only if the job is from a converted
+    /// home, and changes nothing on the disk.
+    pub fn settle_in(&mut self, swarm: [u8; 32], is_private: bool) {
+        migration::settle(&mut self.row.manifest.body, swarm, is_private);
     }
 
     /// Returns the seed of the author's key, if the job was submitted with another key than the

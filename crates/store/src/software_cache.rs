@@ -18,7 +18,7 @@ use essaim_os::place::{self, Kind};
 
 use super::backup::Backup;
 use super::layout::{JOBS, jobs_in};
-use super::{Home, Space};
+use super::{Home, Space, migration};
 
 /// Maximum size of the cache in bytes. It also takes no more of its disk than it leaves free.
 const MAX_BYTES: u64 = 8 << 30;
@@ -116,8 +116,8 @@ impl SoftwareCache {
         }
     }
 
-    /// Deletes all files that nothing needs, or only counts them (`is_dry`). The jobs in `homes` keep theirs, even if
-    /// a release has submitted them, which notes no homes.
+    /// Deletes all files that nothing needs, or only counts them (`is_dry`). The jobs in `homes` keep theirs,
+    /// even if the cache has not noted these homes.
     #[must_use]
     pub fn clean(&self, homes: &[PathBuf], is_dry: bool) -> Space {
         let needed = self.needed(homes);
@@ -162,12 +162,13 @@ impl SoftwareCache {
         for home in homes {
             for job in jobs_in(&home.join(JOBS)) {
                 // A running node has the database for itself.
+                let mut files = migration::files_of_job(&home, job);
                 for backup in Backup::read(&home, job).unwrap_or_default() {
-                    let Backup::Job(row, _) = backup else { continue };
-                    names.extend(
-                        row.files.iter().filter_map(|file| Some(file.file_name()?.to_owned())),
-                    );
+                    if let Backup::Job(row, _) = backup {
+                        files.extend(row.files);
+                    }
                 }
+                names.extend(files.iter().filter_map(|file| Some(file.file_name()?.to_owned())));
             }
         }
         names

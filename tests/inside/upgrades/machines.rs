@@ -12,6 +12,17 @@ const ENTER: &str = r#"mount --bind "$0" /mnt && home=/mnt/$1 && shift && cd "$h
     exec setpriv --inh-caps=-all --ambient-caps=-all env -i HOME="$home" XDG_RUNTIME_DIR="$home/run" \
     ESSAIM_SCRATCH="$home/scratch" PATH=/mnt/bin:/usr/bin:/bin SHELL=/bin/sh essaim "$@""#;
 
+/// Stands in for a worker of the release that still has its folder on the host, while the file `alive` exists. It is a shell, so
+/// `status` is a script in the host's home. The first login of each command starts it, as only its own namespace can see it.
+const OCCUPANT: &str = r#"#!/bin/sh
+if [ -e /mnt/alive ] && mkdir /mnt/started 2>/dev/null; then
+    flock --no-fork /mnt/a/tmp/essaim-worker-5403955a72bca387b6ec \
+        sh -c 'echo $$ >/mnt/started/process; while [ -e /mnt/alive ]; do sleep 0.1; done' </dev/null >/dev/null 2>&1 &
+    until [ -s /mnt/started/process ]; do sleep 0.1; done
+fi
+exec /mnt/bin/login "$@"
+"#;
+
 /// Machines of a release after a power cut, and what it has reported about them.
 struct Machines {
     expected: Value,
@@ -133,6 +144,35 @@ fn a_host_gives_the_results_and_continues_the_checkpoint_of_detached_jobs_of_eac
         assert!(!ran.stderr.contains("must run now"), "{}: {}", job["kind"], ran.stderr);
         machines.check(job, ran, text(&job["output"]));
     }
+}
+
+#[test]
+fn a_worker_of_the_release_is_replaced_only_when_it_runs_no_chunk() {
+    let Some(machines) = Machines::of("d315d5d0") else { return };
+    let top = machines.world.dir.path();
+    fs::copy(top.join("bin/ssh"), top.join("bin/login")).unwrap();
+    fs::write(top.join("bin/ssh"), OCCUPANT).unwrap();
+    let job = &machines.jobs("detached")[0];
+    let folder = top.join("a/tmp/essaim-worker-5403955a72bca387b6ec");
+    let attach = |running: u32| {
+        fs::write(top.join("alive"), "").unwrap();
+        fs::write(top.join("a/status"), format!(r#"echo '{{"jobs":[{{"running":{running}}}]}}'"#))
+            .unwrap();
+        let ran = machines.run("ada", &["attach", "--cpus", "0", text(&job["job"])]);
+        let process = fs::read_to_string(top.join("started/process")).unwrap().trim().to_owned();
+        let has_lived = fs::read_link(format!("/proc/{process}/exe")).is_ok();
+        fs::remove_file(top.join("alive")).unwrap();
+        fs::remove_dir_all(top.join("started")).unwrap();
+        (ran, process, has_lived)
+    };
+    let (ran, process, has_lived) = attach(1);
+    assert!(ran.status == 1 && ran.stderr.contains(&format!("`ssh a kill {process}`")), "{ran:?}");
+    assert!(!ran.stderr.contains("must run now"), "{ran:?}");
+    assert!(has_lived && !folder.join("format").exists());
+
+    let (ran, _, has_lived) = attach(0);
+    assert!(!has_lived && !ran.stderr.contains("must run now"), "{ran:?}");
+    machines.check(job, ran, text(&job["output"]));
 }
 
 #[test]

@@ -57,7 +57,7 @@ impl Lab {
         let status = &status.values()[0];
         let streams = status["traffic"]["streams"].as_object().unwrap().values();
         let received: u64 = streams.map(|count| count["received_bytes"].as_u64().unwrap()).sum();
-        let files = fs::read_dir(self.home.join("blobs")).unwrap().flatten();
+        let files = fs::read_dir(self.home.join("blobs-2")).unwrap().flatten();
         (received, files.flat_map(|file| file.metadata()).map(|about| about.blocks() * 512).sum())
     }
 

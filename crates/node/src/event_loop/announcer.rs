@@ -17,7 +17,9 @@ use super::context::{Context, MAX_JOBS};
 use crate::job::JobState;
 use crate::since_1970;
 use crate::tuning::TUNING;
-use crate::wire::{ADDRESSES, ANNOUNCE, Announcement, AuthorLocation, Direct, keep_time};
+use crate::wire::{
+    ADDRESSES, ANNOUNCE, Announcement, AuthorLocation, Direct, VerifiedAnnouncement, keep_time,
+};
 
 /// Maximum number of connected peers that receive a new job's announcement directly.
 const DIRECT_ANNOUNCEMENTS: usize = 64;
@@ -277,8 +279,11 @@ impl Announcer {
 
     /// Announces jobs of absent authors if no other node has announced them recently.
     async fn announce_for_absent(&mut self, ctx: &mut Context) {
-        let is_absent =
-            |state: &&mut JobState| state.announcement.is_some() && state.is_author_absent();
+        let is_absent = |state: &&mut JobState| {
+            let announcement = state.announcement.as_ref();
+            announcement.is_some_and(VerifiedAnnouncement::can_be_passed_on)
+                && state.is_author_absent()
+        };
         let mut passed_on = Vec::new();
         let mut due = Vec::new();
         for state in ctx.jobs.states_mut().filter(is_absent) {

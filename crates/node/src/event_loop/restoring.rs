@@ -24,7 +24,7 @@ use super::ends::Ends;
 use super::saving::delete;
 use crate::authoring::survey::record_request;
 use crate::job::JobState;
-use crate::lending::safekeeping::{Header, Unreadable};
+use crate::lending::safekeeping::{Header, header_key};
 use crate::running::assets::Assets;
 use crate::running::source::{BlobSource, Holders, LARGE_BYTES};
 use crate::since_1970;
@@ -46,8 +46,7 @@ pub(super) struct Dormant {
 impl Dormant {
     /// Verifies the header of a job. Returns `None` if it is not valid, or not any more.
     fn new(files: &Arc<KeptJob>, header: Header) -> Option<Dormant> {
-        let swarm = header.announcement.manifest.body.swarm;
-        let announcement = header.announcement.clone().verify(&swarm, since_1970()).ok()?;
+        let announcement = header.announcement.clone().verify_stored(since_1970()).ok()?;
         Some(Dormant { files: Arc::clone(files), announcement, header, results: Vec::new() })
     }
 
@@ -121,16 +120,14 @@ impl DormantJobs {
     ) -> Vec<(Dormant, Option<Assets>)> {
         let home = ctx.node.home.clone();
         let cache = Arc::clone(ctx.node.blobs.cache());
-        let all = spawn_blocking(move || KeptJob::all(&home, &cache)).await.unwrap_or_default();
+        // The jobs with the key of another swarm stay: the node may return there.
+        let key = header_key(&ctx.node.net.swarm());
+        let all = spawn_blocking(move || KeptJob::all(&home, &cache, key.as_ref()));
+        let all = all.await.unwrap_or_default();
         let mut found = Vec::new();
         for (files, header) in all {
             let files = Arc::new(files);
-            let header = match Header::decode(&header, &ctx.node.net.swarm()) {
-                // The node may return to that swarm.
-                Err(Unreadable::Locked) => continue,
-                header => header.ok(),
-            };
-            match header.and_then(|header| Dormant::new(&files, header)) {
+            match Header::decode(&header).and_then(|header| Dormant::new(&files, header)) {
                 Some(dormant) => found.push(dormant),
                 None => delete(files).await,
             }

@@ -6,8 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use coordinator_free::message::MESSAGE_BYTES;
-use essaim_jobs::decode;
 use essaim_store::{BlobCache, KeptJob};
 
 use super::safekeeping::Header;
@@ -37,11 +35,11 @@ pub fn delete_remains(home: &Path) -> io::Result<()> {
 /// Deletes the jobs and the cached files that are not needed. Returns the need of the other jobs.
 fn delete_needless(home: &Path) -> io::Result<Need> {
     let cache = Arc::new(BlobCache::in_home(home)?);
-    let jobs = KeptJob::all(home, &cache);
-    // A job of a later version is left alone.
+    let jobs = KeptJob::all(home, &cache, None);
+    // A job that cannot be read here is left alone.
     let mut most = if KeptJob::count(home) > jobs.len() { Need::All } else { Need::Nothing };
     for (files, header) in jobs {
-        let need = decode(&header, 4 * MESSAGE_BYTES).map_or(Need::All, |header| need_of(&header));
+        let need = Header::decode(&header).map_or(Need::All, |header| need_of(&header));
         if need == Need::Nothing {
             files.delete();
         }

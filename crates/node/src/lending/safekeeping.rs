@@ -15,7 +15,7 @@ use essaim_jobs::{
     BlobRef, ChunkIndex, ChunkSet, Diagnostic, JobId, Leaf, NodeId, Signed, decode, encode,
 };
 use essaim_net::SwarmName;
-use essaim_store::{Blobs, CachedBlob, KeptJob, KeptResult};
+use essaim_store::{Blobs, CachedBlob, HeaderKey, KeptJob, KeptResult};
 use essaim_view::secrets::is_secret_variable;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -42,50 +42,25 @@ pub struct Header {
     pub fellows: BTreeSet<NodeId>,
 }
 
-/// First byte of an encrypted [`Header`]. A plain one begins with the version of its manifest.
-const ENCRYPTED: u8 = 0;
-
-/// Reason why a [`Header`] cannot be read.
-pub enum Unreadable {
-    /// The header is encrypted with the key of another swarm.
-    Locked,
-    Malformed,
-}
-
 impl Header {
-    /// Encodes the header. If the job has secret variables, encrypts it with the key of its `swarm`, which a host of
-    /// `-S` never has on its disk.
-    fn encode(&self, swarm: &SwarmName) -> Vec<u8> {
-        let mut bytes = encode(self);
+    /// Stores the header in the files of its job. If the job has secret variables, it is encrypted with the key of its `swarm`.
+    fn store(&self, files: &KeptJob, swarm: &SwarmName) -> io::Result<()> {
         let job = &self.announcement.manifest.body.description;
         let mut variables = job.env.iter().chain(&job.chunk_env);
         let has_secret =
             variables.any(|(name, value)| is_secret_variable(name.as_str(), value.as_str()));
-        let Some(key) = swarm.storage_key().filter(|_| has_secret) else { return bytes };
-        let nonce: [u8; 32] = rand::random();
-        encrypt(&key, &nonce, &mut bytes);
-        [&[ENCRYPTED][..], &swarm.id(), &nonce, &bytes].concat()
+        files.put_header(&encode(self), header_key(swarm).filter(|_| has_secret).as_ref())
     }
 
-    /// Decodes a header at a node in `swarm`. The signatures in it show if it is intact.
-    pub fn decode(bytes: &[u8], swarm: &SwarmName) -> Result<Header, Unreadable> {
-        let plain =
-            |bytes: &[u8]| decode(bytes, 4 * MESSAGE_BYTES).map_err(|_| Unreadable::Malformed);
-        let Some(rest) = bytes.strip_prefix(&[ENCRYPTED]) else { return plain(bytes) };
-        let rest = rest.strip_prefix(&swarm.id());
-        let (rest, key) = rest.zip(swarm.storage_key()).ok_or(Unreadable::Locked)?;
-        let (nonce, text) = rest.split_first_chunk().ok_or(Unreadable::Malformed)?;
-        let mut text = text.to_vec();
-        encrypt(&key, nonce, &mut text);
-        plain(&text)
+    /// Decodes a header. Returns `None` if it is malformed.
+    pub fn decode(bytes: &[u8]) -> Option<Header> {
+        decode(bytes, 4 * MESSAGE_BYTES).ok()
     }
 }
 
-/// Encrypts or decrypts bytes by the exclusive or with BLAKE3's key stream. No `nonce` may serve two texts.
-fn encrypt(key: &[u8; 32], nonce: &[u8; 32], bytes: &mut [u8]) {
-    let mut stream = vec![0; bytes.len()];
-    blake3::Hasher::new_keyed(key).update(nonce).finalize_xof().fill(&mut stream);
-    bytes.iter_mut().zip(stream).for_each(|(byte, other)| *byte ^= other);
+/// Returns the key for the headers of a swarm's jobs, if the swarm is private.
+pub fn header_key(swarm: &SwarmName) -> Option<HeaderKey> {
+    Some(HeaderKey { swarm: swarm.id(), secret: swarm.storage_key()? })
 }
 
 /// Numbers that change whenever the [`Header`] of a job has to be written again.
@@ -311,7 +286,7 @@ impl Save {
             if let Some((name, bytes)) = program {
                 files.put_blob(name, &Blob::Memory(bytes))?;
             }
-            header.as_ref().map_or(Ok(()), |(_, header)| files.put_header(&header.encode(swarm)))
+            header.as_ref().map_or(Ok(()), |(_, header)| header.store(&files, swarm))
         };
         let described: io::Result<()> = describe();
         let mut written = Vec::new();

@@ -27,26 +27,20 @@ pub struct JobOutcome {
     /// Number of chunks in the job.
     pub chunks: u32,
     /// Number of the job's first chunk in the whole run, which may consist of several jobs.
-    #[serde(default)]
     pub first_chunk: u32,
     /// Number of chunks whose results are final (sealed).
     pub sealed: u32,
     /// Number of failed chunks that did not run again. They are included in `sealed`.
-    #[serde(default)]
     pub failed: u32,
     /// Chunks that failed and did not run again. `None` if they are too scattered to be listed.
-    #[serde(default)]
     failed_chunks: Option<IntervalSet>,
     /// Chunks without a final result. `None` if they are too scattered to be listed.
-    #[serde(default)]
     unfinished_chunks: Option<IntervalSet>,
     /// Time at which the job ended, in milliseconds since 1970.
     pub ended_ms: u64,
     /// True if peers continue the job, because its author's node has handed it over to them.
-    #[serde(default)]
     pub is_handed_over: bool,
     /// Command line that submitted the job, if it is known.
-    #[serde(default)]
     pub command: Option<String>,
     /// Reasons why the job ended, starting with the direct cause.
     pub findings: Vec<Finding>,
@@ -303,7 +297,7 @@ pub(crate) async fn forget(store: &Arc<Store>, job: JobId) {
 /// Returns an error if the home's database cannot be read.
 pub fn outcomes(home: &Home) -> Result<Vec<JobOutcome>, StoreError> {
     let stored = home.store().outcomes()?;
-    // A later version of essaim may have written another form.
+    // A damaged outcome does not hide the others.
     let known = stored.iter().filter_map(|end| serde_json::from_slice(&end.payload).ok());
     Ok(in_order(known))
 }

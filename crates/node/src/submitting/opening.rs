@@ -80,8 +80,14 @@ impl Node {
                 && other.author == manifest.author
                 && other.swarm == manifest.swarm
         };
-        let same = SavedJob::all(&self.home)?.into_iter().filter(is_same).filter(is_wanted);
+        let mut all = SavedJob::all(&self.home)?;
+        all.iter_mut().for_each(|saved| self.settle(saved));
+        let same = all.into_iter().filter(is_same).filter(is_wanted);
         Ok(same.max_by_key(|saved| saved.row().manifest.body.created_ms))
+    }
+
+    fn settle(&self, saved: &mut SavedJob) {
+        saved.settle_in(self.swarm, self.net.swarm().is_private());
     }
 
     /// Continues a job that is saved on this machine's disk. Sealed chunks do not run again.
@@ -89,7 +95,8 @@ impl Node {
     /// # Errors
     /// Returns an error if the home has not the author's key, if the job belongs to another swarm,
     /// or if its files cannot be read or fetched.
-    pub async fn attach(&self, saved: SavedJob) -> Result<Job, SubmitError> {
+    pub async fn attach(&self, mut saved: SavedJob) -> Result<Job, SubmitError> {
+        self.settle(&mut saved);
         let manifest = &saved.row().manifest.body;
         if manifest.swarm != self.swarm {
             return Err(SubmitError::OtherSwarm);
@@ -139,7 +146,7 @@ impl Node {
             false => Vec::new(),
         };
         let author = AuthorSide {
-            manifest: row.manifest,
+            manifest: Signed::sign(row.manifest.body, &key),
             key,
             term: row.term,
             again,

@@ -72,7 +72,7 @@ impl Exec {
             .anchored()
             .map_err(|error| Error::of(&error, "change to a folder that exists"))?;
         let mut notes = Remembered::default();
-        notes.landing = serde_json::to_value(landing).unwrap_or_default();
+        notes.landing = serde_json::to_value(landing).ok();
         work.draft.set_notes(notes.encode());
         work.description.name.clone_from(&self.landing.name);
         work.description.options.halt = Halt::Never;

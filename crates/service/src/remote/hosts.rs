@@ -1,6 +1,7 @@
 //! Workers of one node on hosts: their start, their return after a loss, and the messages about them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use essaim_base::machine::all_cpus;
@@ -41,6 +42,7 @@ enum State {
 pub struct Hosts {
     logins: Vec<Login>,
     states: watch::Sender<Vec<State>>,
+    sessions: Arc<Sessions>,
     reporter: Reporter,
     tasks: JoinSet<()>,
     /// True if the workers are to keep detached jobs after their logins.
@@ -85,7 +87,7 @@ impl Hosts {
                 set(State::Ended);
             });
         }
-        Ok(Hosts { logins, states, reporter, tasks, are_lasting })
+        Ok(Hosts { logins, states, sessions, reporter, tasks, are_lasting })
     }
 
     /// Guesses the number of cores on the hosts that have not failed, before they have told it.
@@ -157,6 +159,12 @@ impl Hosts {
         let is_open = |state: &State| matches!(state, State::Starting(None));
         // The sender lives as long as `self`.
         let _ = self.states.subscribe().wait_for(|all| !all.iter().any(is_open)).await;
+    }
+
+    /// True if a host has failed because an earlier version still runs chunks there. Its results come later.
+    #[must_use]
+    pub fn is_one_occupied(&self) -> bool {
+        self.sessions.has_met_occupant.load(Ordering::SeqCst)
     }
 
     /// Reports the hosts whose first login has failed, although they are tried again.

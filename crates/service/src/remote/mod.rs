@@ -17,4 +17,4 @@ mod worker;
 pub use hosts::Hosts;
 pub use login::{Login, read_logins};
 pub use session::Ssh;
-pub use worker::{ARGUMENT, Order, pass_on, probe, tether};
+pub use worker::{ARGUMENT, OCCUPIED, Order, pass_on, probe, tether};

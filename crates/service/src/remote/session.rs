@@ -6,6 +6,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use essaim_jobs::{NodeId, Version, printable_line};
@@ -23,7 +24,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::login::Login;
-use super::worker::{JOINED, Order, READY, probe};
+use super::worker::{JOINED, OCCUPIED, Order, READY, probe};
 use crate::report::{Error, Reporter, format};
 
 /// Number of logins that are begun at once. sshd refuses some beyond 10 (`MaxStartups`), and all
@@ -100,6 +101,8 @@ pub(super) struct Sessions {
     turns: Semaphore,
     /// The command, packed by gzip.
     packed: OnceCell<Vec<u8>>,
+    /// True if a host was [occupied](OCCUPIED).
+    pub(super) has_met_occupant: AtomicBool,
 }
 
 /// Streams of the script or the worker on a host.
@@ -109,6 +112,8 @@ struct Streams {
     stage: Stage,
     /// True if the host ends all processes of a login with it.
     is_mortal: bool,
+    /// Rest of the line by which the host has said that it is [occupied](OCCUPIED).
+    occupant: Option<String>,
 }
 
 /// Step that a session has reached.
@@ -125,7 +130,14 @@ enum Stage {
 
 impl Sessions {
     pub(super) fn new(net: net::Handle, ssh: Ssh, reporter: Reporter) -> Sessions {
-        Sessions { net, ssh, reporter, turns: Semaphore::new(LOGINS), packed: OnceCell::new() }
+        Sessions {
+            net,
+            ssh,
+            reporter,
+            turns: Semaphore::new(LOGINS),
+            packed: OnceCell::new(),
+            has_met_occupant: AtomicBool::new(false),
+        }
     }
 
     /// Runs a worker on a host until it ends. `on_joined` gets its identity once it is connected.
@@ -146,8 +158,13 @@ impl Sessions {
             unreachable!("all three streams are pipes");
         };
         let messages = tokio::spawn(stderr_tail(messages));
-        let mut streams =
-            Streams { from: BufReader::new(from), to, stage: Stage::Login, is_mortal: false };
+        let mut streams = Streams {
+            from: BufReader::new(from),
+            to,
+            stage: Stage::Login,
+            is_mortal: false,
+            occupant: None,
+        };
         let _ = timeout(LOGIN_TURN, streams.from.fill_buf()).await;
         drop(turn);
         let done = self.converse(login, &mut streams, on_joined).await;
@@ -162,9 +179,7 @@ impl Sessions {
             (Ok(Ok(())), _) if status.is_some_and(|status| status.success()) => End::Left,
             (Ok(Ok(())), _) => End::Failed(Error::new(reason(ENDED.to_owned()), "")),
             (Err(error), Stage::Login) => {
-                let port = login.port.map(|port| format!("-p {port} ")).unwrap_or_default();
-                let hint =
-                    format!("`ssh {port}{} true` must work without a question", login.destination);
+                let hint = format!("`{} true` must work without a question", ssh_line(login));
                 End::Unreached(Error::new(reason(error.to_string()), hint))
             }
             (Err(error), Stage::Copy) => {
@@ -239,7 +254,12 @@ impl Sessions {
         let key = self.net.swarm().key_text().unwrap_or_default();
         let order = Order { key, options, host: Some(login.to_string()) };
         streams.to.write_all(order.line().as_bytes()).await?;
-        streams.wait_for(JOINED).await?;
+        let joined = streams.wait_for(JOINED).await;
+        if let Some(process) = &streams.occupant {
+            self.has_met_occupant.store(true, Ordering::SeqCst);
+            return Ok(Err(occupied(login, process.parse().ok())));
+        }
+        joined?;
         streams.stage = Stage::Connection;
         self.carry(streams, on_joined).await
     }
@@ -328,6 +348,9 @@ impl Streams {
                 }
                 let line = String::from_utf8_lossy(&line);
                 self.is_mortal |= line.trim_end() == MORTAL;
+                if let Some(process) = line.strip_prefix(OCCUPIED) {
+                    self.occupant = Some(process.trim_end().to_owned());
+                }
                 let system = line.trim_end().strip_prefix(MISSING).map(str::to_owned);
                 if system.is_some() || line.trim_end() == wanted {
                     return Ok(system);
@@ -338,6 +361,27 @@ impl Streams {
             .await
             .unwrap_or_else(|_| Err(io::Error::other("there is no answer")))
     }
+}
+
+/// Returns the beginning of the line with which the user runs a command on a host.
+fn ssh_line(login: &Login) -> String {
+    let port = login.port.map(|port| format!("-p {port} ")).unwrap_or_default();
+    format!("ssh {port}{}", login.destination)
+}
+
+/// Returns the error for a host on which the `process` of an earlier version still runs chunks.
+fn occupied(login: &Login, process: Option<u32>) -> Error {
+    let end = match process {
+        Some(process) => format!("`{} kill {process}`", ssh_line(login)),
+        None => "ending the process `essaim remote-worker` there".to_owned(),
+    };
+    let hint = format!(
+        "try again when they have ended; {end} frees the results now, and only its running chunks run again"
+    );
+    Error::new(
+        "an earlier version of essaim is still running chunks there, and keeps its results",
+        hint,
+    )
 }
 
 /// Returns the name of the copy on a host. It differs for each build of the command.

@@ -17,6 +17,9 @@ pub const ARGUMENT: &str = "remote-worker";
 pub(super) const READY: &str = "essaim-ready";
 /// Line after which the streams of a worker carry its connection.
 pub(super) const JOINED: &str = "essaim-joined";
+/// Beginning of the line by which a worker says that one of an earlier version still runs chunks in its place. The number of
+/// that process follows, if the host tells it.
+pub const OCCUPIED: &str = "essaim-occupied ";
 /// Maximum length of an order, in bytes.
 const ORDER_BYTES: u64 = 64 << 10;
 

@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use essaim_jobs::{AuthorId, IntervalSet, JobId, Keypair, NodeId, Signed};
+use essaim_jobs::{AuthorId, IntervalSet, JobId, Keypair, NodeId, Signed, encode};
 use essaim_os::file::AtOffset;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -17,7 +17,7 @@ use redb::{Database, StorageBackend};
 use super::manifest::manifest;
 use crate::cache_lookup::CacheLookup;
 use crate::outputs::Disk;
-use crate::{CacheKey, JobRow, Output, Outputs, Store};
+use crate::{CacheKey, JobRow, Output, Outputs, Store, StoreError, migration};
 
 const CHUNKS: u32 = 40;
 /// Chunks that are submitted together, in order.
@@ -334,25 +334,45 @@ fn power_may_be_lost_while_cached_outputs_are_reused() {
 }
 
 #[test]
-fn power_may_be_lost_while_the_database_is_migrated() {
-    let (_dir, home) = super::migration::old_home();
-    let old = std::fs::read(home.join("store.redb")).unwrap();
-    let migrate = |bytes: Vec<u8>, left| {
-        let db = Image::new(&Arc::new(Mutex::new(Power { left, used: 0 })), bytes);
-        let opened = Database::builder().create_with_backend(db.clone());
-        let keys = opened.map_err(Into::into).and_then(Store::of).and_then(|store| {
-            crate::migration::move_cache_keys(&store)?;
-            store.jobs()?.iter().map(|(job, _)| store.cache_key(*job)).collect()
-        });
-        (db, keys)
-    };
-    let (db, keys): (_, Result<Vec<_>, _>) = migrate(old.clone(), None);
-    let keys = keys.unwrap();
-    let writes = db.1.lock().unwrap().used;
-    assert!(keys.len() == 2 && keys.iter().all(Option::is_some) && writes > 10, "{writes} writes");
-    for at in 0..=writes {
-        let (db, _) = migrate(old.clone(), Some(at));
-        let left = db.crashed(&mut SmallRng::seed_from_u64(at.into()));
-        assert_eq!(migrate(left, None).1.unwrap(), keys, "after {at} writes");
+fn power_may_be_lost_while_the_database_is_converted() {
+    for recorded in super::migration::RECORDED {
+        let (_dir, home) = super::migration::unpack(recorded);
+        let old = std::fs::read(home.join("store.redb")).unwrap();
+        let convert = |bytes: Vec<u8>, left| {
+            let db = Image::new(&Arc::new(Mutex::new(Power { left, used: 0 })), bytes);
+            let rows = || {
+                let database = Database::builder().create_with_backend(db.clone())?;
+                let is_old = migration::is_old(&database)?;
+                let store = Store::of_any_version(database);
+                if is_old {
+                    migration::convert_database(&home, &store, &mut migration::Disk::default())?;
+                }
+                rows_of(&store)
+            };
+            (rows(), db)
+        };
+        let (whole, db) = convert(old.clone(), None);
+        let whole = whole.unwrap();
+        let writes = db.1.lock().unwrap().used;
+        assert!(writes > 10, "only {writes} writes: this tests too little");
+        for at in 0..=writes {
+            let (_, db) = convert(old.clone(), Some(at));
+            let left = db.crashed(&mut SmallRng::seed_from_u64(at.into()));
+            assert!(convert(left, None).0.unwrap() == whole, "{recorded:?}: after {at} writes");
+        }
     }
+}
+
+/// Returns the encoded rows of all jobs, each with its cache key and its failed chunks, and the outcomes.
+fn rows_of(store: &Store) -> Result<Vec<Vec<u8>>, StoreError> {
+    let mut jobs = store.jobs()?;
+    for (job, _) in store.cached_jobs()? {
+        jobs.push((job, store.cached_row(job)?.unwrap()));
+    }
+    let mut rows = Vec::from_iter(store.outcomes()?.into_iter().map(|outcome| outcome.payload));
+    for (job, row) in jobs {
+        rows.push(encode(&(row, store.cache_key(job)?)));
+        store.outputs(job, |batch, _| rows.push(encode(&(batch.outputs, batch.failed))))?;
+    }
+    Ok(rows)
 }

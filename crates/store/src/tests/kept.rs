@@ -30,7 +30,7 @@ fn result(chunk: u32, len: usize) -> (KeptResult, Blob) {
 
 fn new_job(home: &TempDir, cache: &Arc<BlobCache>) -> KeptJob {
     let job = KeptJob::new(home.path(), cache, JobId([9; 32]), AUTHOR);
-    job.put_header(b"header").unwrap();
+    job.put_header(b"header", None).unwrap();
     job
 }
 
@@ -49,7 +49,7 @@ fn keep_results(home: &TempDir) -> (Vec<KeptResult>, PathBuf) {
 
 /// Reads the results of the only job, and checks that their outputs are right.
 fn reread(home: &TempDir, engine: &str) -> Vec<KeptResult> {
-    let (job, header) = KeptJob::all(home.path(), &cache(home, DISK_BYTES)).pop().unwrap();
+    let (job, header) = KeptJob::all(home.path(), &cache(home, DISK_BYTES), None).pop().unwrap();
     assert_eq!(header, b"header");
     let results = job.read(engine).unwrap();
     for result in &results {
@@ -101,11 +101,13 @@ fn a_damaged_job_is_deleted_and_one_of_another_version_is_left_alone() {
     let mut bytes = fs::read(&header).unwrap();
     let foreign = home.path().join("kept/my-notes");
     fs::create_dir(&foreign).unwrap();
-    fs::write(&header, checked_file::frame(2, b"of the future")).unwrap();
-    assert!(KeptJob::all(home.path(), &cache).is_empty() && dir.join("0.log").exists());
+    fs::write(&header, checked_file::frame(3, b"of the future")).unwrap();
+    assert!(KeptJob::all(home.path(), &cache, None).is_empty() && dir.join("0.log").exists());
     bytes.pop();
     fs::write(&header, bytes).unwrap();
-    assert!(KeptJob::all(home.path(), &cache).is_empty() && !dir.exists() && foreign.exists());
+    assert!(
+        KeptJob::all(home.path(), &cache, None).is_empty() && !dir.exists() && foreign.exists()
+    );
 }
 
 #[test]
@@ -124,7 +126,7 @@ fn a_job_stays_within_its_share_and_collected_results_free_their_space() {
     assert_eq!(files.sum::<u64>(), cache.used_by(AUTHOR));
 
     for (disk_bytes, fits) in [(DISK_BYTES, true), (DISK_BYTES / 2, false)] {
-        let (again, _) = KeptJob::all(home.path(), &self::cache(&home, disk_bytes)).remove(0);
+        let (again, _) = KeptJob::all(home.path(), &self::cache(&home, disk_bytes), None).remove(0);
         assert_eq!(again.read(ENGINE).unwrap().len() as u64, kept.len());
         assert_eq!(again.occupy().is_ok(), fits);
     }
@@ -134,7 +136,7 @@ fn a_job_stays_within_its_share_and_collected_results_free_their_space() {
     job.release(&first);
     assert!(!job.can_release(&first) && put(&99) && !put(&101));
     job.delete();
-    assert!(job.put_header(b"late").is_err() && !dir.exists());
+    assert!(job.put_header(b"late", None).is_err() && !dir.exists());
     drop(job);
     assert_eq!(cache.used_by(AUTHOR), 0);
 }

@@ -138,20 +138,3 @@ fn the_key_of_another_home_is_in_a_file_of_the_job_and_not_in_the_database() {
     // A job with the home's own key has no such file.
     assert_eq!(saved(&home, dir.path()).0.author_key().unwrap(), None);
 }
-
-#[test]
-fn a_key_in_the_database_of_an_older_version_moves_to_a_file() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("home");
-    let home = Home::open(&path).unwrap();
-    let (job, _) = saved(&home, dir.path());
-    let row = JobRow { legacy_key: Some(SEED), ..job.row().clone() };
-    home.store().put_job(job.id(), &row, None).unwrap();
-    drop((job, home));
-
-    let home = Home::open(&path).unwrap();
-    let [job] = <[SavedJob; 1]>::try_from(SavedJob::all(&home).unwrap()).unwrap();
-    assert_eq!((job.row().legacy_key, job.author_key().unwrap()), (None, Some(SEED)));
-    assert_private(&path);
-    job.open().unwrap();
-}

@@ -101,7 +101,6 @@ impl Cause {
 
 /// Reason why a job is delayed, fails or ends, with its evidence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default)]
 pub struct Finding {
     /// Reason why the job or chunk is delayed, has failed or has ended.
     pub cause: Cause,
