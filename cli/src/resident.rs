@@ -121,6 +121,8 @@ impl Resident<'_> {
         node_reports::report_gaps(console, &node);
         if options.volunteering.is_none() {
             node_reports::report_unreached(console, node.net());
+        } else {
+            node_reports::report_refused(console, node.net().refused());
         }
         Ok(Resident { service, node, link: None, console, options, interrupts })
     }

@@ -407,7 +407,7 @@ impl ConnectionHandler for Handler {
         match event {
             // The negotiation of a hello is all of it.
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
-                protocol: (Kind::Hello | Kind::Swarm, _),
+                protocol: (Kind::Hello, _),
                 ..
             }) => {}
             // A stream beyond the limit is dropped, which its opener notices.
@@ -415,7 +415,11 @@ impl ConnectionHandler for Handler {
                 protocol: (kind, stream),
                 ..
             }) if self.events.len() < limits::INBOUND_WAITING => {
-                self.events.push_back(Event::Inbound(self.peer, kind, stream));
+                self.events.push_back(match kind {
+                    // The peer may leave before it has answered this side's own question.
+                    Kind::Swarm => Event::OtherProtocol(self.peer),
+                    _ => Event::Inbound(self.peer, kind, stream),
+                });
             }
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {
                 protocol,

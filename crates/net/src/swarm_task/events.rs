@@ -94,9 +94,7 @@ impl SwarmTask {
         match event {
             BehaviourEvent::Streams(streams::Event::Member(peer)) => self.on_member(peer),
             // The connection stays until its probation ends, so that both sides hear the other's version.
-            BehaviourEvent::Streams(streams::Event::OtherProtocol(_)) => {
-                self.seek_members(Instant::now());
-            }
+            BehaviourEvent::Streams(streams::Event::OtherProtocol(_)) => {}
             BehaviourEvent::Streams(streams::Event::Stranger(peer)) => {
                 self.on_stranger(peer);
                 self.seek_members(Instant::now());
