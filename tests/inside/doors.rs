@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use essaim::swarm::{Config, Swarm};
-use essaim_jobs::{JobId, JobOptions, Trust};
+use essaim_jobs::{JobId, JobOptions, Limits, Trust, bounds};
 use essaim_net::{SwarmName, parse_listen};
 use essaim_node::outcomes;
 use essaim_store::{Home, SavedJob};
+use essaim_test_support::native::private;
 use essaim_test_support::{Worker, World, copy_env, guest, run, spawn};
 use serde_json::{Value, json};
 
@@ -80,6 +81,32 @@ fn every_door_gives_the_same_bytes_failures_and_settings() {
             );
             assert_eq!(*first.get_or_insert(options), options, "{case:?}");
         }
+    }
+}
+
+#[test]
+fn a_manifest_has_the_limits_that_its_chunks_really_have() {
+    let options = |world: &World, words: &[&str]| {
+        let home = tempfile::tempdir_in(world.dir.path()).unwrap().keep();
+        assert_eq!(run(world.at(&home, "run").args(words), b"").status, 0, "{words:?}");
+        submitted(&home).0
+    };
+    let echo = guest("echo").display().to_string();
+    let default = Limits::default();
+    let public = World::new("limits");
+    assert_eq!(options(&public, &["--trust", "own", &echo, ":::", "a"]).limits, default);
+
+    let private = private();
+    let unbounded = Limits { output_bytes: bounds::FILE_BYTES, ..default };
+    assert_eq!(options(&private, &[&echo, ":::", "a"]).limits, unbounded.with_growth(false));
+    assert_eq!(options(&private, &["--trust", "audit", &echo, ":::", "a"]).limits, default);
+    let set = ["--memory", "512MiB", "--max-output", "64MiB", &echo, ":::", "a"];
+    assert_eq!(options(&private, &set).limits, default);
+    let divisible = options(&private, &[&echo, "0..4"]);
+    assert_eq!((divisible.limits, divisible.parts_may_grow), (unbounded, true));
+    if cfg!(target_os = "linux") {
+        let endless = Limits { millis: None, ..unbounded.with_growth(true) };
+        assert_eq!(options(&private, &["--native", "cat", ":::", "a"]).limits, endless);
     }
 }
 

@@ -132,7 +132,11 @@ impl Table {
         // The files of this node's user are read in place, and not copied to the cache.
         let is_own = || {
             self.source.payer.is_none()
-                && self.source.blobs.find(&self.manifest.pages[0].id).is_some()
+                && self
+                    .manifest
+                    .pages
+                    .first()
+                    .is_none_or(|page| self.source.blobs.find(&page.id).is_some())
         };
         let wanted = [
             (&self.budgets.memory, memory),
