@@ -15,6 +15,7 @@ use crate::native::Native;
 use crate::options::JobOptions;
 use crate::output::OutFile;
 use crate::role::Role;
+use crate::seed::Seed;
 use crate::wire::encode;
 
 /// Description of a job, without its code and its chunks.
@@ -89,6 +90,8 @@ pub struct Wasm {
     /// Name that the program sees, if that is not the name of its job.
     #[serde(deserialize_with = "bounds::optional_text::<_, { bounds::NAME_BYTES }>")]
     pub argv0: Option<String>,
+    /// Source of the random bytes and of the clock.
+    pub seed: Seed,
 }
 
 /// Reason why a job exists.
@@ -177,6 +180,30 @@ impl Program {
         }
     }
 
+    /// Returns [`Wasm::seed`]. A native program has the random bytes and the clock of its machine.
+    #[must_use]
+    pub fn seed(&self) -> Option<Seed> {
+        match self {
+            Program::Wasm(wasm) => Some(wasm.seed),
+            Program::Native(_) => None,
+        }
+    }
+
+    /// Returns the same seed, to change it.
+    pub fn seed_mut(&mut self) -> Option<&mut Seed> {
+        match self {
+            Program::Wasm(wasm) => Some(&mut wasm.seed),
+            Program::Native(_) => None,
+        }
+    }
+
+    /// Gives the program another seed, unless it is a native one.
+    pub fn set_seed(&mut self, seed: Seed) {
+        if let Some(own) = self.seed_mut() {
+            *own = seed;
+        }
+    }
+
     /// Returns the facts about a native program that gets its author's files on demand.
     #[must_use]
     pub fn as_here(&self) -> Option<&AsHere> {
@@ -226,7 +253,7 @@ impl Program {
 
     fn is_valid(&self) -> bool {
         match self {
-            Program::Wasm(Wasm { invoke, argv0 }) => {
+            Program::Wasm(Wasm { invoke, argv0, seed: _ }) => {
                 invoke.iter().chain(argv0).all(|name| name.len() <= bounds::NAME_BYTES)
             }
             Program::Native(native) => native.is_valid(),
@@ -319,6 +346,12 @@ impl Description {
     #[must_use]
     pub fn is_native(&self) -> bool {
         self.program.is_native()
+    }
+
+    /// Returns the value of `--seed` that repeats the job. A native program has none, and each step of an open job its own.
+    #[must_use]
+    pub fn seed_text(&self) -> Option<String> {
+        self.program.seed().filter(|_| !self.is_open()).map(|seed| seed.to_string())
     }
 
     /// Returns the name that the program sees (`argv[0]`).

@@ -42,16 +42,24 @@ impl Seed {
         Seed { key: key_of(random), start_ms: now_ms.min(Seed::LATEST_START_MS), ..Seed::default() }
     }
 
-    /// True if programs see the same random bytes and the same times with both seeds.
+    /// Returns the part of the seed on which the outputs in the result cache depend. Marked outputs do not get there.
     #[must_use]
-    pub fn is_same(&self, other: &Seed) -> bool {
-        self.key == other.key && self.start_ms == other.start_ms
+    pub fn of_cached_outputs(&self) -> Seed {
+        if self.marks_outputs {
+            Seed { marks_outputs: true, ..Seed::default() }
+        } else {
+            Seed { key: self.key, start_ms: self.start_ms, ..Seed::default() }
+        }
     }
 
     /// True if a run with this seed may continue an unfinished job with the seed `earlier`, which the job keeps.
     #[must_use]
     pub fn may_continue(&self, earlier: &Seed) -> bool {
-        if self.is_chosen { self.is_same(earlier) } else { !earlier.is_chosen }
+        if self.is_chosen {
+            (self.key, self.start_ms) == (earlier.key, earlier.start_ms)
+        } else {
+            !earlier.is_chosen
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::bounds::{self, TooLong};
 use crate::placeholder::escape;
 use crate::tree::TreeRef;
-use crate::{BlobRef, ChunkInput, OutFile};
+use crate::{BlobRef, ChunkInput, OutFile, Seed};
 
 /// Maximum number of the steps of an open job.
 pub const STEPS_PER_JOB: u32 = 1 << 20;
@@ -46,6 +46,8 @@ pub struct Step {
     pub folder: String,
     /// True if the other files that a native program writes in this folder are returned, even if its job discards them.
     pub returns_rest: bool,
+    /// Seed that takes the place of the job's, if the program is WebAssembly.
+    pub seed: Option<Seed>,
 }
 
 impl Step {

@@ -146,7 +146,8 @@ class Images:
     def _snapshot(self, entry: str, data: list[DataFile], parts: list[bytes]) -> tuple[memoryview, dict]:
         """Runs the interpreter in a node without peers. Returns its memory, and its report."""
         options = {"invoke": entry, "memory": self._memory, "timeout": "1h", "retries": 0, "trust": "own", "no-cache": True}
-        job = JobRequest("python", str(self.program), data, options)
+        # The key of an image names its content, which includes the seed of the interpreter's hashes.
+        job = JobRequest("python", str(self.program), data, options | {"seed": 0})
         with tempfile.TemporaryDirectory(dir=_files.folder("objects"), ignore_cleanup_errors=True) as home:
             alone = ["--home", home, *ALONE]
             try:

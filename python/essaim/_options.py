@@ -59,10 +59,12 @@ class Options:
         program has set. Those that this process has inherited are never sent.
     seed : int, optional
         Seed of `random`, `numpy.random` and, in WebAssembly, `os.urandom`. Each call gets a stream of its own, which does not
-        depend on machines and batches. By default, the seed is new each time.
+        depend on machines and batches. By default, the seed is new each time. With a seed, the clock of WebAssembly starts
+        on 1 January 2020.
     cache : bool, default False
         True if a map takes results from the disk where an earlier map had the same calls at the same positions. Batches
-        then have a fixed size, and equal calls get equal random numbers.
+        then have a fixed size, and equal calls get equal random numbers. Without a `seed`, a batch in WebAssembly runs again
+        if it has read the date or written a file.
     files : iterable of path-like
         Files and folders that calls find at the same relative and absolute paths as here. A folder is sent with all that
         it contains. A map reads them when it is submitted, and a call with a future when it is sent.
@@ -153,6 +155,7 @@ class Options:
         limit = {"timeout": f"{max(1, round(self.timeout * 1_000))}ms"} if self.timeout < math.inf else {}
         return {
             **bound,
+            **self._seed_of_job(),
             **limit,
             "memory": self.memory,
             "retries": min(int(self.retries), _MOST_RETRIES),
@@ -160,6 +163,10 @@ class Options:
             "copies": int(self.copies),
             "no-cache": not self.cache,
         }
+
+    def _seed_of_job(self) -> dict[str, object]:
+        """Returns the option that fixes the clock of the sandbox. The calls get their random numbers from their input."""
+        return {} if self.seed is None else {"seed": str(int(self.seed) % 2**256)}
 
     def _refuse_foreign(self) -> None:
         """Raises `ValueError` if an option is set that only the other kind of interpreter has."""
@@ -179,6 +186,9 @@ class NativeOptions(Options):
     def of_job(self) -> dict[str, object]:
         machine = {"cores": int(self.cores), "needs": self.needs, "gpus": float(self.gpus)}
         return super().of_job() | machine | {"native": True, "speculate": self.speculate, "cache": bool(self.cache)}
+
+    def _seed_of_job(self) -> dict[str, object]:
+        return {}
 
     def _refuse_foreign(self) -> None:
         unequal = "native results can differ from run to run, so they are never compared"

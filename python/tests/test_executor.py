@@ -8,6 +8,7 @@ import http.client
 import itertools
 import os
 import random
+import time
 import uuid
 from os import urandom
 
@@ -327,6 +328,17 @@ def test_cached_calls_do_not_run_again(worker):
         until(lambda: not saved_jobs(swarm))
         helper.kill()
         assert list(swarm.map(draw, range(3))) == first[:3] and len(set(first)) == 4
+
+
+@pytest.mark.filterwarnings("ignore::essaim.DifferenceWarning")
+def test_calls_see_the_date_and_are_not_cached_unless_they_have_a_seed(swarm):
+    def read(**options):
+        return next(swarm.map(lambda _: time.time(), [0], cache=True, **options))
+
+    first = read()
+    until(lambda: not saved_jobs(swarm))
+    assert time.gmtime(first).tm_year > 2020 and read() != first
+    assert time.gmtime(read(seed=1)).tm_year == 2020
 
 
 def test_the_settings_bind_calls_and_forbid_cycles_unless_the_caller_decides(start, tmp_path, monkeypatch):

@@ -111,6 +111,13 @@ impl<O> Map<O> {
         self
     }
 
+    /// Makes the random bytes of the program repeat, and starts its clock on 1 January 2020. Without a
+    /// setting, each job has new random bytes, and the time of its submission.
+    pub fn seed(mut self, seed: u64) -> Self {
+        self.options.run.seed = Some(seed.into());
+        self
+    }
+
     /// Disables the result cache for the job. Every chunk runs, even if an earlier job of this home
     /// has run an equal one, and no output is cached.
     pub fn no_cache(mut self) -> Self {
@@ -172,6 +179,7 @@ impl<O> Map<O> {
         let mut run = RunOptions::new(PathBuf::new());
         run.limits = defaults.limits;
         run.strict = defaults.strict;
+        run.seed = defaults.seed;
         run.ok = defaults.ok;
         run.trust = defaults.trust;
         run.copies = defaults.copies;

@@ -201,7 +201,7 @@ fn manifest(data: u8) -> Signed<Manifest> {
         as_here: Some(AsHere { unsent: Some("/opt".into()), ..AsHere::default() }),
         ..Native::new(Origin::Job, "run".into())
     };
-    let wasm = Wasm { invoke: (data > 1).then(|| "run".into()), argv0: None };
+    let wasm = Wasm { invoke: (data > 1).then(|| "run".into()), ..Wasm::default() };
     let is_native = data == 1;
     let description = Description {
         name: "prîmes".into(),

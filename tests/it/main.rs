@@ -71,6 +71,7 @@ mod removal;
 mod restarts;
 mod results;
 mod saved;
+mod seeds;
 #[cfg(linux)]
 mod service;
 mod skips;

@@ -90,9 +90,9 @@ fn paired_machines_of_both_systems_give_the_bytes_of_linux() {
     let jobs: [&[&str]; 5] = [
         &["mandelbrot", "0..90", "--", "160", "90"],
         &["--block", "1KiB", "wordcount", readme.to_str().unwrap()],
-        &["--memory=1GiB", "--strict", "--fuel", "1000000000", odd, ":::", "1", "2"],
-        &["--memory=1GiB", "--data", data.to_str().unwrap(), odd, ":::", "1"],
-        &[files, ":::", "1"],
+        &["--memory=1GiB", "--seed=7", "--strict", "--fuel", "1000000000", odd, ":::", "1", "2"],
+        &["--memory=1GiB", "--data", data.to_str().unwrap(), "--seed=7", odd, ":::", "1"],
+        &["--seed=7", files, ":::", "1"],
     ];
     for pair in PAIRS {
         let (world, worker) = paired(pair);

@@ -89,8 +89,8 @@ def test_the_owners_page_invites_shows_browsers_and_revokes(world, context, scre
 @pytest.mark.parametrize(
     "words",
     [
-        [ROOT / "tests/inside/alike/odd.wat", "--env", "NAME=value", *VALUES],
-        [ROOT / "tests/inside/alike/files.wat", *VALUES],
+        [ROOT / "tests/inside/alike/odd.wat", "--seed=7@1735689600", "--env", "NAME=value", *VALUES],
+        [ROOT / "tests/inside/alike/files.wat", "--seed=7@1735689600", *VALUES],
         ["primes", "0..3000000", "--block", "200000"],
         ["mandelbrot", "0..96", "--block", "8", "--", "128", "96"],
         ["wordcount", "text", "--block", "100KB"],

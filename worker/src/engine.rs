@@ -23,7 +23,7 @@ use crate::stack::{PROGRAM_STACK_BYTES, THREAD_STACK_BYTES};
 const WASMTIME: &str = "48.0.12";
 /// Revision number of the WebAssembly engine's configuration. Must be raised with each change of
 /// [`base_config`] or of the sandbox that may change what a program computes.
-const REVISION: u32 = 8;
+const REVISION: u32 = 9;
 
 /// Interval between checks of a running program for exceeded limits and stop requests. The interval
 /// is one tick of the epoch; a limit or a stop takes effect at most one tick late.

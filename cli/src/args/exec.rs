@@ -19,7 +19,7 @@ use crate::fail::{Fail, cannot};
 use crate::format::size;
 
 /// Options of `essaim run` that a step has, too, each with its help here.
-const ROWS: [(&str, &str); 16] = [
+const ROWS: [(&str, &str); 17] = [
     ("as-here", "Use your files and software, and bring changes home"),
     ("serve", "With --as-here, let it use PATH, too (can be repeated)"),
     ("discard", "Throw away the files that --out and --log do not name"),
@@ -36,6 +36,7 @@ const ROWS: [(&str, &str); 16] = [
     ("with", "Send a folder with software, or a command with its libraries (can be repeated)"),
     ("no-software", "Send no venv or conda environment unless --with names it"),
     ("needs", "Use only machines that have joined with `--tag TAG` (can be repeated)"),
+    ("seed", "Repeat the random numbers and the clock of WebAssembly, as `essaim run` does"),
     ("strict", "Make the floating-point results of WebAssembly identical on all processors"),
     ("trust", "Check the result of WebAssembly as `essaim run` does"),
     ("copies", "Run WebAssembly on N machines, and accept the output only if all agree"),

@@ -72,10 +72,9 @@ or --lines, or the program has a `split` function. --dry-run prints the size and
 its reason. A chunk of a chosen size that exceeds a limit runs again in smaller
 parts, except with --results, --joblog or output files.
 
-Random numbers and time: In WebAssembly, random numbers depend only on the
-program and the chunk's number; for new ones, pass a seed. The clock starts in
-2020, and advances only when the program reads it or sleeps, which takes no real
-time. Pass today's date as an argument: `-- $(date +%F)`.
+Random numbers and time: In WebAssembly, each job has new random numbers, unless
+you give --seed. The clock of each chunk starts when the job is submitted, and
+advances only when the program reads it or sleeps, which takes no real time.
 
 Interruption: After Ctrl-C, or if the terminal is closed, other machines go on,
 except for the hosts of -S. `essaim attach`, or the same command, gets the rest

@@ -66,6 +66,8 @@ struct Report {
     progress: String,
     /// Reasons why the job is waiting or has failed, starting with the most direct one.
     findings: Vec<Finding>,
+    /// Value of `--seed` that repeats the job.
+    seed: Option<String>,
     /// Commands that show more of a failed chunk.
     more: Option<DebugCommands>,
     /// Files that the chunks of a job with `--as-here` have been given.
@@ -150,6 +152,7 @@ impl Report {
             state,
             result: None,
             progress,
+            seed: job.seed.clone(),
             given: Given::of(&record.home, Some(job.job)),
             more: DebugCommands::of(&record.home, job.job, command, &findings),
             findings,
@@ -172,6 +175,9 @@ impl Report {
             text = Diagnostic::new(text, new).indented(4);
             hints.push(hint);
         }
+        if let Some(seed) = &self.seed {
+            text += &format!("\n  for the same random numbers and times: --seed {seed}");
+        }
         text + &self.more.as_ref().map(DebugCommands::text).unwrap_or_default()
             + &self.given.text(job)
     }
@@ -184,6 +190,7 @@ impl Report {
             fields["name"] = self.name.as_str().into();
             fields["state"] = self.state.name().into();
             fields["result"] = self.result.into();
+            fields["seed"] = self.seed.as_deref().into();
             if let Some(more) = self.more.as_ref().filter(|more| Some(more.chunk) == finding.chunk)
             {
                 fields["repeat"] = more.repeat.as_deref().into();
@@ -224,6 +231,7 @@ fn of_ended(home: &Path, outcome: &JobOutcome, chunk: Option<u32>) -> Result<Rep
         state: State::Ended,
         result: Some(result(outcome)),
         progress: ending(outcome),
+        seed: outcome.seed.clone(),
         given: Given::of(home, JobId::parse(&outcome.job)),
         more: JobId::parse(&outcome.job)
             .and_then(|job| DebugCommands::of(home, job, outcome.command.as_deref(), &findings)),

@@ -150,6 +150,7 @@ fn with_outcomes(
             let JobOutcome { chunks, first_chunk, sealed, failed, ended_ms: created_ms, .. } =
                 outcome;
             let name = outcome.name.clone();
+            let seed = outcome.seed.clone();
             let outcome = Some(outcome);
             let summary = JobSummary {
                 job,
@@ -159,6 +160,7 @@ fn with_outcomes(
                 sealed,
                 failed,
                 created_ms,
+                seed,
                 followed: false,
             };
             jobs.push(JobRecord { is_stored: false, outcome, ..JobRecord::stored(summary, home) });

@@ -101,6 +101,7 @@ impl Listed {
             }),
         };
         (fields["job"], fields["home"]) = (json!(job.to_string()), json!(home.to_string_lossy()));
+        fields["seed"] = json!(self.job.summary.seed);
         (fields["chunks"], fields["sealed"]) = (json!(chunks), json!(sealed));
         (fields["failed"], fields["state"]) = (json!(failed), json!(self.job.state().name()));
         fields

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
 use essaim_jobs::step::{Preview, Step};
-use essaim_jobs::{BlobId, BlobRef, Diagnostic};
+use essaim_jobs::{BlobId, BlobRef, Diagnostic, encode};
 use essaim_node::{NewJob, OutputFile, StepEnd, StepNews, save_output};
 use essaim_service::{Service, StepOrder};
 use essaim_store::SealedOutput;
@@ -38,7 +38,7 @@ pub struct Addressee {
 /// Removes from a request what its step does not share with others.
 pub fn order_of(job: &mut JobRequest) -> StepOrder {
     // An open job reads its data at their first paths, which the client deletes some time.
-    let group = Some(BlobId::of(format!("{:?} {:?}", job.argv, job.data).as_bytes()));
+    let group = Some(BlobId::of(&encode(&(&job.argv, &job.data))));
     let step = Step { argv: std::mem::take(&mut job.argv), ..Step::default() };
     job.trees.resize(1, Vec::new());
     let name = std::mem::replace(&mut job.name, "python".to_owned());

@@ -60,7 +60,7 @@ pub async fn run(
     if invocation.native.is_some() {
         lints::report_taken_option(console, typed);
     }
-    let built = while_building(&invocation.program.clone(), invocation.build()).await;
+    let built = while_building(&invocation.options.program.clone(), invocation.build()).await;
     let invocation = built.map_err(corrected)?;
     let RunOptions { command, dry_run, detach, copies, limits, .. } = invocation.options.clone();
     if detach && !hosts.is_empty() && !dry_run {

@@ -1,7 +1,9 @@
 //! Conversion of a run's options into the description of a job, which becomes its manifest.
 
+use std::time::UNIX_EPOCH;
+
 use essaim_jobs::native::{Native, Origin};
-use essaim_jobs::{Description, JobOptions, Program, Wasm, bounds};
+use essaim_jobs::{Description, JobOptions, Program, Seed, Wasm, bounds};
 use essaim_node::NewJob;
 use essaim_store::{Code, Draft};
 
@@ -23,7 +25,11 @@ impl RunOptions {
                 let checkpoint = self.checkpoint.clone();
                 Native { cores, tags, speculates, gpus, checkpoint, ..native }.into()
             }
-            None => Program::Wasm(Wasm { invoke: self.invoke.clone(), argv0: None }),
+            None => Program::Wasm(Wasm {
+                invoke: self.invoke.clone(),
+                argv0: None,
+                seed: self.seed_of_job(),
+            }),
         };
         let mut options = self.of_job();
         if self.detach && self.waits_endlessly {
@@ -42,6 +48,14 @@ impl RunOptions {
             options,
             ..Description::default()
         }
+    }
+
+    /// Returns the user's seed, or else draws one.
+    fn seed_of_job(&self) -> Seed {
+        self.seed.unwrap_or_else(|| {
+            let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+            Seed { marks_outputs: self.cache, ..Seed::drawn(rand::random(), now_ms) }
+        })
     }
 
     /// True if the limit on a chunk's memory is only a first guess. Checked results must not depend on the machine.

@@ -24,6 +24,8 @@ use crate::used_files::{Purpose, UsedFiles};
 
 /// File name of the Python interpreter in essaim's data folder.
 const INTERPRETER: &str = "python.wasm";
+/// Environment variable with the seed of Python's hash tables.
+const HASH_SEED: &str = "PYTHONHASHSEED";
 /// Files and folders with the source code of a Rust program, in its folder.
 const CRATE: [&str; 4] = ["Cargo.toml", "Cargo.lock", "build.rs", "src"];
 /// Hint for an input file that does not exist.
@@ -32,19 +34,14 @@ const NO_INPUT: &str = "INPUT is a file, `-` for standard input, or a range such
 /// Hint for a data file that does not exist.
 const NO_DATA: &str = "--data takes a file or folder on this machine, as FILE or NAME=FILE";
 
-/// Program to run, with its arguments, its data files, and the method for splitting its input.
+/// Checked options of a run, with the facts that the checks have found: its files, its software, and the
+/// method for splitting its input.
 #[derive(Debug)]
 pub struct Invocation {
-    /// Program to run: a WebAssembly file, or the folder of a Rust program.
-    pub program: PathBuf,
     /// Description of the program, if it is a native one.
     pub native: Option<Native>,
     /// Name of the Python script, if the program is a Python interpreter.
     pub script: Option<String>,
-    /// Arguments of the program.
-    pub args: Vec<String>,
-    /// Files that the program may read.
-    pub data: Vec<DataOption>,
     /// Names of the input files; an empty list means standard input.
     pub files: Vec<OsString>,
     /// Method for splitting the input into chunks.
@@ -53,7 +50,7 @@ pub struct Invocation {
     pub(super) chunk_env: Vec<(String, String)>,
     pub(super) software: Software,
     pub(super) in_paths: InPaths,
-    /// Options of the run.
+    /// Options of the run. For a Python script, the program is its interpreter.
     pub options: RunOptions,
     pub reporter: Reporter,
     /// Times at which the run was requested, and at which its program was built.
@@ -138,57 +135,45 @@ impl Invocation {
                 .iter_mut()
                 .for_each(|file| _ = file.destination.take_if(|to| *to == file.path));
         }
+        options.args = arguments(&options.args, &method)?;
         let mut invocation = Invocation {
             in_paths: InPaths::of(&options.in_paths, &method, &files)?,
-            program: options.program.clone(),
             native,
             chunk_env,
             software,
             script: None,
-            args: arguments(&options.args, &method)?,
-            data: options.data.clone(),
             files,
             method,
-            options: options.clone(),
+            options,
             reporter,
             began: (began, began),
             sources: Vec::new(),
             used: UsedFiles::default(),
         };
-        if !options.is_native
-            && is_script(&options.program)
-            && !program::is_folder(&options.program)?
-        {
-            invocation.interpret(options.python.as_deref())?;
+        invocation.sources = invocation.list_sources();
+        let RunOptions { program, is_native, .. } = &invocation.options;
+        if !is_native && is_script(program) && !program::is_folder(program)? {
+            invocation.interpret()?;
         }
-        let sources = invocation.list_sources(&options);
+        let Invocation { options, sources, method, files, .. } = &mut invocation;
         if options.is_of_command && sources.iter().any(|(_, path)| is_dash(path)) {
             // The ellipsis stands for the file that was standard input.
-            invocation.options.command += " < …";
+            options.command += " < …";
         }
         // If two chunks of a text have different files, all have.
-        let used = writes::check_run(
-            &options,
-            &sources,
-            &invocation.method,
-            &invocation.files,
-            2,
-            options.has_trees,
-        )?;
-        Ok(Invocation { sources, used, ..invocation })
+        invocation.used = writes::check_run(options, sources, method, files, 2, options.has_trees)?;
+        Ok(invocation)
     }
 
     /// Lists the files and folders that the run reads.
-    fn list_sources(&self, options: &RunOptions) -> Vec<(Purpose, PathBuf)> {
+    fn list_sources(&self) -> Vec<(Purpose, PathBuf)> {
+        let options = &self.options;
         let mut sources = Vec::new();
         if self.native.as_ref().is_some_and(|native| native.origin == Origin::Worker) {
             // The program is no file of the run.
-        } else if self.program.is_dir() {
-            sources.extend(CRATE.map(|name| (Purpose::Program, self.program.join(name))));
+        } else if options.program.is_dir() {
+            sources.extend(CRATE.map(|name| (Purpose::Program, options.program.join(name))));
         } else {
-            sources.push((Purpose::Program, self.program.clone()));
-        }
-        if self.script.is_some() {
             sources.push((Purpose::Program, options.program.clone()));
         }
         sources.extend(options.data.iter().map(|data| (Purpose::Data, data.file.clone())));
@@ -213,7 +198,8 @@ impl Invocation {
     /// Returns an error if the program does not exist, or does not build.
     pub async fn build(mut self) -> Result<Invocation, Error> {
         if self.native.is_none() {
-            self.program = program::find(&self.reporter, &self.program, self.options.simd).await?;
+            self.options.program =
+                program::find(&self.reporter, &self.options.program, self.options.simd).await?;
         }
         self.began.1 = Instant::now();
         Ok(self)
@@ -221,14 +207,20 @@ impl Invocation {
 
     /// Replaces a Python script with the Python interpreter as the program to run. The script
     /// becomes a data file and an argument.
-    fn interpret(&mut self, python: Option<&Path>) -> Result<(), Error> {
-        let script = self.program.clone();
+    fn interpret(&mut self) -> Result<(), Error> {
+        let options = &mut self.options;
+        let python = interpreter(&options.program, options.python.as_deref())?;
+        self.sources.insert(0, (Purpose::Program, python.clone()));
+        let script = std::mem::replace(&mut options.program, python);
         let name = script.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        self.program = interpreter(&script, python)?;
         // Bytecode that Python writes to a file (without `-B`) is lost at the end of each chunk.
-        self.args.splice(0..0, ["-B".to_owned(), format!("/{name}")]);
+        options.args.splice(0..0, ["-B".to_owned(), format!("/{name}")]);
+        // Otherwise Python reads random bytes at each start, and no result is reused.
+        if options.env.iter().chain(&self.chunk_env).all(|(name, _)| name != HASH_SEED) {
+            options.env.push((HASH_SEED.to_owned(), "1".to_owned()));
+        }
         self.script = Some(compile::name(&script));
-        self.data.push(DataOption { name: Some(name), file: script });
+        options.data.push(DataOption { name: Some(name), file: script });
         Ok(())
     }
 

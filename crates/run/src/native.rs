@@ -43,8 +43,9 @@ pub(super) fn check(run: &RunOptions) -> Result<(), Error> {
     } else if run.trust != Trust::Own || run.copies > 1 {
         let message = "the results of a native program cannot be compared".to_owned();
         (message, "leave out --trust and --copies")
-    } else if run.strict || run.limits.fuel.is_some() || run.invoke.is_some() {
-        ("only WebAssembly has --strict, --fuel and --invoke".to_owned(), "leave them out")
+    } else if run.strict || run.limits.fuel.is_some() || run.invoke.is_some() || run.seed.is_some()
+    {
+        ("only WebAssembly has --strict, --fuel, --invoke and --seed".to_owned(), "leave them out")
     } else if run.tags.len() > bounds::TAGS {
         (format!("a job can need at most {} tags", bounds::TAGS), "leave some out")
     } else if let Some(path) =

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use encoding_rs::Encoding;
 use essaim_base::saved::format::Format;
-use essaim_jobs::{ExitStatuses, Halt, Limits, OutFile, Trust, split};
+use essaim_jobs::{ExitStatuses, Halt, Limits, OutFile, Seed, Trust, split};
 use essaim_os::file::{bytes_of_name, name_of_bytes, with_slashes};
 use regex::bytes::Regex;
 
@@ -56,6 +56,8 @@ pub struct RunOptions {
     pub wall: Option<Duration>,
     /// True if floating-point results must be identical on all types of processors.
     pub strict: bool,
+    /// Seed that the user has named. With `None`, each description draws one.
+    pub seed: Option<Seed>,
     /// Exit statuses of the program that count as success.
     pub ok: ExitStatuses,
     /// Rule for checking results from other machines. It has no effect if `copies` is above 1.
@@ -151,6 +153,7 @@ impl RunOptions {
             limits: Limits::default(),
             wall: None,
             strict: false,
+            seed: None,
             ok: ExitStatuses::default(),
             trust: Trust::default(),
             copies: 1,

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::fmt;
+use std::num::NonZeroU64;
 use std::path::{PathBuf, absolute};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -76,27 +77,29 @@ impl Plan {
         home: &Storage,
         threads: &(dyn Fn() -> Threads + Sync),
     ) -> Result<Plan, Error> {
-        let Invocation { program, script, args, data, files, method, sources, mut used, .. } =
-            invocation;
+        let Invocation { script, files, method, sources, mut used, .. } = invocation;
         let options = &invocation.options;
         let reporter = &invocation.reporter;
         let mut program = match &invocation.native {
-            Some(native) => CheckedProgram::native(reporter, program, native)?,
-            None => CheckedProgram::read(reporter, program, options)?,
+            Some(native) => CheckedProgram::native(reporter, options.program.clone(), native)?,
+            None => CheckedProgram::read(reporter, options)?,
         };
         program.name = options.arg0.clone().or(script).unwrap_or(program.name);
         let mut draft = home.draft().map_err(|error| not_stored(home.dir(), &error))?;
         let common = Listing::default().with(&invocation.in_paths.common, options.is_native)?;
         let has_warned = input::warn_of_moved(&common, reporter);
         let layers = invocation.software.pack(home.dir(), reporter)?;
-        let common =
-            Common { options: &data, listing: common, layers, is_native: options.is_native };
+        let common = Common {
+            options: &options.data,
+            listing: common,
+            layers,
+            is_native: options.is_native,
+        };
         let data = Data::open(common, reporter, home, &mut draft)?;
         let too_long =
             || Error::new("an argument is too long", "give the paths of --in without `..`");
-        let args = args.iter().map(|arg| data.tree.relocate(arg).ok_or_else(too_long));
+        let args = options.args.iter().map(|arg| data.tree.relocate(arg).ok_or_else(too_long));
         let args = args.collect::<Result<Vec<_>, _>>()?;
-        let seed = BlobId::of(&program.bytes).0;
         let variables = invocation.chunk_env.iter().map(|(_, value)| value);
         let values = method.values_for(
             &Vec::from_iter(
@@ -125,11 +128,11 @@ impl Plan {
             has_trees,
             ..options.describe(program.name.clone(), invocation.native)
         };
-        let spec = ProgramSpec::of(&description, seed, &data.mounted);
+        let spec = ProgramSpec::of(&description, &data.mounted);
         // A trial runs pieces of chunks, which need not write their files.
         let spec = ProgramSpec { out_files: Vec::new(), ..spec };
         let work = encode(&(
-            seed,
+            BlobId::of(&program.bytes),
             &spec.argv,
             spec.program.invoke(),
             spec.program.native().map(|native| native.preparation()),
@@ -165,6 +168,9 @@ impl Plan {
         };
         let inputs = input::InputFiles { files: &files, own_files };
         let cut = input::cut(reporter, options, inputs, &method, &trial, home, &mut draft)?;
+        if let Some((seed, (_, size))) = description.program.seed_mut().zip(cut.size.chosen) {
+            seed.block = NonZeroU64::new(size.block);
+        }
         let folds = folds(options, &program)?;
         let combine = combine(options, &program, folds)?;
         let has_chunk_files = options.output.folder.is_some() || !options.out_files.is_empty();

@@ -38,15 +38,12 @@ pub struct CheckedProgram {
 }
 
 impl CheckedProgram {
-    /// Reads and validates the program in the file `path`, for a run with the given options.
+    /// Reads and validates the program of a run.
     ///
     /// # Errors
     /// Returns an error if the file cannot be read, or is not a program that essaim runs.
-    pub fn read(
-        reporter: &Reporter,
-        path: PathBuf,
-        options: &RunOptions,
-    ) -> Result<CheckedProgram, Error> {
+    pub fn read(reporter: &Reporter, options: &RunOptions) -> Result<CheckedProgram, Error> {
+        let path = options.program.clone();
         let engine = engine(options.strict)?;
         let bytes = read(&path)?;
         let outline = engine

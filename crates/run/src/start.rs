@@ -69,9 +69,8 @@ impl Plan {
             self;
         // Another reader takes each output for that of one chunk.
         template.cutting.take_if(|_| reader.is_some());
-        let template = Arc::new(template);
         let home = service.home();
-        let JobTemplate { options, folds, .. } = &*template;
+        let JobTemplate { options, folds, .. } = &template;
         let is_written = reader.is_none() && !options.output.is_kept;
         let to = || match options.repeated {
             Some(_) => Destination::new(&reporter, &Default::default()),
@@ -105,8 +104,15 @@ impl Plan {
             check_unedited(home.dir(), &job.manifest, || job.outputs.sealed().len())?;
             to = to.map(|to| to.bringing_home(home.dir(), earlier)).transpose()?;
         }
+        // A job that is continued has a seed already, which the further jobs of the run share.
+        if let Some(seed) = job.manifest.description.program.seed() {
+            template.description.program.set_seed(seed);
+        }
+        let template = Arc::new(template);
+        let JobTemplate { options, folds, .. } = &*template;
         let fields = json!({
             "job": job.id.to_string(),
+            "seed": template.description.seed_text(),
             "name": template.description.name,
             "chunks": chunks,
             "bytes": bytes,

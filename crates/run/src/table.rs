@@ -196,6 +196,12 @@ pub static TABLE: &[Row] = rows! {
     ///
     /// It must have no parameters. An integer that it returns is the status.
     "invoke": Text "NAME" [fits: |job| !job.is_native], text => |run, name| run.invoke = Some(name);
+    /// Repeat the random numbers and the clock of WebAssembly [default: new numbers, and today]
+    ///
+    /// With a number such as 42, the clock starts in 2020; with 42@SECONDS, that long after 1970.
+    /// `essaim explain` shows the SEED that repeats a job. Other chunks would get other numbers, so
+    /// essaim waits for the end of a pipe, takes no samples, and divides no chunk.
+    "seed": Text "SEED" [fits: |job| !job.is_native], seed => |run, seed| run.seed = Some(seed);
     /// Make the bits of NaN values identical on all processors
     ///
     /// Floating-point operations are then several times slower.
@@ -314,9 +320,10 @@ pub static TABLE: &[Row] = rows! {
     /// Run everything again, and save no results for later jobs
     ///
     /// By default, a chunk's result is reused if an earlier job had the same chunk with the same
-    /// number, program, name, arguments, variables, data, output paths, --invoke, --strict and
-    /// --ok. Its limits must not have been higher, nor its checks weaker. A chunk that was refused
-    /// memory runs again with a higher --memory.
+    /// number, program, name, arguments, variables, data, output paths, --invoke, --strict, --seed
+    /// and --ok. Its limits must not have been higher, nor its checks weaker. A chunk that was refused
+    /// memory runs again with a higher --memory. Without --seed, a chunk that has read random bytes
+    /// or the date runs again.
     ///
     /// An unfinished job is continued only if it had this option, too, and not with --detach.
     "no-cache": Switch, switch => |run, on| run.cache = !on;

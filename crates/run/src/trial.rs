@@ -55,7 +55,7 @@ pub struct SizeChoice {
 /// Source of a chunk size, such as a trial run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Origin {
-    /// The chunk size was requested on the command line, or is determined by the input.
+    /// The chunk size was requested on the command line, or is determined by the input or by `--seed`.
     #[default]
     Requested,
     /// The chunk size was measured by a trial run.
@@ -254,6 +254,11 @@ impl Trial<'_> {
         mut sample: impl FnMut(u64, u64) -> io::Result<Option<(Bytes, u64)>> + Send,
     ) -> Result<SizeChoice, Error> {
         let SizeQuery { method, key, unit, total, file } = query;
+        if let Some(seed) = self.spec.program.seed().filter(|seed| seed.is_chosen) {
+            // Measurements would give other chunks on another day, and thus other random numbers.
+            let block = seed.block.unwrap_or_else(|| ChunkSizer::new(input).choose(1).block);
+            return Ok(SizeChoice::requested(method, unit, block));
+        }
         let key = ChunkSizeKey::of(&self.work, &key, total);
         // The size may have been chosen for a higher limit on memory.
         let known = self.known_size(key)?;

@@ -9,6 +9,7 @@ use encoding_rs::Encoding;
 use essaim_base::saved::format::Format;
 use essaim_jobs::manifest::{Arg, Name};
 use essaim_jobs::native::WHOLE_GPU;
+use essaim_jobs::seed::{Seed, SeedError};
 use essaim_jobs::{ExitStatuses, Halt, HaltError, OutFile, Trust, bounds, split};
 use essaim_os::file::with_slashes;
 use essaim_service::report::Error;
@@ -26,6 +27,12 @@ const PAGE_BYTES: u64 = 64 << 10;
 /// Parses a whole number from 1 on.
 pub fn positive(text: &str) -> Result<NonZeroU64, Error> {
     text.parse().map_err(|_| wrong("write a whole number from 1 on"))
+}
+
+/// Parses the seed of a job.
+pub fn seed(text: &str) -> Result<Seed, Error> {
+    let hint = "the program's own arguments go after `--`, as in `-- --seed {} ::: 1 2 3`";
+    text.parse().map_err(|error: SeedError| Error::new(error, hint))
 }
 
 /// Parses a time such as `90s` or `5m`, and checks that it is within `bounds`.

@@ -147,6 +147,8 @@ pub struct JobSummary {
     pub failed: u32,
     /// Time of submission, in milliseconds since 1970.
     pub created_ms: u64,
+    /// Value of `--seed` that repeats the job. A native program has none.
+    pub seed: Option<String>,
     /// True if a running process waits for the results of the job.
     pub followed: bool,
 }
@@ -164,6 +166,7 @@ impl JobSummary {
             sealed: progress.sealed,
             failed: progress.given_up,
             created_ms: manifest.created_ms,
+            seed: manifest.description.seed_text(),
             followed,
         }
     }
@@ -202,11 +205,12 @@ mod tests {
             sealed: 2,
             failed: 1,
             created_ms: 7,
+            seed: None,
             followed: true,
         };
         let mut json = json!({
             "job": "ab".repeat(32), "name": "primes", "chunks": 3, "first_chunk": 0, "sealed": 2,
-            "failed": 1, "created_ms": 7, "followed": true,
+            "failed": 1, "created_ms": 7, "seed": null, "followed": true,
         });
         assert_eq!(serde_json::to_value(&summary).unwrap(), json);
         assert_eq!(serde_json::from_value::<JobSummary>(json.clone()).unwrap(), summary);

@@ -190,7 +190,9 @@ impl Checked {
             .pop()
             .zip(page.trees.pop())
             .ok_or_else(|| Error::new("the step has no chunk", "report it"))?;
-        let entry = Entry { step, input, tree };
+        // Steps with different seeds share one open job.
+        let seed = work.description.program.seed_mut().map(std::mem::take);
+        let entry = Entry { step: Step { seed, ..step }, input, tree };
         if encode(&entry).len() + ORDER_BYTES > ENTRY_BYTES {
             return Err(Error::new(
                 "the command line of the step is longer than 1 MiB",
@@ -203,7 +205,10 @@ impl Checked {
 
     fn identity(&self, claim: Claim) -> Identity {
         let NewJob { description, program, .. } = &self.work;
-        let work = encode(&(description, program.blob(), &self.entry, claim.surroundings));
+        // The same command draws another seed.
+        let mut entry = self.entry.clone();
+        entry.step.seed.take_if(|seed| !seed.is_chosen);
+        let work = encode(&(description, program.blob(), entry, claim.surroundings));
         Identity { command: claim.command, work: BlobId::of(&work) }
     }
 

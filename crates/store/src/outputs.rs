@@ -19,6 +19,7 @@ use super::arriving::Arriving;
 use super::layout::OUTPUTS;
 use super::output_index::{IndexPart, Output, OutputEntry, OutputIndex, OutputState, Workers};
 use super::rows::{Batch, BatchDigest, Placed};
+use super::sealed_output::is_seeded;
 use super::{PartialBlob, Runs, SealedOutput, Store, StoreError, result_cache};
 
 /// Description of a chunk whose output is final.
@@ -394,7 +395,7 @@ impl Outputs {
             if output.failed {
                 batch.failed.push(batch.outputs.len() as u32);
             }
-            if output.failed || !output.cacheable {
+            if !self.cacheable || output.failed || !output.cacheable || is_seeded(&output.bytes) {
                 excluded.push(batch.outputs.len() as u32);
             }
             let len = output.bytes.len();
@@ -403,7 +404,7 @@ impl Outputs {
         batch.workers = workers.all;
         self.disk.sync()?;
         self.runs.save(outputs)?;
-        let is_of_use = self.cacheable && excluded.len() < outputs.len();
+        let is_of_use = excluded.len() < outputs.len();
         let sum = is_of_use.then_some(BatchDigest { hash, excluded, from_cache: false });
         let number = self.index.locked().next;
         store.put_outputs(self.job, number, &batch, sum.as_ref())?;

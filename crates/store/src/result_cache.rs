@@ -5,7 +5,8 @@
 //! files get hard links in the folder `past`, and its database row moves to the table of cached
 //! jobs. A new job with the same [`CacheKey`](super::CacheKey) compares its chunk table with those
 //! of cached jobs, page by page, and reuses the outputs of chunks with the same number and input.
-//! None of its limits may be lower than those of the cached job.
+//! None of its limits may be lower than those of the cached job. An output that is marked as depending on
+//! its job's seed is not reused.
 //!
 //! The author can also print the outputs of a cached job again: its folder in `past` has all files
 //! that this needs.

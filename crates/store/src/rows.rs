@@ -140,6 +140,10 @@ impl CacheKey {
                     keep_seconds: _,
                 },
         } = &manifest.description;
+        let mut program = program.clone();
+        if let Some(seed) = program.seed_mut() {
+            *seed = seed.of_cached_outputs();
+        }
         let out_files: Vec<_> = out_files.iter().map(|file| &file.path).collect();
         let all = encode(&(
             (env!("CARGO_PKG_VERSION"), engine, strict, ok),

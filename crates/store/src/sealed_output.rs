@@ -13,7 +13,7 @@ use essaim_base::blob::Blob;
 use essaim_jobs::archive::{ArchivePath, Entry, INDEX_BYTES, Index, malformed};
 use essaim_jobs::as_here::{CHANGED, CHANGES};
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::output::{MODES, STDERR, STDERR_BYTES, archive_range};
+use essaim_jobs::output::{MODES, SEEDED, STDERR, STDERR_BYTES, archive_range};
 use essaim_jobs::step::ENDING;
 use essaim_jobs::tree::{ATTRIBUTES, Kind, Tree};
 use essaim_jobs::{FailureKind, FailureNote, NodeId, bounds, decode};
@@ -147,6 +147,11 @@ impl SealedOutput {
     }
 }
 
+/// True if an output has the entry [`SEEDED`], or may have it and cannot be read. Blocks.
+pub(super) fn is_seeded(output: &Blob) -> bool {
+    entries(output).map_or(true, |all| all.iter().any(|(path, _)| path.as_str() == SEEDED))
+}
+
 /// Returns the changed files in an output.
 pub(super) fn changed(output: &Blob) -> Vec<Blob> {
     changed_among(entries(output).unwrap_or_default())
@@ -170,7 +175,7 @@ fn parts(output: &Blob) -> io::Result<(Written, Tree)> {
             written.stderr = String::from_utf8_lossy(&bytes).into_owned();
         } else if path.as_str() == ATTRIBUTES && tree.is_none() {
             tree = Some(Tree::read(content.len(), |at, len| content.read(at, len as usize))?);
-        } else if ![ENDING, CHANGES, MODES].contains(&path.as_str())
+        } else if ![ENDING, CHANGES, MODES, SEEDED].contains(&path.as_str())
             && !path.as_str().starts_with(CHANGED)
         {
             written.files.push((path.as_str().to_owned(), content));

@@ -115,13 +115,14 @@
 //!
 //! # Random numbers and time
 //! The output of a chunk must not depend on the machine that runs it. Therefore, random numbers and
-//! the clock are the same on every machine, and in every run.
+//! the clock come from the job's seed, which is new in each run. `essaim run --seed 42` repeats a run.
 //!
-//! - Random numbers depend only on the program and on the number of the chunk. This includes the
-//!   order of a `HashMap`. For new random numbers, read a seed from the chunk or from the
-//!   arguments, and pass other seeds each time: `essaim run . ::: 4 5 6`.
-//! - The clock starts at the beginning of the year 2020. It advances only when the program reads it
-//!   or sleeps. Sleeping takes no real time.
+//! - Random numbers depend only on the seed and on the number of the chunk. This includes the
+//!   order of a `HashMap`.
+//! - The clock starts at the time of the job's submission, or with `--seed 42` in the year 2020. It
+//!   advances only when the program reads it or sleeps. Sleeping takes no real time.
+//! - Without `--seed`, later jobs do not reuse a chunk that has read random numbers or the date. A
+//!   `BTreeMap`, or a `HashMap` with a fixed hasher, reads none.
 //!
 //! # Speed
 //! Most programs take 1.0 to 1.7 times as long as native code. These changes helped in benchmarks:

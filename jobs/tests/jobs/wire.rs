@@ -124,7 +124,7 @@ prop_compose! {
             reduces, parts_may_grow: strict, keep_seconds,
         };
         let program = if options.are_results_checked() {
-            Program::Wasm(Wasm { invoke: reduces.then(|| format!("run{copies}")), argv0: strict.then(|| name.clone()) })
+            Program::Wasm(Wasm { invoke: reduces.then(|| format!("run{copies}")), argv0: strict.then(|| name.clone()), seed: u64::from(retries).into() })
         } else {
             let as_here = strict.then(|| AsHere { requires: argv.clone(), unsent: Some(name.clone()), ..AsHere::default() });
             Native { logs: argv.clone(), checkpoint: argv.clone(), as_here, ..Native::new(Origin::Job, "run".into()) }.into()
@@ -417,7 +417,7 @@ fn a_description_with_too_much_is_neither_sent_nor_decoded() {
         },
         |job| {
             job.program =
-                Program::Wasm(Wasm { invoke: Some(long(bounds::NAME_BYTES)), argv0: None });
+                Program::Wasm(Wasm { invoke: Some(long(bounds::NAME_BYTES)), ..Wasm::default() });
         },
         |job| native(job).requires = many(bounds::TAGS),
         |job| native(job).tags = vec![long(bounds::ARG_BYTES)],

@@ -12,8 +12,9 @@ from typing import Any
 from . import notices, patching
 
 _DATE = (
-    "a call has read the date or the time, but the clock of the sandbox starts on 1 January 2020 and is not real\n"
-    "  hint: pass the date as an argument, and count steps instead of seconds"
+    "a call has read the date or the time, but the clock of the sandbox is not real: it starts when the calls are "
+    "sent, or in 2020 with `seed` and in the initializer, and counts its readings\n"
+    "  hint: count steps instead of seconds, and pass an exact time as an argument"
 )
 _ZONE = (
     "a call has used the local time zone, which is UTC in the sandbox\n"

@@ -1,6 +1,6 @@
 """Random numbers of the guest. Each call has a stream of its own, whatever batch it is in.
 
-The sandbox gives each chunk the same random bytes in every run, and an image freezes the state of all generators. So
+The random bytes of the sandbox belong to a whole batch, and an image freezes the state of all generators. So
 this module replaces the system's source, and seeds the global generators before each call.
 """
 

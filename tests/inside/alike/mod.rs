@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::mpsc::sync_channel;
 
 use bytes::Bytes;
+use essaim_jobs::Seed;
 use essaim_test_support::{PATIENCE, example};
 use essaim_worker::{
     Chunk, Engine, EngineConfig, Mode, ProgramId, ProgramSpec, Report, Request, Role, Sandbox,
@@ -53,9 +54,9 @@ fn run(sandbox: Sandbox, program: &[u8], mode: Mode, chunks: u32) -> Vec<Gave> {
         argv: vec!["one".to_owned()],
         env,
         out_files: vec!["/".to_owned()],
-        seed: id.hash,
         ..ProgramSpec::default()
     };
+    spec.program.set_seed(Seed { marks_outputs: true, ..Seed::drawn(7, 1_735_689_600_000) });
     spec.limits.fuel = mode.metered.then_some(1 << 40);
     workers.submit(Request::Load { program: id, bytes: Bytes::copy_from_slice(program).into() });
     workers.submit(Request::Job { job: 1, program: id, spec });

@@ -102,7 +102,7 @@ fn a_function_of_a_library_runs_after_its_initialization() {
     let call = |name: &str, ok: &[u8]| {
         let ok = ok.iter().copied().collect();
         let program =
-            essaim_jobs::Program::Wasm(Wasm { invoke: Some(name.to_owned()), argv0: None });
+            essaim_jobs::Program::Wasm(Wasm { invoke: Some(name.to_owned()), ..Wasm::default() });
         let job = ProgramSpec { program, ok, ..job() };
         run(&load(&library), &job, "")
     };

@@ -287,7 +287,8 @@ fn clocks_and_randomness_are_the_same_in_each_run() {
 #[test]
 fn randomness_differs_between_chunks_roles_and_jobs() {
     let measure = measure();
-    let other = ProgramSpec { seed: [1; 32], ..job() };
+    let mut other = job();
+    other.program.set_seed(1.into());
     let all = BTreeSet::from([
         output(&measure, &job(), ChunkSpec::map(0)),
         output(&measure, &job(), ChunkSpec::map(1)),

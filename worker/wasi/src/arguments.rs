@@ -35,6 +35,9 @@ pub fn with_values<'a>(
     } else {
         own.argv.clone_from(&step.argv);
     }
+    if let Some(seed) = step.seed {
+        own.program.set_seed(seed);
+    }
     own.out_files = [&step.outputs[..], &step.logs].concat();
     Ok(Cow::Owned(own))
 }

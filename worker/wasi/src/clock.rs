@@ -1,5 +1,10 @@
-//! Virtual clock of a sandboxed program. It starts at a fixed instant, advances by a microsecond
-//! per reading, and jumps when the guest sleeps. Wall clock and monotonic clock show the same time.
+//! Virtual clock of a sandboxed program. It advances by a microsecond per reading, and jumps when the
+//! guest sleeps. The wall clock starts at the time in the job's seed, and the monotonic clock at a
+//! fixed one.
+
+use std::cell::Cell;
+
+use essaim_jobs::Seed;
 
 use crate::errno;
 
@@ -10,8 +15,8 @@ pub(crate) const MONOTONIC: u32 = 1;
 /// WASI numbers of the clocks for the processor time of the program, and of one of its threads.
 const CPU_TIME: [u32; 2] = [2, 3];
 
-/// Start of the virtual wall clock: 2020-01-01T00:00:00Z, in nanoseconds since 1970.
-pub(crate) const WALL_START: u64 = 1_577_836_800_000_000_000;
+/// Time of the files that a program finds, in nanoseconds since 1970. It does not depend on the seed.
+pub(crate) const FIXED_START: u64 = Seed::FIXED_START_MS * 1_000_000;
 /// Start of the virtual monotonic clock: one day after boot, in nanoseconds. Not zero, as programs
 /// subtract from the monotonic clock.
 const MONOTONIC_START: u64 = 86_400_000_000_000;
@@ -23,34 +28,75 @@ pub(crate) const STEP: u64 = 1_000;
 const END: u64 = 200 * 365 * 86_400_000_000_000;
 
 /// Virtual clock that counts nanoseconds since the start of a program.
-#[derive(Debug, Default)]
-pub(crate) struct Clock(u64);
+#[derive(Debug)]
+pub(crate) struct Clock {
+    /// Start of the wall clock, in nanoseconds since 1970.
+    start: u64,
+    elapsed: u64,
+    /// True if the program has learned a time that depends on `start`.
+    is_start_known: Cell<bool>,
+}
 
 impl Clock {
+    /// Creates the clock of a program in a job with this seed.
+    pub(crate) fn new(seed: &Seed) -> Clock {
+        let start = seed.start_ms.min(Seed::LATEST_START_MS) * 1_000_000;
+        Clock { start, elapsed: 0, is_start_known: Cell::new(false) }
+    }
+
     /// Returns the time of the clock with the given WASI number, or an error number.
-    pub(crate) fn time(&self, clock: u32) -> Result<u64, i32> {
-        match clock {
-            REALTIME => Ok(self.wall()),
-            MONOTONIC => Ok(self.monotonic()),
-            // The processor time would reveal the speed of the machine.
-            _ if CPU_TIME.contains(&clock) => Err(errno::BADF),
-            _ => Err(errno::INVAL),
-        }
+    pub(crate) fn read(&self, clock: u32) -> Result<u64, i32> {
+        check(clock)?;
+        Ok(if clock == REALTIME { self.read_wall() } else { self.monotonic() })
     }
 
     /// Returns the virtual monotonic time.
     pub(crate) fn monotonic(&self) -> u64 {
-        MONOTONIC_START + self.0
+        MONOTONIC_START + self.elapsed
     }
 
-    /// Returns the virtual wall-clock time.
-    pub(crate) fn wall(&self) -> u64 {
-        WALL_START + self.0
+    /// Returns the virtual wall-clock time for a program that learns it.
+    pub(crate) fn read_wall(&self) -> u64 {
+        self.is_start_known.set(true);
+        self.file_time()
+    }
+
+    /// Returns the time for a file that changes now. The program learns it only by [`Clock::note_shown`].
+    pub(crate) fn file_time(&self) -> u64 {
+        self.start + self.elapsed
+    }
+
+    /// Returns the time for a folder that changes now. It does not depend on the seed, because the C library
+    /// reads it only to enter the folder.
+    pub(crate) fn folder_time(&self) -> u64 {
+        FIXED_START + self.elapsed
+    }
+
+    /// Notes that the program learns the time of a file, which may have come from the wall clock.
+    pub(crate) fn note_shown(&self, time: u64) {
+        if time >= self.start {
+            self.is_start_known.set(true);
+        }
+    }
+
+    /// True if the program has learned a time that depends on the seed.
+    pub(crate) fn is_start_known(&self) -> bool {
+        self.is_start_known.get()
     }
 
     /// Advances the virtual clock by `nanos` nanoseconds.
     pub(crate) fn advance(&mut self, nanos: u64) {
-        self.0 = self.0.saturating_add(nanos).min(END);
+        self.elapsed = self.elapsed.saturating_add(nanos).min(END);
+    }
+}
+
+/// Returns an error number unless a program can read the clock with the given WASI number.
+pub(crate) fn check(clock: u32) -> Result<(), i32> {
+    match clock {
+        REALTIME | MONOTONIC => Ok(()),
+        // The processor time would reveal the speed of the machine.
+        _ if CPU_TIME.contains(&clock) => Err(errno::BADF),
+        _ => Err(errno::INVAL),
     }
 }
 
@@ -60,20 +106,21 @@ mod tests {
 
     #[test]
     fn both_clocks_move_together_and_stop_at_the_end() {
-        let mut clock = Clock::default();
-        let times = |clock: &Clock| [REALTIME, MONOTONIC].map(|number| clock.time(number).unwrap());
-        assert_eq!(times(&clock), [WALL_START, MONOTONIC_START]);
+        let mut clock = Clock::new(&Seed { start_ms: u64::MAX, ..Seed::default() });
+        let start = Seed::LATEST_START_MS * 1_000_000;
+        let times = |clock: &Clock| [REALTIME, MONOTONIC].map(|number| clock.read(number).unwrap());
+        assert_eq!(times(&clock), [start, MONOTONIC_START]);
         clock.advance(STEP);
-        assert_eq!(times(&clock), [WALL_START + STEP, MONOTONIC_START + STEP]);
+        assert_eq!(times(&clock), [start + STEP, MONOTONIC_START + STEP]);
         clock.advance(u64::MAX);
-        assert_eq!(times(&clock), [WALL_START + END, MONOTONIC_START + END]);
-        assert!(WALL_START.checked_add(END).is_some());
+        assert!(start.checked_add(END).is_some());
+        assert_eq!(times(&clock), [start + END, MONOTONIC_START + END]);
     }
 
     #[test]
     fn the_processor_time_is_not_offered() {
-        let numbers = [2, 3, 4, u32::MAX];
-        let errors = numbers.map(|number| Clock::default().time(number).unwrap_err());
+        let clock = Clock::new(&Seed::default());
+        let errors = [2, 3, 4, u32::MAX].map(|number| clock.read(number).unwrap_err());
         assert_eq!(errors, [errno::BADF, errno::BADF, errno::INVAL, errno::INVAL]);
     }
 }

@@ -8,7 +8,7 @@ use essaim_jobs::archive::malformed;
 use essaim_jobs::{MountKind, bounds};
 use serde::{Deserialize, Serialize};
 
-use crate::clock::WALL_START;
+use crate::clock::FIXED_START;
 use crate::errno;
 use crate::given::{DataFile, Given};
 use crate::tree::{Device, Folder, NODE_BYTES, NodeData, Tree};
@@ -94,13 +94,13 @@ impl Data {
 
     /// Returns the tree of files with which each chunk of the job begins.
     pub(crate) fn tree(&self) -> Tree {
-        self.tree.get_or_init(|| with_devices(Tree::new(WALL_START))).clone()
+        self.tree.get_or_init(|| with_devices(Tree::new(FIXED_START))).clone()
     }
 }
 
 /// Creates a tree with data files, whose nodes need at most `memory_bytes`.
 fn tree_of(files: &[DataFile], memory_bytes: u64) -> io::Result<Tree> {
-    let mut tree = Tree::new(WALL_START);
+    let mut tree = Tree::new(FIXED_START);
     tree.max_bytes = memory_bytes.min(bounds::DATA_FILES as u64 * NODE_BYTES);
     // Each name is valid beside the others, and so makes a node. Their number is thus limited.
     Given::of_job(files, |given| match tree.add_given(given) {

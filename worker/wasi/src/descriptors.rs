@@ -5,8 +5,6 @@
 
 use std::io;
 
-use rand_chacha::rand_core::Rng;
-
 use essaim_jobs::logs::{STDERR, STDOUT};
 
 use crate::content::FILE_BYTES;
@@ -91,7 +89,7 @@ fn read(
         Kind::Device(Device::Null) => return Ok(Ok(0)),
         Kind::Device(Device::Zero) => into.fill(0),
         // The next bytes that `random_get` would return.
-        Kind::Device(Device::Random) => guest.random.fill_bytes(into),
+        Kind::Device(Device::Random) => guest.fill_random(into),
         Kind::File | Kind::Folder | Kind::Link => {
             return unless_unreadable(guest.files.tree().read(open.inode, into, at));
         }

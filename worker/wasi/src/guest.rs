@@ -4,7 +4,7 @@ use std::iter;
 use std::sync::Arc;
 
 use rand_chacha::ChaCha12Rng;
-use rand_chacha::rand_core::SeedableRng;
+use rand_chacha::rand_core::{Rng, SeedableRng};
 
 use crate::clock::Clock;
 use crate::errno::{self, Answer};
@@ -27,7 +27,9 @@ pub struct Guest {
     pub(crate) arguments: Strings,
     pub(crate) environment: Strings,
     pub(crate) clock: Clock,
-    pub(crate) random: ChaCha12Rng,
+    random: ChaCha12Rng,
+    /// True if the program has read random bytes.
+    has_drawn: bool,
     /// Standard streams of the program.
     pub stdio: Stdio,
     pub(crate) files: Files,
@@ -47,7 +49,8 @@ impl Guest {
         host_memory_bytes: u64,
         progress: Progress,
     ) -> Guest {
-        let mut random = ChaCha12Rng::from_seed(job.seed);
+        let seed = job.program.seed().unwrap_or_default();
+        let mut random = ChaCha12Rng::from_seed(seed.key);
         random.set_stream(chunk.stream());
         let mut arguments = Strings::default();
         let mut environment = Strings::default();
@@ -66,8 +69,9 @@ impl Guest {
         Guest {
             arguments,
             environment,
-            clock: Clock::default(),
+            clock: Clock::new(&seed),
             random,
+            has_drawn: false,
             stdio,
             files: Files::new(&job.data),
             memory: MemoryLimit::new(job_bytes, host_bytes),
@@ -87,6 +91,17 @@ impl Guest {
     pub fn needs_process_restart(&self) -> bool {
         self.memory.needs_process_restart()
             || self.files.spill.iter().any(|(disk, _)| disk.is_used())
+    }
+
+    /// Gives the program its next random bytes.
+    pub(crate) fn fill_random(&mut self, into: &mut [u8]) {
+        self.has_drawn |= !into.is_empty();
+        self.random.fill_bytes(into);
+    }
+
+    /// True if the program has read something that depends on the job's seed.
+    pub(crate) fn has_used_seed(&self) -> bool {
+        self.has_drawn || self.clock.is_start_known()
     }
 
     /// Fails if the disk of the program's files has.
@@ -114,7 +129,8 @@ impl Guest {
         change: impl FnOnce(&mut Files) -> Result<T, i32>,
     ) -> Result<Result<T, i32>, Breach> {
         let tree = self.files.tree();
-        tree.now = self.clock.wall();
+        tree.now = self.clock.file_time();
+        tree.folders_now = self.clock.folder_time();
         tree.max_bytes = self.memory.left_for_files();
         let result = change(&mut self.files);
         let refused = matches!(result, Err(errno::NOSPC)) || self.files.tree().has_cut_write;

@@ -69,7 +69,7 @@ pub fn fd_filestat_get(
     memory.write(result, &attempt!(filestat(guest, open.inode, open.kind))).map(Ok)
 }
 
-/// Returns the WASI metadata (`filestat`) of a node. It is the same everywhere.
+/// Returns the WASI metadata (`filestat`) of a node. It is the same on all machines.
 pub(crate) fn filestat(guest: &mut Guest, inode: Inode, kind: Kind) -> Result<[u8; 64], i32> {
     let mut filestat = [0; 64];
     let mut put =
@@ -82,6 +82,7 @@ pub(crate) fn filestat(guest: &mut Guest, inode: Inode, kind: Kind) -> Result<[u
         Kind::Device(_) => {}
         Kind::File | Kind::Folder | Kind::Link => {
             let Status { len, names, times, .. } = guest.files.tree().status(inode)?;
+            guest.clock.note_shown(times.accessed.max(times.modified));
             put(8, inode);
             put(24, names);
             put(32, len);
@@ -120,7 +121,7 @@ pub fn fd_filestat_set_times(
 /// Sets those times of a node that `flags` selects.
 pub(crate) fn set_times(guest: &mut Guest, inode: Inode, given: Times, flags: u32) -> Answer {
     let before = attempt!(guest.files.tree().status(inode)).times;
-    let now = guest.clock.wall();
+    let now = guest.clock.file_time();
     let choose = |(to_given, to_now), before, given| match (flags & to_given, flags & to_now) {
         (0, 0) => Ok(before),
         (_, 0) => Ok(given),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use essaim_jobs::archive::{ArchivePath, Entry, INDEX_BYTES, Index};
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::output::{STDERR, TAIL_BYTES, archive_path, is_ambiguous, to_tail};
+use essaim_jobs::output::{SEEDED, STDERR, TAIL_BYTES, archive_path, is_ambiguous, to_tail};
 use essaim_jobs::tree::{self, ATTRIBUTES, is_inner};
 use essaim_jobs::{Role, bounds};
 
@@ -62,10 +62,23 @@ impl Output {
                 return Err(ChunkError::OutFile { message, stderr: guest.stdio.stderr() });
             }
         }
+        let is_marked =
+            job.program.seed().is_some_and(|seed| seed.marks_outputs) && guest.has_used_seed();
         let tree = (!files.is_empty()).then(|| &*guest.files.tree());
         let len =
             |inode| tree.and_then(|tree| tree.status(inode).ok()).map_or(0, |status| status.len);
-        let lengths = files.iter().map(|(path, inode)| (path.clone(), len(*inode))).collect();
+        let mut lengths: Vec<_> =
+            files.iter().map(|(path, inode)| (path.clone(), len(*inode))).collect();
+        if is_marked {
+            // The attributes and the end of standard error need entries in the index, too.
+            if lengths.len() + 3 > bounds::DATA_FILES {
+                return Err(ChunkError::OutFile {
+                    message: too_many_files(),
+                    stderr: guest.stdio.stderr(),
+                });
+            }
+            lengths.push((SEEDED.to_owned(), 0));
+        }
         let add = |output: &mut Collector, path: &str, len| {
             output.copy(len, |into, at| {
                 let read = tree.and_then(|tree| tree.read(*files.get(path)?, into, at).ok());

@@ -85,7 +85,7 @@ fn wanted(
             let absolute = u16::from_le_bytes(memory.read(field(40))?) & FLAG_ABSOLUTE != 0;
             match what {
                 REALTIME | MONOTONIC if !absolute => Wanted::Clock(timeout),
-                REALTIME => Wanted::Clock(timeout.saturating_sub(guest.clock.wall())),
+                REALTIME => Wanted::Clock(timeout.saturating_sub(guest.clock.read_wall())),
                 MONOTONIC => Wanted::Clock(timeout.saturating_sub(guest.clock.monotonic())),
                 _ => Wanted::Invalid,
             }

@@ -48,9 +48,6 @@ pub struct ProgramSpec {
     pub has_trees: bool,
     /// True if the other files that a program writes are not thrown away. A native one returns them, and WebAssembly fails.
     pub keeps_rest: bool,
-    /// Seed of the random numbers provided to the job's programs. Each chunk has a stream of its
-    /// own.
-    pub seed: [u8; 32],
     /// Resource limits of each chunk.
     pub limits: Limits,
     /// True if the files that a WebAssembly program writes go to a disk, and take little memory.
@@ -65,7 +62,7 @@ pub struct ProgramSpec {
 impl ProgramSpec {
     /// Prepares a job of this node's user. `files` has the content of the job's data, in its order.
     #[must_use]
-    pub fn of(job: &Description, seed: [u8; 32], files: &[DataFile]) -> ProgramSpec {
+    pub fn of(job: &Description, files: &[DataFile]) -> ProgramSpec {
         let is_given =
             |file: &&DataFile| !matches!(file.kind, MountKind::Layer(_) | MountKind::Pack);
         let given: Vec<DataFile> = files.iter().filter(is_given).cloned().collect();
@@ -85,7 +82,6 @@ impl ProgramSpec {
             out_files: job.out_files.iter().map(|file| file.path.as_str().to_owned()).collect(),
             has_trees: job.has_trees,
             keeps_rest: job.keeps_rest,
-            seed,
             limits: job.options.limits,
             has_disk: false,
             author: Author::Own,

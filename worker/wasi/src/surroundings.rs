@@ -3,9 +3,7 @@
 
 #![allow(missing_docs, reason = "WASI defines these functions")]
 
-use rand_chacha::rand_core::Rng;
-
-use crate::clock::STEP;
+use crate::clock::{self, STEP};
 use crate::errno::{self, Answer, attempt};
 use crate::guest::Guest;
 use crate::memory::Memory;
@@ -39,13 +37,8 @@ pub fn environ_sizes_get(
     guest.environment.write_sizes(memory, count, bytes)
 }
 
-pub fn clock_res_get(
-    memory: &mut impl Memory,
-    guest: &mut Guest,
-    clock: u32,
-    result: u32,
-) -> Answer {
-    attempt!(guest.clock.time(clock));
+pub fn clock_res_get(memory: &mut impl Memory, _: &mut Guest, clock: u32, result: u32) -> Answer {
+    attempt!(clock::check(clock));
     memory.write(result, &STEP.to_le_bytes()).map(Ok)
 }
 
@@ -57,7 +50,7 @@ pub fn clock_time_get(
     result: u32,
 ) -> Answer {
     guest.clock.advance(STEP);
-    let now = attempt!(guest.clock.time(clock));
+    let now = attempt!(guest.clock.read(clock));
     memory.write(result, &now.to_le_bytes()).map(Ok)
 }
 
@@ -66,7 +59,7 @@ pub fn random_get(memory: &mut impl Memory, guest: &mut Guest, buffer: u32, len:
         return Ok(Err(errno::INVAL));
     }
     let fill = |into: &mut [u8]| {
-        guest.random.fill_bytes(into);
+        guest.fill_random(into);
         Ok(Ok(into.len()))
     };
     Ok(memory.fill(buffer, len, fill)?.map(drop))

@@ -113,6 +113,8 @@ pub(crate) struct Tree {
     pub(crate) has_cut_write: bool,
     /// Current time, in nanoseconds since 1970.
     pub(crate) now: u64,
+    /// Time for the folders and links that change, in place of `now`.
+    pub(crate) folders_now: u64,
 }
 
 #[derive(Debug, Clone)]
@@ -185,6 +187,7 @@ impl Tree {
             spill: None,
             has_cut_write: false,
             now,
+            folders_now: now,
         }
     }
 

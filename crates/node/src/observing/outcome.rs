@@ -42,6 +42,8 @@ pub struct JobOutcome {
     pub is_handed_over: bool,
     /// Command line that submitted the job, if it is known.
     pub command: Option<String>,
+    /// Value of `--seed` that repeats the job, if it has one.
+    pub seed: Option<String>,
     /// Reasons why the job ended, starting with the direct cause.
     pub findings: Vec<Finding>,
 }
@@ -76,6 +78,7 @@ impl JobOutcome {
             ended_ms: since_1970().as_millis() as u64,
             is_handed_over,
             command,
+            seed: manifest.description.seed_text(),
             findings: findings.into_iter().map(|found| found.with_names(&names)).collect(),
         }
     }
@@ -108,6 +111,7 @@ impl JobOutcome {
             ended_ms: since_1970().as_millis() as u64,
             is_handed_over: false,
             command: None,
+            seed: None,
             findings: findings.map(|found| found.with_names(names)).collect(),
         }
     }
@@ -335,6 +339,7 @@ mod tests {
             ended_ms: 0,
             is_handed_over: false,
             command: None,
+            seed: None,
             findings,
         }
     }

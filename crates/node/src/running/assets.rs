@@ -151,7 +151,6 @@ fn has_software(manifest: &Manifest) -> bool {
 
 /// Returns the part of a job's manifest needed by the worker pool. The author counts as a stranger.
 pub fn spec(manifest: &Manifest, data: &[DataFile]) -> ProgramSpec {
-    // The seed depends on the program alone, so that the same chunk gives the same output in every job.
-    let spec = ProgramSpec::of(&manifest.description, manifest.code.id.0, data);
+    let spec = ProgramSpec::of(&manifest.description, data);
     ProgramSpec { author: Author::Other(manifest.author), ..spec }
 }

@@ -68,10 +68,13 @@ impl Node {
         let is_same = |saved: &SavedJob| {
             let row = saved.row();
             let other = &saved.row().manifest.body;
-            let moved = in_run_of(other, manifest, self.home.dir());
+            let moved = in_run_of(other, manifest, self.home.dir())
+                .or_else(|| with_seed_of(other, manifest));
             let same_work = cache_key(other) == cache_key(moved.as_ref().unwrap_or(manifest))
                 && other.pages == manifest.pages;
+            let seeds = manifest.description.program.seed().zip(other.description.program.seed());
             !row.remote
+                && seeds.is_none_or(|(new, old)| new.may_continue(&old))
                 && same_work
                 && Limits { millis: limits.millis, ..other.description.options.limits } == limits
                 && other.description.options.trust == manifest.description.options.trust
@@ -274,6 +277,13 @@ fn in_run_of(old: &Manifest, new: &Manifest, home: &Path) -> Option<Manifest> {
     let mut moved = new.clone();
     let own = moved.description.program.as_here_mut()?.run.replace(run)?;
     are_alike(home, [own, run]).then_some(moved)
+}
+
+/// Returns the manifest that a `new` job of WebAssembly would have with the seed of an `old` one.
+fn with_seed_of(old: &Manifest, new: &Manifest) -> Option<Manifest> {
+    let mut seeded = new.clone();
+    *seeded.description.program.seed_mut()? = old.description.program.seed()?;
+    Some(seeded)
 }
 
 /// Returns all connected peers, as possible holders of blobs.

@@ -98,6 +98,7 @@ impl Exec {
         reporter: Reporter,
     ) -> Result<Exec, Error> {
         let wrong = |message: &str, hint: &str| Err(Error::new(message, hint).wrong_use());
+        options.cache = false;
         let mut software = Software::default();
         let mut native = None;
         let of_shell = variables::of_shell(&options, &reporter)?;
@@ -132,7 +133,7 @@ impl Exec {
         software.add_variables(&mut options, &reporter);
         let program = match &native {
             Some(native) => CheckedProgram::native(&reporter, options.program.clone(), native)?,
-            None => CheckedProgram::read(&reporter, options.program.clone(), &options)?,
+            None => CheckedProgram::read(&reporter, &options)?,
         };
         let none = ExecFiles::default();
         let (sent, named) = match options.is_as_here {
@@ -195,8 +196,7 @@ impl Exec {
         let reporter = Reporter(Arc::new(OnlyNews(self.reporter.clone())));
         data.add_layers(self.software.pack(home.dir(), &reporter)?, &mut draft)?;
         let description = Description { data: data.mounts, ..self.description.clone() };
-        let work = self.options.job(description, self.program.bytes.clone().into(), draft);
-        Ok(NewJob { reuse: false, ..work })
+        Ok(self.options.job(description, self.program.bytes.clone().into(), draft))
     }
 
     /// Writes all files of the step to a draft in a home. Also returns true if standard input was not empty.
@@ -233,6 +233,7 @@ impl Exec {
             logs: paths(true),
             folder: folder.clone(),
             returns_rest: *returns_rest,
+            seed: None,
         }
     }
 

@@ -83,8 +83,9 @@ pub fn cut(
 ) -> Result<Cut, Error> {
     let InputFiles { files, own_files } = inputs;
 
-    // A detached or dry run needs all of the input before it begins.
-    let may_stream = !options.detach && !options.dry_run && !options.output.is_kept;
+    // A detached or dry run needs all of the input before it begins. The cut of a stream cannot be repeated.
+    let may_stream =
+        !options.detach && !options.dry_run && !options.output.is_kept && options.seed.is_none();
     let whole = if matches!(method, Method::PerFile) { files } else { &[] };
     let own = own_files.paths.iter().flatten().map(Path::new);
     draft.prepare_names(whole.iter().map(Path::new).chain(own));

@@ -9,7 +9,7 @@ use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::step::Step;
 use essaim_jobs::{
     AuthorId, BlobRef, Description, Halt, JobId, JobOptions, Keypair, Limits, Manifest, Mount,
-    MountKind, OutFile, Program, Purpose, Signed, Trust, Wasm, bounds, decode,
+    MountKind, OutFile, Program, Purpose, Seed, Signed, Trust, Wasm, bounds, decode,
 };
 
 use super::old_manifest::{
@@ -182,7 +182,9 @@ fn program(old: &OldManifest, variables: &Variables) -> Program {
     let Variables { native, extras, lasting, as_here, .. } = variables;
     let Some(native) = native else {
         let argv0 = old.is_of_first_release().then(|| FIRST_ARGV0.to_owned());
-        return Program::Wasm(Wasm { invoke: old.invoke.clone(), argv0 });
+        // Checks must find the bytes of the stored outputs, whose seed was the hash of the program.
+        let seed = Seed { key: old.program.id.0, ..Seed::default() };
+        return Program::Wasm(Wasm { invoke: old.invoke.clone(), argv0, seed });
     };
     let origin = match native.origin {
         OldOrigin::Worker => Origin::Worker,
@@ -208,7 +210,7 @@ fn program(old: &OldManifest, variables: &Variables) -> Program {
 }
 
 fn step(OldStep { argv, outputs, logs, folder, returns_rest }: OldStep) -> Step {
-    Step { argv, outputs, logs, folder, returns_rest }
+    Step { argv, outputs, logs, folder, returns_rest, seed: None }
 }
 
 fn view(

@@ -208,7 +208,7 @@ fn a_job_that_differs_visibly_to_its_chunks_reuses_nothing() {
     assert_eq!(takes(&|manifest| manifest.description.name = "another".into()), 0);
     assert_eq!(takes(&|manifest| manifest.description.argv = vec!["-v".into()]), 0);
     assert_eq!(takes(&|manifest| manifest.description.env = vec![("A".into(), "b".into())]), 0);
-    let invoking = || Program::Wasm(Wasm { invoke: Some("f".into()), argv0: None });
+    let invoking = || Program::Wasm(Wasm { invoke: Some("f".into()), ..Wasm::default() });
     assert_eq!(takes(&|manifest| manifest.description.program = invoking()), 0);
     assert_eq!(takes(&|manifest| manifest.description.chunk_env = vec![Default::default()]), 0);
     assert_eq!(takes(&|manifest| manifest.description.has_trees = true), 0);

@@ -8,7 +8,7 @@ use super::walk::{Place, Walk};
 use super::{
     Content, Folder, Inode, Kind, Mode, Node, NodeData, ROOT, Times, Tree, bytes_of, errno,
 };
-use crate::clock::WALL_START;
+use crate::clock::FIXED_START;
 use crate::given::Given;
 
 impl Tree {
@@ -108,7 +108,7 @@ impl Tree {
             tree::Kind::Link(target) => NodeData::Link(target.as_str().into()),
         };
         let inode = self.add(&path, data)?;
-        let time = WALL_START.saturating_sub(age.unwrap_or(0).saturating_mul(1_000_000));
+        let time = FIXED_START.saturating_sub(age.unwrap_or(0).saturating_mul(1_000_000));
         self.set_times(inode, Times::both(time))
     }
 
@@ -221,7 +221,8 @@ impl Tree {
     fn create(&mut self, place: &Place<'_>, data: NodeData) -> Result<Inode, i32> {
         self.check_free(place)?;
         self.node_mut(place.folder)?;
-        let node = Node::new(data, self.now);
+        let now = if matches!(data, NodeData::File(_)) { self.now } else { self.folders_now };
+        let node = Node::new(data, now);
         let used_bytes = self.used_bytes.saturating_add(bytes_of(&node));
         if used_bytes > self.max_bytes {
             return Err(errno::NOSPC);
@@ -268,7 +269,7 @@ impl Tree {
 
     /// Returns a folder for a change of its entries.
     fn folder_mut(&mut self, inode: Inode) -> Result<&mut Folder, i32> {
-        let now = self.now;
+        let now = self.folders_now;
         let node = self.node_mut(inode)?;
         node.times = Times::both(now);
         match &mut node.data {
