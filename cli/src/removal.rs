@@ -38,8 +38,8 @@ fn manager(options: &NodeOptions, remove: &Remove) -> Result<Keypair, Fail> {
         return Err(Fail::new(message, hint));
     }
     let file = remove.key.clone().or_else(|| options.keys().manager_file(swarm)).ok_or_else(|| {
-        let hint = "run this on the machine that has created the swarm, or give --key FILE; a swarm \
-                    of essaim 0.1.0 has no manager: replace its key with `essaim swarm rotate FILE`";
+        let hint = "run this on the machine that has created the swarm, or give --key FILE; if the \
+                    swarm has no manager, replace its key with `essaim swarm rotate FILE`";
         Fail::new(format!("this machine is not the manager of the swarm `{swarm}`"), hint)
     })?;
     let hint = "`essaim swarm show` names the file on the machine that has created the swarm";

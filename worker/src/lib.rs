@@ -34,7 +34,6 @@ pub use browser::{BrowserError, for_browsers};
 pub use engine::{Engine, EngineConfig, Interrupt, Mode, TURN, kind, tag};
 pub use error::{EngineError, Failure, ProgramError, STDERR_BYTES, TEXT_BYTES};
 pub use essaim_jobs::Role;
-#[doc(hidden)]
 pub use essaim_wasi::ProgramSpec as JobSpec;
 pub use essaim_wasi::{
     Author, Chunk, ChunkSpec, Data, DataFile, Handle, Held, Input, ProgramSpec, StopFlag, Stretch,

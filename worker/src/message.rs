@@ -170,7 +170,6 @@ pub enum Report {
         file: Handle,
     },
     /// A native chunk has saved its progress, or is about to fail.
-    #[doc(hidden)]
     Checkpoint {
         /// Ticket number that identifies the chunk.
         ticket: u64,
@@ -183,7 +182,6 @@ pub enum Report {
         file: Handle,
     },
     /// All processes of a native chunk have slept for long, or one of them has woken up since.
-    #[doc(hidden)]
     Asleep {
         /// Ticket number that identifies the chunk.
         ticket: u64,

@@ -10,7 +10,7 @@ use super::rounds::{Ended, run, worker};
 use super::support::{MS, config, drain, node, results_of, right, say, set, trap, wrong};
 
 const NEW: &str = "wasmtime-48.0.12/x86_64/8";
-/// Engines of an earlier release, and of another architecture.
+/// Engines of another version, and of another architecture.
 const OTHERS: [&str; 2] = ["wasmtime-48.0.8/x86_64/7", "wasmtime-48.0.12/aarch64/8"];
 const CHUNKS: u32 = 60;
 

@@ -66,7 +66,6 @@ pub use authoring::job_handle::{End, Job, OpenJob, Progress};
 pub use authoring::own_nodes::{StartedNode, runs_here, started_here};
 pub use authoring::reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
 pub use authoring::step::{NewStep, OutputFile, StartingHosts, StepEnd, StepNews, save_output};
-#[doc(hidden)]
 pub use authoring::survey::survey_after;
 pub use authoring::survey::{SurveyPurpose, SurveyedJob, onlooker, survey};
 pub use config::{Config, StartError, Volunteering};
@@ -94,7 +93,6 @@ pub use observing::status::{
 pub use observing::text_position::TextPosition;
 pub use observing::timeline::{StepRun, Timeline};
 pub use observing::work_report::{WorkReport, WorkShare, WorkerUse, past_work};
-#[doc(hidden)]
 pub use questions::{Ask, HostLogs, OfHost, Question, logs_at};
 pub use running::assets::spec;
 pub use segment::Segment;
@@ -263,7 +261,6 @@ impl Node {
 
     /// Returns the owner's consent to native programs. Without it, the node neither runs nor
     /// submits any.
-    #[doc(hidden)]
     #[must_use]
     pub fn native(&self) -> Option<&Host> {
         self.native.as_deref()
@@ -277,7 +274,6 @@ impl Node {
     }
 
     /// Returns the handle through which browsers lend their cores to the node.
-    #[doc(hidden)]
     #[must_use]
     pub fn tabs(&self) -> &TabPort {
         &self.tabs
@@ -334,7 +330,6 @@ impl Node {
     /// A claim does not lift three limits. A node with [`Terms::cpus`] of 0 runs no chunks. The
     /// user's chunks keep to [`Terms::memory_bytes`], but suspended chunks of others take none of
     /// it from claimed cores. A node without sandbox processes has only [`Terms::cpus`] threads.
-    #[doc(hidden)]
     pub fn claim_cores(&self, cores: u16) -> CoreClaim {
         CoreClaim::new(self.claims.clone(), cores)
     }
@@ -389,7 +384,6 @@ impl Node {
     }
 
     /// Returns the open jobs in which the steps of this node's user run, with their progress.
-    #[doc(hidden)]
     pub async fn step_jobs(&self) -> Vec<(Manifest, Progress)> {
         self.ask(Command::StepJobs).await.unwrap_or_default()
     }
@@ -439,7 +433,6 @@ impl Node {
     }
 
     /// Leaves all jobs, and returns when the running chunks have finished, however long they take. [`Node::shutdown`] must follow.
-    #[doc(hidden)]
     pub async fn drain(&self) {
         self.leave(true).await;
     }
@@ -460,7 +453,6 @@ impl Node {
 
 impl Node {
     /// Starts a node as [`Node::start`] does, perhaps for the author of a link alone.
-    #[doc(hidden)]
     pub async fn start_for(
         config: Config,
         volunteering: Option<Volunteering>,
@@ -469,78 +461,66 @@ impl Node {
     }
 
     /// Returns a channel with the people for whom the node works.
-    #[doc(hidden)]
     pub fn engagement(&self) -> watch::Receiver<Engagement> {
         self.engagement.clone()
     }
 
     /// Returns the people who have asked this machine for work.
-    #[doc(hidden)]
     pub async fn people(&self) -> Vec<Person> {
         self.ask(Command::People).await.unwrap_or_default()
     }
 
     /// Refuses a person's jobs from now on, also at later nodes of this user, or allows them again.
-    #[doc(hidden)]
     pub async fn block(&self, person: AuthorId, is_blocked: bool) -> std::io::Result<()> {
         self.ask(|reply| Command::Block(person, is_blocked, reply)).await.unwrap_or(Ok(()))
     }
 
     /// Hands no job over to `peers`, which are about to end.
-    #[doc(hidden)]
     pub async fn expect_loss(&self, peers: Vec<NodeId>) {
         // A node that has ended hands nothing over.
         let _ = self.commands.send(Command::Ending(peers)).await;
     }
 
     /// Waits no longer for the chunks of `peer`, whose process has ended.
-    #[doc(hidden)]
     pub async fn give_up(&self, peer: NodeId) {
         // A node that has ended waits for nothing.
         let _ = self.commands.send(Command::Ended(peer)).await;
     }
 
     /// Makes this node the worker on a host. Returns true if it has work that is worth more than its login.
-    #[doc(hidden)]
     pub async fn has_lasting_work(&self) -> bool {
         self.ask(Command::Hosted).await.unwrap_or(false)
     }
 
     /// Tells the workers on some hosts that their logins end on purpose. They drop this node's jobs, except those left to them.
-    #[doc(hidden)]
     pub async fn dismiss(&self, workers: Vec<NodeId>) {
         self.ask(|done| Command::Dismiss(workers, done)).await;
     }
 
     /// Returns two of the workers on some hosts that cannot reach each other.
-    #[doc(hidden)]
     pub async fn find_apart(&self, workers: Vec<NodeId>) -> Option<[NodeId; 2]> {
         self.ask(|reply| Command::FindApart(workers, reply)).await?
     }
 
     /// Leaves one job of another person for good. `job` is its name, or the beginning of its identifier. Describes the job,
     /// unless there is none.
-    #[doc(hidden)]
     pub async fn stop_job(&self, job: String) -> Result<Option<String>, essaim_jobs::Diagnostic> {
         self.ask(|reply| Command::StopJob(job, reply)).await.unwrap_or(Ok(None))
     }
 
     /// Names hosts that will take steps, for the messages about those.
-    #[doc(hidden)]
     pub async fn expect_hosts(&self, hosts: StartingHosts) {
         // A node that has ended has no steps.
         let _ = self.commands.send(Command::ExpectHosts(hosts)).await;
     }
 
     /// Pushes a step into an open job. Its channels tell what becomes of it.
-    #[doc(hidden)]
     pub async fn push_step(&self, step: NewStep) {
         // A node that has ended closes the channels.
         let _ = self.commands.send(Command::Step(Box::new(step))).await;
     }
 
     /// Returns the source of the files of a run with `--as-here` that has an unfinished step.
-    #[doc(hidden)]
     pub async fn files_of(
         &self,
         run: essaim_jobs::BlobId,
@@ -551,12 +531,10 @@ impl Node {
     }
 
     /// Returns the latest steps of this node's user.
-    #[doc(hidden)]
     pub async fn timeline(&self) -> Timeline {
         self.ask(Command::Timeline).await.unwrap_or_default()
     }
 
-    #[doc(hidden)]
     pub fn shared_home(&self) -> Arc<Home> {
         Arc::clone(&self.home)
     }
@@ -579,7 +557,6 @@ async fn write_to_disk<E: Display + Send + 'static>(
 }
 
 /// Returns the time that the running chunks of a node get when it is shut down.
-#[doc(hidden)]
 #[must_use]
 pub fn leave_within() -> Duration {
     tuning::TUNING.leave_within
@@ -591,7 +568,6 @@ mod tests;
 impl Node {
     /// Returns the logs of a job of this node's user that a reader has not seen, and the reader after that. For some
     /// seconds, the members then send those of their running chunks.
-    #[doc(hidden)]
     pub async fn logs(&self, reader: LogReader) -> (Vec<Excerpt>, LogReader) {
         let home = self.home().dir().to_owned();
         let mut stored = reader.clone();

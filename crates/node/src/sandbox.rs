@@ -79,7 +79,6 @@ pub fn of(kind: Kind, home: &Home, terms: &Terms) -> Result<Sandbox, EngineError
 /// Lets a sandbox run native programs under the conditions `terms`, if it has sandbox processes and
 /// its node's swarm is private. No program can read the folder `home`, or essaim's other keys and
 /// settings. Blocks.
-#[doc(hidden)]
 #[must_use]
 pub fn with_native(sandbox: Sandbox, mut terms: native::Terms, home: &Home) -> Sandbox {
     let Sandbox::Processes(config) = sandbox else { return sandbox };

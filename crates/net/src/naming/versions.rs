@@ -2,7 +2,7 @@
 //!
 //! The name of each stream ends with the protocol number, so nodes with different numbers cannot
 //! exchange a message. Two things never change, so that such nodes can still name each other: the
-//! stream [`Kind::Swarm`](crate::connecting::streams::Kind), and the form of the texts in libp2p's
+//! stream `Kind::Swarm`, and the form of the texts in libp2p's
 //! identify protocol.
 
 use essaim_jobs::version::RELEASE;

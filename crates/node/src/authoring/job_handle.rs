@@ -57,7 +57,6 @@ impl Job {
 
 impl Job {
     /// Returns the handle of a new job without earlier results, whose node reports on `channels`.
-    #[doc(hidden)]
     pub fn on_channels(
         id: JobId,
         Segment { manifest, inputs, outputs }: Segment,
@@ -133,14 +132,12 @@ pub struct Progress {
 
 impl Progress {
     /// Returns the number of cores with which this node's browsers work on the job.
-    #[doc(hidden)]
     pub fn browser_cores(&self) -> u16 {
         let mut members = self.view.iter().flat_map(|view| &view.members);
         members.find(|member| member.node == BROWSERS).map_or(0, |tabs| tabs.load.threads)
     }
 
     /// Returns the peers that take part in the job and respond. `me` is this node.
-    #[doc(hidden)]
     pub fn live_peers(&self, me: NodeId) -> impl Iterator<Item = &MemberView> {
         let members = self.view.iter().flat_map(|view| &view.members);
         members.filter(move |member| ![me, BROWSERS].contains(&member.node) && member.alive)

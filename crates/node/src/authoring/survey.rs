@@ -144,7 +144,6 @@ pub async fn survey(
 }
 
 /// Works as [`survey`] does, once `connect` has made further connections. Its result is dropped in the end.
-#[doc(hidden)]
 pub async fn survey_after<T>(
     config: net::Config,
     purpose: SurveyPurpose,

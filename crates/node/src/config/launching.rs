@@ -42,7 +42,6 @@ pub fn allow_unconfined() {
 }
 
 /// Checks that a node may lend cores to a public swarm on this system.
-#[doc(hidden)]
 pub fn check_public() -> Result<(), StartError> {
     let is_allowed = IS_CONFINED || UNCONFINED.load(Ordering::Relaxed);
     if is_allowed { Ok(()) } else { Err(StartError::Sandbox(io::Error::other(Unconfined))) }

@@ -86,7 +86,6 @@ impl ChunkLabels {
     }
 
     /// True if a new job takes this one's results only with `--cache`.
-    #[doc(hidden)]
     #[must_use]
     pub fn needs_cache_option(&self) -> bool {
         self.segment.manifest.is_native()
@@ -220,7 +219,6 @@ impl ChunkLabels {
 
 impl ChunkLabels {
     /// Returns the input of a chunk, unless its file has changed. Reads the disk.
-    #[doc(hidden)]
     pub fn content(&mut self, chunk: u32) -> Option<Bytes> {
         match self.input(chunk)? {
             ChunkInput::Inline(bytes) => Some(Bytes::copy_from_slice(&bytes)),
@@ -232,7 +230,6 @@ impl ChunkLabels {
     }
 
     /// Returns the position of some bytes of a chunk's input, which count from behind its heading.
-    #[doc(hidden)]
     pub fn position_within(&mut self, chunk: u32, bytes: Range<u64>) -> Option<TextPosition> {
         let inputs = &self.segment.inputs;
         let mut part = inputs.text_part(chunk)?;
@@ -251,7 +248,6 @@ impl ChunkLabels {
     }
 
     /// Returns the name in the label of a chunk. That of a file has no folder. Reads the disk.
-    #[doc(hidden)]
     pub fn short_name(&mut self, chunk: u32) -> Option<String> {
         let file = self.file_name(chunk);
         let name =
@@ -260,7 +256,6 @@ impl ChunkLabels {
     }
 
     /// Returns the values of a chunk, its short input, or the name of its file. Reads the disk.
-    #[doc(hidden)]
     pub fn values(&mut self, chunk: u32) -> Option<Bytes> {
         match self.input(chunk)? {
             ChunkInput::File { name, .. } => Some(name.as_str().to_owned().into()),

@@ -51,7 +51,6 @@ impl Timeline {
     }
 
     /// Returns the timeline that a node has saved in a home folder, as it is now: what went on then has ended. Blocks.
-    #[doc(hidden)]
     #[must_use]
     pub fn saved(home: &Path) -> Option<Timeline> {
         let path = timeline_file(home);
@@ -63,7 +62,6 @@ impl Timeline {
     }
 
     /// Returns the time since the last step has ended, in seconds. Returns `None` if there were no steps.
-    #[doc(hidden)]
     #[must_use]
     pub fn age(&self) -> Option<f64> {
         let ends = self.runs.iter().map(|run| run.ended.unwrap_or(self.now));

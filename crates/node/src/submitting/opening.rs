@@ -204,7 +204,6 @@ impl Node {
 
 impl Node {
     /// Submits a job, or continues a saved one as [`Node::submit_or_find`] finds it.
-    #[doc(hidden)]
     pub async fn submit_or_attach(
         &self,
         work: NewJob,
@@ -218,7 +217,6 @@ impl Node {
 
     /// Submits a job, or else returns a saved one that does the same work, and for which `is_wanted`
     /// returns true.
-    #[doc(hidden)]
     pub async fn submit_or_find(
         &self,
         NewJob { description, program, mut draft, reuse, is_fresh }: NewJob,

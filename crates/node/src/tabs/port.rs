@@ -174,26 +174,22 @@ impl TabPort {
 
 impl TabPort {
     /// Works as [`TabPort::set_link`] does, for a link that has had volunteers before.
-    #[doc(hidden)]
     pub async fn continue_link(&self, link: u64, givers: Givers) {
         self.ask(|done| TabEvent::Link(Some((link, givers)), done)).await;
     }
 
     /// Believes the holders of the valid link, unless they have returned a wrong result.
-    #[doc(hidden)]
     pub async fn trust(&self) {
         // A node that has ended has no tabs.
         let _ = self.events.send(TabEvent::Trust).await;
     }
 
     /// Waits until there is a job that tabs would work on, or until the node has ended.
-    #[doc(hidden)]
     pub async fn wait_for_job(&self) {
         let _ = self.status.clone().wait_for(|status| !status.jobs.is_empty()).await;
     }
 
     /// Returns the record of the latest link, unless the node has ended.
-    #[doc(hidden)]
     pub async fn givers(&self) -> Option<Givers> {
         self.ask(TabEvent::Givers).await
     }

@@ -142,7 +142,6 @@ impl Hosts {
     }
 
     /// Returns the workers that are connected, each with the name of its host.
-    #[doc(hidden)]
     #[must_use]
     pub fn workers(&self) -> Vec<(NodeId, String)> {
         let states = self.states.borrow();
@@ -154,7 +153,6 @@ impl Hosts {
     }
 
     /// Waits until each host has a worker, or has failed once.
-    #[doc(hidden)]
     pub async fn settled(&self) {
         let is_open = |state: &State| matches!(state, State::Starting(None));
         // The sender lives as long as `self`.
@@ -168,7 +166,6 @@ impl Hosts {
     }
 
     /// Reports the hosts whose first login has failed, although they are tried again.
-    #[doc(hidden)]
     pub fn report_failures(&self) {
         for (login, state) in self.logins.iter().zip(&*self.states.borrow()) {
             if let State::Starting(Some(error)) = state {

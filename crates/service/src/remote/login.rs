@@ -39,7 +39,6 @@ impl Login {
     }
 
     /// Returns the host as it was typed, with its cores.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_cores(&self) -> String {
         let cores = self.cores.map(|cores| format!("{cores}/")).unwrap_or_default();
@@ -49,7 +48,6 @@ impl Login {
     }
 
     /// Returns the arguments by which ssh finds the host. A command can follow them.
-    #[doc(hidden)]
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {
         let port = self.port.iter().flat_map(|port| ["-p".to_owned(), port.to_string()]);

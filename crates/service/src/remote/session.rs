@@ -78,7 +78,6 @@ pub struct Ssh {
     /// Command `essaim` of this machine, which is copied to the hosts that lack it.
     pub command: Option<PathBuf>,
     /// True if the workers are to keep detached jobs after their logins.
-    #[doc(hidden)]
     pub is_lasting: bool,
 }
 

@@ -36,7 +36,6 @@ pub struct Gpu {
 
 impl Gpu {
     /// True if this machine seems to have a GPU. The check wakes no device.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_any_installed() -> bool {
         let root = root();

@@ -304,7 +304,6 @@ impl Host {
     }
 
     /// Returns the reasons why chunks cannot get further GPUs of this machine.
-    #[doc(hidden)]
     #[must_use]
     pub fn gpu_obstacles(&self) -> &[Diagnostic] {
         &self.gpu_obstacles
@@ -322,14 +321,12 @@ impl Host {
     }
 
     /// Opens a file of software that this machine has kept. Blocks.
-    #[doc(hidden)]
     #[must_use]
     pub fn software(&self, name: BlobRef) -> Option<File> {
         layers::open_file(&self.state.as_ref().ok()?.scratch, name)
     }
 
     /// Keeps a file of software for later jobs of any node, if there is room. Blocks.
-    #[doc(hidden)]
     pub fn keep_software(&self, name: BlobRef, content: &Input) {
         if let Ok(place) = &self.state {
             // Without the copy, a later job fetches the file again.
@@ -338,14 +335,12 @@ impl Host {
     }
 
     /// True if the chunks of a job get the root folder of its author here, and so need none of its layers.
-    #[doc(hidden)]
     #[must_use]
     pub fn shows_all(&self, job: &AsHere) -> bool {
         self.state.as_ref().is_ok_and(|place| place.as_here(job).support.has_view)
     }
 
     /// Returns the reason why this machine cannot run a job with files on demand, beside those of [`Host::refusal`].
-    #[doc(hidden)]
     #[must_use]
     pub fn refusal_as_here(
         &self,
