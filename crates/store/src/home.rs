@@ -173,16 +173,10 @@ impl Home {
     }
 
     fn open_locked(dir: &Path, lock: Lock, disk: &mut Disk) -> Result<Home, HomeError> {
-        let database_error = |source| database_error(dir, source);
         let jobs = dir.join(JOBS);
         private_files::folder(&jobs).map_err(|source| HomeError::Io { path: jobs, source })?;
-        let store = match migration::run(dir, disk) {
-            Err(error) if error.is_full() && dir.join(STORE).exists() => {
-                migration::preview(dir, disk)
-            }
-            converted => converted.and_then(|()| open_store(dir)),
-        };
-        let store = Arc::new(store.map_err(database_error)?);
+        let store = migration::open_converted(dir, disk, open_store);
+        let store = Arc::new(store.map_err(|source| database_error(dir, source))?);
         // A server that was killed has left its address.
         super::HttpFiles::of(dir).withdraw();
         Ok(Home { dir: dir.to_owned(), store, refused: None, lock: lock.into() })

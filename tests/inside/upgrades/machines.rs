@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use essaim_test_support::{Ran, Worker, World, cannot_run, essaim, root, run};
+use essaim_test_support::{Ran, Worker, World, cannot_run, essaim, root, run, until};
 use serde_json::Value;
 
 /// Shows the folder `$0` at /mnt, and runs the command in the project of the user `$1`, without any right.
@@ -160,13 +160,18 @@ fn a_worker_of_the_release_is_replaced_only_when_it_runs_no_chunk() {
             .unwrap();
         let ran = machines.run("ada", &["attach", "--cpus", "0", text(&job["job"])]);
         let process = fs::read_to_string(top.join("started/process")).unwrap().trim().to_owned();
-        let has_lived = fs::read_link(format!("/proc/{process}/exe")).is_ok();
+        let is_alive = || fs::read_link(format!("/proc/{process}/exe")).is_ok();
+        let has_lived = is_alive();
         fs::remove_file(top.join("alive")).unwrap();
+        until("the stand-in has ended", || !is_alive());
         fs::remove_dir_all(top.join("started")).unwrap();
         (ran, process, has_lived)
     };
     let (ran, process, has_lived) = attach(1);
-    assert!(ran.status == 1 && ran.stderr.contains(&format!("`ssh a kill {process}`")), "{ran:?}");
+    assert!(
+        ran.status == 1 && ran.stderr.contains(&format!("`ssh a kill -9 {process}`")),
+        "{ran:?}"
+    );
     assert!(!ran.stderr.contains("must run now"), "{ran:?}");
     assert!(has_lived && !folder.join("format").exists());
 

@@ -371,7 +371,7 @@ fn ssh_line(login: &Login) -> String {
 /// Returns the error for a host on which the `process` of an earlier version still runs chunks.
 fn occupied(login: &Login, process: Option<u32>) -> Error {
     let end = match process {
-        Some(process) => format!("`{} kill {process}`", ssh_line(login)),
+        Some(process) => format!("`{} kill -9 {process}`", ssh_line(login)),
         None => "ending the process `essaim remote-worker` there".to_owned(),
     };
     let hint = format!(

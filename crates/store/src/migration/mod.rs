@@ -52,7 +52,8 @@ pub(super) fn refuse_later(dir: &Path) -> Result<(), StoreError> {
 /// Returns an error if a later release has written the database of the home `dir`. Opening
 /// a database for writing would change its file. After a crash, only the file `format` tells.
 pub(super) fn refuse_later_database(dir: &Path) -> Result<(), StoreError> {
-    refuse(database_version(dir))
+    let database = ReadOnlyDatabase::open(dir.join(STORE)).ok();
+    refuse(database.and_then(|database| version_of(&database.begin_read().ok()?).ok()?))
 }
 
 fn refuse(version: Option<u64>) -> Result<(), StoreError> {
@@ -62,11 +63,6 @@ fn refuse(version: Option<u64>) -> Result<(), StoreError> {
 
 fn stated_version(dir: &Path) -> Option<u64> {
     whole::text(dir.join(FORMAT))?.trim().parse().ok()
-}
-
-fn database_version(dir: &Path) -> Option<u64> {
-    let database = ReadOnlyDatabase::open(dir.join(STORE)).ok()?;
-    version_of(&database.begin_read().ok()?).ok()?
 }
 
 /// True if the folder `dir` is a home that has not been converted. Whoever has it open is an earlier version of essaim, unless
@@ -81,12 +77,29 @@ pub(super) fn is_old(database: &Database) -> Result<bool, StoreError> {
     Ok(version_of(&database.begin_read()?)? == Some(OLD_VERSION))
 }
 
-/// Brings the locked home `dir` to today's format. A new home only gets the file `format`.
-pub(super) fn run(dir: &Path, disk: &mut Disk) -> Result<(), StoreError> {
-    // A copy of an old home may have been restored over a converted one.
-    if stated_version(dir) == Some(VERSION) && database_version(dir) != Some(OLD_VERSION) {
-        return Ok(());
+/// Brings the locked home `dir` to today's format, and then calls `open` for its database. On a full disk, may return a
+/// [`preview`] instead.
+pub(super) fn open_converted(
+    dir: &Path,
+    disk: &mut Disk,
+    open: fn(&Path) -> Result<Store, StoreError>,
+) -> Result<Store, StoreError> {
+    if stated_version(dir) == Some(VERSION) {
+        match open(dir) {
+            // A copy of an old home has been restored over a converted one.
+            Err(StoreError::Version(OLD_VERSION)) => {}
+            opened => return opened,
+        }
     }
+    match convert(dir, disk) {
+        Ok(()) => open(dir),
+        Err(error) if error.is_full() && dir.join(STORE).exists() => preview(dir, disk),
+        Err(error) => Err(error),
+    }
+}
+
+/// Converts the locked home `dir`. A new home only gets the file `format`.
+fn convert(dir: &Path, disk: &mut Disk) -> Result<(), StoreError> {
     if dir.join(STORE).exists() {
         let database = database_file::open_existing(&dir.join(STORE))?;
         if is_old(&database)? {
@@ -104,7 +117,7 @@ pub(super) fn run(dir: &Path, disk: &mut Disk) -> Result<(), StoreError> {
 }
 
 /// Returns a converted copy of the database of the locked home `dir`, whose disk is full. The copy refuses all changes.
-pub(super) fn preview(dir: &Path, disk: &mut Disk) -> Result<Store, StoreError> {
+fn preview(dir: &Path, disk: &mut Disk) -> Result<Store, StoreError> {
     let copy = database_file::in_memory_from(&whole::read(dir.join(STORE), TABLE_BYTES)?)?;
     let is_old = is_old(&copy)?;
     let store = Store::of_any_version(copy);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use essaim_jobs::{JobId, Manifest, Signed, bounds, encode};
-use redb::{Database, ReadOnlyDatabase, ReadableDatabase, TableDefinition};
+use redb::{Database, ReadableDatabase, TableDefinition};
 use tempfile::TempDir;
 
 use crate::database::{JOBS, version_of};
@@ -108,7 +108,7 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 fn database_version(home: &Path) -> u64 {
-    let database = ReadOnlyDatabase::open(home.join("store.redb")).unwrap();
+    let database = Database::open(home.join("store.redb")).unwrap();
     version_of(&database.begin_read().unwrap()).unwrap().unwrap()
 }
 

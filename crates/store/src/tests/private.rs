@@ -62,14 +62,14 @@ fn other_users_can_read_nothing_during_the_whole_life_of_a_job() {
     told.recv().unwrap().1.unwrap();
     outputs.close();
     keeper.join().unwrap();
-    // The home and its parent; two locks, database, two keys; the cache with the three files of a blob;
+    // The home and its parent; two locks, format, database, two keys; the cache with the three files of a blob;
     // the folder of jobs; the job's folder with nine files.
-    assert_eq!(assert_private(&dir.path().join("new")), 2 + 5 + 4 + 1 + 10);
+    assert_eq!(assert_private(&dir.path().join("new")), 2 + 6 + 4 + 1 + 10);
 
     // The outputs move to the result cache, and from there to the next job. The cache is a folder
-    // with a folder of seven files.
+    // with a folder of six files.
     SavedJob::remove(&home, job.id()).unwrap();
-    assert_eq!(assert_private(&path.join("past")), 2 + 7);
+    assert_eq!(assert_private(&path.join("past")), 2 + 6);
     assert_eq!(submit(&home, 2).reuse().unwrap(), 1);
     assert_private(&path);
 }
