@@ -58,7 +58,7 @@ mod results;
 use std::sync::Arc;
 
 use essaim_node::Node;
-use essaim_run::{self as run, Given, JobSpec, Jobs, Lane, Run, RunOptions, Settings};
+use essaim_run::{self as run, DoorRun, Given, JobSpec, Jobs, Lane, Run, RunOptions, Settings};
 use essaim_service::Service;
 use essaim_service::remote::Ssh;
 use essaim_service::report::{self, Observer, Reporter};

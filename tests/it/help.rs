@@ -6,7 +6,7 @@
 
 use std::process::Command;
 
-use essaim_test_support::{World, essaim, guest, root, run};
+use essaim_test_support::{World, essaim, guest, refused, root, run};
 use snapbox::{Assert, Data};
 
 /// Headings of the sections that many long helps share. Only the files of `jobs` contain their text.
@@ -112,17 +112,18 @@ fn only_commands_that_use_the_network_show_its_options() {
 }
 
 #[test]
-fn earlier_and_guessed_names_work_although_the_help_hides_them() {
+fn a_guessed_verb_leads_to_the_real_one() {
     let world = World::new("help-names");
-    let listed = verbs(&world, "");
     for (guess, verb) in [("finish", "stop"), ("ls", "jobs"), ("kill", "cancel"), ("gc", "clean")] {
-        assert_eq!(help(&world, guess, "--help", 100), help(&world, verb, "--help", 100));
-        assert!(!listed.iter().any(|name| name == guess), "{guess}");
+        refused(&mut world.bare(guess), 2, &[&format!("essaim {verb} ")]);
     }
+}
+
+#[test]
+fn the_spellings_of_gnu_parallel_work_although_the_help_hides_them() {
+    let world = World::new("help-spellings");
     let text = help(&world, "run", "--help", 100);
-    for words in ["--output 1KiB", "--no-simd", "--max-memory 1MiB", "--chunk-size 1k"] {
-        let mut command = world.alone("run");
-        run(command.arg("--dryrun").args(words.split(' ')).arg(guest("echo")), b"a\n").well();
-        assert!(!text.contains(words.split(' ').next().unwrap()), "{words}");
-    }
+    let mut command = world.alone("run");
+    run(command.args(["--dryrun", "--block-size", "1k"]).arg(guest("echo")), b"a\n").well();
+    assert!(!text.contains("--dryrun") && !text.contains("--block-size"), "{text}");
 }

@@ -66,7 +66,9 @@ fn a_node_of_another_version_is_refused_until_the_remedy_has_ended_it() {
         for words in
             [&job[..], &["exec", "--", echo], &["join"], &["serve"], &["jobs"], &["status"]]
         {
-            refused(&mut essaim(words), 1, &[theirs, &ours, &remedy]);
+            // A step leaves the lower exit statuses to its command.
+            let status = if words[0] == "exec" { 125 } else { 1 };
+            refused(&mut essaim(words), status, &[theirs, &ours, &remedy]);
         }
         run(&mut essaim(&["stop", "--home", home.to_str().unwrap()]), b"").well();
         node.join().unwrap();

@@ -78,7 +78,7 @@ fn a_higher_limit_keeps_the_chunks_of_a_text() {
 fn results_serve_higher_limits_and_no_lower_ones() {
     for (option, low, middle, high) in [
         ("--memory", "16MiB", "32MiB", "--memory 64MiB"),
-        ("--output", "1KiB", "2KiB", "--output 4KiB"),
+        ("--max-output", "1KiB", "2KiB", "--max-output 4KiB"),
         ("--timeout", "1m", "2m", "--timeout 3m"),
         ("--fuel", "100000", "200000", ""),
     ] {

@@ -24,7 +24,7 @@ fn the_unit_has_the_typed_options_and_whole_paths_but_no_key() {
     let key = fs::read_to_string(world.swarm()).unwrap();
     let world = world.in_swarm("");
     let mut install = world.bare("service");
-    install.args(["install", "--print", "--hours", "mon 18:00-20:00", "--on-battery", "--cores=1"]);
+    install.args(["install", "--print", "--hours", "mon 18:00-20:00", "--on-battery", "--cpus=1"]);
     install.args(["--shared-files", "100%", "-vv"]).current_dir(world.dir.path());
     let unit = run(install.env("ESSAIM_SWARM", key.trim()), b"").well().stdout;
     let unit = String::from_utf8(unit).unwrap();
@@ -62,7 +62,7 @@ fn the_unit_has_the_path_of_the_shell() {
 }
 
 #[test]
-fn a_service_of_an_earlier_release_is_shown_upgraded_and_removed() {
+fn the_service_of_the_system_is_installed_with_a_copy_of_the_command_and_removed() {
     if !Command::new("unshare").args(["-rm", "true"]).status().is_ok_and(|it| it.success()) {
         return cannot_run("this machine allows no mount namespace");
     }
@@ -79,14 +79,8 @@ fn a_service_of_an_earlier_release_is_shown_upgraded_and_removed() {
         for folder in /etc /usr/local /var/lib; do mkdir -p "$ROOT$folder"; mount --bind "$ROOT$folder" $folder; done
         trap 'systemctl --system stop' EXIT
         service() { "$ESSAIM" service "$@" --system --swarm "$SWARM" --no-mdns --listen 127.0.0.1:0; }
-        earlier() {
-            install -D -m 755 "$ESSAIM" /usr/local/lib/essaim/essaim
-            mkdir -p /etc/systemd/system
-            echo "ExecStart=/usr/local/lib/essaim/essaim join" >/etc/systemd/system/essaim.service
-        }
         left() { echo "left:" $({ find /usr/local -name 'essaim*'; find /etc -type f; } | sort); }
-        earlier; service status 2>/dev/null | grep unit; service uninstall; left
-        earlier; service install --cpus 1 --ssh n1 2>&1 | grep -o 'none of your keys'; left
+        service install --cpus 1 --ssh n1 2>&1 | grep -o 'none of your keys'; left
         grep -o '^ExecStart="[^"]*"' /etc/systemd/system/essaim.service
         service status | grep -o 'service active'; service uninstall; left"#;
     let mut shell = Command::new("unshare");
@@ -95,8 +89,6 @@ fn a_service_of_an_earlier_release_is_shown_upgraded_and_removed() {
     assert_eq!(
         String::from_utf8_lossy(&printed).lines().collect::<Vec<_>>(),
         [
-            "  unit /etc/systemd/system/essaim.service",
-            "left:",
             "none of your keys",
             "left: /etc/essaim/service.swarm /etc/systemd/system/essaim.service \
              /usr/local/bin/essaim-service",

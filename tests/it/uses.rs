@@ -155,7 +155,7 @@ fn a_program_that_prints_without_end() {
     let world = World::new("uses");
     let mut command = world.alone("run");
     refused(
-        command.args(["--output", "1MiB"]).arg(guest("flood")).args([":::", "1"]),
+        command.args(["--max-output", "1MiB"]).arg(guest("flood")).args([":::", "1"]),
         1,
         &["1048576 bytes"],
     );

@@ -32,7 +32,7 @@ pub async fn run(field: &Field, count: Count) {
         let mut command = apart(&world, &format!("author{number}"), "run");
         command.args(["--detach", "--cpus", "0", "--keep", KEEP]);
         // A node reserves space for the longest possible output.
-        command.args(["--memory", "64MiB", "--output", "5MiB"]);
+        command.args(["--memory", "64MiB", "--max-output", "5MiB"]);
         for victim in field.victims.iter().take(KNOWN) {
             command.args(["--peer", &victim.address]);
         }

@@ -35,12 +35,12 @@ pub fn manual() -> Command {
     help::manual(command())
 }
 
-/// Returns a definition that has only the verbs with a wanted name or alias.
+/// Returns a definition that has only the verbs with a wanted name.
 pub fn with_verbs(is_wanted: impl Fn(&str) -> bool) -> Command {
     let names = super::Command::augment_subcommands(Command::default());
     let verbs = names
         .get_subcommands()
-        .filter(|verb| is_wanted(verb.get_name()) || verb.get_all_aliases().any(&is_wanted))
+        .filter(|verb| is_wanted(verb.get_name()))
         .map(|verb| with_options(verb.clone()).mut_args(without_empty_variable));
     // clap would list these two under a heading of their own, before all other options.
     let help = Arg::new("help")

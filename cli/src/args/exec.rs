@@ -86,7 +86,6 @@ outputs, and 2 if the command line is wrong.";
     override_usage = "essaim exec [OPTIONS] [--in PATH...] [--out PATH...] -- COMMAND...",
     after_help = EXAMPLES,
     after_long_help = format!("{EXAMPLES}\n\n{TOPICS}"),
-    mut_arg("cpus", |cpus| cpus.alias(None)),
     mut_arg("native", |native| native.hide(true)),
     mut_arg("lend", |lend| lend.hide(true)),
     mut_arg("sandbox", |sandbox| sandbox.hide(true))

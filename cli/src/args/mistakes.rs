@@ -136,17 +136,13 @@ fn better(words: &[OsString], has_values: bool, error: &clap::Error) -> Option<D
         ErrorKind::ValueValidation if option.starts_with("--on ") => {
             with("write numbers of cores or machines, such as --on 1,4,8")
         }
-        ErrorKind::ValueValidation if option.starts_with("--max-output") && has("--output") => {
-            with(
-                "--output is the earlier name of --max-output; -o FILE writes the output to a file",
-            )
-        }
+        ErrorKind::UnknownArgument if option == "--output" && has("run") => with(
+            "-o FILE writes the output to a file, and --max-output SIZE limits that of a chunk",
+        ),
         ErrorKind::UnknownArgument if !option.starts_with('-') => {
             with(WITHOUT_JOB.iter().find(|(verb, _)| has(verb))?.1)
         }
-        ErrorKind::UnknownArgument => {
-            unknown_option(words, &option, has("run") || has("submit"), has_values)
-        }
+        ErrorKind::UnknownArgument => unknown_option(words, &option, has("run"), has_values),
         _ => None,
     }
 }

@@ -70,10 +70,8 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum Command {
-    #[command(alias = "lend")]
     Join(Box<Join>),
     Service(ServiceArgs),
-    #[command(alias = "submit")]
     Run(Box<Run>),
     Exec(Box<Exec>),
     Parallel(Parallel),
@@ -85,13 +83,10 @@ pub enum Command {
     ///
     /// If other machines continue a job without you, they are asked how far it is, which does not
     /// disturb it. For a detached job on the hosts of -S, essaim logs in there again.
-    #[command(aliases = ["ls", "list", "ps"])]
     Jobs,
     Attach(Attach),
     Results(Results),
-    #[command(alias = "kill")]
     Cancel(Cancel),
-    #[command(alias = "nodes")]
     Peers(Peers),
     Pair(Pair),
     Swarm(SwarmKeys),
@@ -115,9 +110,7 @@ pub enum Command {
         #[arg(skip)]
         text: String,
     },
-    #[command(aliases = ["gc", "prune"])]
     Clean(Clean),
-    #[command(alias = "completions")]
     Shell(Setup),
     Serve(Serve),
     Open(Open),
@@ -133,7 +126,6 @@ pub enum Command {
     /// The running chunks of other people are suspended until then.
     Pause,
     /// Lend again after `essaim pause`
-    #[command(alias = "unpause")]
     Resume,
     Stop(Stop),
 }
@@ -250,7 +242,6 @@ pub struct Join {
     pub thank_me_as: Option<String>,
     /// Lend at most N cores [default: all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
-    #[arg(alias = "cores")]
     pub cpus: Option<u16>,
     /// Lend `always`, or only cores that are `idle`
     ///
@@ -273,7 +264,7 @@ pub struct Join {
     #[arg(long)]
     pub on_battery: bool,
     /// Lend at most SIZE of memory, such as 4GiB [default: half of it]
-    #[arg(long, alias = "max-memory", value_name = "SIZE", value_parser = memory)]
+    #[arg(long, value_name = "SIZE", value_parser = memory)]
     pub memory: Option<u64>,
     /// Allow each chunk at most TIME of CPU time [default: no limit]
     ///
@@ -354,7 +345,6 @@ pub struct Serve {
 pub struct ThisMachine {
     /// Use N cores of this machine; 0 uses only others [default: all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=1024))]
-    #[arg(alias = "cores")]
     pub cpus: Option<u16>,
     /// Lend the cores that your own job does not need
     #[arg(long)]
@@ -422,7 +412,7 @@ pub struct Out {
     /// arrival minus that; `-` is unknown. Exitval is 0 for each status of --ok. For a stopped
     /// program, it is -1, and Signal is 6 after a trap, 9 for lack of memory, 11 after a stack
     /// overflow, and 15 at another limit.
-    #[arg(long, alias = "job-log", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     pub joblog: Option<PathBuf>,
 }
 

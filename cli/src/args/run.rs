@@ -115,7 +115,6 @@ pub enum Reduce {
     mut_arg("invite", |invite| invite.conflicts_with_all(["detach", "dry_run"])),
     mut_group("LinkArgs", |invite| invite.conflicts_with_all(["detach", "dry_run"])),
     // Here, `--cores` is an option of its own.
-    mut_arg("cpus", |cpus| cpus.alias(None)),
     mut_arg("native", |native| native.help(NATIVE).long_help(format!("{NATIVE}\n\n{MORE_NATIVE}")))
 )]
 pub struct Run {

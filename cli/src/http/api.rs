@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use axum::http::StatusCode;
 use essaim_jobs::JobId;
-use essaim_run::{ErrorKind, Run};
+use essaim_run::{DoorRun, ErrorKind, Run};
 use essaim_store::HttpFiles;
 use tokio::sync::{Mutex, Semaphore, watch};
 

@@ -10,7 +10,7 @@ use std::io::{self, IsTerminal};
 use std::sync::Arc;
 use std::time::Duration;
 
-use essaim_run::{Invocation, Plan, Run, RunOptions};
+use essaim_run::{DoorRun, Invocation, Plan, Run, RunOptions};
 use essaim_service::remote::Login;
 use essaim_service::{Service, Storage};
 use serde_json::json;

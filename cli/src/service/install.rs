@@ -26,9 +26,7 @@ use crate::{join_messages, stdio};
 /// SELinux keeps a command from most others in systemd's own domain, without a network.
 const COMMANDS: [&str; 4] = ["/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin"];
 /// Place of the service's copy of a command that is in none of [`COMMANDS`].
-const COPY: &str = "/usr/local/bin/essaim-service";
-/// Folder in which earlier releases have put that copy.
-const EARLIER_COPY: &str = "/usr/local/lib/essaim";
+pub const COPY: &str = "/usr/local/bin/essaim-service";
 /// Options that concern this command, or that the unit gets in another form.
 const NOT_PASSED: [&str; 8] =
     ["system", "print", "home", "swarm", "public", "json", "quiet", "help"];
@@ -103,8 +101,8 @@ pub async fn install(
     for words in [&["daemon-reload"][..], &["enable", NAME], &["restart", NAME]] {
         scope.systemctl(words)?;
     }
-    if is_system {
-        delete_copies(Some(command))?;
+    if is_system && !is_copied {
+        delete([COPY.into()])?;
     }
     wait_for_node(scope, &home).await?;
     report(console, options, scope, &file, &whom(options, &home).await);
@@ -269,15 +267,6 @@ pub fn delete(files: impl IntoIterator<Item = PathBuf>) -> Result<(), Fail> {
             return Err(cannot("delete", &file, error, "delete it yourself"));
         }
     }
-    Ok(())
-}
-
-/// Deletes the copies of the command that any release has made for the system's service, except `used`.
-pub fn delete_copies(used: Option<&Path>) -> Result<(), Fail> {
-    let copies = [COPY.into(), Path::new(EARLIER_COPY).join("essaim")];
-    delete(copies.into_iter().filter(|copy| Some(copy.as_path()) != used))?;
-    // The folder may be missing, or have files of the user.
-    let _ = fs::remove_dir(EARLIER_COPY);
     Ok(())
 }
 

@@ -111,7 +111,7 @@ fn uninstall(console: Console, scope: Scope) -> Result<(), Fail> {
     scope.systemctl(&["disable", "--now", NAME])?;
     install::delete([scope.unit_file()?, scope.key_file()?])?;
     if scope == Scope::System {
-        install::delete_copies(None)?;
+        install::delete([install::COPY.into()])?;
     }
     scope.systemctl(&["daemon-reload"])?;
     let stays = match scope {

@@ -201,7 +201,6 @@ pub mod native {
 }
 
 /// Means for the tests of other crates, which run on all systems.
-#[doc(hidden)]
 pub mod testing {
     pub use crate::system::file::symlink;
     pub use crate::system::testing::signal;

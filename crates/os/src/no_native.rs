@@ -129,7 +129,6 @@ pub fn reaped_cpu() -> Duration {
 pub fn share_new_files() {}
 
 /// Returns false: there are no programs that could use a device.
-#[doc(hidden)]
 pub fn can_use_device(_: &Path) -> bool {
     false
 }

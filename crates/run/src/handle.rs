@@ -113,36 +113,43 @@ impl Run {
         self.end().await.map(|_| all)
     }
 
-    /// Waits for the end of a job whose door has an observer of its own. The job goes on if such a
-    /// handle is dropped. The future may be dropped, but completes only once.
-    #[doc(hidden)]
-    pub async fn ended(&mut self) -> Ended {
-        self.follower.ended().await
-    }
-
-    /// Returns the channel through which the job is cancelled or left.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn orders(&self) -> &Orders {
-        &self.follower.orders
-    }
-
-    /// True if the job was started before, and is now continued.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_continued(&self) -> bool {
-        self.follower.again
-    }
-
-    /// Returns the files and the progress of a job that stays on the disk after its end, once.
-    #[doc(hidden)]
-    pub fn take_files(&mut self) -> Option<(Segment, watch::Receiver<Progress>)> {
-        self.follower.kept.take()
-    }
-
     pub(super) fn with(mut self, channels: Channels) -> Run {
         self.channels = Some(channels);
         self
+    }
+}
+
+/// Methods of a [`Run`] for the doors of essaim itself. The library does not export them.
+pub trait DoorRun {
+    /// Waits for the end of a job whose door has an observer of its own. The job goes on if such a
+    /// handle is dropped. The future may be dropped, but completes only once.
+    async fn ended(&mut self) -> Ended;
+
+    /// Returns the channel through which the job is cancelled or left.
+    fn orders(&self) -> &Orders;
+
+    /// True if the job was started before, and is now continued.
+    fn is_continued(&self) -> bool;
+
+    /// Returns the files and the progress of a job that stays on the disk after its end, once.
+    fn take_files(&mut self) -> Option<(Segment, watch::Receiver<Progress>)>;
+}
+
+impl DoorRun for Run {
+    async fn ended(&mut self) -> Ended {
+        self.follower.ended().await
+    }
+
+    fn orders(&self) -> &Orders {
+        &self.follower.orders
+    }
+
+    fn is_continued(&self) -> bool {
+        self.follower.again
+    }
+
+    fn take_files(&mut self) -> Option<(Segment, watch::Receiver<Progress>)> {
+        self.follower.kept.take()
     }
 }
 

@@ -68,7 +68,7 @@ pub use self::exec::{
 };
 pub use self::finished::Finished;
 pub use self::follow::{Ended, Orders, Reader};
-pub use self::handle::{News, Run};
+pub use self::handle::{DoorRun, News, Run};
 pub use self::invocation::Invocation;
 pub use self::lanes::{Held, JobEnd, Jobs, Lane};
 pub use self::lines::{Lines, stream_name};

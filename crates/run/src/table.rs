@@ -148,7 +148,7 @@ pub static TABLE: &[Row] = rows! {
         positive => |run, count| run.input.values_per_chunk = Some(count);
     /// Make chunks of about SIZE bytes, such as 64KiB, or SIZE integers of a range [default: chosen
     /// from samples]
-    "block": Size "SIZE" [heading: "Chunks of the input", aliases: &["block-size", "chunk-size"],
+    "block": Size "SIZE" [heading: "Chunks of the input", aliases: &["block-size"],
         excludes: &["per-file", "lines"], fits: |job| job.is_text || job.is_range],
         block => |run, size| run.input.block = Some(size);
     /// Make chunks of N lines, rows of CSV, or records of the options below
@@ -217,7 +217,7 @@ pub static TABLE: &[Row] = rows! {
     ///
     /// With a high limit, fewer chunks may run at once. For native programs, and in a private swarm
     /// without checks, the default is only a first guess: a chunk gets more if a machine has it.
-    "memory": Size "SIZE" [default: "512MiB", aliases: &["max-memory"]],
+    "memory": Size "SIZE" [default: "512MiB"],
         memory => |run, size| {
             run.limits_memory = true;
             run.chunk_memory = size.clone().err();
@@ -226,7 +226,7 @@ pub static TABLE: &[Row] = rows! {
     /// Let a chunk fail if it prints and saves more than SIZE
     ///
     /// In a private swarm, the default holds only if results are checked or combined into one.
-    "max-output": Size "SIZE" [default: "64MiB", aliases: &["output"]],
+    "max-output": Size "SIZE" [default: "64MiB"],
         chunk_output => |run, bytes| {
             run.limits.output_bytes = bytes;
             run.limits_output = true;

@@ -29,6 +29,5 @@ pub struct JobView {
     /// Number of finished chunks and total number of chunks that combine outputs.
     pub combined: Option<(u32, u32)>,
     /// Reasons why some nodes do not work yet, or work slowly.
-    #[doc(hidden)]
     pub delays: Delays,
 }

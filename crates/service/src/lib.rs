@@ -152,14 +152,12 @@ impl Service {
     }
 
     /// Returns the workers on the hosts that are to keep this node's jobs.
-    #[doc(hidden)]
     #[must_use]
     pub fn lasting_workers(&self) -> Vec<NodeId> {
         self.host.iter().flat_map(|host| host.lasting_workers()).map(|(worker, _)| worker).collect()
     }
 
     /// Checks that these workers can reach each other. Otherwise each would take the others for dead, and run all chunks.
-    #[doc(hidden)]
     pub async fn check_hosts_meet(&self) -> Result<(), Error> {
         let Some(host) = &self.host else { return Ok(()) };
         let workers = host.lasting_workers();
@@ -180,7 +178,6 @@ impl Service {
     }
 
     /// Lets the node leave one job of another person for good, as [`Node::stop_job`] does.
-    #[doc(hidden)]
     pub async fn stop_job(&self, job: &str) -> Result<Option<String>, Error> {
         self.ask(Call::StopJob(job.to_owned())).await
     }
@@ -267,7 +264,6 @@ impl Service {
     }
 
     /// Returns what the node has sent and received, by kind.
-    #[doc(hidden)]
     pub async fn traffic(&self) -> Option<essaim_net::Counts> {
         self.ask(Call::Traffic).await.ok()
     }
@@ -332,7 +328,6 @@ impl Service {
     /// Lets a node in this process finish its running chunks, however long they take, while it still answers commands.
     /// Returns false if one of those has asked it to [hurry](Service::hurry). Otherwise, [`Service::shutdown`] must follow.
     /// [`Service::hand_over`] comes first.
-    #[doc(hidden)]
     pub async fn drain(&self) -> bool {
         let Some(host) = &self.host else { return true };
         tokio::select! {
@@ -342,7 +337,6 @@ impl Service {
     }
 
     /// Ends a node that is leaving, without waiting for its chunks.
-    #[doc(hidden)]
     pub async fn hurry(&self) {
         // The node may end before it answers.
         let _ = self.ask::<()>(Call::Hurry).await;
@@ -367,7 +361,6 @@ impl Service {
 
     /// Keeps the node of another process from leaving for lack of work, while the returned connection is open. Returns
     /// `None` if that node takes no steps any more.
-    #[doc(hidden)]
     pub async fn reserve(&self) -> Option<Connection> {
         let (reply, node) =
             client::exchange(self.about.home.as_ref(), &Call::Reserve).await.ok()?;
@@ -375,26 +368,22 @@ impl Service {
     }
 
     /// Calls [`Service::finish`] and returns true, unless a client prepares a step or waits for one.
-    #[doc(hidden)]
     pub fn finish_unless_reserved(&self) -> bool {
         self.host.as_ref().is_some_and(|host| host.finish_unless_reserved())
     }
 
     /// Does the same to the node of another process.
-    #[doc(hidden)]
     pub async fn give_way(&self) -> bool {
         self.ask(Call::GiveWay).await.unwrap_or(false)
     }
 
     /// Gives a step to the node of another process. Returns `None` if that takes no steps any more.
-    #[doc(hidden)]
     pub async fn step(&self, work: NewJob, order: StepOrder) -> Result<Option<RunningStep>, Error> {
         RunningStep::start(self.about.home.as_ref(), work, order, self.cores).await
     }
 
     /// Runs a step in this process or in another, and passes its end to `take`, which may block. The file of its output
     /// is deleted afterwards.
-    #[doc(hidden)]
     pub async fn run_step<T>(
         &self,
         work: NewJob,
@@ -418,14 +407,12 @@ impl Service {
     }
 
     /// Returns the reasons why a job that the node works on makes no progress.
-    #[doc(hidden)]
     pub async fn explain(&self, job: JobId) -> Vec<Finding> {
         let found: Option<Json<_>> = self.ask(Call::Explain(job, None)).await.unwrap_or(None);
         found.map_or_else(Vec::new, |Json(findings)| findings)
     }
 
     /// Returns the logs of a job that a reader has not seen.
-    #[doc(hidden)]
     pub async fn logs(&self, reader: &mut LogReader) -> Vec<Excerpt> {
         let read: Option<(_, _)> = self.ask(Call::Logs(reader.clone())).await.ok();
         read.map_or_else(Vec::new, |(excerpts, after)| {
@@ -435,13 +422,11 @@ impl Service {
     }
 
     /// Returns the people who have asked the node for work, and those for whom it works now.
-    #[doc(hidden)]
     pub async fn people(&self) -> (Vec<Person>, Engagement) {
         self.ask(Call::People).await.unwrap_or_default()
     }
 
     /// Takes charge of a job that the caller has submitted to [`Service::node`].
-    #[doc(hidden)]
     pub fn adopt(&self, job: Job) -> Option<Opened> {
         self.host.as_ref().map(|host| host.hold(job, None))
     }

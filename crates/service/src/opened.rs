@@ -27,13 +27,11 @@ impl Opened {
 
 impl Opened {
     /// True if another command has cancelled the job.
-    #[doc(hidden)]
     pub fn is_cancelled(&self) -> bool {
         self.cancelled.has_changed().unwrap_or(false)
     }
 
     /// True if the node of another process goes on with the job.
-    #[doc(hidden)]
     pub fn is_released(&self) -> bool {
         self.is_released
     }

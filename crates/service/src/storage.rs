@@ -101,31 +101,26 @@ impl Storage {
 
 impl Storage {
     /// Returns the chunk size that was measured for some work.
-    #[doc(hidden)]
     pub fn chunk_size(&self, key: ChunkSizeKey) -> Result<Option<StoredChunkSize>, Error> {
         self.ask(HomeCall::ChunkSize(key))
     }
 
     /// Returns the identifier of the home's node.
-    #[doc(hidden)]
     pub fn me(&self) -> Result<NodeId, Error> {
         self.ask(HomeCall::Me)
     }
 
     /// Returns the notes of all unfinished jobs.
-    #[doc(hidden)]
     pub fn notes(&self) -> Result<Vec<Vec<u8>>, Error> {
         self.ask(HomeCall::Notes)
     }
 
     /// Remembers the chunk size that was measured for some work.
-    #[doc(hidden)]
     pub fn put_chunk_size(&self, key: ChunkSizeKey, size: StoredChunkSize) -> Result<(), Error> {
         self.ask(HomeCall::PutChunkSize(key, size))
     }
 
     /// Records whether the outputs of a job could be folded, as [`record_fold`] does.
-    #[doc(hidden)]
     pub fn record_fold(&self, job: JobId, failure: Option<&FailureNote>) {
         // Only `essaim explain` misses the record.
         let _ = self.ask::<()>(HomeCall::RecordFold(job, failure.cloned()));

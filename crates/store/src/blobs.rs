@@ -273,14 +273,12 @@ impl Blobs {
     }
 
     /// Serves a file that has the blob `name`, until [`Blobs::forget`] is called for it.
-    #[doc(hidden)]
     pub fn put_file(&self, name: BlobRef, file: File) {
         let blob = Blob::File { file: Arc::new(file), offset: 0, len: name.len };
         self.add_use(name.id, Content::Open(blob));
     }
 
     /// Serves a file of this node's user as the blob `name`, until it changes or many others have followed.
-    #[doc(hidden)]
     pub fn lend(&self, name: BlobRef, file: Arc<File>) {
         let Ok(about) = file.metadata() else { return };
         let lent = &mut self.state.locked().lent;
@@ -292,7 +290,6 @@ impl Blobs {
     }
 
     /// Stops serving all files of [`Blobs::lend`].
-    #[doc(hidden)]
     pub fn stop_lending(&self) {
         self.state.locked().lent.clear();
     }
@@ -374,20 +371,17 @@ impl Blobs {
 
 impl Blobs {
     /// Returns the hashes of the user's files.
-    #[doc(hidden)]
     pub fn hashes(&self) -> Hashes {
         Hashes::of(&self.dir)
     }
 
     /// True if this process has stored the blob itself, so that nobody else can have changed it.
-    #[doc(hidden)]
     pub fn has_put(&self, id: &BlobId) -> bool {
         self.state.locked().known.contains_key(id)
     }
 
     /// Serves the blobs in the files of another person's job to other nodes, as long as `files`
     /// exists.
-    #[doc(hidden)]
     pub fn serve_kept(&self, files: &Arc<KeptJob>) {
         let kept = &mut self.state.locked().kept;
         kept.retain(|other| other.strong_count() > 0);

@@ -53,7 +53,6 @@ impl Hashes {
     }
 
     /// Returns the same hashes for files that an earlier step may just have written.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_steps(self) -> Hashes {
         Hashes { skips_transient: true, ..self }

@@ -46,7 +46,6 @@ impl JobFiles {
 
 impl JobFiles {
     /// Adds the outputs that the job has at this moment, as its last ones.
-    #[doc(hidden)]
     pub fn with_outputs_of(self, saved: &SavedJob) -> Result<JobFiles, StoreError> {
         let outputs = match saved.read_outputs() {
             // The job was never opened.
@@ -58,19 +57,16 @@ impl JobFiles {
     }
 
     /// Returns the notes of [`Draft::set_notes`](super::Draft::set_notes), if the job has any.
-    #[doc(hidden)]
     pub fn notes(&self) -> Option<Vec<u8>> {
         whole::read(Path::new(&self.dir).join(NOTES), TABLE_BYTES).ok()
     }
 
     /// Reads the job's program.
-    #[doc(hidden)]
     pub fn program(&self) -> io::Result<Vec<u8>> {
         whole::read(Path::new(&self.dir).join(PROGRAM), bounds::PROGRAM_BYTES)
     }
 
     /// Opens the inputs and the outputs of the job, only for reading.
-    #[doc(hidden)]
     pub fn open(&self) -> Result<(Inputs, Outputs), StoreError> {
         let dir = Path::new(&self.dir);
         let manifest = &self.row.manifest.body;

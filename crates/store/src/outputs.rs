@@ -509,7 +509,6 @@ impl Outputs {
 impl Outputs {
     /// Returns the outputs in the folder `dir`, of which none is known before
     /// [`Outputs::add_part`].
-    #[doc(hidden)]
     pub fn mirror(dir: &Path, file: File, job: JobId, chunks: u32) -> Outputs {
         let entries = vec![OutputEntry::default(); chunks as usize];
         let index = OutputIndex { entries, ..OutputIndex::default() };
@@ -518,7 +517,6 @@ impl Outputs {
 
     /// Returns the pieces of a heavy output that have arrived, also in an earlier process, and its bytes once
     /// all have. Blocks. Fails with [`io::ErrorKind::FileTooLarge`] if too many outputs have never arrived.
-    #[doc(hidden)]
     pub fn arriving(&self, name: BlobRef) -> io::Result<(Arc<PartialBlob>, Blob)> {
         let (pieces, offset) = self.arriving.locked().open(name, || self.reserve(name.len))?;
         pieces.verify();
@@ -526,25 +524,21 @@ impl Outputs {
     }
 
     /// Forgets the pieces of a heavy output that is stored or needless. Blocks.
-    #[doc(hidden)]
     pub fn discard(&self, name: BlobRef) {
         self.arriving.locked().discard(name);
     }
 
     /// Returns the bytes that have arrived of the heavy outputs on their way, and their total length.
-    #[doc(hidden)]
     pub fn arrived(&self) -> (u64, u64) {
         self.arriving.locked().arrived()
     }
 
     /// Returns the outputs that became final after the first `skipped` ones.
-    #[doc(hidden)]
     pub fn part_after(&self, skipped: usize) -> IndexPart {
         self.index.locked().part_after(skipped)
     }
 
     /// Adds outputs that another process has stored and sealed.
-    #[doc(hidden)]
     pub fn add_part(&self, part: IndexPart) {
         self.index.locked().add_part(part);
         self.changed.notify_all();

@@ -231,7 +231,6 @@ fn write_parts(mut file: &File, mut parts: &mut [IoSlice<'_>], offset: u64) -> i
 
 impl PartialBlob {
     /// Waits until the stored pieces are safe on the disk.
-    #[doc(hidden)]
     pub fn sync(&self) -> io::Result<()> {
         let folder = self.paths[0].parent();
         self.paths.iter().try_for_each(|path| sync(path))?;
@@ -244,7 +243,6 @@ impl PartialBlob {
     /// # Errors
     /// Returns the system's error, and [`io::ErrorKind::FileTooLarge`] if the blob is too large for
     /// the exchange of pieces.
-    #[doc(hidden)]
     pub fn open(dir: &Path, name: BlobRef) -> io::Result<PartialBlob> {
         let blob = PartialBlob::create(dir, name)?;
         blob.verify();

@@ -72,7 +72,6 @@ impl Parts {
 
 impl Outputs {
     /// Begins the file for the parts of a chunk.
-    #[doc(hidden)]
     pub fn begin_parts(&self, chunk: u32) -> io::Result<Parts> {
         let dir = self.runs().dir().ok_or(io::ErrorKind::NotFound)?;
         let path = dir.join(name(chunk)).with_extension("new");
@@ -82,7 +81,6 @@ impl Outputs {
 
     /// Returns the outputs that stand for the `output` of a chunk: those of its parts if it is among
     /// [`Outputs::divided`], and otherwise the output itself. There is at least one.
-    #[doc(hidden)]
     pub fn standing_for(&self, chunk: u32, output: SealedOutput) -> io::Result<Vec<SealedOutput>> {
         let is_divided = output.failed && self.runs().divided.locked().contains(chunk);
         match self.runs().dir() {
@@ -92,7 +90,6 @@ impl Outputs {
     }
 
     /// Returns the outputs of the other parts of a chunk of which some parts have failed.
-    #[doc(hidden)]
     pub fn saved_of(&self, chunk: u32) -> io::Result<Vec<SealedOutput>> {
         let path = self.runs().dir().map(|dir| dir.join(name(chunk)).with_extension("some"));
         path.filter(|path| path.exists())
@@ -102,20 +99,17 @@ impl Outputs {
     /// Returns the chunks that were completed in parts when the outputs were opened, or when
     /// [`Outputs::look_for_parts`] was last called. So a reader has the parts of all chunks that it
     /// does not count as failed.
-    #[doc(hidden)]
     pub fn divided(&self) -> IntervalSet {
         self.runs().divided.locked().clone()
     }
 
     /// Adds the chunks that were completed in parts since. Reads the disk.
-    #[doc(hidden)]
     pub fn look_for_parts(&self) {
         let found = self.runs().dir().map(divided).unwrap_or_default();
         self.runs().divided.locked().union(&found);
     }
 
     /// Returns the chunks that have failed, and were not completed in parts either.
-    #[doc(hidden)]
     pub fn failed(&self) -> IntervalSet {
         self.given_up().difference(&self.divided())
     }

@@ -62,7 +62,7 @@ fn the_line_on_the_control_socket_runs_a_job() {
         serde_json::from_str::<Value>(&last).unwrap(),
         json!({ "event": "end", "ok": true })
     );
-    assert_eq!(machine.read("counts.txt"), "the bee\n");
+    assert_eq!(machine.read("counts.txt").trim_end(), "the bee");
 }
 
 /// The tests of this package use no library of the product, so `tests/inside` runs the example.

@@ -10,20 +10,19 @@ use essaim_store::{ProgramName, Programs};
 use super::{LIST_BYTES, Words, is_command, line, pasted, step, texts};
 use crate::args::definition;
 
-/// Verbs, each with the words that people try for it. A word can stand for several verbs, so these
-/// are no aliases.
-const SYNONYMS: [(&str, &[&str]); 25] = [
+/// Verbs, each with the words that people try for it. A word can stand for several verbs.
+const SYNONYMS: [(&str, &[&str]); 28] = [
     ("swarm leave", &["leave", "unpair"]),
-    ("stop", &["leave", "quit", "exit", "shutdown", "disconnect", "down"]),
-    ("join", &["start", "connect", "volunteer", "work", "worker", "up"]),
-    ("run", &["start", "map", "compute"]),
+    ("stop", &["finish", "leave", "quit", "exit", "shutdown", "disconnect", "down"]),
+    ("join", &["lend", "start", "connect", "volunteer", "work", "worker", "up"]),
+    ("run", &["submit", "start", "map", "compute"]),
     ("exec", &["execute", "step"]),
-    ("cancel", &["abort", "delete", "remove", "rm"]),
+    ("cancel", &["kill", "abort", "delete", "remove", "rm"]),
     ("uninstall", &["remove", "rm"]),
     ("swarm remove", &["remove", "kick"]),
     ("swarm rotate", &["rotate"]),
-    ("jobs", &["job", "queue"]),
-    ("peers", &["machines", "hosts", "workers", "members"]),
+    ("jobs", &["ls", "list", "ps", "job", "queue"]),
+    ("peers", &["nodes", "machines", "hosts", "workers", "members"]),
     ("top", &["watch", "monitor", "progress"]),
     ("logs", &["log"]),
     ("attach", &["wait", "fetch", "get", "continue"]),
@@ -31,6 +30,9 @@ const SYNONYMS: [(&str, &[&str]); 25] = [
     ("explain", &["why"]),
     ("status", &["info"]),
     ("pause", &["suspend"]),
+    ("resume", &["unpause"]),
+    ("clean", &["gc", "prune"]),
+    ("shell", &["completions"]),
     ("invite", &["share", "link"]),
     ("open", &["dashboard", "web", "ui"]),
     ("new", &["init", "create"]),

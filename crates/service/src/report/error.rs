@@ -44,7 +44,6 @@ impl Error {
     }
 
     /// Creates the error for a request for the outputs of an open job.
-    #[doc(hidden)]
     #[must_use]
     pub fn of_open_job(job: JobId) -> Error {
         let hint = "steps give their outputs to the commands that start them";
@@ -74,14 +73,12 @@ impl Error {
     }
 
     /// Makes the error stand for a command of the user that has ended with an exit status.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_status(self, status: u8) -> Error {
         Error { status: Some(status), ..self }
     }
 
     /// Returns the exit status for which the error stands.
-    #[doc(hidden)]
     #[must_use]
     pub fn status(&self) -> Option<u8> {
         self.status
@@ -107,7 +104,6 @@ impl Error {
     }
 
     /// Returns the error for a thread that cannot be started.
-    #[doc(hidden)]
     pub fn no_thread(error: impl Display) -> Error {
         Error::new(format!("cannot start a thread: {error}"), "raise `ulimit -u`")
     }

@@ -134,7 +134,6 @@ fn complete(cached: &CachedBlob, blob: Blob) -> io::Result<()> {
 
 impl BlobCache {
     /// Adds a small blob, which may be evicted at once. Blocks.
-    #[doc(hidden)]
     pub fn keep(self: &Arc<BlobCache>, payer: Option<AuthorId>, bytes: Bytes) -> io::Result<()> {
         let mut new = NewBlob::new(self, payer)?;
         new.add(&Blob::Memory(bytes))?;

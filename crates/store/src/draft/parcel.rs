@@ -38,7 +38,6 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
 
 impl Draft {
     /// Completes the draft for [`Draft::of_parcel`]. It is of no other use afterwards.
-    #[doc(hidden)]
     pub fn parcel(&mut self) -> io::Result<DraftParcel> {
         self.pages()?;
         self.pages.flush()?;
@@ -56,7 +55,6 @@ impl Draft {
     }
 
     /// Takes over a client's draft. Fails if this process does not see the client's input files.
-    #[doc(hidden)]
     pub fn of_parcel(home: &Home, parcel: DraftParcel) -> io::Result<Draft> {
         let DraftParcel { dir, files, contents } = parcel;
         if let Some((path, _)) = files.iter().find(|(path, id)| identity(path.as_ref()) != *id) {
@@ -70,7 +68,6 @@ impl Draft {
     }
 
     /// Keeps the draft in a folder from being swept while the returned file is open, although its client has died.
-    #[doc(hidden)]
     pub fn protect(folder: &Path) -> Option<File> {
         let pages = File::open(folder.join(PAGES)).ok()?;
         // The system may release the client's lock a moment after it has closed its connection.
@@ -84,7 +81,6 @@ impl Draft {
     }
 
     /// Deletes the drafts of clients that have died.
-    #[doc(hidden)]
     pub fn sweep(home: &Home) {
         for entry in fs::read_dir(home.jobs_dir()).into_iter().flatten().flatten() {
             let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();

@@ -20,7 +20,6 @@ fn needed_group(device: &Metadata) -> Option<Gid> {
 }
 
 /// True if the permissions of a device let programs read and write it, once their rules name it.
-#[doc(hidden)]
 pub fn can_use_device(path: &Path) -> bool {
     if replacement_of_root().is_none() {
         return File::options().read(true).write(true).open(path).is_ok();
