@@ -84,7 +84,6 @@ pub use self::socket::answer;
 pub use self::spec::{JobSpec, Options};
 pub use self::start::{follow, start};
 pub use self::table::TABLE;
-#[doc(hidden)]
 pub use self::tree_writer::TreeWriter;
 pub use self::used_files::{Purpose, UsedFiles, check_writable};
 pub use self::view::JobView;

@@ -79,7 +79,6 @@ impl Attaching {
     }
 
     /// Returns the place of the error with which a job of detached commands ends if one of them has failed.
-    #[doc(hidden)]
     #[must_use]
     pub fn failure(&self) -> Arc<OnceLock<Error>> {
         Arc::clone(&self.failure)

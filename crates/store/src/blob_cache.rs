@@ -87,7 +87,6 @@ impl CachedBlob {
 
 impl CachedBlob {
     /// Returns the same as [`CachedBlob::pieces`], with its type.
-    #[doc(hidden)]
     pub fn partial(&self) -> Arc<PartialBlob> {
         Arc::clone(&self.blob)
     }
@@ -514,20 +513,17 @@ impl BlobCache {
 
 impl BlobCache {
     /// Makes this the cache of a node in a private swarm, whose authors share all space and all blobs.
-    #[doc(hidden)]
     pub fn for_private_swarm(mut self, swarm: Option<[u8; 32]>) -> BlobCache {
         self.budget.private = swarm;
         self
     }
 
     /// True if a job of `author` would find at least a part of the blob `name`.
-    #[doc(hidden)]
     pub fn has_for(&self, author: AuthorId, name: BlobRef) -> bool {
         self.contains(name) && self.is_for(Some(author), name)
     }
 
     /// Returns the space that the budget and the disk itself have for the data of `payer`, in bytes.
-    #[doc(hidden)]
     pub fn room_for(&self, payer: Option<AuthorId>) -> u64 {
         let on_disk = self.free_bytes().saturating_add(self.idle_bytes.load(Ordering::Relaxed));
         payer.map_or(on_disk, |author| self.left_for(author).min(on_disk))
@@ -535,7 +531,6 @@ impl BlobCache {
 
     /// Returns the bytes that have arrived of the incomplete heavy blobs in use by `payer`, and their
     /// total length.
-    #[doc(hidden)]
     pub fn arriving(&self, payer: Option<AuthorId>) -> (u64, u64) {
         let all: Vec<_> = self.heavy_in_use.locked().iter().filter_map(Weak::upgrade).collect();
         let heavy = all.iter().filter(|cached| cached.space.payer == payer);

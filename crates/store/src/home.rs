@@ -364,7 +364,6 @@ impl Home {
     ///
     /// # Errors
     /// Returns [`HomeError::InUse`] if a node has the home.
-    #[doc(hidden)]
     pub fn check_free(dir: &Path) -> Result<(), HomeError> {
         let is_used =
             dir.join(LOCK).exists() && matches!(Lock::take(dir, Holder::Visitor), Ok(None));
@@ -375,20 +374,17 @@ impl Home {
     ///
     /// # Errors
     /// Returns an error if the database cannot be created.
-    #[doc(hidden)]
     pub fn in_memory(&self) -> Result<Home, StoreError> {
         let store = Arc::new(Store::of(database_file::in_memory()?)?);
         Ok(Home { dir: self.dir.clone(), store, refused: None, lock: Arc::clone(&self.lock) })
     }
 
     /// True if the disk, or the user's quota, has no room for the database to grow.
-    #[doc(hidden)]
     pub fn is_full(&self) -> bool {
         database_file::is_full_at(&self.dir)
     }
 
     /// Works as [`Home::peers_dir`] does, for a home that may be in use.
-    #[doc(hidden)]
     pub fn peers_dir_of(home: &Path) -> PathBuf {
         home.join(PEERS)
     }
@@ -398,7 +394,6 @@ impl Home {
     ///
     /// # Errors
     /// Returns the errors of [`Home::open`].
-    #[doc(hidden)]
     pub fn visit(dir: &Path) -> Result<Home, HomeError> {
         Home::open_locked(dir, Home::lock(dir, Holder::Visitor)?, &mut Disk::default())
     }
@@ -407,7 +402,6 @@ impl Home {
     ///
     /// # Errors
     /// Returns the errors of [`Home::open_default`].
-    #[doc(hidden)]
     pub fn visit_default() -> Result<Home, HomeError> {
         Home::default_by(Home::visit)
     }

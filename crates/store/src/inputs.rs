@@ -359,7 +359,6 @@ impl Inputs {
 
 impl Inputs {
     /// Calls `each` with the index of each chunk that `is_wanted`, and with all blobs of its own. Blocks.
-    #[doc(hidden)]
     pub fn for_each_chunk(
         &self,
         is_wanted: impl Fn(u32) -> bool,
@@ -386,19 +385,16 @@ impl Inputs {
     }
 
     /// Describes an input file that was found changed while it was being sent, behind a chunk that needs it.
-    #[doc(hidden)]
     pub fn changed_file(&self) -> Option<(u32, &str)> {
         self.unsendable.get().map(|(chunk, fault)| (*chunk, fault.as_str()))
     }
 
     /// Returns the hashes of the home in which the job is.
-    #[doc(hidden)]
     pub fn hashes(&self) -> Hashes {
         Hashes::of(self.dir.ancestors().nth(2).unwrap_or(&self.dir))
     }
 
     /// Returns what [`Draft::set_cutting`](super::Draft::set_cutting) has stored.
-    #[doc(hidden)]
     pub fn cutting(&self) -> Option<Vec<u8>> {
         whole::read(self.dir.join(CUTTING), TABLE_BYTES).ok()
     }

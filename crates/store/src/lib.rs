@@ -10,7 +10,6 @@ mod blob_cache;
 mod blobs;
 mod cache_lookup;
 mod checked_file;
-#[doc(hidden)]
 pub mod checkpoints;
 mod chunk_sizes;
 mod clean;
@@ -74,7 +73,6 @@ pub use http_files::{HttpFiles, Upload, UploadNames};
 pub use inputs::{FileNumber, Inputs, TextPart};
 pub use job_files::JobFiles;
 pub use job_outcomes::{OUTCOME_BYTES, StoredOutcome};
-#[doc(hidden)]
 pub use keepers::{read_hosts, write_hosts};
 pub use keepers::{read_keepers, write_keepers};
 pub use kept_job::{HeaderKey, KeptJob};

@@ -271,7 +271,6 @@ impl SavedJob {
 
 impl SavedJob {
     /// Works as [`SavedJob::reuse`] does. A job that `is_fresh` only continues a stopped one.
-    #[doc(hidden)]
     pub fn take_earlier(&self, is_fresh: bool) -> Result<u32, StoreError> {
         let manifest = &self.row.manifest.body;
         cache_lookup::look_up(&self.home, &self.store, self.id, &self.dir, manifest, is_fresh)
@@ -279,31 +278,26 @@ impl SavedJob {
     }
 
     /// Returns the share of wrong results that the job's user has asked it to stay below.
-    #[doc(hidden)]
     pub fn wrong_below(&self) -> Option<f64> {
         super::runs::wrong_below(&self.dir)
     }
 
     /// Returns the chunks that were completed in parts.
-    #[doc(hidden)]
     pub fn divided(&self) -> IntervalSet {
         super::runs::divided(&self.dir)
     }
 
     /// True if the job only serves another one.
-    #[doc(hidden)]
     pub fn is_auxiliary(&self) -> bool {
         self.row.manifest.body.is_auxiliary()
     }
 
     /// True if a command line has submitted the job.
-    #[doc(hidden)]
     pub fn is_of_command(&self) -> bool {
         self.row.manifest.body.description.is_of_command
     }
 
     /// Replaces the notes of an unfinished job in a home that may be in use.
-    #[doc(hidden)]
     pub fn replace_notes(home: &Path, job: JobId, notes: &[u8]) -> io::Result<()> {
         private_files::replace(&job_dir(home, job).join(NOTES), notes)
     }

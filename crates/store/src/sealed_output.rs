@@ -95,7 +95,6 @@ impl Written {
 
 impl SealedOutput {
     /// Opens the file with the output of a step. The file does not name its worker.
-    #[doc(hidden)]
     pub fn of_step(path: &Path) -> io::Result<SealedOutput> {
         SealedOutput::in_file(File::open(path)?)
     }
@@ -111,7 +110,6 @@ impl SealedOutput {
 
     /// Works as [`SealedOutput::written`] does. Also returns the tree of the files, which is empty unless
     /// the job has trees.
-    #[doc(hidden)]
     pub fn written_tree(&self) -> io::Result<(Written, Tree)> {
         if self.failed { Ok(Default::default()) } else { parts(&self.bytes) }
     }
@@ -129,7 +127,6 @@ impl SealedOutput {
     }
 
     /// Returns the [ending](ENDING) in the output of a native step.
-    #[doc(hidden)]
     pub fn ending(&self) -> io::Result<Option<Blob>> {
         Ok(entries(&self.bytes)?
             .into_iter()
@@ -138,7 +135,6 @@ impl SealedOutput {
     }
 
     /// Returns the encoded changes in the output of a chunk with files on demand, if it has made any, and the changed files.
-    #[doc(hidden)]
     pub fn changes(&self) -> io::Result<Option<(Blob, Vec<Blob>)>> {
         let all = if self.failed { Vec::new() } else { entries(&self.bytes)? };
         let list =
