@@ -17,7 +17,7 @@ use toml::{Table, Value};
 
 use super::options::{DataOption, InputOptions, RunOptions};
 use super::row::{Case, Change, Given, OptionKind, Row};
-use super::spec::{JobSpec, Options, current};
+use super::spec::{JobSpec, Options};
 use super::table::TABLE;
 use super::{native, values};
 use crate::describe::ALLOW_BROWSERS;
@@ -84,8 +84,7 @@ impl Settings {
     /// Returns the setting of an option of `essaim run`.
     #[must_use]
     pub fn of_run(&self, name: &str) -> Option<&Value> {
-        let run = self.table.get("run")?.as_table()?;
-        run.iter().find(|(key, _)| current(key) == name).map(|(_, value)| value)
+        self.table.get("run")?.get(name)
     }
 
     /// True if a job with the options `given` has a native program.
@@ -207,7 +206,7 @@ impl Given {
     /// # Errors
     /// Returns an error if there is no such option, or if the value is wrong.
     pub fn parse(&mut self, name: &str, value: &Value) -> Result<(), Error> {
-        let Some(row) = TABLE.iter().find(|row| row.name == current(name)) else {
+        let Some(row) = TABLE.iter().find(|row| row.name == name) else {
             let names: Vec<&str> = TABLE.iter().map(|row| row.name).collect();
             let hint = format!("the options are {}", names.join(", "));
             let message = format!("a job has no option `{}`", printable_line(name));
@@ -365,7 +364,7 @@ mod tests {
 
     #[test]
     fn the_spec_comes_before_the_settings_and_replaces_their_lists() {
-        let settings = "[run]\ncopies = 3\nretries = 4\noutput = '1KiB'\nenv = ['A=1', 'B=2']";
+        let settings = "[run]\ncopies = 3\nretries = 4\nmax-output = '1KiB'\nenv = ['A=1', 'B=2']";
         let spec = JobSpec::new("p").option("copies", 5).option("copies", 2).option("env", "C=3");
         let run = complete(settings, spec).unwrap();
         assert_eq!((run.copies, run.retries, run.limits.output_bytes), (2, 4, 1_024));

@@ -113,7 +113,7 @@ impl Options {
     /// True if a job has an option with this name.
     #[must_use]
     pub fn has(name: &str) -> bool {
-        TABLE.iter().any(|row| row.name == current(name))
+        TABLE.iter().any(|row| row.name == name)
     }
 
     /// True if the last value of a switch is `true`.
@@ -135,9 +135,4 @@ impl Options {
     pub fn extend(&mut self, other: Options) {
         self.0.extend(other.0);
     }
-}
-
-/// Returns the present name of an option.
-pub fn current(name: &str) -> &str {
-    if name == "output" { "max-output" } else { name }
 }
