@@ -200,9 +200,7 @@ impl Node {
         });
         BlobSource::shared(&self.blobs, &self.net, holders, None)
     }
-}
 
-impl Node {
     /// Submits a job, or continues a saved one as [`Node::submit_or_find`] finds it.
     pub async fn submit_or_attach(
         &self,
