@@ -6,6 +6,7 @@
 
 #[path = "../../fuzz/src/allocation.rs"]
 mod allocation;
+mod encodings;
 mod lengths;
 mod seeds;
 #[path = "../../fuzz/src/targets.rs"]
