@@ -445,7 +445,8 @@ fn is_only_home(dir: &Path) -> bool {
 /// node deletes whatever it does not know in its folders.
 fn foreign(dir: &Path) -> Option<PathBuf> {
     let names = [JOBS, BLOBS, HASHES, LOGS, PAST, CONTROL, HTTP];
-    let found = names.iter().map(|name| dir.join(name)).find(|path| path.exists())?;
+    let names = names.into_iter().chain(migration::OLD_CACHES);
+    let found = names.map(|name| dir.join(name)).find(|path| path.exists())?;
     // Another process may be creating the home at this moment. It creates the lock first.
     let is_home = dir.join(LOCK).exists() || dir.join(STORE).exists();
     (!is_home).then_some(found)

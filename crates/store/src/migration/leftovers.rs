@@ -11,8 +11,8 @@ use crate::KeptJob;
 use crate::layout::{BLOBS, JOBS, PAST, jobs_in};
 
 /// Folders of caches. The software that all homes share stays: unfinished jobs read it in place.
+pub(crate) const OLD_CACHES: [&str; 2] = [OLD_BLOBS, "hashes"];
 const OLD_BLOBS: &str = "blobs";
-const OLD_HASHES: &str = "hashes";
 
 /// Carries the cached blobs over if the home `home` keeps jobs of absent authors, which cannot go on without their data.
 pub(super) fn keep_blobs_of_kept_jobs(home: &Path, disk: &mut Disk) -> io::Result<()> {
@@ -25,7 +25,7 @@ pub(super) fn keep_blobs_of_kept_jobs(home: &Path, disk: &mut Disk) -> io::Resul
 
 /// Deletes the old files in the home `home`, whose rows are converted. A file that cannot be deleted only takes room.
 pub(super) fn delete(home: &Path, disk: &mut Disk) {
-    let mut paths = vec![home.join(OLD_BLOBS), home.join(OLD_HASHES)];
+    let mut paths = Vec::from(OLD_CACHES.map(|name| home.join(name)));
     for parent in [JOBS, PAST].map(|name| home.join(name)) {
         for job in jobs_in(&parent) {
             let names = MARKERS.into_iter().chain([OLD_BACKUP, OLD_ROW]);

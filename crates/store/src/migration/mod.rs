@@ -31,6 +31,7 @@ pub(super) use self::backups::files_of_job;
 pub(super) use self::disk::Disk;
 pub(super) use self::jobs::convert as convert_database;
 pub(super) use self::kept::{OLD_VERSION as OLD_KEPT_VERSION, header as kept_header};
+pub(super) use self::leftovers::OLD_CACHES;
 pub(super) use self::manifest::settle;
 use super::database::version_of;
 use super::error::unless_full;

@@ -331,6 +331,16 @@ fn the_files_of_a_job_are_known_before_its_home_is_converted() {
 }
 
 #[test]
+fn a_folder_of_the_user_with_the_name_of_an_old_cache_is_not_deleted() {
+    for name in ["blobs", "hashes"] {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join(name)).unwrap();
+        assert!(matches!(Home::open(dir.path()), Err(HomeError::Foreign(_))));
+        assert!(dir.path().join(name).exists());
+    }
+}
+
+#[test]
 fn a_home_is_not_converted_under_a_node() {
     let (_dir, home) = unpack(LATEST);
     let before = files(&home);
