@@ -17,7 +17,7 @@ use crate::report::Error;
 use crate::{blocking, client, socket};
 
 pub use crate::messages::LendingRequest;
-pub use crate::socket::{Connection, FirstLine, refusal, send_end, send_line};
+pub use crate::socket::{Connection, FirstLine, Stop, Stopped, refusal, send_end, send_line};
 pub use crate::status::{JobLending, JobSummary, Lending, NodeStatus};
 
 /// Checks that no node of another version runs in a home. One that does not answer soon passes.
