@@ -61,7 +61,7 @@ fn only_chunks_that_have_not_read_their_seed_are_reused() {
     assert_eq!(mixed, [0, 2]);
     // The mark in an output is no file of the program.
     let results = world.dir.path().join("results");
-    run(command(&world, "::: r").arg("--results").arg(&results), b"").well();
+    run(command(&world, "--results").arg(&results).args([":::", "r"]), b"").well();
     assert_eq!(std::fs::read_dir(results).unwrap().count(), 1);
 }
 
