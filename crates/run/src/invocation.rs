@@ -24,8 +24,6 @@ use crate::used_files::{Purpose, UsedFiles};
 
 /// File name of the Python interpreter in essaim's data folder.
 const INTERPRETER: &str = "python.wasm";
-/// Environment variable with the seed of Python's hash tables.
-const HASH_SEED: &str = "PYTHONHASHSEED";
 /// Files and folders with the source code of a Rust program, in its folder.
 const CRATE: [&str; 4] = ["Cargo.toml", "Cargo.lock", "build.rs", "src"];
 /// Hint for an input file that does not exist.
@@ -215,10 +213,6 @@ impl Invocation {
         let name = script.file_name().unwrap_or_default().to_string_lossy().into_owned();
         // Bytecode that Python writes to a file (without `-B`) is lost at the end of each chunk.
         options.args.splice(0..0, ["-B".to_owned(), format!("/{name}")]);
-        // Otherwise Python reads random bytes at each start, and no result is reused.
-        if options.env.iter().chain(&self.chunk_env).all(|(name, _)| name != HASH_SEED) {
-            options.env.push((HASH_SEED.to_owned(), "1".to_owned()));
-        }
         self.script = Some(compile::name(&script));
         options.data.push(DataOption { name: Some(name), file: script });
         Ok(())
