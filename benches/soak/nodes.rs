@@ -38,12 +38,12 @@ pub fn apart(world: &World, name: &str, verb: &str) -> Command {
 /// An honest node.
 struct Node {
     worker: Worker,
-    place: Place,
+    place: SoakedNode,
 }
 
 /// Process and home of a node.
 #[derive(Clone)]
-struct Place {
+struct SoakedNode {
     process: String,
     home: PathBuf,
 }
@@ -65,7 +65,7 @@ impl Nodes {
             let worker = Worker::start(join);
             let process = worker.process().to_string();
             let home = world.dir.path().join(name).join("home");
-            nodes.push(Node { worker, place: Place { process, home } });
+            nodes.push(Node { worker, place: SoakedNode { process, home } });
         }
         Nodes(nodes)
     }
@@ -119,7 +119,7 @@ pub struct Meter {
 impl Meter {
     pub fn start(nodes: &Nodes, began: Instant) -> Meter {
         let (stop, stopped) = sync_channel(1);
-        let places: Vec<Place> = nodes.0.iter().map(|node| node.place.clone()).collect();
+        let places: Vec<SoakedNode> = nodes.0.iter().map(|node| node.place.clone()).collect();
         let thread = std::thread::spawn(move || {
             let mut samples = Vec::new();
             while stopped.recv_timeout(MEASURED_EVERY) == Err(RecvTimeoutError::Timeout) {
@@ -137,7 +137,7 @@ impl Meter {
     }
 }
 
-fn measure(places: &[Place], at: Duration) -> Sample {
+fn measure(places: &[SoakedNode], at: Duration) -> Sample {
     let memory = |of: fn(&str) -> Option<u64>| {
         places.iter().filter_map(|place| of(&place.process)).collect()
     };
@@ -151,7 +151,7 @@ fn measure(places: &[Place], at: Duration) -> Sample {
 
 /// Returns the disk space that a node uses for other people, in bytes. It includes files that the
 /// node has opened and removed from their folder.
-fn disk_bytes(Place { process, home }: &Place) -> u64 {
+fn disk_bytes(SoakedNode { process, home }: &SoakedNode) -> u64 {
     let Ok(about) = fs::metadata(home) else { return 0 };
     let open = fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
     let mut seen = HashSet::new();

@@ -21,7 +21,7 @@ pub type ArchivePath = Text<{ bounds::PATH_BYTES }>;
 
 /// File or empty folder in an archive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct ArchiveEntry {
     /// Path of the file, for example `model/weights.bin`. The path of an empty folder ends with a
     /// slash.
     pub path: ArchivePath,
@@ -32,7 +32,7 @@ pub struct Entry {
 /// List of the files in an archive, in the order of their contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Index(
-    #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::DATA_FILES }>")] pub Vec<Entry>,
+    #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::DATA_FILES }>")] pub Vec<ArchiveEntry>,
 );
 
 impl Index {

@@ -1,7 +1,7 @@
 //! Steps: chunks with a command line and files of their own, which an author pushes into an open job.
 //!
 //! The manifest of an open job has all that its steps share: the program, its software and its resources. Its table is
-//! empty. Each step is a further chunk, whose [`Entry`] the author sends with the order to run it.
+//! empty. Each step is a further chunk, whose [`StepEntry`] the author sends with the order to run it.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub const STEPS_PER_JOB: u32 = 1 << 20;
 pub const LONG: Duration = Duration::from_secs(10);
 /// Time for which the result of such a step waits for its author.
 pub const STEP_KEPT: Duration = Duration::from_secs(24 * 3_600);
-/// Maximum length of an encoded [`Entry`], in bytes.
+/// Maximum length of an encoded [`StepEntry`], in bytes.
 pub const ENTRY_BYTES: usize = 1 << 20;
 /// Maximum number of a step's arguments, of its outputs, and of its logs.
 pub const WORDS: usize = 16_384;
@@ -70,7 +70,7 @@ impl Step {
 
 /// All that a member gets to run a step. It takes the place of a row in the chunk table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct StepEntry {
     /// Command line and outputs.
     pub step: Step,
     /// Standard input.

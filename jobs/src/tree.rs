@@ -37,7 +37,7 @@ pub struct Tree {
     pub blobs: Vec<BlobRef>,
     /// Entries, in the order of their contents in the tree's blob.
     #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::DATA_FILES }>")]
-    pub entries: Vec<Entry>,
+    pub entries: Vec<TreeEntry>,
     /// Beginnings of paths that the user has typed and that no chunk can have, each with its replacement.
     #[serde(deserialize_with = "bounds::seq::<_, _, MOVED>")]
     pub moved: Vec<(ArchivePath, ArchivePath)>,
@@ -45,7 +45,7 @@ pub struct Tree {
 
 /// File, empty folder or link in a tree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct TreeEntry {
     /// Path from the program's root folder on.
     pub path: ArchivePath,
     /// Number that is greater for an older file. It keeps the order of the times, and reveals none.
@@ -93,7 +93,7 @@ impl Tree {
         times.sort_unstable();
         let entry = |(path, time, kind): (String, T, Kind<()>)| {
             let age = (times.len() - times.partition_point(|other| *other <= time)) as u64;
-            Some(Entry {
+            Some(TreeEntry {
                 path: path.try_into().ok()?,
                 age,
                 kind: kind.map(|()| Content::Packed(0)),
@@ -117,7 +117,7 @@ impl Tree {
     /// Returns the error of `read`, or [`io::ErrorKind::InvalidData`] if the tree is malformed.
     pub fn read(len: u64, read: impl Fn(u64, u64) -> io::Result<Bytes>) -> io::Result<Tree> {
         let (tree, packed): (Tree, u64) = archive::read_end(len, read)?;
-        let add = |sum: u64, entry: &Entry| match &entry.kind {
+        let add = |sum: u64, entry: &TreeEntry| match &entry.kind {
             Kind::File(Content::Packed(len), _) => sum.checked_add(*len),
             Kind::File(Content::Blob(at), _) => tree.blobs.get(usize::from(*at)).map(|_| sum),
             Kind::Folder => Some(sum),
@@ -258,7 +258,7 @@ mod tests {
 
     fn is_read(entries: &[(&str, Kind<Content>)], packed: usize) -> bool {
         let entry =
-            |(at, kind): &(&str, Kind<_>)| Entry { path: path(at), age: 0, kind: kind.clone() };
+            |(at, kind): &(&str, Kind<_>)| TreeEntry { path: path(at), age: 0, kind: kind.clone() };
         let tree = Tree { entries: entries.iter().map(entry).collect(), ..Tree::default() };
         let blob = Bytes::from([vec![0; packed], tree.to_end()].concat());
         let read = |at: u64, len: u64| Ok(blob.slice(at as usize..(at + len) as usize));

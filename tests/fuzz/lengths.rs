@@ -8,7 +8,7 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use coordinator_free::message::{Heartbeat, Message};
-use essaim_jobs::step::{Entry, Preview};
+use essaim_jobs::step::{Preview, StepEntry};
 use essaim_jobs::tree::TreeRef;
 use essaim_jobs::{
     BlobId, BlobRef, ChunkInput, Leaf, Manifest, Mount, Page, Receipt, Results, Signed, WireError,
@@ -110,8 +110,8 @@ fn of_page(Page(inputs): &mut Page) -> Lengths<'_> {
     of_inputs(inputs)
 }
 
-fn of_step(entry: &mut Entry) -> Lengths<'_> {
-    let Entry { step: _, input, tree: TreeRef { tree, blobs: _, bytes: _ } } = entry;
+fn of_step(entry: &mut StepEntry) -> Lengths<'_> {
+    let StepEntry { step: _, input, tree: TreeRef { tree, blobs: _, bytes: _ } } = entry;
     of_inputs([input, tree])
 }
 

@@ -7,7 +7,7 @@ use coordinator_free::message::{
     Ban, Close, Contact, Heartbeat, Load, Message, Reason, Record, Seal,
 };
 use essaim_guest::codec;
-use essaim_jobs::archive::{Entry, Index};
+use essaim_jobs::archive::{ArchiveEntry, Index};
 use essaim_jobs::as_here::AsHere;
 use essaim_jobs::bounds::Text;
 use essaim_jobs::logs::{Piece, Pieces};
@@ -155,14 +155,14 @@ fn trees() -> Vec<Vec<u8>> {
         ("d", Kind::Folder),
         ("e", Kind::File(Content::Blob(0), false)),
     ];
-    let entries = entries.map(|(at, kind)| tree::Entry { path: path(at), age: 7, kind }).into();
+    let entries = entries.map(|(at, kind)| tree::TreeEntry { path: path(at), age: 7, kind }).into();
     let tree =
         Tree { blobs: vec![BlobRef::of(b"e")], entries, moved: vec![(path("/a/"), path("./a/"))] };
     vec![Tree::default().to_end(), [b"abc".to_vec(), tree.to_end()].concat()]
 }
 
 fn archives() -> [Index; 4] {
-    let entry = |path: &str, len| Entry { path: path.to_owned().try_into().unwrap(), len };
+    let entry = |path: &str, len| ArchiveEntry { path: path.to_owned().try_into().unwrap(), len };
     [
         Index::default(),
         Index(vec![entry("a", 3)]),
@@ -172,7 +172,7 @@ fn archives() -> [Index; 4] {
 }
 
 fn outputs() -> Vec<Vec<u8>> {
-    let entry = |path: &str, len| Entry { path: path.to_owned().try_into().unwrap(), len };
+    let entry = |path: &str, len| ArchiveEntry { path: path.to_owned().try_into().unwrap(), len };
     let with = |contents: &[u8], entries| {
         let text = &b"a text\n"[..];
         [text, contents, &Index(entries).to_end(), &to_tail(text.len() as u64)].concat()
@@ -319,11 +319,15 @@ pub fn messages() -> Vec<Message> {
     ]
 }
 
-pub fn step() -> step::Entry {
+pub fn step() -> step::StepEntry {
     let words = vec!["a b".to_owned(), String::new()];
     let input = ChunkInput::Blob(BlobRef::of(b"in"));
     let step = Step { argv: words.clone(), outputs: words, ..Step::default() };
-    step::Entry { step, input: input.clone(), tree: TreeRef { tree: input, blobs: 1, bytes: 9 } }
+    step::StepEntry {
+        step,
+        input: input.clone(),
+        tree: TreeRef { tree: input, blobs: 1, bytes: 9 },
+    }
 }
 
 fn text<const BYTES: usize>(text: &str) -> Text<BYTES> {

@@ -4,7 +4,8 @@ use essaim_jobs::{BlobRef, ChunkIndex, JobId, encode};
 use essaim_os::file::{Attributes, Form, Moment};
 use essaim_view::changes::{Change, Changes, Left, Time};
 use essaim_view::wire::{
-    Answer, Content, Entry, Fact, Facts, Inquiry, Paths, Question, Refusal, Setting, Subject, Use,
+    Answer, Content, Fact, Facts, FolderEntry, Inquiry, Paths, Question, Refusal, Setting, Subject,
+    Use,
 };
 
 const FILE: Attributes = Attributes {
@@ -31,8 +32,10 @@ pub fn inquiries() -> Vec<Vec<u8>> {
 }
 
 pub fn answers() -> Vec<Vec<u8>> {
-    let link =
-        Entry { attributes: Attributes { form: Form::Link, ..FILE }, target: Some("../b".into()) };
+    let link = FolderEntry {
+        attributes: Attributes { form: Form::Link, ..FILE },
+        target: Some("../b".into()),
+    };
     let setting = Setting {
         variables: vec![("A".into(), "1".into())],
         own: vec!["/work".into()],

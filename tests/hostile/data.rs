@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use essaim_jobs::MountKind;
-use essaim_jobs::archive::{Entry, Index};
+use essaim_jobs::archive::{ArchiveEntry, Index};
 use essaim_test_support::{until, until_every};
 use essaim_worker::{DataFile, Failure};
 
@@ -18,7 +18,8 @@ const NOTHING: &str = r#"(module (memory (export "memory") 1) (func (export "_st
 /// Returns an archive of `count` empty folders. They are in a folder at the given depth.
 fn folders(count: usize, depth: usize) -> Vec<DataFile> {
     let above = "a/".repeat(depth);
-    let entry = |number| Entry { path: format!("{above}{number}/").try_into().unwrap(), len: 0 };
+    let entry =
+        |number| ArchiveEntry { path: format!("{above}{number}/").try_into().unwrap(), len: 0 };
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(&Index((0..count).map(entry).collect()).to_end()).unwrap();
     vec![DataFile::of(MountKind::Archive, Arc::new(file)).unwrap()]

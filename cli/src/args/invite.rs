@@ -8,7 +8,7 @@ use clap::{Arg, Args};
 use essaim_node::card::{ABOUT_BYTES, NAME_BYTES};
 
 use super::values::lifetime;
-use crate::invite::{Place, Terms};
+use crate::invite::{Listening, Terms};
 
 /// Options that invite volunteers to work for a node.
 #[derive(Debug, Clone, Default, Args)]
@@ -61,7 +61,7 @@ struct LinkArgs {
     invite_local: bool,
     /// Wait for volunteers at [IP:]PORT [default: a free port]
     #[arg(long, value_name = "ADDR", value_parser = place, hide_short_help = true)]
-    invite_at: Option<Place>,
+    invite_at: Option<Listening>,
     /// Begin the link with the URL of a proxy, as for TLS
     ///
     /// This needs --invite-at, whose IP address is then 127.0.0.1 by default. The proxy must pass
@@ -131,7 +131,7 @@ pub fn text<const N: usize>(text: &str) -> Result<String, String> {
     if (1..=N).contains(&text.len()) { Ok(text) } else { Err(format!("write from 1 to {N} bytes")) }
 }
 
-fn place(text: &str) -> Result<Place, String> {
+fn place(text: &str) -> Result<Listening, String> {
     let whole = text.parse().map(|address: SocketAddr| (Some(address.ip()), address.port()));
     let hint = "write a port, such as 8000, or an IP address with a port, such as 192.168.1.5:8000";
     whole.or_else(|_| text.parse().map(|port| (None, port))).map_err(|_| hint.to_owned())

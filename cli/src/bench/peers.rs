@@ -18,7 +18,7 @@ use essaim_service::Service;
 use tokio::task::block_in_place;
 
 use super::observe::{Observed, observe};
-use super::peers_report::{Machine, Report, Run, Workload};
+use super::peers_report::{Machine, PeersTrial, Report, Workload};
 use super::swarm::{job_of, scratch_home};
 use crate::args::bench::{Bench, Own};
 use crate::console::Console;
@@ -244,7 +244,7 @@ impl Trial<'_> {
             work = work_of(&observation);
             let working = chosen.iter().filter(|machine| work.contains_key(&machine.node)).count();
             let peers = [peers, working as u16];
-            runs.push(Run::new(peers, took(&observation), bottleneck, runs.first()));
+            runs.push(PeersTrial::new(peers, took(&observation), bottleneck, runs.first()));
         }
         Ok(Workload::new(name, runs, &work, self.node.net().node(), machines))
     }

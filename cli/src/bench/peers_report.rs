@@ -59,7 +59,7 @@ impl Machine {
 pub struct Workload {
     name: String,
     /// Runs with more and more peers. The first one has none.
-    runs: Vec<Run>,
+    runs: Vec<PeersTrial>,
     /// Work of each machine in the last run, in the order of [`Report::machines`].
     shares: Vec<Share>,
     /// Time on this machine alone from which on the peers pay; `None` if they never do.
@@ -68,7 +68,7 @@ pub struct Workload {
 
 /// Job on this machine and a number of peers.
 #[derive(Serialize)]
-pub struct Run {
+pub struct PeersTrial {
     peers: u16,
     /// Number of these peers whose results were used.
     working: u16,
@@ -77,18 +77,18 @@ pub struct Run {
     bottleneck: Option<Bottleneck>,
 }
 
-impl Run {
+impl PeersTrial {
     /// Creates a run that has taken the time `took`. The numbers are the peers that were invited,
     /// and those that have worked. `alone` is the run without peers.
     pub fn new(
         [peers, working]: [u16; 2],
         took: Duration,
         bottleneck: Option<Bottleneck>,
-        alone: Option<&Run>,
-    ) -> Run {
+        alone: Option<&PeersTrial>,
+    ) -> PeersTrial {
         let seconds = took.as_secs_f64();
         let speedup = alone.map_or(1.0, |alone| alone.seconds / seconds);
-        Run { peers, working, seconds, speedup, bottleneck }
+        PeersTrial { peers, working, seconds, speedup, bottleneck }
     }
 }
 
@@ -107,7 +107,7 @@ impl Workload {
     /// run. `me` is this machine's node.
     pub fn new(
         name: String,
-        runs: Vec<Run>,
+        runs: Vec<PeersTrial>,
         work: &BTreeMap<NodeId, (u32, Duration)>,
         me: NodeId,
         machines: &[Machine],
@@ -166,7 +166,7 @@ impl Workload {
     fn text(&self, machines: &[Machine]) -> String {
         let time = |seconds| running_time(Duration::from_secs_f64(seconds));
         let mut text = " others  working       time  speed-up  limit\n".to_owned();
-        for Run { peers, working, seconds, speedup, bottleneck } in &self.runs {
+        for PeersTrial { peers, working, seconds, speedup, bottleneck } in &self.runs {
             let limit = bottleneck.map(|bottleneck| bottleneck.cause()).unwrap_or_default();
             text +=
                 format!("  {peers:5} {working:8} {:>10} {speedup:8.2}×  {limit}", time(*seconds))
@@ -224,8 +224,9 @@ mod tests {
             bytes_per_second: 1,
         }];
         let pays = |working| {
-            let alone = Run::new([0, 0], Duration::from_secs(2), None, None);
-            let together = Run::new([1, working], Duration::from_secs(1), None, Some(&alone));
+            let alone = PeersTrial::new([0, 0], Duration::from_secs(2), None, None);
+            let together =
+                PeersTrial::new([1, working], Duration::from_secs(1), None, Some(&alone));
             let runs = vec![alone, together];
             Workload::new(String::new(), runs, &BTreeMap::new(), me, &machines).pays_from_seconds
         };

@@ -14,13 +14,13 @@ use utoipa::ToSchema;
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Place at which a node waits for browsers: a port, and perhaps an address.
-pub type Place = (Option<IpAddr>, u16);
+pub type Listening = (Option<IpAddr>, u16);
 
 /// Conditions of a link. Those that are `None` or false stay as they are, or have their defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Terms {
-    pub at: Option<Place>,
+    pub at: Option<Listening>,
     /// Address of a proxy, without a slash at the end.
     pub url: Option<String>,
     pub lifetime: Option<Duration>,

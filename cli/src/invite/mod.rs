@@ -29,7 +29,7 @@ use crate::format::count;
 
 pub use self::consent::may_search;
 pub use self::inviter::start;
-pub use self::link::{Invitation, Link, Place, Terms, Wish};
+pub use self::link::{Invitation, Link, Listening, Terms, Wish};
 pub use self::notices::{report, report_work, time_left};
 
 /// Sends a request to the node in a home. Returns `None` if no node there can invite volunteers.

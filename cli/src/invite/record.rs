@@ -9,7 +9,7 @@ use essaim_node::{Card, Giver, Givers};
 use essaim_store::PeopleFiles;
 use serde::{Deserialize, Serialize};
 
-use super::link::{Link, Place, Terms};
+use super::link::{Link, Listening, Terms};
 use super::thanks::{self, Picture};
 use crate::fail::{Fail, cannot};
 
@@ -29,7 +29,7 @@ pub(super) struct Record {
     pub code: String,
     /// Address at which the link was served last.
     pub address: SocketAddr,
-    pub at: Option<Place>,
+    pub at: Option<Listening>,
     pub proxy: Option<String>,
     pub is_local: bool,
     /// True if the user has agreed that the link is announced on BitTorrent's DHT.

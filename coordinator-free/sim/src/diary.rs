@@ -19,7 +19,7 @@ pub enum End {
 
 /// One run of one chunk on one node.
 #[derive(Clone, Copy, Debug)]
-pub struct Run {
+pub struct SimulatedRun {
     /// Index of the node that ran the chunk.
     pub node: usize,
     /// Index of the chunk that was run.
@@ -36,7 +36,7 @@ pub struct Run {
 #[derive(Clone, Default)]
 pub struct Diary {
     /// All chunk runs, ordered by end time.
-    pub runs: Vec<Run>,
+    pub runs: Vec<SimulatedRun>,
     /// Index of the node whose output the author accepted, for each finished chunk.
     pub sealed: BTreeMap<ChunkIndex, usize>,
     /// Chunks sealed by the author in its current term, each with the time.

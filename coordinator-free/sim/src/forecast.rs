@@ -10,7 +10,7 @@ use std::time::Duration;
 use coordinator_free::{Supply, Tuning};
 use essaim_jobs::{ChunkIndex, Trust};
 
-use crate::diary::{End, Run};
+use crate::diary::{End, SimulatedRun};
 use crate::event::Fault;
 use crate::net::{Rng, Weather};
 use crate::scenario::{Peer, Scenario};
@@ -199,7 +199,7 @@ pub fn simulate(profile: &Profile) -> Result<Forecast, Error> {
     })?;
     let makespan = outcome.makespan;
     let mut counted = vec![false; profile.costs_micros.len()];
-    let span = |run: &Run| {
+    let span = |run: &SimulatedRun| {
         // The node may have run the chunk before and lost the output.
         let chunk = run.chunk;
         let first = run.end == End::Finished && outcome.diary.sealed.get(&chunk) == Some(&run.node);

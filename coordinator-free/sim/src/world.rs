@@ -28,7 +28,7 @@ use self::tabs::Tabs;
 use self::transfers::Transfers;
 use crate::checks::Checks;
 use crate::clock::Clock;
-use crate::diary::{Diary, End, Run};
+use crate::diary::{Diary, End, SimulatedRun};
 use crate::event::{Event, Fault, Queue};
 use crate::net::{Links, Rng};
 use crate::scenario::{Nature, Scenario};
@@ -375,8 +375,9 @@ impl World {
         };
         let rejected =
             self.nodes.iter().filter_map(|node| Some(node.member.as_ref()?.view().rejected)).sum();
-        let is_honest =
-            |run: &&Run| run.end == End::Finished && !self.nodes[run.node].nature.is_hostile();
+        let is_honest = |run: &&SimulatedRun| {
+            run.end == End::Finished && !self.nodes[run.node].nature.is_hostile()
+        };
         let runs = self.diary.runs.iter().filter(is_honest).count() as u64;
         Ok(Outcome {
             reason: Some(reason),
@@ -523,7 +524,7 @@ impl World {
         // Work after the end of the job does not count as waste.
         let until = self.makespan.map_or(self.now, |(end, _)| end);
         self.done_work += until.saturating_sub(began).as_secs_f64() / self.nodes[node].slowness;
-        self.diary.runs.push(Run { node, chunk, began, ended: self.now, end });
+        self.diary.runs.push(SimulatedRun { node, chunk, began, ended: self.now, end });
     }
 
     /// Gives a node a new key, and thereby a new identity.

@@ -2,7 +2,7 @@
 //! over the rounds of each case.
 
 use crate::doubts::possible;
-use crate::report::{Run, Spread};
+use crate::report::{Spread, WorkloadRun};
 use crate::round::Round;
 
 /// The settings of a benchmark.
@@ -64,7 +64,7 @@ pub struct Rounds {
 impl Rounds {
     /// Returns the median results over all rounds of one benchmark case. Returns `None` if there
     /// are no rounds. `one_peer` is the time of one peer at `times` 1, if it is known.
-    fn median(mut self, case: &Case, one_peer: Option<f64>) -> Option<Run> {
+    fn median(mut self, case: &Case, one_peer: Option<f64>) -> Option<WorkloadRun> {
         self.rounds.sort_by_key(|round| round.took);
         let seconds =
             Spread::of(self.rounds.iter().map(|round| round.took.as_secs_f64()).collect())?;
@@ -83,7 +83,7 @@ impl Rounds {
         };
         let speedup = shown(speedup);
         let efficiency = shown(efficiency);
-        Some(Run {
+        Some(WorkloadRun {
             peers: case.peers,
             times: case.times,
             seconds,
@@ -99,8 +99,8 @@ impl Rounds {
 
 /// Returns the median results over all rounds, for each case of a workload. The first case is the
 /// reference of the speed-up, if it has one peer.
-pub fn medians(cases: &[Case], rounds: Vec<Rounds>) -> Vec<Run> {
-    let mut runs: Vec<Run> = Vec::new();
+pub fn medians(cases: &[Case], rounds: Vec<Rounds>) -> Vec<WorkloadRun> {
+    let mut runs: Vec<WorkloadRun> = Vec::new();
     for (case, rounds) in cases.iter().zip(rounds) {
         let one_peer =
             runs.first().filter(|first| first.peers == 1).map(|first| first.seconds.median);

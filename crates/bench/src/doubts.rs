@@ -3,7 +3,7 @@
 use essaim_jobs::Diagnostic;
 
 use crate::format::{count, factor, percent};
-use crate::report::{Report, Run, Spread};
+use crate::report::{Report, Spread, WorkloadRun};
 
 /// Maximum distance between the fastest and the slowest round of a calm machine, as a fraction of
 /// the median.
@@ -40,7 +40,7 @@ impl Report {
     }
 
     /// True if the figures of a run are impossible, and not just unknown.
-    pub(crate) fn leaves_out(&self, run: &Run) -> bool {
+    pub(crate) fn leaves_out(&self, run: &WorkloadRun) -> bool {
         match self.lacking_reference() {
             None => run.speedup.is_nan(),
             Some(_) => run.native.is_some() && run.efficiency.is_nan(),
@@ -90,7 +90,7 @@ impl Report {
     }
 
     /// Returns all runs, each with the name of its workload.
-    fn runs(&self) -> impl Iterator<Item = (&str, &Run)> {
+    fn runs(&self) -> impl Iterator<Item = (&str, &WorkloadRun)> {
         self.workloads
             .iter()
             .flat_map(|workload| workload.runs.iter().map(|run| (workload.name.as_str(), run)))
@@ -98,22 +98,22 @@ impl Report {
 }
 
 /// Names a run, such as `primes on 2 machines`.
-fn on(name: &str, run: &Run) -> String {
+fn on(name: &str, run: &WorkloadRun) -> String {
     format!("{name} on {}", count(run.peers.into(), "machine"))
 }
 
 /// Returns the times of a run, and those of the same work in native code if it was measured.
-fn times(run: &Run) -> impl Iterator<Item = Spread> {
+fn times(run: &WorkloadRun) -> impl Iterator<Item = Spread> {
     [Some(run.seconds), run.native].into_iter().flatten()
 }
 
 /// True if the times of a run's rounds differ so much that something has disturbed them.
-fn varies(run: &Run) -> bool {
+fn varies(run: &WorkloadRun) -> bool {
     times(run).any(|time| time.outliers > 0 || time.max - time.min > CALM * time.median)
 }
 
 /// Returns the time of the slowest round of a run as a multiple of that of the fastest.
-fn range(run: &Run) -> f64 {
+fn range(run: &WorkloadRun) -> f64 {
     times(run).map(|time| time.max / time.min.max(1e-9)).fold(1.0, f64::max)
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use essaim_sim::{Profile, SimPeer, simulate};
 
 use crate::Error;
-use crate::report::{Forecast, Report, Run, Span};
+use crate::report::{Forecast, Report, Span, WorkloadRun};
 
 /// Target number of chunks per thread in a forecast.
 const CHUNKS_PER_THREAD: f64 = 240.0;
@@ -32,7 +32,12 @@ impl Report {
 
 /// Simulates a measured run on a different number of peers. The work of `run` has `items` items,
 /// and each of the `peers` peers has one core.
-fn forecast(run: &Run, items: u64, peers: u16, latency: Duration) -> Result<Forecast, Error> {
+fn forecast(
+    run: &WorkloadRun,
+    items: u64,
+    peers: u16,
+    latency: Duration,
+) -> Result<Forecast, Error> {
     let costs_micros = costs(run, items, peers);
     let chunks = costs_micros.len() as u32;
     let profile = Profile {
@@ -63,7 +68,7 @@ fn forecast(run: &Run, items: u64, peers: u16, latency: Duration) -> Result<Fore
 
 /// Returns the predicted running time of each chunk on `peers` peers, in microseconds. The measured
 /// chunks are split further as far as their items allow.
-fn costs(run: &Run, items: u64, peers: u16) -> Vec<u32> {
+fn costs(run: &WorkloadRun, items: u64, peers: u16) -> Vec<u32> {
     let seconds = |span: &Span| (span.to - span.from).max(0.0);
     let total_micros = run.spans.iter().map(seconds).sum::<f64>() * 1e6;
     let target = (total_micros / f64::from(peers) / CHUNKS_PER_THREAD).max(MIN_CHUNK_MICROS);
@@ -85,14 +90,14 @@ mod tests {
     use super::*;
     use crate::report::{Phases, Spread};
 
-    fn measured(chunks: u32, seconds: f64) -> Run {
+    fn measured(chunks: u32, seconds: f64) -> WorkloadRun {
         let span = |chunk| Span {
             chunk,
             peer: 0,
             from: f64::from(chunk) * seconds,
             to: f64::from(chunk + 1) * seconds,
         };
-        Run {
+        WorkloadRun {
             peers: 1,
             times: 1,
             seconds: Spread { median: 1.0, min: 1.0, max: 1.0, outliers: 0 },

@@ -57,7 +57,7 @@ pub struct Workload {
     pub sandbox: Option<f64>,
     /// Measured runs of the workload. Those of strong scaling come first, then those of weak
     /// scaling.
-    pub runs: Vec<Run>,
+    pub runs: Vec<WorkloadRun>,
     /// Forecasts of the workload's speed on more peers.
     pub forecasts: Vec<Forecast>,
 }
@@ -90,7 +90,7 @@ pub struct Forecast {
 
 /// Measurements of one workload on a given number of peers. They cover several rounds.
 #[derive(Debug, Serialize)]
-pub struct Run {
+pub struct WorkloadRun {
     /// Number of peers in the run, with one core each.
     pub peers: u16,
     /// Multiplier for the size of the workload. It is 1 in strong scaling, and the number of peers

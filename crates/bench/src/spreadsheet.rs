@@ -2,7 +2,7 @@
 
 use essaim_jobs::printable_line;
 
-use crate::report::{Report, Run, Spread, Workload};
+use crate::report::{Report, Spread, Workload, WorkloadRun};
 
 const HEADING: [&str; 17] = [
     "work",
@@ -40,7 +40,7 @@ pub fn csv(report: &Report) -> Result<Vec<u8>, csv::Error> {
     writer.into_inner().map_err(|error| error.into_error().into())
 }
 
-fn fields(workload: &Workload, run: &Run) -> [String; HEADING.len()] {
+fn fields(workload: &Workload, run: &WorkloadRun) -> [String; HEADING.len()] {
     let optional = |value: Option<f64>| value.map_or_else(String::new, |value| value.to_string());
     let possible = |figure: f64| optional(Some(figure).filter(|figure| figure.is_finite()));
     let Spread { median, min, max, .. } = run.seconds;

@@ -6,7 +6,7 @@ use essaim_jobs::printable_line;
 
 use crate::format::{UNKNOWN, factor, percent};
 use crate::phases::{PHASES, total};
-use crate::report::{Report, Run, Spread, Workload};
+use crate::report::{Report, Spread, Workload, WorkloadRun};
 
 /// Minimum share of a run's time for a phase to be mentioned in the table.
 const MIN_SHARE: f64 = 0.01;
@@ -58,7 +58,7 @@ pub fn table(report: &Report) -> String {
     out
 }
 
-fn row(name: &str, workload: &Workload, run: &Run) -> String {
+fn row(name: &str, workload: &Workload, run: &WorkloadRun) -> String {
     let peers =
         if run.times > 1 { format!("{} x{}", run.peers, run.times) } else { run.peers.to_string() };
     let Spread { median, min, max, .. } = run.seconds;
@@ -81,7 +81,7 @@ fn line([name, peers, seconds, native, speedup, efficiency, sandbox, rest]: [&st
 
 /// Returns the phase in which a run lost the most time, with its share, such as `splitting 5 %`.
 /// The time in which chunks run is not a loss.
-fn largest_loss(run: &Run) -> String {
+fn largest_loss(run: &WorkloadRun) -> String {
     let total = total(&run.phases);
     let losses = PHASES.iter().filter(|phase| !phase.is_work);
     let losses = losses.map(|phase| (phase.name, (phase.seconds)(&run.phases)));

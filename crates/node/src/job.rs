@@ -21,7 +21,7 @@ use super::authoring::handover::{Answer, Handed};
 use super::authoring::job_handle::{End, Progress};
 use super::authoring::reputation::Observations;
 use super::lending::safekeeping::{Current, Safekeeping, Save};
-use super::lending::weights::Place;
+use super::lending::weights::AuthorPlace;
 use super::observing::bottleneck::{Bottleneck, Usage};
 use super::observing::diagnosis::Evidence;
 use super::observing::diagnosis::standby::StandbyNotice;
@@ -82,8 +82,8 @@ pub struct JobState {
     /// Time of the latest contact with the job's author.
     pub author_heard: Instant,
     /// Place of the latest node of the author that has announced the job itself.
-    /// [`Place::NOWHERE`] if none has.
-    pub place: Place,
+    /// [`AuthorPlace::NOWHERE`] if none has.
+    pub place: AuthorPlace,
     /// Time for which this node keeps the job while the author is absent.
     pub keep: Duration,
     /// Nodes that may have the job's blobs.

@@ -81,12 +81,12 @@ impl LogReader {
 type Key = (JobId, ChunkRun);
 
 #[derive(Debug, Default)]
-struct Entry {
+struct ChunkLogs {
     state: RunState,
     logs: [Log; STREAMS],
 }
 
-impl Entry {
+impl ChunkLogs {
     fn bytes(&self) -> usize {
         self.logs.iter().map(Log::kept).sum()
     }
@@ -95,7 +95,7 @@ impl Entry {
 /// Logs of all jobs of a node.
 #[derive(Debug, Default)]
 pub struct LogBook {
-    runs: BTreeMap<Key, Entry>,
+    runs: BTreeMap<Key, ChunkLogs>,
     bytes: usize,
     /// Runs that have succeeded with their sizes, and those that have failed, the oldest first.
     done: VecDeque<(Key, usize)>,
@@ -203,7 +203,7 @@ impl LogBook {
         let mut all: Vec<_> = self.runs.range(keys(job, reader.chunk)).collect();
         // A chunk that floods its log must not hold the others back.
         all.sort_by_cached_key(|(_, entry)| entry.bytes());
-        for ((_, run), Entry { state, logs }) in all {
+        for ((_, run), ChunkLogs { state, logs }) in all {
             let (known, ends) = reader.seen.entry(*run).or_default();
             let pieces = (0..)
                 .zip(logs)

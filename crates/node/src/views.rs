@@ -29,11 +29,11 @@ pub struct Views {
     blobs: Arc<Blobs>,
     memory: Arc<Memory>,
     /// Each run, with the number of the jobs or steps that its subject stands for.
-    runs: Mutex<HashMap<Subject, (Arc<Run>, usize)>>,
+    runs: Mutex<HashMap<Subject, (Arc<ServedRun>, usize)>>,
 }
 
 #[derive(Debug)]
-struct Run {
+struct ServedRun {
     id: BlobId,
     /// First job of the run.
     job: JobId,
@@ -90,7 +90,7 @@ impl Views {
     pub fn serve(self: &Arc<Views>, id: BlobId, job: JobId, step: Option<ChunkIndex>) -> Served {
         let mut runs = self.runs.locked();
         let new = || {
-            Arc::new(Run {
+            Arc::new(ServedRun {
                 id,
                 job,
                 has_steps: step.is_some(),
@@ -107,7 +107,7 @@ impl Views {
         Served { views: Arc::clone(self), subjects }
     }
 
-    fn run(&self, subject: Subject) -> Option<Arc<Run>> {
+    fn run(&self, subject: Subject) -> Option<Arc<ServedRun>> {
         self.runs.locked().get(&subject).map(|(run, _)| Arc::clone(run))
     }
 

@@ -8,7 +8,7 @@ use coordinator_free::Invitation;
 use coordinator_free::message::{MESSAGE_BYTES, Message};
 use essaim_jobs::bounds::{self, Text};
 use essaim_jobs::logs::Pieces;
-use essaim_jobs::step::{Entry, Preview};
+use essaim_jobs::step::{Preview, StepEntry};
 use essaim_jobs::{
     AuthorId, BlobRef, ChunkIndex, JobId, JobOptions, Manifest, ManifestError, NodeId, Signable,
     Signed, Verified, WireError, decode, encode,
@@ -330,7 +330,7 @@ pub enum Direct {
         /// Number of the step.
         chunk: ChunkIndex,
         /// Command line and files of the step.
-        entry: Box<Entry>,
+        entry: Box<StepEntry>,
     },
     /// News that a step is running at the sender, for the author's node.
     Stepping {

@@ -7,7 +7,7 @@ use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use essaim_base::blob::HEAVY_BYTES;
-use essaim_jobs::archive::{Entry, INDEX_BYTES, Index};
+use essaim_jobs::archive::{ArchiveEntry, INDEX_BYTES, Index};
 use essaim_jobs::bounds;
 use essaim_service::Storage;
 use essaim_service::report::{Error, Reporter};
@@ -176,7 +176,7 @@ pub fn pack(
         let path = item.path.try_into().map_err(|error| {
             Error::new(error, "give its folder a shorter name with --data NAME=FILE")
         })?;
-        archive.index.0.push(Entry { path, len: item.len });
+        archive.index.0.push(ArchiveEntry { path, len: item.len });
     }
     complete.push(archive.finish().map_err(not_stored)?);
     Ok(complete)

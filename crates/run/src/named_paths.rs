@@ -2,14 +2,14 @@
 
 use essaim_jobs::placeholder::replace_placeholders;
 use essaim_store::Draft;
-use essaim_view::journal::Run;
+use essaim_view::journal::JournaledRun;
 
 /// Number of the words that are examined at once for paths.
 const WORDS: usize = 4_096;
 
 /// Lets a run have the paths that the chunks of a draft name. `words` have placeholders for their `values`.
 pub fn name_values(
-    run: &mut Run,
+    run: &mut JournaledRun,
     draft: &mut Draft,
     words: &[String],
     values: u8,

@@ -15,7 +15,7 @@ use super::data::Data;
 use crate::named_paths::name_values;
 use crate::options::RunOptions;
 use essaim_base::locking::Locking;
-use essaim_view::journal::Run;
+use essaim_view::journal::JournaledRun;
 
 /// Properties shared by all jobs of one `essaim run` command.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub struct JobTemplate {
     /// Rule for dividing a chunk that exceeds a limit; `None` if such a chunk fails.
     pub cutting: Option<Cutting>,
     /// Journal of a run with `--as-here`.
-    pub view: Option<Mutex<Run>>,
+    pub view: Option<Mutex<JournaledRun>>,
 }
 
 impl JobTemplate {

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use essaim_jobs::archive::{ArchivePath, INDEX_BYTES};
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::tree::{self, Content, Entry, Kind, Tree};
+use essaim_jobs::tree::{self, Content, Kind, Tree, TreeEntry};
 use essaim_jobs::{BlobRef, bounds};
 use essaim_service::report::Error;
 use essaim_service::report::format::count;
@@ -71,12 +71,12 @@ impl<'a> TreeWriter<'a> {
         Ok(Content::Packed(len))
     }
 
-    /// Adds an entry, with the fields of [`Entry`].
+    /// Adds an entry, with the fields of [`TreeEntry`].
     ///
     /// # Errors
     /// Returns an error if the path is too long.
     pub fn add(&mut self, path: &str, age: u64, kind: Kind<Content>) -> Result<(), Error> {
-        self.tree.entries.push(Entry { path: text(path)?, age, kind });
+        self.tree.entries.push(TreeEntry { path: text(path)?, age, kind });
         Ok(())
     }
 

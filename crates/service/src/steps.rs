@@ -5,7 +5,7 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
-use essaim_jobs::step::{ENTRY_BYTES, Entry, Step};
+use essaim_jobs::step::{ENTRY_BYTES, Step, StepEntry};
 use essaim_jobs::step::{LONG, STEP_KEPT};
 use essaim_jobs::{BlobId, BlobRef, Halt, JobId, Purpose, encode};
 use essaim_node::{NewJob, NewStep, StepEnd, StepNews, SubmitError};
@@ -175,7 +175,7 @@ pub(super) struct Checked {
     work: NewJob,
     inputs: Arc<Inputs>,
     blobs: Vec<BlobRef>,
-    entry: Entry,
+    entry: StepEntry,
 }
 
 impl Checked {
@@ -192,7 +192,7 @@ impl Checked {
             .ok_or_else(|| Error::new("the step has no chunk", "report it"))?;
         // Steps with different seeds share one open job.
         let seed = work.description.program.seed_mut().map(std::mem::take);
-        let entry = Entry { step: Step { seed, ..step }, input, tree };
+        let entry = StepEntry { step: Step { seed, ..step }, input, tree };
         if encode(&entry).len() + ORDER_BYTES > ENTRY_BYTES {
             return Err(Error::new(
                 "the command line of the step is longer than 1 MiB",

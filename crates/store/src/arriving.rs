@@ -25,13 +25,13 @@ const MOST_UNFILLED: u64 = 8 << 40;
 pub(super) struct Arriving {
     /// Folder of the job.
     dir: PathBuf,
-    places: HashMap<BlobRef, Place>,
+    places: HashMap<BlobRef, ArrivingOutput>,
     /// Total length of the places that were given up before they were filled, in bytes.
     unfilled: u64,
 }
 
 #[derive(Debug, Default)]
-struct Place {
+struct ArrivingOutput {
     offset: u64,
     /// Pieces of the output, once this process has asked for them.
     blob: Option<Arc<PartialBlob>>,
@@ -46,7 +46,7 @@ impl Arriving {
             let path = entry?.path();
             match parse(&path) {
                 Some((name, offset)) => {
-                    places.insert(name, Place { offset, ..Place::default() });
+                    places.insert(name, ArrivingOutput { offset, ..ArrivingOutput::default() });
                 }
                 None => fs::remove_file(path)?,
             }
@@ -56,7 +56,7 @@ impl Arriving {
 
     /// Forgets the places that overlap a range of the file with stored outputs.
     pub(super) fn avoid(&mut self, stored: Range<u64>) -> io::Result<()> {
-        let overlaps = |name: &BlobRef, place: &mut Place| {
+        let overlaps = |name: &BlobRef, place: &mut ArrivingOutput| {
             place.offset < stored.end && stored.start < place.offset + name.len
         };
         let mut overlapping = self.places.extract_if(overlaps);
@@ -81,7 +81,7 @@ impl Arriving {
         if others.fold(self.unfilled + name.len, u64::saturating_add) > MOST_UNFILLED {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        let new = || Place { offset: reserve(), ..Place::default() };
+        let new = || ArrivingOutput { offset: reserve(), ..ArrivingOutput::default() };
         let place = self.places.entry(name).or_insert_with(new);
         place.is_needless = false;
         if let Some(blob) = &place.blob {
@@ -111,11 +111,11 @@ impl Arriving {
     }
 
     fn remove_needless(&mut self) {
-        let is_unused = |_: &BlobRef, place: &mut Place| {
+        let is_unused = |_: &BlobRef, place: &mut ArrivingOutput| {
             place.is_needless && place.blob.as_ref().is_none_or(|blob| Arc::strong_count(blob) == 1)
         };
         // A file that cannot be removed here is deleted with the folder of the job.
-        for (name, Place { offset, blob, .. }) in self.places.extract_if(is_unused) {
+        for (name, ArrivingOutput { offset, blob, .. }) in self.places.extract_if(is_unused) {
             let _ = fs::remove_file(tree_path(&self.dir, name, offset));
             if blob.is_some_and(|blob| !blob.is_complete())
                 && let Ok(file) = private_files::options().open(self.dir.join(OUTPUTS))

@@ -19,7 +19,7 @@ use tracing::warn;
 
 use super::checked_file::{self, Unusable};
 use super::disk_budget::segment_bytes;
-use super::kept_log::{Entry, KeptResult, Log};
+use super::kept_log::{KeptResult, Log, LogEntry};
 use super::layout::{KEPT, unless_missing};
 use super::{BlobCache, migration};
 
@@ -268,7 +268,7 @@ impl KeptJob {
                 None => self.add_log(writer, None)?,
             };
             writer.custody = Some(Arc::clone(&log));
-            self.append(writer, &log, &Entry::Blob(name), Some(blob))
+            self.append(writer, &log, &LogEntry::Blob(name), Some(blob))
         })
     }
 
@@ -290,9 +290,9 @@ impl KeptJob {
                 && log.find(&name.id).is_none()
             {
                 let output = output.ok_or(io::ErrorKind::NotFound)?;
-                self.append(writer, &log, &Entry::Blob(name), Some(output))?;
+                self.append(writer, &log, &LogEntry::Blob(name), Some(output))?;
             }
-            self.append(writer, &log, &Entry::Result(result.clone()), None)
+            self.append(writer, &log, &LogEntry::Result(result.clone()), None)
         })
     }
 
@@ -365,7 +365,7 @@ impl KeptJob {
         writer.next_log += 1;
         let log = Arc::new(Log::create(path, self.job)?);
         if let Some(engine) = engine {
-            let begun = self.append(writer, &log, &Entry::Engine(engine.to_owned()), None);
+            let begun = self.append(writer, &log, &LogEntry::Engine(engine.to_owned()), None);
             begun.inspect_err(|_| drop(fs::remove_file(&log.path)))?;
         }
         writer.has_new_names = true;
@@ -377,7 +377,7 @@ impl KeptJob {
         &self,
         writer: &mut Writer,
         log: &Arc<Log>,
-        entry: &Entry,
+        entry: &LogEntry,
         blob: Option<&Blob>,
     ) -> io::Result<()> {
         log.append(&self.cache, self.payer, entry, blob)?;

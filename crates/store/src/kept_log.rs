@@ -1,7 +1,7 @@
 //! Append-only file with blobs and results that a node keeps for an absent author.
 //!
 //! A log is a sequence of entries. Each has a length (`u16`, little-endian), a checksum, and an
-//! encoded [`Entry`]. The checksum is keyed by the job, so old blocks of the disk do not pass for
+//! encoded [`LogEntry`]. The checksum is keyed by the job, so old blocks of the disk do not pass for
 //! entries after a power cut. A reader stops at the first damaged entry, and leaves out blobs that
 //! do not match their hashes. Only the process that has created a log appends to it.
 
@@ -43,7 +43,7 @@ pub struct KeptRun {
 
 /// Entry of a log.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Entry {
+pub(super) enum LogEntry {
     /// First entry of a log with results: the tag of the engine of all runs in the log.
     Engine(String),
     /// Blob whose bytes follow the entry.
@@ -77,11 +77,11 @@ pub(super) struct Index {
 
 impl Index {
     /// Adds an entry that ends at the offset `end`, with the bytes of its blob.
-    fn add(&mut self, entry: &Entry, end: u64) {
+    fn add(&mut self, entry: &LogEntry, end: u64) {
         match entry {
-            Entry::Engine(engine) => self.engine = Some(engine.clone()),
-            Entry::Blob(name) => drop(self.blobs.insert(name.id, (end - name.len, name.len))),
-            Entry::Result(result) => self.chunks.add(result.chunk),
+            LogEntry::Engine(engine) => self.engine = Some(engine.clone()),
+            LogEntry::Blob(name) => drop(self.blobs.insert(name.id, (end - name.len, name.len))),
+            LogEntry::Result(result) => self.chunks.add(result.chunk),
         }
         self.end = end;
     }
@@ -105,20 +105,20 @@ impl Log {
         while let Some((entry, len)) = next_entry(&mut reader, job) {
             at += len;
             let is_intact = match &entry {
-                Entry::Blob(name) => {
+                LogEntry::Blob(name) => {
                     let mut hasher = blake3::Hasher::new();
                     let read = hasher.update_reader((&mut reader).take(name.len)).is_ok();
                     at += hasher.count();
                     read && hasher.count() == name.len && hasher.finalize() == name.id.0
                 }
-                Entry::Result(KeptResult { leaf: Leaf::Blob(name), .. }) => {
+                LogEntry::Result(KeptResult { leaf: Leaf::Blob(name), .. }) => {
                     index.blobs.contains_key(&name.id)
                 }
-                Entry::Engine(_) | Entry::Result(_) => true,
+                LogEntry::Engine(_) | LogEntry::Result(_) => true,
             };
             if is_intact {
                 index.add(&entry, at);
-                if let Entry::Result(result) = entry {
+                if let LogEntry::Result(result) = entry {
                     results.push(result);
                 }
             } else {
@@ -133,13 +133,13 @@ impl Log {
         Ok((Log { path: path.to_owned(), file, job, index: Mutex::new(index) }, results))
     }
 
-    /// Appends an entry, and the bytes of the blob that an [`Entry::Blob`] names. The space counts
+    /// Appends an entry, and the bytes of the blob that an [`LogEntry::Blob`] names. The space counts
     /// against the share of the author `payer`. After an error, the log is as before.
     pub(super) fn append(
         &self,
         cache: &BlobCache,
         payer: AuthorId,
-        entry: &Entry,
+        entry: &LogEntry,
         blob: Option<&Blob>,
     ) -> io::Result<()> {
         let body = encode(entry);
@@ -152,7 +152,7 @@ impl Log {
         let write = || {
             self.file.write_all_at(&head, start)?;
             let Some(blob) = blob else { return Ok(()) };
-            let Entry::Blob(name) = entry else { return Ok(()) };
+            let LogEntry::Blob(name) = entry else { return Ok(()) };
             let offset = start + head.len() as u64;
             let written = blob.copy(|piece, at| self.file.write_all_at(piece, offset + at))?;
             if written == *name { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
@@ -178,7 +178,7 @@ impl Log {
 
 /// Reads the next entry of a log, and returns it with its length in bytes. Returns `None` at the
 /// end of the log, and at a damaged entry.
-fn next_entry(reader: &mut impl Read, job: JobId) -> Option<(Entry, u64)> {
+fn next_entry(reader: &mut impl Read, job: JobId) -> Option<(LogEntry, u64)> {
     let mut len = [0; 2];
     reader.read_exact(&mut len).ok()?;
     let mut rest = vec![0; SUM_BYTES + usize::from(u16::from_le_bytes(len))];

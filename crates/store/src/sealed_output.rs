@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use essaim_base::blob::Blob;
-use essaim_jobs::archive::{ArchivePath, Entry, INDEX_BYTES, Index, malformed};
+use essaim_jobs::archive::{ArchiveEntry, ArchivePath, INDEX_BYTES, Index, malformed};
 use essaim_jobs::as_here::{CHANGED, CHANGES};
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::{MODES, SEEDED, STDERR, STDERR_BYTES, archive_range};
@@ -190,7 +190,7 @@ fn entries(output: &Blob) -> io::Result<Vec<(ArchivePath, Blob)>> {
     let archive = output.part(start, end - start);
     let mut at = 0;
     let Index(entries) = Index::read(archive.len(), |at, len| archive.read(at, len as usize))?;
-    let content = |Entry { path, len }| {
+    let content = |ArchiveEntry { path, len }| {
         at += len;
         (path, archive.part(at - len, len))
     };
@@ -223,7 +223,7 @@ mod tests {
     fn output(contents: &str, files: &[(&str, u64)]) -> SealedOutput {
         let entry = |(path, len): &(&str, u64)| {
             let path = (*path).to_owned().try_into().unwrap();
-            Entry { path, len: *len }
+            ArchiveEntry { path, len: *len }
         };
         let index = Index(files.iter().map(entry).collect());
         sealed([&b"text"[..], contents.as_bytes(), &index.to_end(), &to_tail(4)].concat())

@@ -143,7 +143,7 @@ pub fn sweep(home: &Path) {
 
 /// State of a run, as far as its journal has been read.
 #[derive(Debug)]
-pub struct Run {
+pub struct JournaledRun {
     pub journal: Journal,
     pub setting: Setting,
     /// Key under which similar runs share what they have needed.
@@ -156,13 +156,13 @@ pub struct Run {
     pub settled: HashSet<u32>,
 }
 
-impl Run {
+impl JournaledRun {
     /// Reads the journal of a run. Returns `None` if there is none.
-    pub fn open(home: &Path, id: BlobId) -> Option<Run> {
+    pub fn open(home: &Path, id: BlobId) -> Option<JournaledRun> {
         let mut journal = Journal::of_run(home, id);
         let mut records = journal.news().into_iter();
         let Record::Begun(setting, kind) = records.next()? else { return None };
-        let mut run = Run {
+        let mut run = JournaledRun {
             journal,
             scope: Scope::new(setting.home.to_path_buf()),
             setting: *setting,

@@ -14,12 +14,12 @@ use essaim_jobs::{BlobRef, bounds, decode, encode};
 use essaim_os::file::{AtOffset, Attributes, Form, open_without_links};
 use serde::{Deserialize, Serialize};
 
-use crate::journal::Run;
+use crate::journal::JournaledRun;
 use crate::scope::{Access, Judge};
 use crate::secrets::{START_BYTES, has_secret};
 use crate::sight::{Body, Link, Opened};
 use crate::source::{Source, entry_at};
-use crate::wire::{Answer, ENTRIES, Entry, Fact, Facts, Question, RawPath, Refusal, Setting};
+use crate::wire::{Answer, ENTRIES, Fact, Facts, FolderEntry, Question, RawPath, Refusal, Setting};
 
 /// Maximum length of the index, in bytes.
 const INDEX_BYTES: u64 = 256 << 20;
@@ -39,7 +39,7 @@ struct Index {
     setting: Setting,
     /// Entries by their paths. A folder that only leads to others has the length 0, and a withheld file has no place.
     #[serde(deserialize_with = "bounds::seq::<_, _, ENTRIES>")]
-    entries: Vec<(RawPath, Entry, Option<Place>)>,
+    entries: Vec<(RawPath, FolderEntry, Option<Place>)>,
 }
 
 /// Entries that are to be packed.
@@ -47,7 +47,7 @@ struct Index {
 pub struct Contents {
     setting: Setting,
     /// Each entry, with true if it is a file that the run may read.
-    entries: BTreeMap<PathBuf, (Entry, bool)>,
+    entries: BTreeMap<PathBuf, (FolderEntry, bool)>,
     /// Files and folders that are left out, because they look like secrets or cannot be read.
     pub withheld: Vec<PathBuf>,
 }
@@ -59,7 +59,7 @@ fn at(path: &Path, error: impl std::fmt::Display) -> io::Error {
 
 impl Contents {
     /// Lists all that a run may change, except for the folders `left_out`.
-    pub fn of(run: &Run, left_out: &[PathBuf]) -> io::Result<Contents> {
+    pub fn of(run: &JournaledRun, left_out: &[PathBuf]) -> io::Result<Contents> {
         let mut contents = Contents { setting: run.setting.clone(), ..Contents::default() };
         let mut judge = Judge::new(&run.scope);
         let mut left: Vec<PathBuf> = run.scope.goals().map(Path::to_owned).collect();
@@ -107,7 +107,8 @@ impl Contents {
         }
         for folder in ways.iter().flat_map(|path| path.ancestors().skip(1)) {
             if let Some(found) = Attributes::at(folder).filter(|found| found.form == Form::Folder) {
-                let entry = Entry { attributes: Attributes { len: 0, ..found }, target: None };
+                let entry =
+                    FolderEntry { attributes: Attributes { len: 0, ..found }, target: None };
                 contents.entries.entry(folder.to_owned()).or_insert((entry, false));
             }
         }
@@ -198,11 +199,11 @@ impl Pack {
 
 impl Index {
     /// Returns the entries from a path on. Those below a folder follow it.
-    fn from(&self, path: &Path) -> &[(RawPath, Entry, Option<Place>)] {
+    fn from(&self, path: &Path) -> &[(RawPath, FolderEntry, Option<Place>)] {
         &self.entries[self.entries.partition_point(|(other, ..)| **other < *path)..]
     }
 
-    fn find(&self, path: &Path) -> Option<&(RawPath, Entry, Option<Place>)> {
+    fn find(&self, path: &Path) -> Option<&(RawPath, FolderEntry, Option<Place>)> {
         self.from(path).first().filter(|(other, ..)| **other == *path)
     }
 

@@ -17,8 +17,8 @@ use essaim_os::native::Viewed;
 use crate::locked;
 use crate::source::Source;
 use crate::wire::{
-    AHEAD, Answer, Content, Entry, Fact, Facts, INQUIRY_BYTES, MISSED, Paths, Question, RawPath,
-    Refusal, Setting, Use,
+    AHEAD, Answer, Content, Fact, Facts, FolderEntry, INQUIRY_BYTES, MISSED, Paths, Question,
+    RawPath, Refusal, Setting, Use,
 };
 
 /// Maximum number of the files of a run that are open at a time.
@@ -153,7 +153,7 @@ struct Fetched {
 #[derive(Debug, Default)]
 struct Folder {
     /// Entries by their names. A name with `None` is known to be missing.
-    entries: BTreeMap<OsString, Option<Entry>>,
+    entries: BTreeMap<OsString, Option<FolderEntry>>,
     /// Names in the order of the author's machine, once the folder has been listed.
     order: Option<Vec<OsString>>,
     /// True if no other name exists.
@@ -163,7 +163,7 @@ struct Folder {
 #[derive(Debug, Default)]
 struct Known {
     setting: Setting,
-    root: Option<Entry>,
+    root: Option<FolderEntry>,
     folders: HashMap<PathBuf, Folder>,
     contents: HashMap<PathBuf, (Attributes, Content)>,
     /// Files among them that are software.
@@ -226,7 +226,7 @@ impl Known {
     }
 
     /// Returns the entry at a path, if it is known whether there is one.
-    fn entry(&self, path: &Path) -> Option<Option<Entry>> {
+    fn entry(&self, path: &Path) -> Option<Option<FolderEntry>> {
         let Some((folder, name)) = path.parent().zip(path.file_name()) else {
             return self.root.clone().map(Some);
         };
@@ -322,7 +322,7 @@ impl Sight {
             .ok_or_else(|| Fault::Refused(path.to_owned(), Refusal::Unreadable))
     }
 
-    fn entry(&self, path: &Path) -> Result<Option<Entry>, Fault> {
+    fn entry(&self, path: &Path) -> Result<Option<FolderEntry>, Fault> {
         locked(&self.known).note(path, Use::Look);
         self.learn(path, Question::Look(path.into()), |known| known.entry(path))
     }

@@ -12,13 +12,13 @@ use essaim_jobs::{BlobId, BlobRef, JobId};
 use essaim_os::file::{AtOffset, Attributes, Form, has_reliable_times, open_without_links};
 
 pub use crate::ahead::Memory;
-use crate::journal::{Log, Record, Run};
+use crate::journal::{JournaledRun, Log, Record};
 use crate::scope::{Access, Judge};
 use crate::secrets::{START_BYTES, has_secret};
 use crate::seen::Seen;
 use crate::wire::{
-    Answer, Content, ENTRIES, Entry, Fact, Facts, INLINE_BYTES, Question, RawPath, Refusal, Use,
-    VARIABLES,
+    Answer, Content, ENTRIES, Fact, Facts, FolderEntry, INLINE_BYTES, Question, RawPath, Refusal,
+    Use, VARIABLES,
 };
 use crate::{locked, places};
 
@@ -44,7 +44,7 @@ pub trait Lender: Send + Sync {
 pub struct Source {
     /// Home folder of the node.
     home: PathBuf,
-    run: RwLock<Run>,
+    run: RwLock<JournaledRun>,
     /// Attributes with which each file was given.
     given: Mutex<HashMap<PathBuf, Attributes>>,
     given_log: Log<RawPath>,
@@ -71,7 +71,7 @@ fn versions(home: &Path, run: BlobId) -> Log<Version> {
 /// Returns a file that a job of the run `id` has got, and that has changed since, other than by the job's own chunks.
 /// Further chunks would get another version.
 pub fn first_edit(home: &Path, id: BlobId) -> Option<PathBuf> {
-    let returned = Run::open(home, id)?.returned;
+    let returned = JournaledRun::open(home, id)?.returned;
     // A missing file has no other version, and a chunk may have removed it.
     let is_edited = |(path, then): &Version| {
         !returned.contains(&**path) && Attributes::at(path).is_some_and(|now| now != *then)
@@ -82,7 +82,7 @@ pub fn first_edit(home: &Path, id: BlobId) -> Option<PathBuf> {
 /// Work on one question.
 struct Reply<'a> {
     source: &'a Source,
-    run: &'a Run,
+    run: &'a JournaledRun,
     judge: Judge<'a>,
     facts: Vec<Fact>,
     /// Files and links that the run has not been given before.
@@ -102,7 +102,7 @@ impl Source {
     ) -> Option<Source> {
         Some(Source {
             home: home.to_owned(),
-            run: RwLock::new(Run::open(home, id)?),
+            run: RwLock::new(JournaledRun::open(home, id)?),
             given: Mutex::default(),
             given_log: Log::given(home, job),
             versions: None,
@@ -165,7 +165,7 @@ impl Source {
         read.map(|(path, _)| path).or_else(|| locked(&self.seen).first_change().cloned())
     }
 
-    fn run(&self) -> RwLockReadGuard<'_, Run> {
+    fn run(&self) -> RwLockReadGuard<'_, JournaledRun> {
         self.run.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -209,13 +209,13 @@ impl Source {
     }
 }
 
-pub(crate) fn entry_at(path: &Path, attributes: Attributes) -> Option<Entry> {
+pub(crate) fn entry_at(path: &Path, attributes: Attributes) -> Option<FolderEntry> {
     let target = if attributes.form == Form::Link {
         Some((&fs::read_link(path).ok()?).into())
     } else {
         None
     };
-    Some(Entry { attributes, target })
+    Some(FolderEntry { attributes, target })
 }
 
 /// Reads the first `len` bytes of a file.
@@ -302,7 +302,7 @@ impl Reply<'_> {
     }
 
     /// Returns the entry at a path. A link of the user's counts as given: it decides which file the run reads.
-    fn entry(&mut self, path: &Path, found: Attributes) -> Option<Entry> {
+    fn entry(&mut self, path: &Path, found: Attributes) -> Option<FolderEntry> {
         if found.form == Form::Link && self.source.versions.is_some() && !self.is_common(path) {
             // The first version stays noted.
             let _ = self.give(path, found);

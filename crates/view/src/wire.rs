@@ -147,12 +147,12 @@ pub struct Facts(
 pub enum Fact {
     Setting(Box<Setting>),
     /// Entry at a path. It is `None` if there is none, or if the run may not see it.
-    Entry(RawPath, Option<Entry>),
+    Entry(RawPath, Option<FolderEntry>),
     /// Entries of a folder, by their names.
     Listing {
         folder: RawPath,
         #[serde(deserialize_with = "bounds::seq::<_, _, ENTRIES>")]
-        entries: Vec<(RawPath, Entry)>,
+        entries: Vec<(RawPath, FolderEntry)>,
         /// True if the folder has no others. Otherwise the author wants to be asked for each missing name.
         is_whole: bool,
     },
@@ -166,7 +166,7 @@ pub enum Fact {
 
 /// Entry of a folder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct FolderEntry {
     pub attributes: Attributes,
     /// Target of a link.
     pub target: Option<RawPath>,

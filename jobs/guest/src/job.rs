@@ -17,7 +17,7 @@ use crate::stdin;
 use crate::step::{Fallible, Step};
 
 /// Function for one role of a job, such as map, that reads one stream and writes another.
-pub(crate) type Run = Box<dyn Fn(Box<dyn Read>, &mut dyn Write) -> Result<(), Failure>>;
+pub(crate) type RoleFunction = Box<dyn Fn(Box<dyn Read>, &mut dyn Write) -> Result<(), Failure>>;
 
 /// Function that checks whether bytes are a valid output of the map function. Its error explains
 /// why they are not.
@@ -26,10 +26,10 @@ pub(crate) type Check = fn(&[u8]) -> Result<(), String>;
 /// Job defined by the macro [`main!`](crate::main!). It runs as a program or in a
 /// [test](crate::testing).
 pub struct Job {
-    pub(crate) split: Option<Run>,
-    pub(crate) map: Run,
-    pub(crate) combine: Option<Run>,
-    pub(crate) reduce: Option<Run>,
+    pub(crate) split: Option<RoleFunction>,
+    pub(crate) map: RoleFunction,
+    pub(crate) combine: Option<RoleFunction>,
+    pub(crate) reduce: Option<RoleFunction>,
     /// Function that validates an output of the map function. Present if the outputs are reduced
     /// later.
     pub(crate) check: Option<Check>,
@@ -79,7 +79,7 @@ impl fmt::Debug for Job {
 }
 
 /// Runs one function of a job, such as map, with input and output in memory.
-pub(crate) fn run(role: &Run, input: Vec<u8>) -> Result<Vec<u8>, Failure> {
+pub(crate) fn run(role: &RoleFunction, input: Vec<u8>) -> Result<Vec<u8>, Failure> {
     let mut out = Vec::new();
     role(Box::new(Cursor::new(input)), &mut out)?;
     Ok(out)
@@ -98,9 +98,9 @@ pub struct JobBuilder<I, O> {
     map: Fallible<I, O>,
     read: fn(Vec<u8>) -> Result<I, Failure>,
     write: fn(&O, &mut dyn Write) -> Result<(), Failure>,
-    split: Option<Run>,
-    combine: Option<Run>,
-    reduce: Option<Run>,
+    split: Option<RoleFunction>,
+    combine: Option<RoleFunction>,
+    reduce: Option<RoleFunction>,
     check: Option<Check>,
 }
 

@@ -39,7 +39,7 @@ pub(super) struct Cache {
 
 /// Compiled program, or the file for it.
 #[derive(Debug)]
-pub(super) enum Entry {
+pub(super) enum Cached {
     /// The program is in the cache.
     Compiled(File),
     /// The caller has to compile the program.
@@ -111,18 +111,18 @@ impl Cache {
         name: &str,
         patience: Duration,
         is_cancelled: impl Fn() -> bool,
-    ) -> io::Result<Entry> {
+    ) -> io::Result<Cached> {
         let since = Instant::now();
         loop {
             if let Some(file) = self.find(name) {
-                return Ok(Entry::Compiled(file));
+                return Ok(Cached::Compiled(file));
             }
             let waited = since.elapsed();
             let others = waited.as_nanos() / patience.as_nanos().max(1);
             for number in 0..=others {
                 let Some(draft) = self.begin(name, number)? else { continue };
                 // The process that had the lock before may just have completed the file.
-                return Ok(self.find(name).map_or(Entry::Missing(draft), Entry::Compiled));
+                return Ok(self.find(name).map_or(Cached::Missing(draft), Cached::Compiled));
             }
             if is_cancelled() {
                 return Err(ErrorKind::Interrupted.into());
@@ -269,14 +269,14 @@ mod tests {
     }
 
     /// Asks for program `program`, which nobody is compiling.
-    fn ask(cache: &Cache, program: u8) -> Entry {
+    fn ask(cache: &Cache, program: u8) -> Cached {
         cache.find_or_begin(&name(id(program)), EVER, || false).unwrap()
     }
 
     fn begin(cache: &Cache, program: u8) -> Draft {
         match ask(cache, program) {
-            Entry::Missing(draft) => draft,
-            Entry::Compiled(_) => panic!("program {program} is in the cache"),
+            Cached::Missing(draft) => draft,
+            Cached::Compiled(_) => panic!("program {program} is in the cache"),
         }
     }
 
@@ -369,7 +369,7 @@ mod tests {
     }
 
     /// Lets another thread ask for program 1, and calls `then` while the thread waits.
-    fn ask_and_then(cache: &Cache, then: impl FnOnce()) -> Entry {
+    fn ask_and_then(cache: &Cache, then: impl FnOnce()) -> Cached {
         let (sender, waiting) = sync_channel(1);
         thread::scope(|scope| {
             let other = scope.spawn(move || {
@@ -396,7 +396,7 @@ mod tests {
             Cache::open(dir.path(), 1_000).unwrap();
             cache.keep(draft).unwrap();
         });
-        assert!(matches!(found, Entry::Compiled(_)));
+        assert!(matches!(found, Cached::Compiled(_)));
     }
 
     #[test]
@@ -405,7 +405,7 @@ mod tests {
         let cache = Cache::open(dir.path(), 1_000).unwrap();
         let draft = begin(&cache, 1);
         draft.writer().unwrap().write_all(b"half").unwrap();
-        let Entry::Missing(next) = ask_and_then(&cache, || drop(draft)) else {
+        let Cached::Missing(next) = ask_and_then(&cache, || drop(draft)) else {
             panic!("half of a program is in the cache");
         };
         assert_eq!(next.file.metadata().unwrap().len(), 0);
@@ -417,7 +417,7 @@ mod tests {
         let cache = Cache::open(dir.path(), 1_000).unwrap();
         let first = begin(&cache, 1);
         let second = cache.find_or_begin(&name(id(1)), Duration::ZERO, || false).unwrap();
-        let Entry::Missing(second) = second else { panic!("the program is in the cache") };
+        let Cached::Missing(second) = second else { panic!("the program is in the cache") };
         assert_ne!(first.path, second.path);
         // The file of the faster process stays, since others may use it already.
         let kept = [second, first].map(|draft| {

@@ -12,7 +12,7 @@ use essaim_os::process::{Death, Resource, death, describe_end, limit};
 use essaim_wasi::{Author, Input};
 
 use super::ProcessConfig;
-use super::cache::{self, Cache, Entry};
+use super::cache::{self, Cache, Cached};
 use super::child::{self, cannot_compile};
 use super::handle::Handle;
 use crate::error::ProgramError;
@@ -162,8 +162,8 @@ pub(super) fn compile(
     let patience = patience(bytes, terms.threads);
     let entry = cache.find_or_begin(&name, patience, || cancel.is_cancelled());
     let draft = match entry.map_err(cannot_compile)? {
-        Entry::Compiled(file) => return Ok(file),
-        Entry::Missing(draft) => draft,
+        Cached::Compiled(file) => return Ok(file),
+        Cached::Missing(draft) => draft,
     };
     let to = draft.writer().map_err(cannot_compile)?;
     let (status, said) = run(config, terms, program, bytes, to, cancel).map_err(cannot_compile)?;

@@ -9,7 +9,7 @@ use std::thread;
 use bytes::Bytes;
 use essaim_jobs::BlobId;
 
-use super::cache::{self, CACHE_BYTES, Cache, Entry};
+use super::cache::{self, CACHE_BYTES, Cache, Cached};
 use super::{child, compile};
 use crate::engine::{self, Engine};
 use crate::error::ProgramError;
@@ -39,7 +39,7 @@ pub fn load(
     let cache = Cache::open(root, CACHE_BYTES).ok();
     let find = |cache: &Cache| cache.find_or_begin(&name, patience, || false).ok();
     let entry = match cache.as_ref().and_then(find) {
-        Some(Entry::Compiled(file)) => match read(engine, program, file) {
+        Some(Cached::Compiled(file)) => match read(engine, program, file) {
             Ok(found) => return Ok(found),
             // The file is damaged.
             Err(_) => cache.as_ref().and_then(|cache| {
@@ -52,7 +52,7 @@ pub fn load(
     on_compile();
     let loaded = engine.load(program)?;
     if let Some(cache) = cache
-        && let Some(Entry::Missing(draft)) = entry
+        && let Some(Cached::Missing(draft)) = entry
         && let Ok(compiled) = loaded.serialize()
         && draft.writer().and_then(|mut file| file.write_all(&compiled)).is_ok()
     {

@@ -124,7 +124,7 @@ fn with_devices(mut tree: Tree) -> Tree {
 mod tests {
     use std::io::Write;
 
-    use essaim_jobs::archive::{Entry, Index};
+    use essaim_jobs::archive::{ArchiveEntry, Index};
 
     use super::super::tree::{ROOT, Tree};
     use super::*;
@@ -137,8 +137,8 @@ mod tests {
         DataFile::of(kind, Arc::new(file)).unwrap()
     }
 
-    fn entry(path: &str, len: u64) -> Entry {
-        Entry { path: path.to_owned().try_into().unwrap(), len }
+    fn entry(path: &str, len: u64) -> ArchiveEntry {
+        ArchiveEntry { path: path.to_owned().try_into().unwrap(), len }
     }
 
     #[test]

@@ -65,7 +65,7 @@ impl Given {
     fn of_archive(whole: &Input, mut add: impl FnMut(Given) -> io::Result<()>) -> io::Result<()> {
         let index = Index::read(whole.len(), |at, len| whole.part(at, len).bytes())?;
         let mut at = 0;
-        for archive::Entry { path, len } in index.0 {
+        for archive::ArchiveEntry { path, len } in index.0 {
             let given = Given::file(path.as_str().trim_end_matches('/'), whole.part(at, len));
             let is_folder = given.path.len() < path.as_str().len();
             add(if is_folder { Given { kind: Kind::Folder, ..given } } else { given })?;

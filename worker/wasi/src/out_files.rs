@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use essaim_jobs::archive::{ArchivePath, Entry, INDEX_BYTES, Index};
+use essaim_jobs::archive::{ArchiveEntry, ArchivePath, INDEX_BYTES, Index};
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::{SEEDED, STDERR, TAIL_BYTES, archive_path, is_ambiguous, to_tail};
 use essaim_jobs::tree::{self, ATTRIBUTES, is_inner};
@@ -312,7 +312,7 @@ pub fn with_archive(
     let all_errors = errors;
     let stderr = || String::from_utf8_lossy(all_errors).into_owned();
     let entry = |(path, len): (String, u64)| match ArchivePath::try_from(path) {
-        Ok(path) => Ok(Entry { path, len }),
+        Ok(path) => Ok(ArchiveEntry { path, len }),
         Err(_) => {
             let message = too_long_path();
             Err(ChunkError::OutFile { message, stderr: stderr() })
@@ -398,7 +398,7 @@ mod tests {
         };
         let Index(entries) = Index::read(archive.len() as u64, read).unwrap();
         let mut at = 0;
-        let file = |entry: Entry| {
+        let file = |entry: ArchiveEntry| {
             at += entry.len as usize;
             (entry.path.as_str().to_owned(), text(&archive[at - entry.len as usize..at]))
         };

@@ -80,7 +80,10 @@ impl Spill {
                 return state.note(Err(io::Error::new(io::ErrorKind::StorageFull, message)));
             }
         };
-        Ok(Extent { place: Arc::new(Place { spill: Arc::clone(self), file, offset }), len: 0 })
+        Ok(Extent {
+            place: Arc::new(ExtentSpace { spill: Arc::clone(self), file, offset }),
+            len: 0,
+        })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -100,14 +103,14 @@ impl State {
 /// Part of a file's content on the disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Extent {
-    place: Arc<Place>,
+    place: Arc<ExtentSpace>,
     /// Number of the first bytes that were written. The others are zeros, whatever the disk has.
     pub(crate) len: u64,
 }
 
 /// Space of an extent, which is used again once it is dropped.
 #[derive(Debug)]
-struct Place {
+struct ExtentSpace {
     spill: Arc<Spill>,
     file: Arc<dyn Writable>,
     offset: u64,
@@ -115,7 +118,7 @@ struct Place {
 
 impl Extent {
     pub(crate) fn write(&mut self, bytes: &[u8], at: u64) -> Result<(), i32> {
-        let Place { spill, file, offset } = &*self.place;
+        let ExtentSpace { spill, file, offset } = &*self.place;
         let gap = vec![0; at.saturating_sub(self.len) as usize];
         let written = file.write_at(&gap, offset + self.len);
         let written = written.and_then(|()| file.write_at(bytes, offset + at));
@@ -124,7 +127,7 @@ impl Extent {
     }
 
     pub(crate) fn read(&self, into: &mut [u8], mut at: u64) -> Result<(), i32> {
-        let Place { spill, file, offset } = &*self.place;
+        let ExtentSpace { spill, file, offset } = &*self.place;
         let written = (self.len.saturating_sub(at) as usize).min(into.len());
         let (mut into, zeros) = into.split_at_mut(written);
         zeros.fill(0);
@@ -142,7 +145,7 @@ impl Extent {
     }
 }
 
-impl Drop for Place {
+impl Drop for ExtentSpace {
     fn drop(&mut self) {
         self.spill.state().free.push(self.offset);
     }

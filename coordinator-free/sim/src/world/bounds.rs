@@ -8,7 +8,7 @@ use std::time::Duration;
 use coordinator_free::Supply;
 use essaim_jobs::{ChunkIndex, ChunkSet};
 
-use crate::diary::Run;
+use crate::diary::SimulatedRun;
 use crate::traffic::Volume;
 use crate::world::World;
 
@@ -147,7 +147,7 @@ fn judge_waste(world: &mut World, needed: f64, longest: f64) {
 /// Returns the work of the author's node on chunks that peers have run, too. Its threads do such
 /// work instead of being idle.
 fn overtaking(world: &World) -> f64 {
-    let (own, others): (Vec<&Run>, Vec<&Run>) =
+    let (own, others): (Vec<&SimulatedRun>, Vec<&SimulatedRun>) =
         world.diary.runs.iter().partition(|run| run.node == 0);
     let others: ChunkSet = others.into_iter().map(|run| run.chunk).collect();
     let twice = own.into_iter().filter(|run| others.contains(run.chunk));

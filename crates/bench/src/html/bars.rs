@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use super::figures::{Text, peers, seconds};
 use crate::format::percent;
 use crate::phases::{PHASES, non_negative, total};
-use crate::report::{Run, Workload};
+use crate::report::{Workload, WorkloadRun};
 
 /// Height of a row in the bar charts, in pixels. The next constant is the height of a row's bar.
 const ROW: usize = 22;
@@ -81,7 +81,7 @@ pub fn phases(workloads: &[Workload]) -> Markup {
 
 /// Lays out a bar chart as one card per workload, with one row per run. `row` draws a run at a
 /// given height.
-fn cards(workloads: &[Workload], row: impl Fn(&str, &Run, usize) -> Markup) -> Markup {
+fn cards(workloads: &[Workload], row: impl Fn(&str, &WorkloadRun, usize) -> Markup) -> Markup {
     let labels =
         workloads.iter().flat_map(|workload| &workload.runs).map(|run| peers(run).chars().count());
     let left = labels.max().unwrap_or(0) * LETTER + 12;

@@ -6,7 +6,7 @@ use essaim_jobs::printable_line;
 use maud::{Escaper, Markup, Render, html};
 
 use crate::format::{UNKNOWN, count, three_digits};
-use crate::report::{Run, Spread};
+use crate::report::{Spread, WorkloadRun};
 
 /// Untrusted text, such as the name of a user's program. It is escaped as for a terminal and for
 /// HTML, including `'`, which `maud` does not escape.
@@ -61,7 +61,7 @@ pub fn spread(spread: Option<&Spread>) -> Markup {
 
 /// Formats the number of peers of a run, such as `2 peers`. In weak scaling, the amount of work
 /// follows: `2 peers, ×2`.
-pub fn peers(run: &Run) -> String {
+pub fn peers(run: &WorkloadRun) -> String {
     let peers = count(run.peers.into(), "machine");
     if run.times == 1 { peers } else { format!("{peers}, ×{}", run.times) }
 }

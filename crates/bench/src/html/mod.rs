@@ -14,7 +14,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::format::{UNKNOWN, count};
 use crate::phases::PHASES;
-use crate::report::{Machine, Report, Run, Workload};
+use crate::report::{Machine, Report, Workload, WorkloadRun};
 use figures::{Text, peers};
 
 /// Content security policy that prevents the HTML report from loading anything.
@@ -131,23 +131,24 @@ fn note_on_doubts(report: &Report) -> Markup {
 
 /// Returns the strong-scaling runs of a workload, ordered by the number of peers. All of them have
 /// the same amount of work.
-fn strong(workload: &Workload) -> Vec<&Run> {
-    let mut runs: Vec<&Run> = workload.runs.iter().filter(|run| run.times == 1).collect();
+fn strong(workload: &Workload) -> Vec<&WorkloadRun> {
+    let mut runs: Vec<&WorkloadRun> = workload.runs.iter().filter(|run| run.times == 1).collect();
     runs.sort_by_key(|run| run.peers);
     runs
 }
 
 /// Returns the weak-scaling runs of a workload, ordered by the number of peers. Their amount of
 /// work grows with the number of peers. Empty if there is only one peer.
-fn weak(workload: &Workload) -> Vec<&Run> {
-    let mut runs: Vec<&Run> = workload.runs.iter().filter(|run| run.times == run.peers).collect();
+fn weak(workload: &Workload) -> Vec<&WorkloadRun> {
+    let mut runs: Vec<&WorkloadRun> =
+        workload.runs.iter().filter(|run| run.times == run.peers).collect();
     runs.sort_by_key(|run| run.peers);
     if runs.last().is_some_and(|run| run.peers > 1) { runs } else { Vec::new() }
 }
 
 /// Returns the lines of the speed-up plot. The first run of a workload is only the reference of the
 /// others, so a workload has a line if the speed-up of another run is known.
-fn lines(workloads: &[Workload], runs: fn(&Workload) -> Vec<&Run>) -> Vec<plot::Line<'_>> {
+fn lines(workloads: &[Workload], runs: fn(&Workload) -> Vec<&WorkloadRun>) -> Vec<plot::Line<'_>> {
     let line = |(number, workload)| {
         let points = runs(workload).into_iter().map(|run| (run.peers, run.speedup));
         let points = points.filter(|(_, speedup)| speedup.is_finite() && *speedup > 0.0).collect();

@@ -1,6 +1,6 @@
 //! Made-up benchmark reports for tests of the HTML page.
 
-use crate::report::{Forecast, Machine, Phases, Report, Run, Span, Spread, Workload};
+use crate::report::{Forecast, Machine, Phases, Report, Span, Spread, Workload, WorkloadRun};
 
 /// Made-up measurements of one workload, for tests.
 struct Sample {
@@ -125,7 +125,7 @@ fn machine(cores: u16) -> Machine {
     Machine { processor, cores, system, version: "0.1.0", began: 1_795_243_200, load }
 }
 
-fn run(sample: &Sample, peers: u16, times: u16) -> Run {
+fn run(sample: &Sample, peers: u16, times: u16) -> WorkloadRun {
     let Sample { items, native, sandbox, lost, chunks, spread, .. } = *sample;
     let one = native
         .map_or(items as f64 * if items == 60 { 0.1 } else { 0.001 }, |native| native * sandbox);
@@ -166,5 +166,5 @@ fn run(sample: &Sample, peers: u16, times: u16) -> Run {
     let alone = if (peers, times) == (1, 1) { total } else { run(sample, 1, 1).seconds.median };
     let speedup = alone / total * f64::from(times);
     let efficiency = threads.map_or(speedup / f64::from(peers), |native| native / total);
-    Run { peers, times, seconds, native, speedup, efficiency, chunks: count, phases, spans }
+    WorkloadRun { peers, times, seconds, native, speedup, efficiency, chunks: count, phases, spans }
 }

@@ -6,19 +6,20 @@ use super::figures::Text;
 use super::strong;
 use crate::format::{count, factor, percent};
 use crate::phases::total;
-use crate::report::{Report, Run, Workload};
+use crate::report::{Report, Workload, WorkloadRun};
 
 /// Renders up to four tiles, each with one key figure of the benchmark. The figure is the median of
 /// all workloads in their runs on the most peers.
 pub fn tiles(report: &Report) -> Markup {
     let workloads = &report.workloads;
-    let runs: Vec<(&Workload, &Run)> =
+    let runs: Vec<(&Workload, &WorkloadRun)> =
         workloads.iter().filter_map(|workload| Some((workload, strong(workload).pop()?))).collect();
     let most = runs.iter().map(|(_, run)| run.peers).max().unwrap_or(1);
     let runs = || runs.iter().filter(|(_, run)| run.peers == most && !report.leaves_out(run));
     let on = count(most.into(), "machine");
-    let figures =
-        |of: fn(&Run) -> f64| runs().map(move |(workload, run)| (of(run), workload.name.as_str()));
+    let figures = |of: fn(&WorkloadRun) -> f64| {
+        runs().map(move |(workload, run)| (of(run), workload.name.as_str()))
+    };
     let native = runs().filter(|(_, run)| run.native.is_some());
     let native = native.map(|(workload, run)| (run.efficiency, workload.name.as_str()));
     let sandbox =

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use super::figures::{Text, peers, range, seconds, unit};
 use crate::format::{UNKNOWN, percent, three_digits};
-use crate::report::{Run, Span};
+use crate::report::{Span, WorkloadRun};
 
 /// Maximum number of time columns in the chart of a run. Chunks closer than one column are drawn as
 /// one block. The number of columns falls with the number of peers, so that a chart has at most
@@ -47,7 +47,7 @@ struct Row {
 }
 
 /// Draws the chart of one run of the workload `name`. Returns `None` if the run has no valid spans.
-pub fn chart(name: &str, run: &Run) -> Option<Markup> {
+pub fn chart(name: &str, run: &WorkloadRun) -> Option<Markup> {
     let rows = by_peer(run);
     let end = rows.iter().flatten().map(|span| span.to).fold(0.0, f64::max);
     if end <= 0.0 {
@@ -98,7 +98,7 @@ pub fn chart(name: &str, run: &Run) -> Option<Markup> {
 /// Returns the chunks run by each peer, in chronological order. Results may arrive together, so a
 /// span only bounds the end of its chunk. As a peer has one core, overlapping spans are moved one
 /// before the other.
-fn by_peer(run: &Run) -> Vec<Vec<Span>> {
+fn by_peer(run: &WorkloadRun) -> Vec<Vec<Span>> {
     let valid = |span: &&Span| {
         span.from.is_finite() && span.to.is_finite() && span.to >= span.from && span.to >= 0.0
     };
@@ -223,7 +223,7 @@ fn describe_peer(peer: usize, blocks: &[Block], end: f64) -> String {
 }
 
 /// Draws the start phase and the end phase of a run as the background of its chart.
-fn phases(run: &Run, end: f64, bottom: usize) -> Markup {
+fn phases(run: &WorkloadRun, end: f64, bottom: usize) -> Markup {
     let share =
         |time: f64| if time.is_finite() { (time / end * 100.0).clamp(0.0, 100.0) } else { 0.0 };
     let start = share(run.phases.start);
@@ -275,9 +275,9 @@ mod tests {
         Span { chunk, peer, from, to }
     }
 
-    fn run(peers: u16, spans: Vec<Span>) -> Run {
+    fn run(peers: u16, spans: Vec<Span>) -> WorkloadRun {
         let seconds = Spread { median: 1.0, min: 1.0, max: 1.0, outliers: 0 };
-        Run {
+        WorkloadRun {
             peers,
             times: 1,
             seconds,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::logs::Pieces;
-use essaim_jobs::step::{Entry, Preview};
+use essaim_jobs::step::{Preview, StepEntry};
 use essaim_jobs::{BlobId, BlobRef, Diagnostic, FailureNote, JobId};
 use essaim_os::file::copy_range;
 use essaim_store::Inputs;
@@ -26,7 +26,7 @@ pub struct NewStep {
     pub job: JobId,
     /// Name of the step for people.
     pub name: String,
-    pub entry: Entry,
+    pub entry: StepEntry,
     /// Files of the step.
     pub inputs: Arc<Inputs>,
     /// Blobs in the step's files that a member fetches.

@@ -12,7 +12,7 @@ use essaim_store::{Account, Given, Reputation};
 use super::context::Context;
 use crate::authoring::owners::Owners;
 use crate::job::{AuthorSide, JobState};
-use crate::lending::weights::{Place, claims, givers, loads, weights};
+use crate::lending::weights::{AuthorPlace, claims, givers, loads, weights};
 use crate::wire::{Direct, Ownership};
 use crate::write_to_disk;
 
@@ -79,7 +79,7 @@ impl Accounts {
     /// author's node.
     pub(super) fn loads(
         &self,
-        jobs: impl IntoIterator<Item = (AuthorId, Place)>,
+        jobs: impl IntoIterator<Item = (AuthorId, AuthorPlace)>,
     ) -> BTreeMap<AuthorId, u64> {
         loads(&claims(jobs, |author| self.given_by(author)))
     }

@@ -23,7 +23,7 @@ use crate::failure::NodeFailure;
 use crate::job::{AuthorSide, JobState};
 use crate::lending::admission::native_refusal;
 use crate::lending::safekeeping::Safekeeping;
-use crate::lending::weights::Place;
+use crate::lending::weights::AuthorPlace;
 use crate::observing::outcome;
 use crate::observing::snapshot::Traffic;
 use crate::running::assets::{Assets, packed_view, program_of, spec};
@@ -215,7 +215,7 @@ impl EventLoop {
             announced: Instant::now(),
             opened: Instant::now(),
             author_heard: Instant::now(),
-            place: Place::NOWHERE,
+            place: AuthorPlace::NOWHERE,
             keep,
             holders,
             held: assets.held,

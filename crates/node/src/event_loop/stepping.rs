@@ -6,7 +6,7 @@ use coordinator_free::Message;
 use coordinator_free::placement::StepId;
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::output::archive_range;
-use essaim_jobs::step::{Entry, Preview};
+use essaim_jobs::step::{Preview, StepEntry};
 use essaim_jobs::{ChunkIndex, JobId, Leaf, NodeId};
 
 use super::context::Context;
@@ -59,7 +59,7 @@ pub(super) fn on_entry(
     ctx: &Context,
     from: NodeId,
     StepId { job, chunk }: StepId,
-    entry: Entry,
+    entry: StepEntry,
     len: usize,
 ) {
     let is_its = |state: &&JobState| state.is_open() && state.author_node == Some(from);

@@ -21,17 +21,17 @@ const LOAD: u64 = 1 << 40;
 
 /// Place of an author's node. Places are compared only to find those that are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct AuthorPlace {
     /// Number of the network, as returned by [`network_of`](crate::authoring::own_nodes::network_of).
     pub network: u64,
     /// Identifier of the node.
     pub node: NodeId,
 }
 
-impl Place {
+impl AuthorPlace {
     /// Place of authors whose nodes have not announced their jobs here, for example because the
     /// authors are absent.
-    pub const NOWHERE: Place = Place { network: u64::MAX, node: NodeId([u8::MAX; 32]) };
+    pub const NOWHERE: AuthorPlace = AuthorPlace { network: u64::MAX, node: NodeId([u8::MAX; 32]) };
 }
 
 /// Claim of an author with jobs at this node.
@@ -40,7 +40,7 @@ pub struct Claim {
     /// CPU time that the author's machines have given to this node's user, in milliseconds. Zero
     /// for a newcomer.
     given: u64,
-    place: Place,
+    place: AuthorPlace,
     /// Number of the author's jobs.
     jobs: u32,
 }
@@ -68,7 +68,7 @@ pub fn givers(mut given: Given) -> Given {
 /// Returns the claims of the authors of some jobs. Each job has an author, and the place of the
 /// author's node. `given` returns the CPU time that an author has given.
 pub fn claims(
-    jobs: impl IntoIterator<Item = (AuthorId, Place)>,
+    jobs: impl IntoIterator<Item = (AuthorId, AuthorPlace)>,
     given: impl Fn(&AuthorId) -> u64,
 ) -> BTreeMap<AuthorId, Claim> {
     let mut claims = BTreeMap::<AuthorId, Claim>::new();
@@ -120,13 +120,13 @@ mod tests {
     use super::*;
 
     /// Creates the place of an author's node.
-    fn place(network: u64, node: u8) -> Place {
-        Place { network, node: NodeId([node; 32]) }
+    fn place(network: u64, node: u8) -> AuthorPlace {
+        AuthorPlace { network, node: NodeId([node; 32]) }
     }
 
     /// Returns the weights of authors with the given work and places, in percent of the sum. An
     /// author without a place has one alone.
-    fn percent(authors: &[(u64, Option<Place>)]) -> Vec<u32> {
+    fn percent(authors: &[(u64, Option<AuthorPlace>)]) -> Vec<u32> {
         let id = |number: usize| AuthorId([number as u8; 32]);
         let jobs = authors.iter().enumerate().map(|(number, (_, known))| {
             (id(number), known.unwrap_or(place(1_000 + number as u64, number as u8)))

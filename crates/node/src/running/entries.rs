@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use essaim_base::locking::Locking;
-use essaim_jobs::step::{ENTRY_BYTES, Entry};
+use essaim_jobs::step::{ENTRY_BYTES, StepEntry};
 use essaim_jobs::{ChunkIndex, ChunkSet};
 
 /// Maximum length of all entries that a member keeps of another node's job, in bytes.
@@ -21,7 +21,7 @@ pub struct Entries(Arc<Mutex<Book>>);
 #[derive(Debug, Default)]
 struct Book {
     /// Each entry with its size in bytes.
-    entries: BTreeMap<ChunkIndex, (Entry, usize)>,
+    entries: BTreeMap<ChunkIndex, (StepEntry, usize)>,
     bytes: usize,
     /// True if the latest entry has found no room.
     is_full: bool,
@@ -29,7 +29,7 @@ struct Book {
 
 impl Entries {
     /// Adds the entry of a step of this node's user.
-    pub fn add_own(&self, chunk: ChunkIndex, entry: Entry) {
+    pub fn add_own(&self, chunk: ChunkIndex, entry: StepEntry) {
         self.0.locked().entries.insert(chunk, (entry, 0));
     }
 
@@ -39,7 +39,7 @@ impl Entries {
     }
 
     /// Adds an entry from the author's node, if there is room beside those that are not `sealed`. Its message had `len` bytes.
-    pub fn add(&self, chunk: ChunkIndex, entry: Entry, len: usize, sealed: &ChunkSet) {
+    pub fn add(&self, chunk: ChunkIndex, entry: StepEntry, len: usize, sealed: &ChunkSet) {
         let step = &entry.step;
         let words = step.argv.len() + step.outputs.len() + step.logs.len();
         let bytes = len + OVERHEAD_BYTES + words * WORD_BYTES;
@@ -58,7 +58,7 @@ impl Entries {
         }
     }
 
-    pub fn get(&self, chunk: ChunkIndex) -> Option<Entry> {
+    pub fn get(&self, chunk: ChunkIndex) -> Option<StepEntry> {
         self.0.locked().entries.get(&chunk).map(|(entry, _)| entry.clone())
     }
 
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn an_author_cannot_fill_the_memory_with_entries() {
-        let entry = Entry {
+        let entry = StepEntry {
             step: Step::default(),
             input: ChunkInput::Inline(Default::default()),
             tree: TreeRef { tree: ChunkInput::Inline(Default::default()), blobs: 0, bytes: 0 },

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_base::blob::{Blob, HEAVY_BYTES};
-use essaim_jobs::step::{Entry, Step};
+use essaim_jobs::step::{Step, StepEntry};
 use essaim_jobs::tree::{TablePage, Tree, TreeRef};
 use essaim_jobs::{BlobRef, ChunkIndex, ChunkInput, Manifest, bounds};
 use essaim_worker::{Input, Stretch};
@@ -103,12 +103,12 @@ impl Table {
     pub async fn reserve(
         &self,
         chunk: ChunkIndex,
-        step: Option<Entry>,
+        step: Option<StepEntry>,
     ) -> Result<Reserved, BlobError> {
         let chunk = chunk.index();
         let at = chunk % bounds::PAGE_CHUNKS;
         let (page, at, step) = match step {
-            Some(Entry { step, input, tree }) => (
+            Some(StepEntry { step, input, tree }) => (
                 Arc::new(TablePage { inputs: vec![input], trees: vec![tree] }),
                 0,
                 Some(Box::new(step)),

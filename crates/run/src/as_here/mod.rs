@@ -11,7 +11,7 @@ use essaim_jobs::native::{Native, Origin, platform};
 use essaim_jobs::{BlobId, printable_line};
 use essaim_os::file::{IS_LIKE_WORKERS, is_executable};
 use essaim_service::report::Error;
-use essaim_view::journal::Run;
+use essaim_view::journal::JournaledRun;
 use essaim_view::survey::Survey;
 use essaim_worker::native::in_path_of;
 
@@ -148,7 +148,7 @@ pub fn survey(words: Vec<String>, options: &RunOptions) -> Result<Survey, Error>
 }
 
 /// Begins the journal of the run `id` in a home.
-pub fn begin(home: &Path, id: BlobId, survey: &Survey) -> Result<Run, Error> {
+pub fn begin(home: &Path, id: BlobId, survey: &Survey) -> Result<JournaledRun, Error> {
     complete_killed(home)?;
     survey.begin(home, id).map_err(|error| not_stored(home, &error))
 }

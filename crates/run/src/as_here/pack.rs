@@ -6,7 +6,7 @@ use essaim_jobs::{Diagnostic, Mount, MountKind};
 use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, Reporter};
 use essaim_store::Draft;
-use essaim_view::journal::Run;
+use essaim_view::journal::JournaledRun;
 use essaim_view::pack::Contents;
 use serde_json::json;
 
@@ -17,7 +17,7 @@ use crate::software::Software;
 /// Adds all files that a run may change to a draft, except for those that travel as its `software`. Returns the data files
 /// that they have become. Blocks.
 pub fn pack(
-    run: &Run,
+    run: &JournaledRun,
     software: &Software,
     draft: &mut Draft,
     reporter: &Reporter,

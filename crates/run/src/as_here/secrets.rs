@@ -7,7 +7,7 @@ use essaim_jobs::Description;
 use essaim_jobs::{BlobId, Diagnostic, printable_line};
 use essaim_service::report::Reporter;
 use essaim_service::{Opened, Service};
-use essaim_view::journal::Run;
+use essaim_view::journal::JournaledRun;
 use essaim_view::secrets::{is_secret_variable, names_variable};
 
 /// Secret variables of the user's shell that a job does not have yet.
@@ -57,7 +57,7 @@ impl Secrets {
 /// Names the variables that a command of the run `id` has lacked, because it has failed on another machine. It has had the
 /// variables `sent`. Blocks.
 pub fn report_variables(home: &Path, id: BlobId, sent: &[(String, String)], reporter: &Reporter) {
-    let secrets = Run::open(home, id).map(|run| run.secrets).unwrap_or_default();
+    let secrets = JournaledRun::open(home, id).map(|run| run.secrets).unwrap_or_default();
     let names = secrets.iter().map(|(name, _)| name.0.to_string_lossy());
     let withheld = names.filter(|name| sent.iter().all(|(other, _)| other != name));
     let mut names: Vec<String> = withheld.map(|name| printable_line(&name)).collect();

@@ -8,7 +8,7 @@ use essaim_jobs::step::Step;
 use essaim_node::NewJob;
 use essaim_service::report::{Error, Reporter};
 use essaim_service::{Continuing, Service, blocking};
-use essaim_view::journal::Run as Journal;
+use essaim_view::journal::JournaledRun;
 
 use super::Exec;
 use crate::as_here;
@@ -36,7 +36,7 @@ impl Exec {
         service: &Service,
         survey: &essaim_view::survey::Survey,
         work: &mut NewJob,
-    ) -> Result<Journal, Error> {
+    ) -> Result<JournaledRun, Error> {
         let id = as_here::new_id();
         if let Some(job) = work.description.program.as_here_mut() {
             job.run = Some(id);
@@ -50,7 +50,7 @@ impl Exec {
         service: &Service,
         mut work: NewJob,
         step: Step,
-        journal: Option<Journal>,
+        journal: Option<JournaledRun>,
     ) -> Result<Run, Error> {
         let Some(native) = work.description.program.native_mut() else {
             let hint = "start it with `essaim run --detach`";

@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tracing::{Instrument, Span, debug, debug_span};
 
 use super::lane::{Added, Deleted, JobEnd, Lane, Request};
-use super::{Action, Entry, Hold, LaneKind, Lanes, sum};
+use super::{Action, Hold, LaneJob, LaneKind, Lanes, sum};
 
 /// Maximum number of queued requests of the sources.
 const REQUESTS: usize = 16;
@@ -37,7 +37,7 @@ pub struct Job {
     span: Span,
 }
 
-impl Entry<Job> {
+impl LaneJob<Job> {
     /// Returns the latest progress of the job.
     pub fn progress(&self) -> Progress {
         let of_end = self.end.as_ref().map(|end| end.progress.clone());
@@ -245,7 +245,7 @@ impl Jobs {
                     }
                 }
                 Action::Delete(entry) => {
-                    let Entry { id, kind, job: Job { opened, deleted, span, .. }, .. } = *entry;
+                    let LaneJob { id, kind, job: Job { opened, deleted, span, .. }, .. } = *entry;
                     let home = self.service.home();
                     let delete = tokio::task::spawn_blocking(move || {
                         let result = home.forget(id);

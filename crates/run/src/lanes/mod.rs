@@ -61,7 +61,7 @@ enum Order {
 
 /// Job of a lane that is running, or still on the disk. `job` is all that only the caller knows of it.
 #[derive(Debug)]
-pub struct Entry<J> {
+pub struct LaneJob<J> {
     pub id: JobId,
     pub kind: LaneKind,
     /// True if the job is of no use without this run. It is cancelled instead of left, and never kept.
@@ -76,7 +76,7 @@ pub struct Entry<J> {
     doubted: Vec<NodeId>,
 }
 
-impl<J> Entry<J> {
+impl<J> LaneJob<J> {
     /// True if the job has ended, and is needed no longer. An incomplete part of the input still is.
     pub fn is_spent(&self) -> bool {
         let is_needed =
@@ -97,7 +97,7 @@ pub enum Action<J> {
     /// A job is to be left. For the given time, it can still be cancelled.
     Leave(JobId, Duration),
     /// A job is to be deleted. [`Lanes::on_settled`] follows.
-    Delete(Box<Entry<J>>),
+    Delete(Box<LaneJob<J>>),
 }
 
 /// State of one lane, beside its jobs.
@@ -116,7 +116,7 @@ struct State {
 pub struct Lanes<J> {
     /// State of each lane, by its kind.
     lanes: [State; 4],
-    jobs: Vec<Entry<J>>,
+    jobs: Vec<LaneJob<J>>,
     /// Order for the transient jobs.
     transient_order: Order,
     /// Order for the other jobs.
@@ -160,7 +160,7 @@ impl<J> Lanes<J> {
         // The outputs of a deleted job can still be read.
         let is_held = matches!(kind, LaneKind::Input | LaneKind::Pushed);
         let hold = if is_held { Hold::Held } else { Hold::Released };
-        self.jobs.push(Entry {
+        self.jobs.push(LaneJob {
             id,
             kind,
             is_transient,
@@ -262,17 +262,17 @@ impl<J> Lanes<J> {
     }
 
     /// Removes all jobs, at the end of the run.
-    pub fn take_all(&mut self) -> Vec<Entry<J>> {
+    pub fn take_all(&mut self) -> Vec<LaneJob<J>> {
         std::mem::take(&mut self.jobs)
     }
 
     /// Returns a job that is running, or still on the disk.
-    pub fn entry(&mut self, id: JobId) -> Option<&mut Entry<J>> {
+    pub fn entry(&mut self, id: JobId) -> Option<&mut LaneJob<J>> {
         self.jobs.iter_mut().find(|entry| entry.id == id)
     }
 
     /// Returns the jobs of a lane that are running or still on the disk, the oldest first.
-    pub fn of(&self, kind: LaneKind) -> impl Iterator<Item = &Entry<J>> {
+    pub fn of(&self, kind: LaneKind) -> impl Iterator<Item = &LaneJob<J>> {
         self.jobs.iter().filter(move |entry| entry.kind == kind)
     }
 

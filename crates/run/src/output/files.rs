@@ -12,7 +12,7 @@ use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::output::archive_path;
-use essaim_jobs::tree::{Entry, Kind, Tree, is_inner};
+use essaim_jobs::tree::{Kind, Tree, TreeEntry, is_inner};
 use essaim_jobs::{OutFile, bounds};
 use essaim_node::{ChunkLabels, Segment};
 use essaim_os::file::{hand_on, identify, persist, set_executable, set_mode, symlink};
@@ -151,7 +151,7 @@ impl ChunkFiles {
             let inside = archive_path(&path);
             let to = self.with_modes(modes, &inside, &destination);
             let file = files.iter().find(|(name, _)| *name == inside && !path.ends_with('/'));
-            let is_there = |entry: &Entry| Path::new(entry.path.as_str()).starts_with(&inside);
+            let is_there = |entry: &TreeEntry| Path::new(entry.path.as_str()).starts_with(&inside);
             if let Some((_, file)) = file {
                 let entry = tree.entries.iter().find(|entry| entry.path.as_str() == inside);
                 let entry = entry.filter(|entry| matches!(entry.kind, Kind::File(..)));
@@ -232,7 +232,12 @@ impl ChunkFiles {
 
     /// Gives a written file its attributes, or creates an empty folder or a link. The latest file of its
     /// output gets the time `now`.
-    pub fn restore(&self, path: &Path, entry: &Entry, now: SystemTime) -> Result<(), OutputError> {
+    pub fn restore(
+        &self,
+        path: &Path,
+        entry: &TreeEntry,
+        now: SystemTime,
+    ) -> Result<(), OutputError> {
         let restored = match &entry.kind {
             Kind::File(_, is_executable) => open_for_attributes(path).and_then(|file| {
                 set_executable(&file, *is_executable)?;

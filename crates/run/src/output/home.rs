@@ -13,7 +13,7 @@ use essaim_service::report::{Error, Reporter};
 use essaim_store::SealedOutput;
 use essaim_view::changes::Changes;
 use essaim_view::homecoming::{Homecoming, Mark, Rescued, complete_interrupted};
-use essaim_view::journal::Run;
+use essaim_view::journal::JournaledRun;
 
 use super::missed::{listed, report_missed, spelled};
 use super::{OutputError, not_written, rejection, unreadable};
@@ -25,7 +25,7 @@ pub struct Home {
     /// Home folder of the node.
     folder: PathBuf,
     pub id: BlobId,
-    run: Run,
+    run: JournaledRun,
     rescued: Rescued,
     /// Withheld paths of which the user has been told.
     told: BTreeSet<PathBuf>,
@@ -61,7 +61,7 @@ pub fn complete_killed(home: &Path) -> Result<(), Error> {
 
 impl Home {
     /// Takes over a run that has just begun in the home folder of a node.
-    pub fn new(folder: &Path, id: BlobId, run: Run) -> Home {
+    pub fn new(folder: &Path, id: BlobId, run: JournaledRun) -> Home {
         let rescued = Rescued::of_run(folder, id);
         Home { folder: folder.to_owned(), id, run, rescued, told: BTreeSet::new() }
     }
@@ -69,7 +69,7 @@ impl Home {
     /// Opens a run in the home folder of a node.
     pub fn open(folder: &Path, id: BlobId) -> Result<Home, Error> {
         complete_killed(folder)?;
-        let run = Run::open(folder, id).ok_or_else(|| {
+        let run = JournaledRun::open(folder, id).ok_or_else(|| {
             Error::new(
                 "this machine has no record of the folder in which the job runs",
                 "run its command again",

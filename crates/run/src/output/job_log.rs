@@ -34,7 +34,7 @@ pub struct JobLog {
 }
 
 /// Run of a chunk, as far as a line of the log describes it.
-struct Run {
+struct LoggedRun {
     chunk: u32,
     worker: NodeId,
     times: Option<ChunkTimes>,
@@ -136,7 +136,7 @@ impl JobLog {
             None if are_saved => Ok(len),
             None => Err(FailureNote::new(FailureKind::OutFile, "its files are not saved", "")),
         };
-        self.write(segment, &Run { chunk, worker: sealed.worker, times, result }, labels)
+        self.write(segment, &LoggedRun { chunk, worker: sealed.worker, times, result }, labels)
     }
 
     /// Adds the line of the chunk whose failure has ended a job, if there is one.
@@ -153,14 +153,15 @@ impl JobLog {
             return Ok(());
         };
         let times = Some(ChunkTimes { arrived: fatal.arrived, cpu: None });
-        let run = Run { chunk: fatal.chunk, worker: fatal.worker, times, result: Err(fatal.note) };
+        let run =
+            LoggedRun { chunk: fatal.chunk, worker: fatal.worker, times, result: Err(fatal.note) };
         self.write(segment, &run, labels)
     }
 
     fn write(
         &mut self,
         segment: &Segment,
-        run: &Run,
+        run: &LoggedRun,
         labels: &mut ChunkLabels,
     ) -> Result<(), OutputError> {
         let line = line(segment, run, &labels.of(run.chunk));
@@ -265,7 +266,7 @@ fn input_column(label: &ChunkLabel) -> String {
     }
 }
 
-fn line(segment: &Segment, run: &Run, label: &ChunkLabel) -> String {
+fn line(segment: &Segment, run: &LoggedRun, label: &ChunkLabel) -> String {
     let seconds = |time: Option<Duration>, digits: usize| {
         time.map_or_else(|| "-".to_owned(), |time| format!("{:.digits$}", time.as_secs_f64()))
     };

@@ -12,7 +12,7 @@ use std::time::Duration;
 use essaim_base::blob::Blob;
 use essaim_base::private_files;
 use essaim_base::saved::whole;
-use essaim_jobs::archive::{Entry, Index};
+use essaim_jobs::archive::{ArchiveEntry, Index};
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::native::ENVIRONMENT_FOLDER;
 use essaim_jobs::software::{ATTRIBUTES, About, Attributes, Kind};
@@ -286,7 +286,7 @@ impl Record {
         let mut add = |path: &str, len| {
             path.to_owned()
                 .try_into()
-                .map(|path| index.push(Entry { path, len }))
+                .map(|path| index.push(ArchiveEntry { path, len }))
                 .map_err(|_| bad_name(path))
         };
         for item in items {

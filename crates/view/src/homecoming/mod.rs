@@ -25,7 +25,7 @@ use self::drafts::{Note, wait_for_turn};
 use self::plan::Plan;
 use self::unsaved::Unsaved;
 use crate::changes::{Change, Changes, Left, Time};
-use crate::journal::{Record, Run};
+use crate::journal::{JournaledRun, Record};
 use crate::scope::Scope;
 
 pub use self::plan::Mark;
@@ -81,7 +81,7 @@ impl Homecoming<'_> {
     ///
     /// # Errors
     /// Returns the reason why they are not made. The caller must then [reject](Homecoming::reject) them.
-    pub fn in_run(&self, run: &mut Run) -> Result<(), Cause> {
+    pub fn in_run(&self, run: &mut JournaledRun) -> Result<(), Cause> {
         run.refresh();
         let allowed = rights::allowed(&run.scope, self.changes)?;
         let replaced = allowed.iter().filter(|(change, _)| has_draft(change));

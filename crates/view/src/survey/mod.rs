@@ -12,7 +12,7 @@ use essaim_jobs::{BlobId, encode};
 use essaim_os::file::umask;
 use essaim_os::place::{self, Kind};
 
-use crate::journal::{self, Journal, Record, Run};
+use crate::journal::{self, Journal, JournaledRun, Record};
 use crate::places::{self, Trail};
 use crate::scope::{Grant, Role};
 use crate::secrets::is_secret_file;
@@ -75,7 +75,7 @@ impl Survey {
     }
 
     /// Begins the journal of the run `id` in the home folder `of_essaim`.
-    pub fn begin(&self, of_essaim: &Path, id: BlobId) -> io::Result<Run> {
+    pub fn begin(&self, of_essaim: &Path, id: BlobId) -> io::Result<JournaledRun> {
         let typed_home = self.variable("HOME").map(PathBuf::from).filter(|home| home.is_absolute());
         let typed_home = typed_home.or_else(env::home_dir).unwrap_or("/nonexistent".into());
         let home = Trail::of(&typed_home).map_or(typed_home.clone(), |trail| trail.end);
@@ -116,7 +116,7 @@ impl Survey {
         if id.0[0] < 4 {
             journal::sweep(of_essaim);
         }
-        let mut run = Run::open(of_essaim, id).ok_or(io::ErrorKind::InvalidData)?;
+        let mut run = JournaledRun::open(of_essaim, id).ok_or(io::ErrorKind::InvalidData)?;
         run.name(self.words.iter().map(String::as_str))?;
         Ok(run)
     }
@@ -148,7 +148,8 @@ impl Survey {
 /// True if two runs of a home have the same folders and variables, beside those of their terminals.
 pub fn are_alike(home: &Path, runs: [BlobId; 2]) -> bool {
     let [one, other] = runs.map(|id| {
-        let Setting { folder, umask, mut variables, own, .. } = Run::open(home, id)?.setting;
+        let Setting { folder, umask, mut variables, own, .. } =
+            JournaledRun::open(home, id)?.setting;
         variables.retain(|(name, _)| !variables::is_of_terminal(name.0.as_encoded_bytes()));
         variables.sort_by(|(one, _), (other, _)| one.0.cmp(&other.0));
         Some(encode(&(folder, umask, variables, own)))
@@ -156,7 +157,7 @@ pub fn are_alike(home: &Path, runs: [BlobId; 2]) -> bool {
     one.is_some() && one == other
 }
 
-impl Run {
+impl JournaledRun {
     /// Lets the run read and change the paths among the words of a command.
     pub fn name<'a>(&mut self, words: impl Iterator<Item = &'a str>) -> io::Result<()> {
         let mut all = Vec::new();

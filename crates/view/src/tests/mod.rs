@@ -15,7 +15,7 @@ use essaim_jobs::{BlobId, BlobRef, JobId};
 use essaim_os::file::{Attributes, symlink};
 use tempfile::TempDir;
 
-use crate::journal::Run;
+use crate::journal::JournaledRun;
 use crate::source::{Lender, Source};
 use crate::survey::Survey;
 use crate::wire::{Content, Fact, Question, Refusal};
@@ -79,7 +79,7 @@ impl Author {
     }
 
     /// Begins a run in a folder.
-    fn begin_in(&self, folder: &str, words: &[&str], served: &[&str]) -> (Run, Source) {
+    fn begin_in(&self, folder: &str, words: &[&str], served: &[&str]) -> (JournaledRun, Source) {
         let variables = [
             ("HOME", self.home.clone()),
             ("PATH", self.path("tools/bin")),
@@ -99,7 +99,7 @@ impl Author {
         (run, Source::open(&home, RUN, JobId([1; 32]), Arc::default(), Arc::new(Nothing)).unwrap())
     }
 
-    fn begin(&self, words: &[&str]) -> (Run, Source) {
+    fn begin(&self, words: &[&str]) -> (JournaledRun, Source) {
         self.begin_in("work/src", words, &[])
     }
 

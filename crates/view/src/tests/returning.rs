@@ -9,7 +9,7 @@ use essaim_os::file::Attributes;
 use super::{Author, state};
 use crate::changes::{Change, Changes, Left, Time};
 use crate::homecoming::{Cause, Homecoming, Rejection};
-use crate::journal::Run;
+use crate::journal::JournaledRun;
 use crate::places::below;
 
 const FILE: Option<Left> = Some(Left::File { mode: 0o644, time: Time::Ago(0) });
@@ -26,13 +26,18 @@ fn change(author: &Author, name: &str, after: Option<Left>) -> Change {
 }
 
 /// Makes changes whose files all have one text.
-fn send(author: &Author, run: &mut Run, changes: Vec<Change>, text: &str) -> Result<(), Rejection> {
+fn send(
+    author: &Author,
+    run: &mut JournaledRun,
+    changes: Vec<Change>,
+    text: &str,
+) -> Result<(), Rejection> {
     send_with(author, run, changes, &|_, mut file| file.write_all(text.as_bytes()))
 }
 
 fn send_with(
     author: &Author,
-    run: &mut Run,
+    run: &mut JournaledRun,
     changes: Vec<Change>,
     write: &dyn Fn(usize, &fs::File) -> io::Result<()>,
 ) -> Result<(), Rejection> {

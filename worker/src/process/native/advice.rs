@@ -6,7 +6,7 @@ use std::path::Path;
 
 use essaim_wasi::ProgramSpec;
 
-use super::host::{Allowance, Place};
+use super::host::{Allowance, NativeMachine};
 
 /// Texts of the C library for a refused file, and for a folder that cannot be changed.
 const DENIED: &str = "permission denied";
@@ -16,8 +16,8 @@ const OFFLINE: [&str; 5] =
     ["network is down", "name resolution", "resolve host", "couldn't connect", "failed to connect"];
 
 /// Returns advice for a program of `job` that has failed, and has written `stderr`.
-pub(super) fn of_failure(stderr: &str, job: &ProgramSpec, host: &Place) -> Option<String> {
-    let Place { allowance, support, .. } = host;
+pub(super) fn of_failure(stderr: &str, job: &ProgramSpec, host: &NativeMachine) -> Option<String> {
+    let NativeMachine { allowance, support, .. } = host;
     if job.program.as_here().is_some() {
         return of_refusal(stderr, job, allowance);
     }

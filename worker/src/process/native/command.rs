@@ -11,7 +11,7 @@ use essaim_view::wire::Setting;
 use essaim_wasi::{ProgramSpec, Share};
 
 use super::gpus::{self, Gpu};
-use super::host::{Place, path_among};
+use super::host::{NativeMachine, path_among};
 
 /// Variables that tell a program, and the usual libraries, how many threads to start.
 const CORES: [&str; 9] = [
@@ -34,7 +34,7 @@ const KEEPS_ATIME: &str = "ESSAIM_KEEPS_ATIME";
 /// What the commands of one sandbox process have in common.
 pub(super) struct Commands {
     pub(super) native: Native,
-    pub(super) host: Place,
+    pub(super) host: NativeMachine,
     /// Folder with the environment, or with the executable that has come with the job.
     pub(super) tree: PathBuf,
     /// Folder with the job's software.
@@ -142,7 +142,7 @@ impl Commands {
 
 /// Returns the name of the user of this confined process, who is not the node's user if that is root.
 /// The process cannot ask a directory service such as LDAP, so it then takes the name that the node knows.
-pub(super) fn user_name(host: &Place) -> String {
+pub(super) fn user_name(host: &NativeMachine) -> String {
     let number = essaim_os::private::user_name();
     let accounts = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
     let account = accounts.lines().find(|line| line.split(':').nth(2) == Some(&number));

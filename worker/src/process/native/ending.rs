@@ -15,7 +15,7 @@ use essaim_os::native::{send_file, was_terminated};
 use essaim_os::process::{describe_end, shell_status};
 use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec, Tail};
 
-use super::host::Place;
+use super::host::NativeMachine;
 use super::watch::Streams;
 use super::{TERMINATED, advice};
 use crate::error::{Failure, bounded};
@@ -58,7 +58,7 @@ pub(super) fn not_started(command: &str, error: &io::Error) -> Failure {
 /// Returns the failure of a program that has ended with a status that is no success.
 pub(super) fn failure(
     job: &ProgramSpec,
-    host: &Place,
+    host: &NativeMachine,
     status: ExitStatus,
     stderr: String,
 ) -> Failure {
@@ -87,7 +87,7 @@ pub(super) fn unfinished(path: &str, stderr: String) -> Failure {
 /// Returns the status with which a step ends, and adds the remarks on it. Returns `None` if the system has ended the step.
 pub(super) fn of_step(
     job: &ProgramSpec,
-    host: &Place,
+    host: &NativeMachine,
     status: ExitStatus,
     streams: &mut Streams,
 ) -> Option<u8> {

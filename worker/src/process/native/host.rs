@@ -133,7 +133,7 @@ pub(super) struct Order {
     /// True if the chunks get their author's files on demand.
     pub(super) is_as_here: bool,
     /// State of the machine. It has GPUs only if the job asks for some, and a view only if the job's software runs here.
-    pub(super) host: Place,
+    pub(super) host: NativeMachine,
 }
 
 impl Order {
@@ -153,7 +153,7 @@ pub(crate) struct Held {
 
 /// Folders and rights of native programs on this machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct NativeMachine {
     pub(super) scratch: PathBuf,
     /// Rights of the programs, including those to the system's folders.
     pub(super) allowance: Allowance,
@@ -173,9 +173,9 @@ pub(super) struct Place {
     full_support: Support,
 }
 
-impl Place {
+impl NativeMachine {
     /// Returns the same place for a job with files on demand. Its programs are confined in any case.
-    fn as_here(&self, job: &AsHere) -> Place {
+    fn as_here(&self, job: &AsHere) -> NativeMachine {
         let Support { has_view, landlock, .. } = self.full_support;
         let has_view = has_view && landlock > 0 && job.platform == platform();
         let has_network = self.allowance.has_network || self.allowance.is_unconfined;
@@ -183,7 +183,7 @@ impl Place {
             self.allowance.read.iter().cloned().chain(resolver().filter(|_| has_network)).collect();
         let allowance =
             Allowance { read, has_network, is_unconfined: false, ..self.allowance.clone() };
-        Place {
+        NativeMachine {
             allowance,
             support: Support { has_view, ..self.full_support },
             kept: None,
@@ -211,7 +211,7 @@ pub struct Host {
     /// Conditions of the machine's owner.
     pub terms: Terms,
     /// State of the machine, or the reason why it runs no native programs.
-    state: Result<Place, Diagnostic>,
+    state: Result<NativeMachine, Diagnostic>,
     /// Reasons why the machine does not offer more GPUs.
     gpu_obstacles: Vec<Diagnostic>,
 }
@@ -269,7 +269,7 @@ impl Host {
             let offer = allowance.gpus.as_deref().map(|chosen| gpus::find(chosen, support));
             let Offer { gpus, obstacles } = offer.unwrap_or_default();
             gpu_obstacles = obstacles;
-            Ok(Place {
+            Ok(NativeMachine {
                 scratch,
                 allowance,
                 is_plain,

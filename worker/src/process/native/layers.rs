@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use essaim_jobs::archive::{Entry, Index, malformed};
+use essaim_jobs::archive::{ArchiveEntry, Index, malformed};
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::{BlobId, BlobRef, decode, encode};
 use essaim_os::native::{create_folder, scratch_path};
@@ -82,7 +82,7 @@ fn read_index(folder: &Path) -> io::Result<Index> {
 /// [`ErrorKind::NotFound`].
 pub(super) fn read_whole_index(layer: &Path) -> io::Result<Index> {
     // After a loss of power, a file may be shorter.
-    let is_there = |(number, entry): (usize, &Entry)| {
+    let is_there = |(number, entry): (usize, &ArchiveEntry)| {
         fs::metadata(layer.join(number.to_string())).is_ok_and(|about| about.len() == entry.len)
     };
     read_index(layer).ok().filter(|index| index.0.iter().enumerate().all(is_there)).ok_or_else(
@@ -128,8 +128,10 @@ pub(super) fn keep_file(
     if name.len.saturating_mul(64 << 16) > chance.saturating_mul(most) {
         evict(&layers, &[], most - name.len, false);
     }
-    let entry =
-        Entry { path: "file".to_owned().try_into().map_err(|_| malformed())?, len: name.len };
+    let entry = ArchiveEntry {
+        path: "file".to_owned().try_into().map_err(|_| malformed())?,
+        len: name.len,
+    };
     write(&Index(vec![entry]), &layers, &folder, |_, _| vec![content.clone()])
 }
 
@@ -236,7 +238,7 @@ mod tests {
 
     /// Returns a layer whose parts have five bytes each.
     fn layer(files: &[(&str, &str)]) -> Layer {
-        let entry = |(path, text): &(&str, &str)| Entry {
+        let entry = |(path, text): &(&str, &str)| ArchiveEntry {
             path: (*path).to_owned().try_into().unwrap(),
             len: text.len() as u64,
         };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_jobs::MountKind;
-use essaim_jobs::archive::{Entry, Index};
+use essaim_jobs::archive::{ArchiveEntry, Index};
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use rustix::fs::{AtFlags, Dir, FileType, OFlags, SeekFrom, Stat};
@@ -144,7 +144,8 @@ impl World {
             fs::create_dir_all(real.parent().unwrap()).unwrap();
             fs::write(real, &bytes).unwrap();
             archive.write_all(&bytes).unwrap();
-            entries.push(Entry { path: path.to_owned().try_into().unwrap(), len: len as u64 });
+            entries
+                .push(ArchiveEntry { path: path.to_owned().try_into().unwrap(), len: len as u64 });
         }
         archive.write_all(&Index(entries).to_end()).unwrap();
         let data = Data::from(vec![DataFile::of(MountKind::Archive, Arc::new(archive)).unwrap()]);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use essaim_jobs::{bounds, tree};
 
-use super::walk::{Place, Walk};
+use super::walk::{LastName, Walk};
 use super::{
     Content, Folder, Inode, Kind, Mode, Node, NodeData, ROOT, Times, Tree, bytes_of, errno,
 };
@@ -187,14 +187,14 @@ impl Tree {
     }
 
     /// Finds the place for a new link of either kind.
-    fn place_of_link<'a>(&self, from: Inode, path: &'a str) -> Result<Place<'a>, i32> {
+    fn place_of_link<'a>(&self, from: Inode, path: &'a str) -> Result<LastName<'a>, i32> {
         let place = self.place(from, path)?;
         self.check_free(&place)?;
         if place.is_slashed { Err(errno::NOENT) } else { Ok(place) }
     }
 
     /// Checks that a name can be added to a folder. The folder may be open, but removed.
-    fn check_new(&self, place: &Place<'_>) -> Result<(), i32> {
+    fn check_new(&self, place: &LastName<'_>) -> Result<(), i32> {
         if place.name.contains('\0') {
             return Err(errno::INVAL);
         }
@@ -202,7 +202,7 @@ impl Tree {
     }
 
     /// Checks that a name can be added to a folder, and is not taken.
-    fn check_free(&self, place: &Place<'_>) -> Result<(), i32> {
+    fn check_free(&self, place: &LastName<'_>) -> Result<(), i32> {
         if place.entry.is_some() { Err(errno::EXIST) } else { self.check_new(place) }
     }
 
@@ -218,7 +218,7 @@ impl Tree {
     }
 
     /// Creates a node. Returns an error if its name is taken.
-    fn create(&mut self, place: &Place<'_>, data: NodeData) -> Result<Inode, i32> {
+    fn create(&mut self, place: &LastName<'_>, data: NodeData) -> Result<Inode, i32> {
         self.check_free(place)?;
         self.node_mut(place.folder)?;
         let now = if matches!(data, NodeData::File(_)) { self.now } else { self.folders_now };
@@ -236,7 +236,7 @@ impl Tree {
     }
 
     /// Removes a name, and returns the number of the node that had it.
-    fn remove(&mut self, place: &Place<'_>, entry: Inode) -> Result<Inode, i32> {
+    fn remove(&mut self, place: &LastName<'_>, entry: Inode) -> Result<Inode, i32> {
         let inode = self.named(entry);
         self.detach(place, entry)?;
         if inode != entry {
@@ -247,7 +247,7 @@ impl Tree {
     }
 
     /// Adds a node to a folder.
-    fn attach(&mut self, place: &Place<'_>, entry: Inode) -> Result<(), i32> {
+    fn attach(&mut self, place: &LastName<'_>, entry: Inode) -> Result<(), i32> {
         let folder = self.folder_mut(place.folder)?;
         let name: Arc<str> = (&*place.name).into();
         folder.names.insert(Arc::clone(&name), entry);
@@ -257,7 +257,7 @@ impl Tree {
     }
 
     /// Removes a node from its folder.
-    fn detach(&mut self, place: &Place<'_>, entry: Inode) -> Result<(), i32> {
+    fn detach(&mut self, place: &LastName<'_>, entry: Inode) -> Result<(), i32> {
         // If a copy finds no memory, nothing has changed yet.
         self.node_mut(entry)?;
         let folder = self.folder_mut(place.folder)?;

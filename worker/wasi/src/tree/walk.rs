@@ -12,7 +12,7 @@ const NAME_BYTES: usize = 255;
 const LINKS: u8 = 40;
 
 /// Last name of a path, and the node with this name, if there is one.
-pub(super) struct Place<'a> {
+pub(super) struct LastName<'a> {
     pub(super) folder: Inode,
     pub(super) name: Cow<'a, str>,
     /// Node in the folder. It may be an alias of another node.
@@ -21,7 +21,7 @@ pub(super) struct Place<'a> {
     pub(super) is_slashed: bool,
 }
 
-impl Place<'_> {
+impl LastName<'_> {
     /// True if the path ends with `.` or `..`, which cannot be created or removed.
     pub(super) fn is_dots(&self) -> bool {
         matches!(&*self.name, "." | "..")
@@ -52,7 +52,7 @@ impl Tree {
     }
 
     /// Finds the folder of the last name in a path.
-    pub(super) fn place<'a>(&self, from: Inode, path: &'a str) -> Result<Place<'a>, i32> {
+    pub(super) fn place<'a>(&self, from: Inode, path: &'a str) -> Result<LastName<'a>, i32> {
         Walk::new(self, from).place(from, path)
     }
 }
@@ -63,7 +63,11 @@ impl Walk<'_> {
     }
 
     /// Finds the folder of the last name in a path that begins at `folder`.
-    pub(super) fn place<'a>(&mut self, mut folder: Inode, path: &'a str) -> Result<Place<'a>, i32> {
+    pub(super) fn place<'a>(
+        &mut self,
+        mut folder: Inode,
+        path: &'a str,
+    ) -> Result<LastName<'a>, i32> {
         match path.chars().next() {
             None => return Err(errno::NOENT),
             Some('/') => return Err(errno::NOTCAPABLE),
@@ -74,11 +78,11 @@ impl Walk<'_> {
         for name in before.split('/') {
             folder = self.end(self.child(folder, name)?, true)?;
         }
-        Ok(Place { is_slashed: trimmed.len() < path.len(), ..self.child(folder, name)? })
+        Ok(LastName { is_slashed: trimmed.len() < path.len(), ..self.child(folder, name)? })
     }
 
     /// Looks for one name in a folder.
-    pub(super) fn child<'a>(&self, folder: Inode, name: &'a str) -> Result<Place<'a>, i32> {
+    pub(super) fn child<'a>(&self, folder: Inode, name: &'a str) -> Result<LastName<'a>, i32> {
         let names = &self.tree.folder(folder)?.names;
         let entry = match name {
             "" | "." => Some(folder),
@@ -87,23 +91,26 @@ impl Walk<'_> {
             _ if name.len() > NAME_BYTES => return Err(errno::NAMETOOLONG),
             _ => names.get(name).copied(),
         };
-        Ok(Place { folder, name: name.into(), entry, is_slashed: false })
+        Ok(LastName { folder, name: name.into(), entry, is_slashed: false })
     }
 
     /// Follows one symbolic link. Returns `None` if there is no such link at `place`.
-    pub(super) fn follow(&mut self, place: &Place<'_>) -> Result<Option<Place<'static>>, i32> {
+    pub(super) fn follow(
+        &mut self,
+        place: &LastName<'_>,
+    ) -> Result<Option<LastName<'static>>, i32> {
         let tree = self.tree;
         let Some(entry) = place.entry else { return Ok(None) };
         let NodeData::Link(target) = &tree.node(tree.named(entry))?.data else { return Ok(None) };
         self.links = self.links.checked_sub(1).ok_or(errno::LOOP)?;
-        let Place { folder, name, entry, is_slashed } = self.place(place.folder, target)?;
+        let LastName { folder, name, entry, is_slashed } = self.place(place.folder, target)?;
         let name = name.into_owned().into();
         let is_slashed = is_slashed || place.is_slashed;
-        Ok(Some(Place { folder, name, entry, is_slashed }))
+        Ok(Some(LastName { folder, name, entry, is_slashed }))
     }
 
     /// Returns the node at the end of a path, as [`Tree::look_up`] does.
-    fn end(&mut self, mut place: Place<'_>, follow: bool) -> Result<Inode, i32> {
+    fn end(&mut self, mut place: LastName<'_>, follow: bool) -> Result<Inode, i32> {
         while (follow || place.is_slashed)
             && let Some(next) = self.follow(&place)?
         {

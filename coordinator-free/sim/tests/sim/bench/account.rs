@@ -8,7 +8,7 @@ use std::time::Duration;
 use essaim_jobs::ChunkIndex;
 
 use super::setting::Setting;
-use essaim_sim::diary::{Diary, End, Run};
+use essaim_sim::diary::{Diary, End, SimulatedRun};
 
 /// Names of the kinds of lost time, in the order in which they are shown.
 pub const ENTRIES: [&str; 6] = ["start", "hunger", "tail", "return", "twice", "lost"];
@@ -43,7 +43,8 @@ impl Account {
         let begun = last_begin(chunks, diary);
         let through =
             useful.iter().map(|number| diary.runs[*number].ended).max().unwrap_or_default();
-        let mut by_node: Vec<Vec<(usize, &Run)>> = vec![Vec::new(); setting.machines.len() + 1];
+        let mut by_node: Vec<Vec<(usize, &SimulatedRun)>> =
+            vec![Vec::new(); setting.machines.len() + 1];
         diary
             .runs
             .iter()

@@ -26,10 +26,10 @@ pub struct Relay {
 
 /// Places of this node at relays, and requests for them.
 #[derive(Debug, Default)]
-pub struct Places(BTreeMap<PeerId, Place>);
+pub struct Places(BTreeMap<PeerId, RelayPlace>);
 
 #[derive(Debug)]
-struct Place {
+struct RelayPlace {
     relay: Relay,
     state: State,
 }
@@ -53,7 +53,7 @@ impl Places {
             }
         }
         self.0.retain(|_, place| !matches!(place.state, State::Refused(until) if now >= until));
-        let is_kept = |place: &&Place| !matches!(place.state, State::Refused(_));
+        let is_kept = |place: &&RelayPlace| !matches!(place.state, State::Refused(_));
         let kept = self.0.values().filter(is_kept).count();
         relays.retain(|relay| !self.0.contains_key(&relay.peer));
         relays.sort_by_key(|relay| relay.rtt);
@@ -63,7 +63,8 @@ impl Places {
         relays.retain(|relay| relay.network.is_none_or(|network| networks.insert(network)));
         relays.truncate(wanted.saturating_sub(kept));
         for relay in &relays {
-            self.0.insert(relay.peer, Place { relay: relay.clone(), state: State::Asked(now) });
+            self.0
+                .insert(relay.peer, RelayPlace { relay: relay.clone(), state: State::Asked(now) });
         }
         relays
     }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::room::{Expected, Open, to_drop, to_give_up};
 use crate::job::{AuthorSide, JobState};
-use crate::lending::weights::Place;
+use crate::lending::weights::AuthorPlace;
 use crate::running::source::Holders;
 
 /// Maximum number of jobs in which a node takes part at the same time.
@@ -151,7 +151,7 @@ impl JobTable {
 
     /// Returns the author of each job that was not submitted at this node, and the place of the
     /// author's node.
-    pub fn of_others(&self) -> impl Iterator<Item = (AuthorId, Place)> {
+    pub fn of_others(&self) -> impl Iterator<Item = (AuthorId, AuthorPlace)> {
         self.states().filter_map(|state| Some((state.payer()?, state.place)))
     }
 
@@ -234,12 +234,12 @@ impl JobTable {
 
     /// Records an announcement of a job. `node` is the author's node, if it has announced the job
     /// itself, and `place` is the place of the author's node.
-    pub fn on_announced(&mut self, job: &JobId, node: Option<NodeId>, place: Place) {
+    pub fn on_announced(&mut self, job: &JobId, node: Option<NodeId>, place: AuthorPlace) {
         if let Some(joining) = self.joining.get_mut(job) {
             joining.node = node.or(joining.node);
         }
         if let Some(state) = self.open.get_mut(job)
-            && place != Place::NOWHERE
+            && place != AuthorPlace::NOWHERE
         {
             state.place = place;
         }

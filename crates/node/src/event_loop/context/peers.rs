@@ -8,7 +8,7 @@ use essaim_jobs::NodeId;
 
 use crate::authoring::own_nodes::{OwnNodes, network_of, public_network_of};
 use crate::job::JobState;
-use crate::lending::weights::Place;
+use crate::lending::weights::AuthorPlace;
 
 /// Peers that are connected to this node.
 pub struct Peers {
@@ -69,11 +69,11 @@ impl Peers {
     }
 
     /// Returns the place of an author's node that has announced a job itself.
-    pub fn place_of(&self, node: Option<NodeId>) -> Place {
+    pub fn place_of(&self, node: Option<NodeId>) -> AuthorPlace {
         let Some(node) = node.filter(|node| self.is_connected(node)) else {
-            return Place::NOWHERE;
+            return AuthorPlace::NOWHERE;
         };
         let network = self.addresses.get(&node).copied().map_or(0, network_of);
-        Place { network, node }
+        AuthorPlace { network, node }
     }
 }

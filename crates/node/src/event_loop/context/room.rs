@@ -63,7 +63,7 @@ mod tests {
     use essaim_jobs::{AuthorId, NodeId};
 
     use super::*;
-    use crate::lending::weights::{Place, claims, loads};
+    use crate::lending::weights::{AuthorPlace, claims, loads};
 
     /// Number of jobs for which there is place.
     const JOBS: u8 = 64;
@@ -74,21 +74,21 @@ mod tests {
         AuthorId([author; 32])
     }
 
-    fn place(network: u8, node: u8) -> Place {
-        Place { network: network.into(), node: NodeId([node; 32]) }
+    fn place(network: u8, node: u8) -> AuthorPlace {
+        AuthorPlace { network: network.into(), node: NodeId([node; 32]) }
     }
 
-    fn loads_of(jobs: impl Iterator<Item = (u8, Place)>) -> BTreeMap<AuthorId, u64> {
+    fn loads_of(jobs: impl Iterator<Item = (u8, AuthorPlace)>) -> BTreeMap<AuthorId, u64> {
         let jobs = jobs.map(|(author, place)| (id(author), place));
         loads(&claims(jobs, |author| u64::from(*author == id(GIVER))))
     }
 
     /// Jobs in a table, each with its author and the place of the author's node.
-    struct Jobs(Vec<(u8, Place, Open)>);
+    struct Jobs(Vec<(u8, AuthorPlace, Open)>);
 
     impl Jobs {
         /// Adds a job of a present author.
-        fn add(&mut self, job: u8, author: u8, place: Place) -> &mut Open {
+        fn add(&mut self, job: u8, author: u8, place: AuthorPlace) -> &mut Open {
             let job = JobId([job; 32]);
             let heard = Instant::now();
             let open = Open { job, load: 0, is_author_absent: false, has_results: false, heard };
@@ -97,11 +97,13 @@ mod tests {
         }
 
         /// Removes the job that makes room for the first job of an author. Returns its number.
-        fn drop_for(&mut self, author: u8, place: Place) -> Option<u8> {
+        fn drop_for(&mut self, author: u8, place: AuthorPlace) -> Option<u8> {
             let jobs = self.0.iter().map(|(author, place, _)| (*author, *place));
             let loads = loads_of(jobs.chain([(author, place)]));
-            let open =
-                |(author, _, open): &(u8, Place, Open)| Open { load: loads[&id(*author)], ..*open };
+            let open = |(author, _, open): &(u8, AuthorPlace, Open)| Open {
+                load: loads[&id(*author)],
+                ..*open
+            };
             let open: Vec<Open> = self.0.iter().map(open).collect();
             let dropped = to_drop(&open, loads[&id(author)])?;
             self.0.retain(|(_, _, open)| open.job != dropped);
@@ -182,11 +184,11 @@ mod tests {
 
     /// Jobs that are being fetched, each with its author, the place of the author's node, and the
     /// number of seconds since the announcement.
-    type Joining = Vec<(u8, Place, u64)>;
+    type Joining = Vec<(u8, AuthorPlace, u64)>;
 
     /// Removes the job whose files are given up for another one of `author`. The number of a job is
     /// that of its author. Returns this number. Something has arrived of the job 0.
-    fn give_up_for(jobs: &mut Joining, author: u8, place: Place) -> Option<u8> {
+    fn give_up_for(jobs: &mut Joining, author: u8, place: AuthorPlace) -> Option<u8> {
         // A node that has just started could otherwise not look back.
         let now = Instant::now() + Duration::from_secs(1_000);
         let announced = jobs.iter().map(|(author, place, _)| (*author, *place));
@@ -205,7 +207,7 @@ mod tests {
 
     #[test]
     fn announcements_without_files_leave_room_to_every_other() {
-        let nowhere = Place::NOWHERE;
+        let nowhere = AuthorPlace::NOWHERE;
         let honest = place(1, 1);
         let mut jobs: Joining = (1..=JOBS).map(|job| (job, nowhere, 1)).collect();
         assert_eq!(give_up_for(&mut jobs, 100, nowhere), None, "each announcement has some time");

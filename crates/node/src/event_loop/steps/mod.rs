@@ -23,7 +23,7 @@ use tracing::debug;
 
 use self::latecomers::Latecomers;
 use self::open_job::OpenJob;
-use self::runs::{Run, Runs};
+use self::runs::{GoingRun, Runs};
 use super::context::Context;
 use super::fetching::{Destination, fetch};
 use crate::authoring::job_handle::Progress;
@@ -199,7 +199,7 @@ impl Steps {
             bytes_in,
             ..StepRun::default()
         };
-        self.runs.begin(id, worker, Run { number: step.runs, is_queued, shown });
+        self.runs.begin(id, worker, GoingRun { number: step.runs, is_queued, shown });
         step.runs += 1;
     }
 
@@ -285,7 +285,7 @@ impl Steps {
         let Some(step) = self.steps.get_mut(&id) else { return };
         match saved {
             Ok(file) => {
-                if let Some(Run { shown, .. }) = self.runs.get_mut(id, worker)
+                if let Some(GoingRun { shown, .. }) = self.runs.get_mut(id, worker)
                     && shown.bytes_out >= NEAR_BYTES
                 {
                     let seconds = ctx.node.now().as_secs_f64() - shown.ran.unwrap_or_default();

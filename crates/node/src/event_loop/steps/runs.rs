@@ -11,11 +11,11 @@ use crate::observing::timeline::{Delay, StepRun, Timeline, TimelineRecorder};
 /// Runs that go on, and the record of those that have ended.
 #[derive(Default)]
 pub(super) struct Runs {
-    going: BTreeMap<(StepId, NodeId), Run>,
+    going: BTreeMap<(StepId, NodeId), GoingRun>,
     recorder: TimelineRecorder,
 }
 
-pub(super) struct Run {
+pub(super) struct GoingRun {
     /// Number of the step's earlier runs.
     pub(super) number: u32,
     /// True while the run waits at its worker for a thread. No timeline has it then.
@@ -23,7 +23,7 @@ pub(super) struct Run {
     pub(super) shown: StepRun,
 }
 
-impl Run {
+impl GoingRun {
     pub(super) fn take_turn(&mut self, now: Duration) {
         if std::mem::take(&mut self.is_queued) {
             self.shown.placed = now.as_secs_f64();
@@ -38,11 +38,11 @@ impl Run {
 }
 
 impl Runs {
-    pub(super) fn begin(&mut self, id: StepId, worker: NodeId, run: Run) {
+    pub(super) fn begin(&mut self, id: StepId, worker: NodeId, run: GoingRun) {
         self.going.insert((id, worker), run);
     }
 
-    pub(super) fn get_mut(&mut self, id: StepId, worker: NodeId) -> Option<&mut Run> {
+    pub(super) fn get_mut(&mut self, id: StepId, worker: NodeId) -> Option<&mut GoingRun> {
         self.going.get_mut(&(id, worker))
     }
 
@@ -91,7 +91,8 @@ impl Runs {
         now: Duration,
         has_failed: bool,
     ) -> Option<String> {
-        let Run { shown, .. } = self.going.remove(&(id, worker)).filter(|run| !run.is_queued)?;
+        let GoingRun { shown, .. } =
+            self.going.remove(&(id, worker)).filter(|run| !run.is_queued)?;
         let machine = shown.machine.clone();
         self.recorder.add(StepRun { ended: Some(now.as_secs_f64()), has_failed, ..shown });
         Some(machine)

@@ -59,7 +59,7 @@ pub(super) struct Deputy {
 
 /// Kind of place in which programs may change files.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Writable {
     Own,
     Allowed,
 }
@@ -152,9 +152,11 @@ impl Deputy {
     }
 
     /// Returns the kind of the place of an open file or folder, if programs may change it.
-    fn place_of(&self, file: &OwnedFd) -> Option<Place> {
+    fn place_of(&self, file: &OwnedFd) -> Option<Writable> {
         let path = fs::read_link(path_of(file)).ok()?;
         let is_in = |folders: &[PathBuf]| folders.iter().any(|folder| path.starts_with(folder));
-        is_in(&self.own).then_some(Place::Own).or(is_in(&self.allowed).then_some(Place::Allowed))
+        is_in(&self.own)
+            .then_some(Writable::Own)
+            .or(is_in(&self.allowed).then_some(Writable::Allowed))
     }
 }

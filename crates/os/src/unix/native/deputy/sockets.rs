@@ -14,7 +14,7 @@ use rustix::thread::UnshareFlags;
 use super::super::landlock_calls::restrict;
 use super::super::namespaces::unshare;
 use super::call::{Call, NAME_ONLY, checked};
-use super::{Deputy, Place, path_of};
+use super::{Deputy, Writable, path_of};
 
 pub(super) const CALLS: [i64; 2] = [libc::SYS_bind, libc::SYS_connect];
 
@@ -94,7 +94,8 @@ pub(super) fn destination(
         Some(path) => {
             let file = call.find(libc::AT_FDCWD, up_to_zero(path), true)?;
             // Landlock lets programs put no socket into their own folders, so the deputy has made it.
-            if deputy.place_of(&file) != Some(Place::Own) && !deputy.made_sockets.contains(&file) {
+            if deputy.place_of(&file) != Some(Writable::Own) && !deputy.made_sockets.contains(&file)
+            {
                 return Err(Errno::PERM.into());
             }
             Ok(([&LOCAL, path_of(&file).as_bytes()].concat(), Some(file)))
@@ -129,7 +130,9 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> io::Result<i64> {
     let result = checked(unsafe {
         libc::syscall(call.number, socket.as_raw_fd(), address.as_ptr(), address.len())
     })?;
-    if let Some(new) = new_name.filter(|new| deputy.place_of(&new.folder) == Some(Place::Allowed)) {
+    if let Some(new) =
+        new_name.filter(|new| deputy.place_of(&new.folder) == Some(Writable::Allowed))
+    {
         deputy.made_sockets.add(new.open()?);
     }
     Ok(result)
