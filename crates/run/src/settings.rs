@@ -184,7 +184,8 @@ impl Settings {
         if swarm.is_private() && !is_asked && !given.is_on("trust") {
             run.trust = Trust::Own;
         }
-        run.is_swarm_private = swarm.is_private();
+        // Without a private swarm, a native job gets one for the occasion.
+        run.is_swarm_private = swarm.is_private() || run.is_native;
         run.waits_endlessly = swarm.is_private() && !given.is_on("keep");
         native::check(&run)?;
         if is_asked {

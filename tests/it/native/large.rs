@@ -25,7 +25,7 @@ fn until_explained(world: &World, job: &str, text: &str) {
 }
 
 #[test]
-fn files_above_the_size_of_a_blob_of_the_releases_pass_in_little_memory() {
+fn files_of_hundreds_of_megabytes_pass_in_little_memory() {
     let world = private();
     let peer = worker(&world, &[]);
     let film = File::create(world.dir.path().join("film")).unwrap();
@@ -48,6 +48,14 @@ fn files_above_the_size_of_a_blob_of_the_releases_pass_in_little_memory() {
         let peak = process::peak_bytes(&process.to_string()).unwrap_or(0);
         assert!(peak < 200 << 20, "{peak}");
     }
+}
+
+#[test]
+fn a_command_may_print_more_than_the_default_limit_although_there_is_no_swarm() {
+    let world = World::new("alone").in_swarm("");
+    let mut command = author(&world, &[]);
+    command.args(["head", "--", "-c", "{}", "/dev/zero", ":::", "70000000"]);
+    assert_eq!(run(&mut command, b"").well().stdout.len(), 70_000_000);
 }
 
 #[test]
