@@ -11,7 +11,7 @@ use essaim_os::process::kill_lock_holder;
 use essaim_service::remote::OCCUPIED;
 use serde::Deserialize;
 use tokio::process::Command;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::entrance;
 use crate::fail::Fail;
@@ -19,6 +19,8 @@ use crate::stdio;
 
 /// Time in which such a worker must say what it does.
 const ANSWER: Duration = Duration::from_secs(20);
+/// Time between two looks at its lock.
+const POLL: Duration = Duration::from_millis(10);
 
 /// Part of the output of `essaim status --json`.
 #[derive(Deserialize)]
@@ -46,10 +48,15 @@ pub async fn end_if_idle(folder: &Path) -> Result<(), Fail> {
         && is_idle(worker, folder).await
     {
         // If it has ended meanwhile, the caller finds the folder free, or with a successor.
-        kill_lock_holder(folder, worker);
+        if kill_lock_holder(folder, worker) {
+            // A process keeps its lock while it dies, and would then seem too busy to answer.
+            let _ = timeout(ANSWER, until_unlocked(folder, worker)).await;
+        }
         return Ok(());
     }
-    if lock_holder(folder) != worker {
+    // Linux names the holder of a lock unless that process has ended.
+    let has_ended = cfg!(target_os = "linux") && worker.is_none();
+    if has_ended || lock_holder(folder) != worker {
         return Ok(());
     }
     let process = worker.map(|worker| worker.to_string()).unwrap_or_default();
@@ -58,6 +65,12 @@ pub async fn end_if_idle(folder: &Path) -> Result<(), Fail> {
         .and_then(|()| login.flush())
         .map_err(stdio::unwritten)?;
     Err(Fail::new(format!("an earlier essaim works in {}", folder.display()), ""))
+}
+
+async fn until_unlocked(folder: &Path, worker: u32) {
+    while lock_holder(folder) == Some(worker) {
+        sleep(POLL).await;
+    }
 }
 
 /// True if the process `worker` says that it runs no chunk. Only its own command can ask it.
