@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::as_here::AsHere;
 use crate::bounds::{self, TooLong};
 use crate::id::{BlobId, BlobRef, JobId};
-use crate::manifest::ManifestError;
+use crate::manifest_error::ManifestError;
 use crate::names::{Name, check_names};
 use crate::native::Native;
 use crate::options::JobOptions;

@@ -8,6 +8,7 @@ use crate::bounds;
 use crate::chunk::Page;
 use crate::description::Description;
 use crate::id::{AuthorId, BlobRef, JobId};
+use crate::manifest_error::ManifestError;
 pub use crate::names::{Arg, Name, check_names};
 use crate::sign::{Signable, Signed, Verified};
 use crate::tree::TablePage;
@@ -60,27 +61,6 @@ pub struct Former {
     /// Bytes after the key.
     #[serde(deserialize_with = "bounds::blob::<_, AFTER_BYTES>")]
     pub after: Bytes,
-}
-
-/// Reason for rejecting a decoded manifest.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ManifestError {
-    /// The manifest was signed by someone other than the job's author.
-    #[error("the manifest is not signed by its author")]
-    NotTheAuthor,
-    /// A field of the manifest is outside its allowed range.
-    #[error("the manifest's {0} is out of bounds")]
-    OutOfBounds(&'static str),
-}
-
-impl ManifestError {
-    /// Returns the error for the first field that does not fit. Each comes with its name.
-    pub(crate) fn unless_all(fits: &[(&'static str, bool)]) -> Result<(), ManifestError> {
-        match fits.iter().find(|(_, fits)| !fits) {
-            Some((field, _)) => Err(ManifestError::OutOfBounds(field)),
-            None => Ok(()),
-        }
-    }
 }
 
 impl Manifest {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bounds;
 use crate::halt::Halt;
-use crate::manifest::ManifestError;
+use crate::manifest_error::ManifestError;
 
 /// Resource limits for one chunk, such as maximum memory. A chunk that exceeds a limit fails, and
 /// the failure names the limit.

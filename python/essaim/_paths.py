@@ -134,7 +134,7 @@ def _groups(entries: list[_Entry]) -> Iterator[list[_Entry]]:
     group: list[_Entry] = []
     length = 0
     total = sum(entry.length for entry in entries)
-    # The releases fetch no longer archives. A job can have only so many.
+    # Browsers fetch no longer archives. A job can have only so many.
     most = _files.BLOB_BYTES if total <= _ARCHIVES * _files.BLOB_BYTES else min(total // 4, _files.FILE_BYTES)
     for entry in entries:
         needed = entry.length + len(entry.path.encode()) + _ENTRY_BYTES

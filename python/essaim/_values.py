@@ -22,7 +22,7 @@ from ._errors import CannotSend, SwarmError
 from ._guest import streams
 from ._guest.streams import Piece
 
-# Length from which on an argument is a file in a public swarm, in bytes. Browsers and the releases take no such calls.
+# Length from which on an argument is a file in a public swarm, in bytes. Browsers take no such calls.
 _PUBLIC_BYTES = 128 << 20
 # Number of the bytes that are compared at once. They fit into the processor's cache.
 _COMPARED_BYTES = 256 << 10

@@ -28,7 +28,7 @@ pub struct ProgramInfo {
 impl Engine {
     /// Checks that a WebAssembly program can run on the engine, without compiling it. The program
     /// may be binary or text. `invoke` is the function that runs its chunks, as in
-    /// [`ProgramSpec::invoke`](crate::ProgramSpec::invoke). For an interpreter of 25 MiB, this takes 0.1 s
+    /// [`essaim_jobs::Program::invoke`]. For an interpreter of 25 MiB, this takes 0.1 s
     /// instead of 10 s.
     ///
     /// # Errors

@@ -140,7 +140,7 @@ pub enum Report {
         /// True if earlier pieces, if there are any, belong to another run of the chunk.
         is_first: bool,
     },
-    /// A chunk whose memory may grow ([`ProgramSpec::first_memory`]) has outgrown what it has asked for before.
+    /// A chunk whose memory may grow ([`essaim_jobs::Limits::first_memory_bytes`]) has outgrown what it has asked for before.
     Needs {
         /// Ticket number that identifies the chunk.
         ticket: u64,

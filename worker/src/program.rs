@@ -135,7 +135,7 @@ impl Program {
     }
 
     /// Checks that the program exports the function that should run its chunks. `invoke` is the
-    /// function of [`ProgramSpec::invoke`].
+    /// function of [`essaim_jobs::Program::invoke`].
     ///
     /// # Errors
     /// Returns [`ProgramError::NoFunction`] otherwise.

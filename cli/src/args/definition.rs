@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_definition_has_only_the_wanted_verbs() {
-        let command = with_verbs(|word| ["submit", "jobs", "other"].contains(&word));
+        let command = with_verbs(|word| ["run", "jobs", "other"].contains(&word));
         let verbs: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
         assert_eq!(verbs, ["run", "jobs"]);
     }

@@ -245,7 +245,7 @@ fn status(note: &FailureNote) -> (i32, u8) {
     const SEGV: u8 = 11;
     const TERM: u8 = 15;
     match (note.kind, note.limit.map(|limit| limit.resource)) {
-        // Older workers do not send the status, and no failure may look like a success.
+        // No failure may look like a success, whatever its worker says.
         (FailureKind::Exit, _) => {
             (note.exit_status().filter(|status| *status != 0).unwrap_or(1), 0)
         }

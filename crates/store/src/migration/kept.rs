@@ -8,7 +8,7 @@ use essaim_jobs::{JobId, encode};
 
 use super::manifest::{self, Markers};
 use super::old_manifest::OldManifest;
-use crate::kept_job::HeaderKey;
+use crate::header_key::HeaderKey;
 
 /// Version of the file with the header.
 pub(crate) const OLD_VERSION: u16 = 1;
