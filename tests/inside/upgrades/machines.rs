@@ -137,6 +137,20 @@ fn interrupted_jobs_of_each_kind_go_on_where_they_were() {
 }
 
 #[test]
+fn the_same_command_continues_a_native_job_and_no_hint_promises_saved_results() {
+    let Some(machines) = Machines::of("d315d5d0") else { return };
+    let native = |list| machines.jobs(list).iter().find(|job| job["kind"] == "native").unwrap();
+    let job = native("interrupted");
+    machines.check(job, machines.run("ada", &texts(&job["command"])), text(&job["output"]));
+    let left = machines.run("ada", &["jobs", "--json", "--no-mdns"]).well().unfinished_jobs();
+    assert!(left.iter().all(|other| other["job"] != job["job"]), "{left:?}");
+
+    let explained = machines.run("ada", &["explain", text(&native("ended")["job"])]).well().stdout;
+    let explained = String::from_utf8(explained).unwrap();
+    assert!(explained.contains("runs all chunks again"), "{explained}");
+}
+
+#[test]
 fn a_host_gives_the_results_and_continues_the_checkpoint_of_detached_jobs_of_each_kind() {
     let Some(machines) = Machines::of("d315d5d0") else { return };
     for job in machines.jobs("detached") {

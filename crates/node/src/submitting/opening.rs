@@ -68,10 +68,9 @@ impl Node {
         let is_same = |saved: &SavedJob| {
             let row = saved.row();
             let other = &saved.row().manifest.body;
-            let moved = in_run_of(other, manifest, self.home.dir())
-                .or_else(|| with_seed_of(other, manifest));
-            let same_work = cache_key(other) == cache_key(moved.as_ref().unwrap_or(manifest))
-                && other.pages == manifest.pages;
+            let continued = as_continuation(other, manifest, self.home.dir());
+            let same_work =
+                cache_key(other) == cache_key(&continued) && other.pages == manifest.pages;
             let seeds = manifest.description.program.seed().zip(other.description.program.seed());
             !row.remote
                 && seeds.is_none_or(|(new, old)| new.may_continue(&old))
@@ -275,11 +274,20 @@ fn in_run_of(old: &Manifest, new: &Manifest, home: &Path) -> Option<Manifest> {
     are_alike(home, [own, run]).then_some(moved)
 }
 
-/// Returns the manifest that a `new` job of WebAssembly would have with the seed of an `old` one.
-fn with_seed_of(old: &Manifest, new: &Manifest) -> Option<Manifest> {
-    let mut seeded = new.clone();
-    *seeded.description.program.seed_mut()? = old.description.program.seed()?;
-    Some(seeded)
+/// Returns the manifest that a `new` job would have with all that an `old` one keeps when it is continued.
+fn as_continuation(old: &Manifest, new: &Manifest, home: &Path) -> Manifest {
+    let mut continued = in_run_of(old, new, home).unwrap_or_else(|| new.clone());
+    let description = &mut continued.description;
+    if let (Some(seed), Some(kept)) =
+        (description.program.seed_mut(), old.description.program.seed())
+    {
+        *seed = kept;
+    }
+    // The user of a converted job has had no choice about the files that no option names.
+    if old.former.is_some() {
+        description.keeps_rest = old.description.keeps_rest;
+    }
+    continued
 }
 
 /// Returns all connected peers, as possible holders of blobs.
