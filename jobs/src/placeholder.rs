@@ -1,7 +1,7 @@
 //! Placeholders in a program's arguments, replaced with values from each chunk.
 //!
 //! All chunks of a job have the same arguments. If the manifest states how many values a chunk has
-//! ([`crate::Manifest::values`]), the worker replaces the placeholders before it runs the chunk.
+//! ([`crate::Description::values`]), the worker replaces the placeholders before it runs the chunk.
 //! The values are the chunk's input, or the name of its input file ([`crate::ChunkInput::File`]).
 //! The program's standard input stays the same.
 //!

@@ -27,7 +27,9 @@ pub struct Seed {
 
 /// Error for a text that is no [`Seed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("write a whole number such as 42, or the seed of a job, as `essaim explain` shows it")]
+#[error(
+    "write a whole number such as 42, NUMBER@SECONDS with the seconds since 1970, or the seed of a job, as `essaim explain` shows it"
+)]
 pub struct SeedError;
 
 impl Seed {

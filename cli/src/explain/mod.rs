@@ -219,7 +219,7 @@ fn of_ended(home: &Path, outcome: &JobOutcome, chunk: Option<u32>) -> Result<Rep
         };
         let ends = [Cause::Done, Cause::Cancelled, Cause::SomeFailed];
         let hint = if finding.chunk.is_none() && ends.contains(&finding.cause) {
-            finding.hint.or_else(|| Some(remedy(finding.cause, outcome.command.as_deref())))
+            finding.hint.or_else(|| Some(remedy(finding.cause, Some(outcome))))
         } else {
             finding.hint
         };

@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use essaim_jobs::printable_line;
+use essaim_jobs::version::RELEASE;
 use essaim_node::{Cause, Finding, JobOutcome};
 
 use crate::command_line::in_this_folder;
@@ -46,24 +47,38 @@ pub fn failed_fold(outcome: &JobOutcome) -> Option<&Finding> {
     outcome.findings.first().filter(|found| found.is_of_fold())
 }
 
-/// Returns what can still be done about a job that has ended for the given reason. `command` is the
-/// command line that submitted the job, if it is known.
-pub fn remedy(cause: Cause, command: Option<&str>) -> String {
-    let has = |command: &str, option| {
-        command.split(' ').take_while(|word| *word != "--").any(|word| word == option)
-    };
-    let command = match command {
-        Some(command) if has(command, "--no-cache") => {
-            let with = if has(command, "--native") { "with --cache instead of" } else { "without" };
-            format!("{with} --no-cache, `{}`", in_this_folder(command))
-        }
-        Some(command) if has(command, "--native") && !has(command, "--cache") => {
-            format!("with --cache, `{}`", in_this_folder(command))
-        }
+/// Returns what can still be done about a job that has ended for the given reason, with its `outcome` if that is known.
+pub fn remedy(cause: Cause, outcome: Option<&JobOutcome>) -> String {
+    let command = outcome.and_then(|outcome| outcome.command.as_deref());
+    let plain = match command {
         Some(command) => format!("`{}`", in_this_folder(command)),
         None => "the same command".to_owned(),
     };
+    if outcome.is_some_and(|outcome| outcome.reusable_in.as_deref() != Some(RELEASE)) {
+        return format!(
+            "{plain} runs all chunks again, as another version of essaim began the job"
+        );
+    }
+    let has = |command: &str, option| {
+        command.split(' ').take_while(|word| *word != "--").any(|word| word == option)
+    };
+    let has_drawn_seed = outcome.is_some_and(|outcome| outcome.seed.is_some())
+        && command.is_none_or(|command| !has(command, "--seed"));
+    let command = match command {
+        Some(command) if has(command, "--no-cache") => {
+            let with = if has(command, "--native") { "with --cache instead of" } else { "without" };
+            format!("{with} --no-cache, {plain}")
+        }
+        Some(command) if has(command, "--native") && !has(command, "--cache") => {
+            format!("with --cache, {plain}")
+        }
+        _ => plain,
+    };
     let effect = match cause {
+        Cause::Done if has_drawn_seed => {
+            "prints the output again; results that this machine still has are not computed again, \
+             unless they depend on random numbers or the date"
+        }
         Cause::Done => {
             "prints the output again; results that this machine still has are not computed again"
         }
@@ -84,6 +99,6 @@ pub fn is_over(outcome: &JobOutcome) -> Fail {
     };
     let has_remedy = |found: &&Finding| found.is_of_fold() || result(outcome) != "failed";
     let own = outcome.findings.first().filter(has_remedy).and_then(|found| found.hint.clone());
-    let remedy = own.unwrap_or_else(|| remedy(cause, outcome.command.as_deref()));
+    let remedy = own.unwrap_or_else(|| remedy(cause, Some(outcome)));
     Fail::new(format!("job {job} {name}: {}", ending(outcome)), more + &remedy)
 }

@@ -59,6 +59,6 @@ pub async fn print_ended(
             return Err(Fail::new(format!("{message}{gone}"), hint));
         }
     };
-    let rest = remedy(outcome.cause(), outcome.command.as_deref());
+    let rest = remedy(outcome.cause(), Some(outcome));
     block_in_place(|| stored::write(&home, &job, output, &console.reporter(), &rest))
 }

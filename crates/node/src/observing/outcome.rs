@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use coordinator_free::message::Reason;
+use essaim_jobs::version::RELEASE;
 use essaim_jobs::{ChunkIndex, FailureNote, IntervalSet, JobId, Manifest, NodeId};
 use essaim_net::PeerNames;
 use essaim_store::{Home, OUTCOME_BYTES, Outputs, SavedJob, Store, StoreError, StoredOutcome};
@@ -44,6 +45,8 @@ pub struct JobOutcome {
     pub command: Option<String>,
     /// Value of `--seed` that repeats the job, if it has one.
     pub seed: Option<String>,
+    /// Release of essaim whose later jobs can take the outputs of this one, if there is any.
+    pub reusable_in: Option<String>,
     /// Reasons why the job ended, starting with the direct cause.
     pub findings: Vec<Finding>,
 }
@@ -79,6 +82,7 @@ impl JobOutcome {
             is_handed_over,
             command,
             seed: manifest.description.seed_text(),
+            reusable_in: manifest.former.is_none().then(|| RELEASE.to_owned()),
             findings: findings.into_iter().map(|found| found.with_names(&names)).collect(),
         }
     }
@@ -112,6 +116,7 @@ impl JobOutcome {
             is_handed_over: false,
             command: None,
             seed: None,
+            reusable_in: Some(RELEASE.to_owned()),
             findings: findings.map(|found| found.with_names(names)).collect(),
         }
     }
@@ -340,6 +345,7 @@ mod tests {
             is_handed_over: false,
             command: None,
             seed: None,
+            reusable_in: Some(RELEASE.to_owned()),
             findings,
         }
     }
