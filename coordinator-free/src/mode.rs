@@ -64,6 +64,9 @@ impl Following {
             return false;
         }
         let Heartbeat { fellows, is_dispatching, .. } = *heartbeat;
+        // An author that has restarted answers with fewer fellows than were asked for, and may then find the same again.
+        self.known_fellows.take_if(|known| *known != fellows);
+        self.asked_fellows.take_if(|asked| *asked != fellows);
         self.latest = Some(Latest { seq, arrived: now, fellows, is_dispatching });
         true
     }

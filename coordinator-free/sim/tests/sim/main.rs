@@ -47,7 +47,9 @@ const FEW: &str = "100";
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the long test.
-const RARE: [&str; 27] = [
+const RARE: [&str; 28] = [
+    // The author restarts between a question for the fellows and its answer.
+    "64879181660",
     // A member drops the record of a fellow that returns before the author misses it.
     "660011227280",
     // A partition outlasts the job.
