@@ -7,8 +7,7 @@ use super::Disk;
 use super::backups::OLD_BACKUP;
 use super::ended::OLD_ROW;
 use super::manifest::MARKERS;
-use crate::KeptJob;
-use crate::layout::{BLOBS, JOBS, PAST, jobs_in};
+use crate::layout::{BLOBS, JOBS, KEPT, PAST, jobs_in};
 
 /// Folders of caches. The software that all homes share stays: unfinished jobs read it in place.
 pub(crate) const OLD_CACHES: [&str; 2] = [OLD_BLOBS, "hashes"];
@@ -16,7 +15,8 @@ const OLD_BLOBS: &str = "blobs";
 
 /// Carries the cached blobs over if the home `home` keeps jobs of absent authors, which cannot go on without their data.
 pub(super) fn keep_blobs_of_kept_jobs(home: &Path, disk: &mut Disk) -> io::Result<()> {
-    if KeptJob::count(home) == 0 || !home.join(OLD_BLOBS).is_dir() {
+    let keeps_jobs = std::fs::read_dir(home.join(KEPT)).is_ok_and(|mut all| all.next().is_some());
+    if !keeps_jobs || !home.join(OLD_BLOBS).is_dir() {
         return Ok(());
     }
     disk.delete(&home.join(BLOBS))?;
