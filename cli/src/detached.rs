@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use essaim_jobs::{JobId, encode};
+use essaim_jobs::{AuthorId, JobId, encode};
 use essaim_net::{Handle, SwarmName, swarm_of_link};
 use essaim_os::process::this_executable;
 use essaim_service::Service;
@@ -27,6 +27,8 @@ pub struct JobHosts {
     options: Vec<String>,
     /// Key of the workers' swarm.
     key: String,
+    /// Author whose commands may do there what a shell could.
+    author: Option<AuthorId>,
 }
 
 impl JobHosts {
@@ -45,7 +47,8 @@ impl JobHosts {
             first.and_then(|first| derived_seed(&first, "essaim 2027 swarm of detached jobs v1"));
         let of_hosts = swarm_of_link(&encode(&(user.unwrap_or(own), &logins, &words)));
         let key = options.swarm.key_text().or(of_hosts.key_text()).unwrap_or_default();
-        Ok(JobHosts { logins, options: words, key })
+        let author = AuthorId(home.keypair("author").map_err(with_hint)?.public());
+        Ok(JobHosts { logins, options: words, key, author: Some(author) })
     }
 
     /// Returns the hosts of a job in a home folder, if it was left to any.
@@ -71,6 +74,7 @@ impl JobHosts {
         ssh.options.clone_from(&self.options);
         ssh.command = this_executable().ok();
         ssh.is_lasting = true;
+        ssh.author = self.author;
         Ok(ssh)
     }
 

@@ -7,7 +7,8 @@ use essaim_jobs::native::Native;
 use essaim_node::Node;
 use essaim_os::native::{Support, scratch_path};
 use essaim_os::private::temporary_folder;
-use essaim_worker::native::{Allowance, no_view};
+use essaim_worker::Author;
+use essaim_worker::native::{Allowance, remedy_for_namespaces};
 use serde_json::json;
 
 use crate::console::Console;
@@ -59,14 +60,13 @@ pub fn report_consent(console: Console, node: &Node) {
     if node.terms().cpus == 0 {
         return;
     }
-    let support @ Support { has_namespaces, has_deputy, landlock, has_view } =
-        match host.protection() {
-            Ok(protection) => protection,
-            Err(Diagnostic { message, hint }) => {
-                let message = format!("this machine stands by in native jobs: {message}");
-                return console.warn(&Diagnostic::new(message, hint), "no-native");
-            }
-        };
+    let support @ Support { has_namespaces, has_deputy, landlock } = match host.protection() {
+        Ok(protection) => protection,
+        Err(Diagnostic { message, hint }) => {
+            let message = format!("this machine stands by in native jobs: {message}");
+            return console.warn(&Diagnostic::new(message, hint), "no-native");
+        }
+    };
     if !host.terms.lends {
         return;
     }
@@ -112,6 +112,10 @@ pub fn report_consent(console: Console, node: &Node) {
         }
         console.report(message, "gpus", json!({ "gpus": ids, "obstacles": obstacles }));
     }
+    if let Some(Diagnostic { message, hint }) = host.lack_of_view() {
+        let message = format!("this machine stands by in jobs with --as-here: {message}");
+        console.warn(&Diagnostic::new(message, hint.replace(" there", " here")), "no-view");
+    }
     if *is_unconfined {
         return;
     } else if !has_deputy {
@@ -126,23 +130,18 @@ pub fn report_consent(console: Console, node: &Node) {
             "narrow-sandbox",
         );
     }
-    let (reason, remedy) = no_view(support);
-    let remedy = remedy.replace(" there", " here");
-    if has_namespaces && !has_view {
-        let message = format!(
-            "jobs with --as-here bring their project to this machine, but not their software: {reason}"
-        );
-        console.warn(&Diagnostic::new(message, &remedy), "no-view");
-    }
     if !has_namespaces {
         let signals =
             if support.guards_signals() { "" } else { ", and can end those of their user" };
         let message = format!(
             "this system allows no namespaces: native programs have no /tmp, and see \
-             the list of all processes{signals}; with --as-here, they lack their author's software"
+             the list of all processes{signals}"
         );
         console.warn(
-            &Diagnostic::new(message, format!("{remedy}; docs/sandbox.md has the details")),
+            &Diagnostic::new(
+                message,
+                format!("{}; docs/sandbox.md has the details", remedy_for_namespaces()),
+            ),
             "weak-sandbox",
         );
     }
@@ -159,7 +158,7 @@ pub fn check_alone(
     gpus: u16,
 ) -> Result<(), Fail> {
     let refusal = match (node.native(), node.terms().cpus) {
-        (Some(host), cpus @ 1..) => host.refusal(native, variables, gpus, cpus),
+        (Some(host), cpus @ 1..) => host.refusal(native, Author::Own, variables, gpus, cpus),
         _ => Some(Diagnostic::new("it offers no cores", "leave out --cpus 0")),
     };
     let Some(Diagnostic { message, hint }) = refusal else { return Ok(()) };

@@ -179,6 +179,9 @@ pub struct Tuning {
     /// True if a chunk's result is the same on every machine. Otherwise a failure at the author's
     /// node is retried like any other.
     pub is_reproducible: bool,
+    /// True if a run at this member changes the author's real files. A chunk that the worker has got then goes to no other
+    /// member, except for a retry.
+    pub are_runs_binding: bool,
     /// Way in which the job gets its chunks, and in which they reach its members.
     pub supply: Supply,
 }
@@ -265,6 +268,7 @@ impl Default for Tuning {
             tell_gap: ms(5_000),
             duplicators: 2,
             is_reproducible: true,
+            are_runs_binding: false,
             supply: Supply::Table,
         }
     }

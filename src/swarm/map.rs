@@ -88,7 +88,7 @@ impl<O> Map<O> {
     /// Sets the maximum number of retries for a failed chunk. Each retry runs at another peer. The
     /// default is 1.
     pub fn retries(mut self, retries: u32) -> Self {
-        self.options.run.retries = retries;
+        self.options.run.retries = Some(retries);
         self
     }
 

@@ -4,8 +4,7 @@ use essaim_jobs::{BlobRef, ChunkIndex, JobId, encode};
 use essaim_os::file::{Attributes, Form, Moment};
 use essaim_view::changes::{Change, Changes, Left, Time};
 use essaim_view::wire::{
-    Answer, Content, Fact, Facts, FolderEntry, Inquiry, Paths, Question, Refusal, Setting, Subject,
-    Use,
+    Answer, Content, Fact, Facts, FolderEntry, Inquiry, Question, Refusal, Setting, Subject, Use,
 };
 
 const FILE: Attributes = Attributes {
@@ -26,7 +25,6 @@ pub fn inquiries() -> Vec<Vec<u8>> {
         Question::List("/".into()),
         Question::Read("/work/a".into(), FILE),
         Question::Used(vec![("/usr".into(), Use::List), ("/etc/a".into(), Use::Read)]),
-        Question::Missed(Paths(vec!["~/a".into(), "b".into()])),
     ];
     questions.map(|question| encode(&Inquiry { subject, question })).into()
 }

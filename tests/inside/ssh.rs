@@ -133,7 +133,9 @@ fn a_worker_outlives_its_first_peer_if_that_is_not_behind_the_tunnel() {
     let options = ["--nice=0", "--listen=127.0.0.1:0", &format!("--peer={}", first.address)];
     let key = fs::read_to_string(world.swarm()).unwrap().trim().to_owned();
     to.write_all(
-        Order { key, options: options.map(String::from).to_vec(), host: None }.line().as_bytes(),
+        Order { key, options: options.map(String::from).to_vec(), host: None, author: None }
+            .line()
+            .as_bytes(),
     )
     .unwrap();
     assert!(from.by_ref().lines().any(|line| line.unwrap() == "essaim-joined"));

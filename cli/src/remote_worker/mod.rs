@@ -46,6 +46,8 @@ pub struct Started {
     swarm: SwarmName,
     /// Text that all logins for the same worker have in common. It contains the key.
     name: String,
+    /// Author who has started the worker.
+    author: Option<essaim_jobs::AuthorId>,
     /// True if the standard streams carry the connection to the machine that has started the worker.
     is_tethered: bool,
 }
@@ -63,7 +65,7 @@ pub fn order(words: Vec<OsString>) -> Result<(Option<Started>, Vec<OsString>), F
         Some(file) => File::open(file).and_then(|file| Order::read(BufReader::new(file))),
         None => stdio::stdout().and_then(|to| Order::ask(io::stdin().lock(), to)),
     };
-    let Order { key, options, host } =
+    let Order { key, options, host, author } =
         order.map_err(|error| Fail::new(format!("no order: {error}"), NO_ORDER))?;
     let swarm = key.parse().map_err(|error| Fail::of(&error, NO_ORDER))?;
     let host = host.unwrap_or_else(|| rand::random::<u128>().to_string());
@@ -71,7 +73,7 @@ pub fn order(words: Vec<OsString>) -> Result<(Option<Started>, Vec<OsString>), F
     // The machine's own key file may be damaged.
     let join = ["essaim", "join", "--swarm=public"].map(String::from).into_iter().chain(options);
     Ok((
-        Some(Started { swarm, name, is_tethered: words.len() == 2 }),
+        Some(Started { swarm, name, author, is_tethered: words.len() == 2 }),
         join.map(Into::into).collect(),
     ))
 }
@@ -99,7 +101,9 @@ pub async fn work(
         peers: if join.typed.has("peer") { settings.peers.clone() } else { Vec::new() },
         mdns: false,
         internet: None,
-        native: join.native(),
+        native: join
+            .native()
+            .map(|terms| essaim_worker::native::Terms { login: started.author, ..terms }),
         ..settings.clone()
     };
     let (terms, until) = join::terms(console, join).await;

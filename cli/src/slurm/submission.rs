@@ -79,8 +79,12 @@ impl Submitted {
         options.push(format!("--idle-exit={idle}"));
         options.extend(args.lifetime.map(|time| format!("--for={}", exact_duration(time))));
         options.extend(network_options(node));
-        let order =
-            Order { key: node.net().swarm().key_text().unwrap_or_default(), options, host: None };
+        let order = Order {
+            key: node.net().swarm().key_text().unwrap_or_default(),
+            options,
+            host: None,
+            author: Some(node.user()),
+        };
         let folder = node.home().slurm_dir();
         let folder = std::path::absolute(&folder).unwrap_or(folder);
         write_files(&folder, &order).map_err(|error| unwritable(&folder, &error))?;

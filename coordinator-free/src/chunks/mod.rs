@@ -61,6 +61,8 @@ pub(crate) struct Chunks {
     window_time: Duration,
     /// True if two members may run the same chunk at the same time.
     may_copy: bool,
+    /// True if a chunk counts as started once the worker has it, because that may begin it at any moment.
+    are_runs_binding: bool,
     /// True if this member runs only urgent chunks. The others in its queue wait to be placed.
     is_placing: bool,
     window_chunks: u32,
@@ -89,6 +91,7 @@ impl Chunks {
             fetch: Duration::ZERO,
             window_time: config.tuning.window_time,
             may_copy: config.tuning.duplicators > 0,
+            are_runs_binding: config.tuning.are_runs_binding,
             is_placing: config.is_placed() && config.author_key.is_some(),
             window_chunks: config.tuning.window_chunks,
         }

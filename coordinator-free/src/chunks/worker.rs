@@ -105,6 +105,9 @@ impl Chunks {
             self.flight.insert(chunk, InFlight::new(now, true, self.has_idle_thread()));
         }
         self.waiting_owned += chunks.len() as u32;
+        if self.are_runs_binding {
+            chunks.iter().for_each(|chunk| self.started(now, chunk));
+        }
         self.blocked_stale = true;
         self.refresh();
         chunks.iter().collect()
@@ -230,6 +233,11 @@ impl Chunks {
         self.flight.iter().filter(|(_, flight)| flight.started.is_some()).map(|(chunk, _)| *chunk)
     }
 
+    /// True if the worker has begun a run of `chunk` that no other one may replace.
+    pub(crate) fn is_bound_to(&self, chunk: ChunkIndex) -> bool {
+        self.are_runs_binding && self.flight.contains_key(&chunk)
+    }
+
     pub(crate) fn started(&mut self, now: Duration, chunk: ChunkIndex) {
         let Some(flight) = self.flight.get_mut(&chunk) else { return };
         if flight.started.is_none() {
@@ -273,7 +281,8 @@ impl Chunks {
 
     /// Returns the maximum number of unfinished chunks at the worker.
     fn window(&self) -> u32 {
-        self.window_of(self.threads.into())
+        let threads = self.threads.into();
+        if self.are_runs_binding { threads } else { self.window_of(threads) }
     }
 
     fn window_of(&self, threads: u32) -> u32 {

@@ -81,7 +81,10 @@ impl Member {
 
     /// Leases a chunk to `node`, and to no other member.
     pub(super) fn on_placed(&mut self, chunk: ChunkIndex, node: NodeId) {
-        if chunk.0 >= self.ctx.config.chunks || self.is_final(chunk) {
+        if chunk.0 >= self.ctx.config.chunks
+            || self.is_final(chunk)
+            || self.chunks.is_bound_to(chunk)
+        {
             return;
         }
         let Some(author) = &mut self.author else { return };

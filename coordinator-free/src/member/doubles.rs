@@ -20,6 +20,8 @@ impl Member {
         let is_ahead = verification.is_ahead(self.ctx.now, &node);
         let ahead =
             if is_ahead { verification.ended_leases(&node, &unleased) } else { ChunkSet::new() };
+        let ahead: ChunkSet =
+            ahead.iter().filter(|chunk| !self.chunks.is_bound_to(*chunk)).collect();
         let here: ChunkSet =
             self.chunks.running().filter(|chunk| unleased.contains(*chunk)).collect();
         for chunk in unleased.iter() {

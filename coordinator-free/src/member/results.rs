@@ -106,7 +106,8 @@ impl Member {
         leaf: &Leaf,
         is_own_run: bool,
     ) {
-        if self.ended || self.is_final(chunk) || self.is_banned(&worker) {
+        let is_too_late = worker != self.ctx.config.me && self.chunks.is_bound_to(chunk);
+        if self.ended || self.is_final(chunk) || self.is_banned(&worker) || is_too_late {
             return;
         }
         let Some(author) = &mut self.author else { return };
@@ -152,7 +153,9 @@ impl Member {
         let Some(author) = self.author.as_mut().filter(is_new) else {
             return;
         };
-        if author.failures.pardon(chunk, note) {
+        // Whatever has ended such a run, it may have done a part of its work.
+        let was_binding = worker == self.ctx.config.me && self.ctx.config.tuning.are_runs_binding;
+        if !was_binding && author.failures.pardon(chunk, note) {
             return self.try_alone(worker, chunk, note);
         }
         let config = &self.ctx.config;
@@ -195,7 +198,11 @@ impl Member {
         let counts = |node: &NodeId| !is_checked || is_doubtful || self.ctx.is_own(node);
         // A copy is no retry: the first run may still succeed.
         let is_try = |node: &NodeId| counts(node) && !author.endgame.is_copy(node, chunk);
-        let least = if is_last { Blame::Either } else { Blame::Chunk };
+        let least = match (was_binding, is_last) {
+            (true, _) => Blame::Machine,
+            (false, true) => Blame::Either,
+            (false, false) => Blame::Chunk,
+        };
         let tries = author.failures.count(&self.ctx, chunk, least, is_try);
         let is_proved = is_own && note.deterministic && config.tuning.is_reproducible;
         let is_final = tries > most as usize || hopeless || is_proved;

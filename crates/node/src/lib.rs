@@ -285,6 +285,12 @@ impl Node {
         &self.home
     }
 
+    /// Returns the user of this node, as the author of jobs.
+    #[must_use]
+    pub fn user(&self) -> AuthorId {
+        self.author
+    }
+
     /// Returns the conditions under which the node lends its cores.
     #[must_use]
     pub fn terms(&self) -> &Terms {

@@ -5,22 +5,16 @@ use std::collections::hash_map::Entry;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
 use essaim_jobs::{BlobId, BlobRef, ChunkIndex, JobId, decode, encode};
 use essaim_store::Blobs;
-use essaim_view::journal::Log;
 use essaim_view::source::{Lender, Memory, Source};
 use essaim_view::wire::{
-    ANSWER_BYTES, Answer, Fact, Facts, INQUIRY_BYTES, Inquiry, MISSED, Paths, Question, Refusal,
-    Subject,
+    ANSWER_BYTES, Answer, Fact, Facts, INQUIRY_BYTES, Inquiry, Question, Refusal, Subject,
 };
-
-/// Maximum number of the missed paths that are stored of one run.
-const MISSED_PER_RUN: usize = 16 * MISSED;
 
 /// Runs of this node's user that have not ended.
 #[derive(Debug)]
@@ -41,8 +35,6 @@ struct ServedRun {
     has_steps: bool,
     /// Source of the run's files, once a worker has asked, unless its journal is lost.
     source: OnceLock<Option<Arc<Source>>>,
-    /// Number of the missed paths that workers have reported.
-    missed: AtomicUsize,
 }
 
 /// Proof that workers may ask about a run. Dropping it ends that.
@@ -89,15 +81,8 @@ impl Views {
     /// Lets workers ask about the run `id`, to which a job belongs, or one of its steps.
     pub fn serve(self: &Arc<Views>, id: BlobId, job: JobId, step: Option<ChunkIndex>) -> Served {
         let mut runs = self.runs.locked();
-        let new = || {
-            Arc::new(ServedRun {
-                id,
-                job,
-                has_steps: step.is_some(),
-                source: OnceLock::new(),
-                missed: AtomicUsize::new(0),
-            })
-        };
+        let new =
+            || Arc::new(ServedRun { id, job, has_steps: step.is_some(), source: OnceLock::new() });
         let run = runs.get(&Subject::Run(id)).map_or_else(new, |(run, _)| Arc::clone(run));
         let of_step = step.map(|step| Subject::Step(job, step));
         let subjects: Vec<Subject> = of_step.into_iter().chain([Subject::Run(id)]).collect();
@@ -128,14 +113,6 @@ impl Views {
         let run = self.run(*subject).ok_or(Refusal::NoRun)?;
         match question {
             Question::Run => Ok(Facts(vec![Fact::Run(run.id)])),
-            Question::Missed(Paths(paths)) => {
-                if run.missed.fetch_add(paths.len(), Ordering::Relaxed) < MISSED_PER_RUN {
-                    Log::missed(&self.home, run.id)
-                        .append(paths)
-                        .map_err(|_| Refusal::Unreadable)?;
-                }
-                Ok(Facts::default())
-            }
             _ => self.source(*subject).ok_or(Refusal::NoRun)?.answer(question),
         }
     }

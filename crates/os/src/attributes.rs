@@ -127,7 +127,7 @@ pub fn umask() -> u16 {
     digits.and_then(|digits| u16::from_str_radix(digits.trim(), 8).ok()).unwrap_or(0o022)
 }
 
-/// Opens a file for reading, unless its absolute path leads through a link. Never waits for a pipe.
+/// Opens a file or folder for reading, unless its absolute path leads through a link. Never waits for a pipe.
 pub fn open_without_links(path: &Path) -> io::Result<File> {
     #[cfg(linux)]
     {
@@ -140,7 +140,7 @@ pub fn open_without_links(path: &Path) -> io::Result<File> {
             opened => return Ok(opened?.into()),
         }
     }
-    if path.canonicalize()? == path && path.is_file() {
+    if path.canonicalize()? == path && (path.is_file() || path.is_dir()) {
         File::open(path)
     } else {
         Err(io::ErrorKind::InvalidInput.into())

@@ -1,12 +1,8 @@
 //! Types, constants and functions that all systems share. The crate's root exports them by topic.
 
-use std::ffi::OsString;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::time::Duration;
-
-use crate::attributes::{Attributes, Form};
 
 /// Access to a [`File`](std::fs::File) at offsets in bytes. Several threads may use one file at
 /// the same time. The position in the file is undefined afterwards.
@@ -172,14 +168,11 @@ pub struct Support {
     pub has_deputy: bool,
     /// Version of Landlock, or 0 if there is none.
     pub landlock: u8,
-    /// True if programs can get the files of another machine as their root folder.
-    pub has_view: bool,
 }
 
 impl Support {
     /// No protection at all.
-    pub const NONE: Support =
-        Support { has_namespaces: false, has_deputy: false, landlock: 0, has_view: false };
+    pub const NONE: Support = Support { has_namespaces: false, has_deputy: false, landlock: 0 };
 
     /// True if programs cannot send signals to other processes of their user.
     #[must_use]
@@ -218,65 +211,14 @@ pub struct Rules {
     pub has_network: bool,
     /// False if programs have all rights of their user, and only their limits count.
     pub is_confined: bool,
+    /// True if the author of the programs has a shell here, so that no kind of call is refused, and they get terminals.
+    pub is_login: bool,
     /// Maximum length of a file, in bytes.
     pub file_bytes: u64,
     /// Number of further processes and threads after which the system refuses more.
     pub threads: u64,
-    /// Observer of the paths for which programs look. It needs a deputy.
-    pub lookups: Option<Arc<dyn Lookups>>,
-    /// True if the files to which programs append are noted. It needs a deputy.
+    /// True if the files to which programs append are noted, where the system lets a thread listen to calls.
     pub notes_appends: bool,
-}
-
-/// Files of another machine, which a mount shows. Each path is absolute, and leads through no link. All calls may block.
-pub trait Viewed: Send + Sync {
-    /// Returns the attributes of the entry at a path, if there is one.
-    fn look(&self, path: &Path) -> io::Result<Option<Attributes>>;
-    /// Returns the target of a link.
-    fn target(&self, link: &Path) -> io::Result<PathBuf>;
-    /// Returns the entries of a folder, always in the same order.
-    fn list(&self, folder: &Path) -> io::Result<Vec<(OsString, Form)>>;
-    /// Returns `len` bytes of a file from the offset `at` on, or fewer at its end.
-    fn read(&self, file: &Path, at: u64, len: u32) -> io::Result<Vec<u8>>;
-}
-
-/// Folders that make up the root folder of a program with a view (overlayfs). All paths are absolute.
-#[derive(Clone, Debug)]
-pub struct Overlay {
-    /// Mount that shows the files of the other machine.
-    pub lower: PathBuf,
-    /// Folder that gets all changes.
-    pub upper: PathBuf,
-    /// Empty folder on the same disk, for the system's own use.
-    pub spare: PathBuf,
-    /// Files of this machine that the root folder shows, each with its path there, where `upper` has an empty file.
-    pub shown: Vec<(PathBuf, PathBuf)>,
-}
-
-/// Part of the files at a path that a call of a program concerns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need {
-    /// The entry itself, even if it is a link.
-    Entry,
-    /// The entry, or the target of a link.
-    Target,
-    /// The entry, and all that is in it if it is a folder.
-    Whole,
-}
-
-/// Observer of the paths in the calls of a program. It has the rights of the program.
-pub trait Lookups: Send + Sync + std::fmt::Debug {
-    /// Prepares an absolute path, with which a call then goes on. An error ends the call.
-    fn prepare(&self, path: &Path, need: Need) -> io::Result<()>;
-
-    /// Returns up to `most` entries of a folder from the position `at` on, each with the position behind it. Returns
-    /// `None` if the folder itself has them all.
-    fn entries(
-        &self,
-        folder: &Path,
-        at: u64,
-        most: usize,
-    ) -> Option<io::Result<Vec<(u64, OsString, Form)>>>;
 }
 
 /// Resources that a tree of processes uses.

@@ -16,6 +16,7 @@ mod no_native;
 #[cfg_attr(unix, path = "unix/mod.rs")]
 #[cfg_attr(windows, path = "windows/mod.rs")]
 mod system;
+mod viewing;
 
 /// Reading and writing at offsets, durability, and facts about files.
 pub mod file {
@@ -186,7 +187,11 @@ pub mod native {
     #[cfg(linux)]
     use crate::system::native as system;
 
-    pub use crate::common::{Lookups, Need, Overlay, Rules, Support, Usage, Viewed};
+    pub use crate::common::{Rules, Support, Usage};
+    pub use crate::viewing::{
+        Found, Identity, Listed, Need, Obstacle, Original, Overlay, Presentation, TracedRoot, Tree,
+        Viewed,
+    };
     pub use system::{
         Confined, Running, create_file, create_folder, dismiss, end_descendants,
         files_being_written, hand_over, is_private, keep, list_unnoticed, open_scratch, path_of,
@@ -195,7 +200,7 @@ pub mod native {
     };
     pub use system::{
         Mount, account_number, announce_leaving, appended_files, can_use_device, expect_leaving,
-        has_lost_lookup, in_copy, is_leaving, is_opaque, is_removal, own_mounts, serve_view,
+        identity_on_disk, in_copy, is_leaving, is_opaque, is_removal, own_mounts, serve_view,
         set_umask, socket_pair, terminate_descendants,
     };
 }

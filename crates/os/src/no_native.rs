@@ -9,7 +9,8 @@ use std::process::{Child, Command, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::{Overlay, Rules, Support, Usage, Viewed};
+use crate::common::{FileId, Rules, Support, Usage};
+use crate::viewing::{Obstacle, Overlay, Presentation, TracedRoot, Viewed};
 
 const REASON: &str = "only Linux can do that";
 
@@ -18,7 +19,7 @@ fn refused<T>() -> io::Result<T> {
 }
 
 /// Returns the reason why this system cannot confine native programs.
-pub fn support() -> Result<Support, &'static str> {
+pub fn support(_: &Path) -> Result<(Support, Result<Presentation, Obstacle>), &'static str> {
     Err(REASON)
 }
 
@@ -40,6 +41,32 @@ impl Confined {
     /// Fails.
     pub fn in_view(_: &Rules, _: Support, _: &Overlay, _: &[&File]) -> Result<Confined, String> {
         Err(REASON.to_owned())
+    }
+
+    /// Fails.
+    pub fn with_tracer(_: &Rules, _: Support) -> Result<Confined, String> {
+        Err(REASON.to_owned())
+    }
+
+    /// Fails.
+    pub fn not_at_all() -> Result<Confined, String> {
+        Err(REASON.to_owned())
+    }
+
+    /// Cannot be called.
+    pub fn start_traced(
+        &self,
+        _: Command,
+        _: &str,
+        _: &[PathBuf],
+        _: TracedRoot,
+    ) -> io::Result<Running> {
+        match self.0 {}
+    }
+
+    /// Cannot be called.
+    pub fn end_program(&self) {
+        match self.0 {}
     }
 
     /// Cannot be called.
@@ -232,9 +259,9 @@ pub fn account_number() -> (u32, u32) {
 /// Does nothing.
 pub fn set_umask(_: u16) {}
 
-/// Returns false.
-pub fn has_lost_lookup() -> bool {
-    false
+/// Returns zeros.
+pub fn identity_on_disk(_: &Metadata) -> FileId {
+    FileId { disk: 0, number: 0 }
 }
 
 /// Returns no files: there are no programs.

@@ -103,7 +103,8 @@ impl RunOptions {
             ok,
             trust,
             copies,
-            retries,
+            // A command that has run on the real files has done its work, whatever its status is.
+            retries: retries.unwrap_or(u32::from(!self.is_as_here)),
             halt,
             reduces: false,
             parts_may_grow: false,

@@ -72,7 +72,7 @@ impl Invocation {
         if options.repeated.is_some() {
             options.cache = false;
             options.detach = false;
-            options.retries = 0;
+            options.retries = Some(0);
             options.is_live = true;
             (options.halt, options.tags) = Default::default();
         }

@@ -64,8 +64,8 @@ pub struct RunOptions {
     pub trust: Trust,
     /// Number of machines that run each chunk and must return identical outputs.
     pub copies: u8,
-    /// Maximum number of times that a failed chunk is run again.
-    pub retries: u32,
+    /// Maximum number of times that a failed chunk is run again, if the user has named one.
+    pub retries: Option<u32>,
     /// Rule for stopping the job when chunks fail.
     pub halt: Halt,
     /// Place where the outputs are combined into one result. With `None`, outputs are combined only
@@ -157,7 +157,7 @@ impl RunOptions {
             ok: ExitStatuses::default(),
             trust: Trust::default(),
             copies: 1,
-            retries: 1,
+            retries: None,
             halt: Halt::default(),
             reduce: None,
             no_reduce: false,

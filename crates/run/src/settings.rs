@@ -368,7 +368,7 @@ mod tests {
         let settings = "[run]\ncopies = 3\nretries = 4\nmax-output = '1KiB'\nenv = ['A=1', 'B=2']";
         let spec = JobSpec::new("p").option("copies", 5).option("copies", 2).option("env", "C=3");
         let run = complete(settings, spec).unwrap();
-        assert_eq!((run.copies, run.retries, run.limits.output_bytes), (2, 4, 1_024));
+        assert_eq!((run.copies, run.retries, run.limits.output_bytes), (2, Some(4), 1_024));
         assert_eq!(run.env, [("C".to_owned(), "3".to_owned())]);
     }
 

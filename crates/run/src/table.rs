@@ -242,8 +242,10 @@ pub static TABLE: &[Row] = rows! {
     /// --no-cache, or if standard input was endless.
     "wall": Text "TIME" [conflicts: &["detach"]], wall_time => |run, time| run.wall = Some(time);
     /// Retry a failed chunk up to N times, each time on another machine
+    ///
+    /// With --as-here, the default is 0: as in a shell, a command that has failed has run.
     "retries": Number "N" [heading: "Failures and wrong results", default: "1"],
-        |word| number(word, 0..=100) => |run, count| run.retries = count;
+        |word| number(word, 0..=100) => |run, count| run.retries = Some(count);
     /// Treat these exit statuses as success, besides 0: 0,1 for `grep`
     "ok": Text "STATUSES" [default: "0"], statuses => |run, statuses| run.ok = statuses;
     /// Stop after N failed chunks (`now,fail=N`), or go on (`never`)

@@ -125,6 +125,7 @@ impl Service {
         }
         let host =
             self.host.as_ref().ok_or_else(|| Error::new("essaim has not started", "report it"))?;
+        let ssh = Ssh { author: Some(host.node.user()), ..ssh };
         let mut hosts = Hosts::start(host.node.net(), ssh, reporter)?;
         if hosts.are_lasting {
             hosts.settled().await;

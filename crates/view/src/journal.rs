@@ -38,8 +38,10 @@ pub enum Record {
     Returned(Vec<RawPath>),
     /// The changes of the chunk with this number have been made.
     Settled(u32),
-    /// Variables of the command that only chunks on this machine get.
+    /// Secret variables of the command, which only chunks on this machine get.
     Secrets(Vec<Variable>),
+    /// Variables of the command that mean something on this machine only.
+    Local(Vec<Variable>),
 }
 
 /// File with records of the type `R`, and the position up to which they have been read.
@@ -69,11 +71,6 @@ impl Log<RawPath> {
     /// Returns the list of the files that the workers of a job have been given.
     pub fn given(home: &Path, job: JobId) -> Log<RawPath> {
         Log::named(home, &format!("{job}.given"))
-    }
-
-    /// Returns the list of the paths that the chunks of a run have looked for in vain.
-    pub fn missed(home: &Path, run: BlobId) -> Log<RawPath> {
-        Log::named(home, &format!("{run}.missed"))
     }
 }
 
@@ -149,8 +146,9 @@ pub struct JournaledRun {
     /// Key under which similar runs share what they have needed.
     pub kind: BlobId,
     pub scope: Scope,
-    /// Variables that only chunks on this machine get.
+    /// Secret variables, and those that describe this machine. Only chunks on it get them.
     pub secrets: Vec<Variable>,
+    pub local: Vec<Variable>,
     pub withheld: BTreeSet<PathBuf>,
     pub returned: HashSet<PathBuf>,
     pub settled: HashSet<u32>,
@@ -168,6 +166,7 @@ impl JournaledRun {
             setting: *setting,
             kind,
             secrets: Vec::new(),
+            local: Vec::new(),
             withheld: BTreeSet::new(),
             returned: HashSet::new(),
             settled: HashSet::new(),
@@ -193,6 +192,7 @@ impl JournaledRun {
             Record::Begun(..) => {}
             Record::Granted(grants) => grants.into_iter().for_each(|grant| self.scope.add(grant)),
             Record::Secrets(secrets) => self.secrets = secrets,
+            Record::Local(local) => self.local = local,
             Record::Withheld(path) => _ = self.withheld.insert(path.into()),
             Record::Returned(paths) => self.returned.extend(paths.into_iter().map(PathBuf::from)),
             Record::Settled(chunk) => _ = self.settled.insert(chunk),

@@ -7,7 +7,7 @@
 //! | the author's node | [`source`] | answers the [questions](wire) of workers, as far as the [`scope`] allows |
 //! | the author's command | [`pack`] | packs all that a detached job may need; at a worker, the pack answers in the place of the source |
 //! | a worker's node | [`sight`] | asks, and remembers the answers for all chunks of the run |
-//! | a sandbox process | [`mirror`], [`changes`] | fills a folder where there can be no mount; lists what a chunk has changed |
+//! | a sandbox process | [`mirror`], [`changes`] | fills a folder for the tracer; lists what a chunk has changed |
 //! | the author's command | [`homecoming`] | checks these changes, and makes them |
 //!
 //! The crate knows nothing of the network, of the cache of blobs, or of mounts. All functions block.

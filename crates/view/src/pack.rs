@@ -231,7 +231,7 @@ impl Link for Pack {
             }
             Question::List(folder) => vec![index.listing(&folder)],
             Question::Read(..) => return Err(Refusal::Withheld),
-            Question::Used(_) | Question::Missed(_) | Question::Run => Vec::new(),
+            Question::Used(_) | Question::Run => Vec::new(),
         }))
     }
 

@@ -72,18 +72,6 @@ const PROBED_AT_HOME: [&str; 9] = [
     ".wget-hsts",
     ".lesshst",
 ];
-/// Files of the system without which programs do the same work, perhaps in another language.
-const MISSED: [&str; 9] = [
-    "/etc/ld.so.preload",
-    "/etc/ld.so.cache",
-    "/usr/lib/locale",
-    "/usr/share/locale",
-    "/usr/share/locale-langpack",
-    "/etc/selinux",
-    "/etc/machine-id",
-    "/etc/terminfo",
-    "/usr/lib/debug",
-];
 /// Maximum number of links in a path, as in Linux.
 pub const LINKS: usize = 40;
 
@@ -119,22 +107,6 @@ pub fn is_idle_probe(path: &Path, home: &Path) -> bool {
         || path.parent() == Some(Path::new("/")) && name.starts_with('.')
         || is_temporary && (name.starts_with('.') || name.starts_with("hsperfdata_"))
         || path.parent() == Some(home) && name.starts_with('.') && name.ends_with("_history")
-}
-
-/// True if programs with the software of another machine miss a path as a matter of routine.
-pub fn is_routine_miss(path: &Path, home: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    // The loader and the shell try one folder after another.
-    let is_searched = name.contains(".so")
-        || path.parent().is_some_and(|folder| folder.ends_with("bin") || folder.ends_with("sbin"));
-    is_in(path, &MISSED)
-        || is_fixed(path) && is_searched
-        || is_in(path, &PROBED)
-        || is_in(path, &LOCAL)
-        || path.iter().any(|name| name == "__pycache__" || name == "glibc-hwcaps")
-        || path.starts_with(home)
-            && is_idle_probe(path, home)
-            && !path.starts_with(home.join(".cache/huggingface"))
 }
 
 /// True if programs write a path for their own later use only, as with a cache.

@@ -1,9 +1,9 @@
-//! Passes the calls of a sandbox process without a mount to the view in its node. Each message follows its length in four
+//! Passes the calls of a sandbox process with a tracer to the view in its node. Each message follows its length in four
 //! bytes (little-endian).
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
@@ -27,17 +27,21 @@ enum Call {
     Target(RawPath),
     List(RawPath),
     Read(RawPath, u64, u32),
+    Digest(RawPath),
 }
 
 fn send(mut to: &File, message: &[u8]) -> io::Result<()> {
-    to.write_all(&(message.len() as u32).to_le_bytes()).and_then(|()| to.write_all(message))
+    // With one write, the other end wakes once.
+    to.write_all(&[&(message.len() as u32).to_le_bytes(), message].concat())
 }
 
-fn receive<T: DeserializeOwned>(mut from: &File, most: usize) -> io::Result<T> {
+fn receive<T: DeserializeOwned>(from: &File, most: usize) -> io::Result<T> {
+    // No further message comes before this one is answered.
+    let mut from = BufReader::new(from);
     let mut len = [0; 4];
     from.read_exact(&mut len)?;
-    let mut message = Vec::new();
-    from.take(u64::from(u32::from_le_bytes(len)).min(most as u64)).read_to_end(&mut message)?;
+    let mut message = vec![0; (u32::from_le_bytes(len) as usize).min(most)];
+    from.read_exact(&mut message)?;
     decode(&message, most).map_err(io::Error::other)
 }
 
@@ -59,6 +63,7 @@ pub fn serve(connection: &File, files: &dyn Viewed) -> io::Result<()> {
             Call::Read(file, at, len) => {
                 result(files.read(&file, at, len.min(PIECE_BYTES)).map(Bytes::from))
             }
+            Call::Digest(file) => result(files.digest(&file)),
         };
         send(connection, &answer)?;
     }
@@ -100,5 +105,9 @@ impl Viewed for Relayed {
 
     fn read(&self, file: &Path, at: u64, len: u32) -> io::Result<Vec<u8>> {
         self.call::<Bytes>(&Call::Read(file.into(), at, len)).map(Into::into)
+    }
+
+    fn digest(&self, file: &Path) -> io::Result<Option<[u8; 32]>> {
+        self.call(&Call::Digest(file.into()))
     }
 }

@@ -11,14 +11,14 @@ use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, printable_line};
-use essaim_os::file::{AtOffset, Attributes, Form, stamp};
+use essaim_os::file::{AtOffset, Attributes, Form};
 use essaim_os::native::Viewed;
 
 use crate::locked;
 use crate::source::Source;
 use crate::wire::{
-    AHEAD, Answer, Content, Fact, Facts, FolderEntry, INQUIRY_BYTES, MISSED, Paths, Question,
-    RawPath, Refusal, Setting, Use,
+    AHEAD, Answer, Content, Fact, Facts, FolderEntry, INQUIRY_BYTES, Question, RawPath, Refusal,
+    Setting, Use,
 };
 
 /// Maximum number of the files of a run that are open at a time.
@@ -82,8 +82,6 @@ pub struct View {
     link: Arc<dyn Link>,
     /// Knowledge of the latest chunk. Only threads that need the same answer wait for its lock.
     current: Mutex<Option<Arc<Sight>>>,
-    /// Missed paths of which the author has been told.
-    missed: Mutex<HashSet<RawPath>>,
 }
 
 impl std::fmt::Debug for View {
@@ -94,19 +92,7 @@ impl std::fmt::Debug for View {
 
 impl View {
     pub fn new(link: Arc<dyn Link>) -> View {
-        View { link, current: Mutex::default(), missed: Mutex::default() }
-    }
-
-    /// Tells the author of the paths that a chunk has missed, unless an earlier one has, and waits until it knows.
-    pub fn report_missed(&self, Paths(mut paths): Paths) {
-        let told = locked(&self.missed);
-        paths.retain(|path| told.len() < 16 * MISSED && !told.contains(path));
-        drop(told);
-        if !paths.is_empty() {
-            // If the author is gone, so is the run.
-            let _ = self.link.ask(Question::Missed(Paths(paths.clone())));
-            locked(&self.missed).extend(paths);
-        }
+        View { link, current: Mutex::default() }
     }
 
     /// Returns the knowledge for the next chunk. After a fault, it begins anew.
@@ -127,8 +113,6 @@ impl View {
 pub enum Body {
     Memory(Bytes),
     Cached(Opened),
-    /// File of this node's user, which may change.
-    Original(Arc<File>),
     /// Part of a pack, and the position of the content in it.
     Packed(Arc<File>, u64),
 }
@@ -293,9 +277,7 @@ impl Sight {
         };
         let used = known.used.iter().take_while(fits).cloned().collect();
         drop(known);
-        if self.link.here().is_none() {
-            self.link.tell(Question::Used(used));
-        }
+        self.link.tell(Question::Used(used));
     }
 
     fn ask(&self, path: &Path, question: Question) -> Result<(), Fault> {
@@ -349,14 +331,8 @@ impl Sight {
         if let Some(body) = slot.body.upgrade() {
             return Ok(body);
         }
-        let body = match self.link.here() {
-            Some(source) => {
-                let file = source.open_here(path, attributes);
-                Body::Original(file.map_err(|refusal| Fault::Refused(path.to_owned(), refusal))?)
-            }
-            None => self.link.packed(path).map_or_else(|| self.fetch(path, attributes), Ok)?,
-        };
-        let body = Arc::new(body);
+        let body =
+            Arc::new(self.link.packed(path).map_or_else(|| self.fetch(path, attributes), Ok)?);
         let kept = (!body.holds_space()).then(|| Arc::clone(&body));
         *slot = Fetched { body: Arc::downgrade(&body), _kept: kept };
         Ok(body)
@@ -411,29 +387,35 @@ impl Sight {
         Ok(body)
     }
 
-    fn read(&self, reader: &Window, path: &Path, at: u64, len: u32) -> Result<Vec<u8>, Fault> {
-        let refused = |refusal| Fault::Refused(path.to_owned(), refusal);
+    /// Returns the attributes and the content of a file, which stays on the disk for a reader.
+    fn open(&self, reader: &Window, path: &Path) -> Result<(Attributes, Arc<Body>), Fault> {
         let entry = locked(&self.known).entry(path).flatten();
-        let attributes = entry.ok_or_else(|| refused(Refusal::Withheld))?.attributes;
+        let attributes =
+            entry.ok_or_else(|| Fault::Refused(path.to_owned(), Refusal::Withheld))?.attributes;
         let body = self.body(path, attributes)?;
         reader.hold(&body);
+        Ok((attributes, body))
+    }
+
+    fn digest(&self, reader: &Window, path: &Path) -> Result<Option<[u8; 32]>, Fault> {
+        let (attributes, _) = self.open(reader, path)?;
+        Ok(match locked(&self.known).contents.get(path) {
+            Some((of, Content::Blob(name))) if *of == attributes => Some(name.id.0),
+            _ => None,
+        })
+    }
+
+    fn read(&self, reader: &Window, path: &Path, at: u64, len: u32) -> Result<Vec<u8>, Fault> {
+        let (attributes, body) = self.open(reader, path)?;
         let at = at.min(attributes.len);
         let len = (attributes.len - at).min(len.into()) as usize;
         let (file, at) = match &*body {
             Body::Memory(bytes) => return Ok(bytes[at as usize..][..len].to_vec()),
-            Body::Cached(Opened { file, .. }) | Body::Original(file) => (file, at),
+            Body::Cached(Opened { file, .. }) => (file, at),
             Body::Packed(file, start) => (file, start.saturating_add(at)),
         };
         let mut bytes = vec![0; len];
         let read = file.read_exact_at(&mut bytes, at);
-        // A file that another one has replaced keeps its content, but not its time of the last change.
-        let is_same = |about: std::fs::Metadata| {
-            stamp(&about).len == attributes.len
-                && about.modified().is_ok_and(|time| attributes.modified == time.into())
-        };
-        if matches!(*body, Body::Original(_)) && !file.metadata().is_ok_and(is_same) {
-            return Err(refused(Refusal::Changed));
-        }
         read.map(|()| bytes).map_err(|error| Fault::NotFetched(path.to_owned(), error.to_string()))
     }
 }
@@ -502,5 +484,9 @@ impl Viewed for Window {
 
     fn read(&self, file: &Path, at: u64, len: u32) -> io::Result<Vec<u8>> {
         self.noted(self.sight.read(self, file, at, len))
+    }
+
+    fn digest(&self, file: &Path) -> io::Result<Option<[u8; 32]>> {
+        self.noted(self.sight.digest(self, file))
     }
 }

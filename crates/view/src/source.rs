@@ -132,25 +132,20 @@ impl Source {
                     reply.add_neighbours(file, *attributes);
                 }
                 Question::Used(trace) => reply.remember(trace),
-                // The node answers these itself.
-                Question::Missed(_) | Question::Run => {}
+                // The node answers this one itself.
+                Question::Run => {}
             }
             Ok(Facts(std::mem::take(&mut reply.facts)))
         })
     }
 
-    /// Returns the setting of the run, for a chunk on this machine. That gets the secrets, too, and needs nothing ahead.
+    /// Returns the setting of the run, for a chunk on this machine. That gets all variables, and needs nothing ahead.
     pub fn setting(&self) -> Fact {
         let run = self.run();
         let mut setting = run.setting.clone();
         let room = VARIABLES.saturating_sub(setting.variables.len());
-        setting.variables.extend(run.secrets.iter().take(room).cloned());
+        setting.variables.extend(run.secrets.iter().chain(&run.local).take(room).cloned());
         Fact::Setting(Box::new(setting))
-    }
-
-    /// Opens a file for a chunk on this machine, as it was with some attributes.
-    pub fn open_here(&self, path: &Path, attributes: Attributes) -> Result<Arc<File>, Refusal> {
-        self.reply(|reply| reply.open(path, attributes))
     }
 
     /// Counts the names that the user's folders have now as known to the run. Other steps have saved their outputs there. Blocks.

@@ -10,8 +10,6 @@ use essaim_jobs::{BlobId, BlobRef, ChunkIndex, JobId, bounds};
 use essaim_os::file::{Attributes, bytes_of_name, name_of_bytes};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::places;
-
 /// Maximum length of an encoded [`Inquiry`], in bytes.
 pub const INQUIRY_BYTES: usize = 1 << 20;
 /// Maximum length of an encoded [`Answer`], in bytes. The listing of a folder with a million files fits.
@@ -22,9 +20,6 @@ pub const ENTRIES: usize = 1 << 20;
 pub const INLINE_BYTES: usize = NEAR_BYTES as usize;
 /// Maximum number of the paths that are sent ahead.
 pub const AHEAD: usize = 8_192;
-/// Maximum number of the missed paths that a chunk reports, and the maximum length of each, in bytes.
-pub const MISSED: usize = 1_000;
-const MISSED_BYTES: usize = 1_000;
 /// Maximum number of a run's environment variables.
 pub const VARIABLES: usize = 4_096;
 /// Maximum length of an environment variable, in bytes, as in Linux.
@@ -101,28 +96,8 @@ pub enum Question {
     Read(RawPath, Attributes),
     /// Tells what a chunk has needed, so that later ones get it at their beginning.
     Used(#[serde(deserialize_with = "bounds::seq::<_, _, AHEAD>")] Vec<(RawPath, Use)>),
-    /// Tells what a chunk without a mount has looked for in vain. The answer says nothing.
-    Missed(Paths),
     /// Asks for the identifier of the run.
     Run,
-}
-
-/// Paths that a chunk has missed. `~` stands for its home folder.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Paths(#[serde(deserialize_with = "bounds::seq::<_, _, MISSED>")] pub Vec<RawPath>);
-
-impl Paths {
-    /// Selects the paths that are worth telling, for a program with the home folder `home`. The user's come first.
-    pub fn of(paths: Vec<PathBuf>, home: &Path) -> Paths {
-        let paths = paths.into_iter().filter(|path| !places::is_routine_miss(path, home));
-        let spelled = |path: PathBuf| {
-            path.strip_prefix(home).map(|inner| Path::new("~").join(inner)).unwrap_or(path)
-        };
-        let mut paths: Vec<PathBuf> =
-            paths.map(spelled).filter(|path| path.as_os_str().len() <= MISSED_BYTES).collect();
-        paths.sort_by_key(|path| places::is_fixed(path));
-        Paths(paths.iter().take(MISSED).map(RawPath::from).collect())
-    }
 }
 
 /// Use that a chunk has made of a path.

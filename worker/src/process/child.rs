@@ -13,7 +13,6 @@ use essaim_os::confine::{self, Purpose};
 use essaim_os::file::AtOffset;
 use essaim_os::process::{Resource, limit};
 use essaim_os::stdio::{stderr_file, stdout_file};
-use essaim_view::wire::Paths;
 use essaim_wasi::{Chunk, Data, DataFile, Disk, Handle, Input, PART_BYTES};
 use serde::{Deserialize, Serialize};
 
@@ -69,8 +68,6 @@ pub(super) enum Message {
     /// The sandbox process has begun a view. An open file comes along: the device of its mount, or else a connection for
     /// its calls.
     Viewing { is_mounted: bool },
-    /// The running chunk has looked in vain for these paths.
-    Missed(Paths),
 }
 
 /// Folders of a sandbox process, as it reports them before it runs any program.

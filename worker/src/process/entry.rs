@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::child::{Broken, COMPILE, Message, RUN, compile, run};
 use super::frame;
-use super::native::runner;
+use super::native::{Standing, runner};
 use super::protection::{CHECK, Protection};
 use crate::engine::Mode;
 
@@ -32,14 +32,18 @@ pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
         (Some(RUN), Some(memory_bytes), file_bytes, _) => {
             end(run(mode, nice, memory_bytes, file_bytes.unwrap_or(0)))
         }
-        (Some(runner::RUN), Some(memory_bytes), ..) => end(runner::run(nice, memory_bytes)),
+        (Some(runner::RUN), Some(memory_bytes), _, Some(standing)) => {
+            end(runner::run(nice, memory_bytes, Standing::of_number(standing)))
+        }
         (Some(COMPILE), Some(threads), Some(seconds), Some(memory_bytes)) => {
             let done = compile(mode, nice, threads as usize, seconds, memory_bytes);
             let said = write_result(&done);
             if done.is_ok() { said } else { ExitCode::FAILURE }
         }
         (Some(CHECK), ..) => write_result(&Protection::of_this_process()),
-        (Some(runner::CHECK), ..) => write_result(&essaim_os::native::support()),
+        (Some(runner::CHECK), ..) if let Some(folder) = words.get(1) => {
+            write_result(&essaim_os::native::support(folder.as_ref()))
+        }
         _ => {
             let _ = writeln!(
                 io::stderr(),

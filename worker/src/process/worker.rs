@@ -132,7 +132,10 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
     };
     let (folder, most) = &shared.config.disk;
     let file_bytes = if service.has_disk { *most } else { 0 };
-    let numbers = [nice.into(), memory_bytes, file_bytes].map(|number| number.to_string());
+    let host = shared.config.native.as_ref().filter(|_| is_native);
+    let standing = host.map(|host| host.standing(service.author) as u64);
+    let numbers = [nice.into(), memory_bytes, file_bytes].into_iter().chain(standing);
+    let numbers: Vec<String> = numbers.map(|number| number.to_string()).collect();
     let words = [&[purpose.to_owned(), mode][..], &numbers].concat();
     let mut command = shared.config.launch.command(&words);
     if service.has_disk {
@@ -207,7 +210,6 @@ fn receive(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> io::Re
             Ok(Message::Viewing { is_mounted }) => {
                 process.viewing.serve(process.node.get_mut().file(), is_mounted)?;
             }
-            Ok(Message::Missed(paths)) => process.viewing.pass_on(paths),
             Ok(Message::Broken(broken)) => return Err(io::Error::other(broken.message)),
             Ok(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "out of turn")),
             Err(error) if frame::is_timeout(&error) => {}
@@ -410,7 +412,8 @@ fn settle_dead(shared: &Shared, worker: usize, process: &Process, error: &io::Er
             culprit.and_then(|ticket| window.iter().find(|item| item.chunk.ticket == ticket));
         let forbidden = status.and_then(death) == Some(Death::Forbidden);
         match culprit {
-            Some(item) if item.alone || forbidden => {
+            // A command on the real files may have done a part of its work.
+            Some(item) if item.alone || forbidden || item.spec.has_real_files() => {
                 let ticket = item.chunk.ticket;
                 is_over(ticket, &mut window, Failure::Internal { message });
             }

@@ -89,6 +89,12 @@ impl ProgramSpec {
         }
     }
 
+    /// True if the chunks use the real files of their author, whose machine this is. They cannot be undone.
+    #[must_use]
+    pub fn has_real_files(&self) -> bool {
+        self.author == Author::Own && self.program.as_here().is_some_and(|job| !job.has_pack)
+    }
+
     /// Returns the memory limit of a chunk of the job, in bytes.
     #[must_use]
     pub fn memory_of(&self, chunk: &Chunk) -> u64 {

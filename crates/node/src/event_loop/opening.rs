@@ -304,7 +304,9 @@ fn new_member(
     let mut tuning = Tuning { author_silence, longest_chunk, ..Tuning::of(supply) };
     if let Some(native) = description.program.native() {
         tuning.is_reproducible = false;
-        tuning.duplicators *= u8::from(native.speculates);
+        let is_live = native.as_here.as_ref().is_some_and(|job| !job.has_pack);
+        tuning.are_runs_binding = is_live && author.is_some() && will_run;
+        tuning.duplicators *= u8::from(native.speculates && !tuning.are_runs_binding);
     }
     let own_copies = Resume { results: copies, ..Resume::default() };
     let config = MemberConfig {

@@ -108,8 +108,12 @@ pub(crate) fn native_refusal(
         let hint = "its owner can allow native programs with `essaim join --native`";
         return Some(StandbyNotice::of(Cause::Refuses, "it runs no native programs", hint));
     };
-    host.refusal(native, env, native.gpus, cores)
-        .or_else(|| host.refusal_as_here(native.as_here.as_ref()?, env))
+    let author = if is_own {
+        essaim_worker::Author::Own
+    } else {
+        essaim_worker::Author::Other(manifest.author)
+    };
+    host.refusal(native, author, env, native.gpus, cores)
         .map(|text| StandbyNotice::new(Cause::Refuses, text))
 }
 

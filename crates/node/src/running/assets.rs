@@ -10,7 +10,7 @@ use essaim_jobs::{BlobRef, Manifest, MountKind, encode};
 use essaim_store::CachedBlob;
 use essaim_view::pack::Pack;
 use essaim_view::sight::View;
-use essaim_worker::native::{Host, has_common_data};
+use essaim_worker::native::{Host, has_authors_software, has_common_data};
 use essaim_worker::{
     Author, DataFile, Held, Input, Mode, PROGRAM_BYTES, ProgramId, ProgramSpec, Stretch,
 };
@@ -129,7 +129,7 @@ pub fn unpacked(manifest: &Manifest, host: Option<&Host>, is_checked: bool) -> B
         return BTreeSet::new();
     }
     let as_here = manifest.description.program.as_here();
-    let are_needless = as_here.is_some_and(|job| !job.has_pack && host.shows_all(job));
+    let are_needless = as_here.is_some_and(has_authors_software);
     let here = manifest
         .description
         .layers()

@@ -146,10 +146,8 @@ impl Link for ViewLink {
         if self.is_here() {
             return self.views.answer(&Inquiry { subject: self.subject, question });
         }
-        let is_needed = !matches!(question, Question::Missed(_));
         // The author's machine may be asleep. The wait ends with the job.
-        let patience = if is_needed { Duration::MAX } else { Duration::ZERO };
-        self.wait(self.clone().ask_author(question, patience)).unwrap_or(Err(Refusal::NoRun))
+        self.wait(self.clone().ask_author(question, Duration::MAX)).unwrap_or(Err(Refusal::NoRun))
     }
 
     fn tell(&self, question: Question) {
@@ -182,7 +180,7 @@ impl Link for ViewLink {
         let content = match body {
             Body::Memory(bytes) => Input::Bytes(bytes.clone()),
             Body::Packed(..) => return,
-            Body::Cached(Opened { file, .. }) | Body::Original(file) => {
+            Body::Cached(Opened { file, .. }) => {
                 Input::File(Stretch::of(essaim_worker::Handle::new(Arc::clone(file)), name.len))
             }
         };

@@ -8,9 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::common::Purpose;
 
 #[cfg(linux)]
-pub(super) use linux::{
-    NEWEST as NEWEST_LANDLOCK, give_up_root, replacement_of_root, unprivileged,
-};
+pub(super) use linux::{give_up_root, newest_landlock, replacement_of_root, unprivileged};
 
 /// Maximum length of a compiled program, in bytes.
 const COMPILED_BYTES: u64 = 1 << 30;
@@ -167,9 +165,6 @@ mod linux {
 
     use super::Purpose;
 
-    /// Newest Landlock (Linux sandboxing) version supported by this code. An older kernel enforces
-    /// a subset.
-    pub const NEWEST: ABI = ABI::V6;
     /// Number of the `ioctl` that lists written memory pages (linux/fs.h). The allocator of
     /// instances uses it.
     const PAGEMAP_SCAN: u64 = 0xc060_6610;
@@ -233,17 +228,28 @@ mod linux {
         map.lines().filter_map(highest).max().filter(|id| *id > 0)
     }
 
+    /// Returns the newest version of Landlock (Linux sandboxing) that may be asked for. An older kernel enforces a subset.
+    /// Some kernels of RHEL 9 report the version 6, and refuse its scopes.
+    pub fn newest_landlock() -> ABI {
+        let scopes = Ruleset::default().scope(Scope::from_all(ABI::V6));
+        if scopes.and_then(Ruleset::create).is_ok() { ABI::V6 } else { ABI::V5 }
+    }
+
     /// Forbids access to all files and network ports, and signals to other processes. That is: to
     /// open, create, remove or execute any path, and to bind or connect any port. Returns the
     /// Landlock version enforced by the kernel.
     pub(super) fn landlock() -> Result<Option<i32>, RulesetError> {
-        let rules = Ruleset::default()
-            .handle_access(AccessFs::from_all(NEWEST))?
-            .handle_access(AccessNet::from_all(NEWEST))?
-            .scope(Scope::from_all(NEWEST))?;
+        let newest = newest_landlock();
+        let mut rules = Ruleset::default()
+            .handle_access(AccessFs::from_all(newest))?
+            .handle_access(AccessNet::from_all(newest))?;
+        if newest >= ABI::V6 {
+            rules = rules.scope(Scope::from_all(newest))?;
+        }
         Ok(match rules.create()?.restrict_self()?.landlock {
             LandlockStatus::Available { effective_abi, kernel_abi } => {
-                Some(kernel_abi.unwrap_or(effective_abi as i32))
+                let reported = kernel_abi.unwrap_or(effective_abi as i32);
+                Some(if newest < ABI::V6 { reported.min(newest as i32) } else { reported })
             }
             LandlockStatus::NotEnabled | LandlockStatus::NotImplemented => None,
         })

@@ -80,7 +80,7 @@ impl Trace {
 
     /// Tells the user what the steps have lacked since the last time.
     pub(crate) fn report(&mut self) {
-        self.home.report(&self.reporter);
+        self.home.report_withheld(&self.reporter);
     }
 }
 

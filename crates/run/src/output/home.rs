@@ -15,7 +15,7 @@ use essaim_view::changes::Changes;
 use essaim_view::homecoming::{Homecoming, Mark, Rescued, complete_interrupted};
 use essaim_view::journal::JournaledRun;
 
-use super::missed::{listed, report_missed, spelled};
+use super::spelling::{listed, spelled};
 use super::{OutputError, not_written, rejection, unreadable};
 use crate::files::{not_stored, shell_word};
 
@@ -162,12 +162,6 @@ impl Home {
         );
         reporter.warn(&Diagnostic::new(message, hint), "not-served");
         self.told.clone_from(&self.run.withheld);
-    }
-
-    /// Warns of all that the chunks have lacked.
-    pub fn report(&mut self, reporter: &Reporter) {
-        self.report_withheld(reporter);
-        report_missed(&self.folder, self.id, reporter);
     }
 
     /// Deletes the journal of a run that has ended.

@@ -12,10 +12,10 @@ mod job_log;
 mod labels;
 mod live;
 mod loose;
-mod missed;
 mod rejection;
 mod remarks;
 mod sink;
+mod spelling;
 mod stderr_summary;
 mod table;
 
@@ -58,7 +58,7 @@ pub use self::files::{ChunkFiles, Contents, check_folder, check_place, is_common
 pub use self::fold::{fold_failure, not_folded, note_of};
 pub use self::folder::result_names;
 pub use self::live::Logs;
-pub(crate) use self::missed::{listed, spelled};
+pub(crate) use self::spelling::{listed, spelled};
 
 /// Reason why the output of a job is incomplete.
 #[derive(Debug)]
@@ -388,7 +388,7 @@ pub fn write_outputs(
     let join = |thread: JoinHandle<_>| thread.join().unwrap_or(Err(OutputError::JobEnded));
     let handled = thread.map_or(Ok(()), join);
     remarks.report(&reporter);
-    home.iter().for_each(|home| home.locked().report(&reporter));
+    home.iter().for_each(|home| home.locked().report_withheld(&reporter));
     match handled {
         // The end of the job matters more than one wrong output.
         Err(OutputError::Failed(_)) if written.is_err() => written,

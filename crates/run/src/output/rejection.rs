@@ -9,7 +9,7 @@ use essaim_view::homecoming::{Cause, Rejection};
 use essaim_view::places::is_fixed;
 
 use super::OutputError;
-use super::missed::{listed, spelled};
+use super::spelling::{listed, spelled};
 use crate::files::shell_word;
 
 /// Returns the error for a chunk with a view, whose command has begun in `folder`.

@@ -9,6 +9,7 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use essaim_jobs::AuthorId;
 use essaim_jobs::{NodeId, Version, printable_line};
 use essaim_net as net;
 use flate2::Compression;
@@ -79,6 +80,8 @@ pub struct Ssh {
     pub command: Option<PathBuf>,
     /// True if the workers are to keep detached jobs after their logins.
     pub is_lasting: bool,
+    /// Author whose commands may do on the hosts what a shell could.
+    pub author: Option<AuthorId>,
 }
 
 /// Reason why a session has ended.
@@ -251,7 +254,7 @@ impl Sessions {
         let is_open = self.net.addresses().iter().any(|at| !net::is_on_loopback(at));
         options.extend((!is_open).then(|| "--listen=/ip4/127.0.0.1/tcp/0".to_owned()));
         let key = self.net.swarm().key_text().unwrap_or_default();
-        let order = Order { key, options, host: Some(login.to_string()) };
+        let order = Order { key, options, host: Some(login.to_string()), author: self.ssh.author };
         streams.to.write_all(order.line().as_bytes()).await?;
         let joined = streams.wait_for(JOINED).await;
         if let Some(process) = &streams.occupant {

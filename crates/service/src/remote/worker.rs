@@ -4,7 +4,7 @@ use std::io::{self, BufRead, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpStream};
 use std::thread;
 
-use essaim_jobs::PROTOCOL;
+use essaim_jobs::{AuthorId, PROTOCOL};
 use essaim_node::Node;
 use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
@@ -40,6 +40,8 @@ pub struct Order {
     pub options: Vec<String>,
     /// Name by which the author knows the host. Equal orders with the same name are for the same worker.
     pub host: Option<String>,
+    /// Author who sends the order, and so has a shell on the host.
+    pub author: Option<AuthorId>,
 }
 
 impl Order {

@@ -110,6 +110,7 @@ impl Survey {
             Record::Begun(Box::new(setting), self.kind()),
             Record::Granted(all),
             Record::Secrets(variables::secrets(self)),
+            Record::Local(variables::local(self)),
         ];
         Journal::of_run(of_essaim, id).append(&records)?;
         // One in 64 runs pays for a look at the whole folder.

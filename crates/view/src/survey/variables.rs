@@ -92,6 +92,22 @@ pub(super) fn secrets(survey: &Survey) -> Vec<Variable> {
     chosen(survey, true).map(secret).collect()
 }
 
+/// Returns the variables of a run that describe this machine, if a chunk may run on it.
+pub(super) fn local(survey: &Survey) -> Vec<Variable> {
+    let is_local = |(name, value): &&(OsString, OsString)| {
+        !survey.is_elsewhere
+            && !is_portable(name, value)
+            && name != "PWD"
+            && value.len() <= VARIABLE_BYTES
+    };
+    survey
+        .variables
+        .iter()
+        .filter(is_local)
+        .map(|(name, value)| (name.into(), value.into()))
+        .collect()
+}
+
 /// Returns the variables of a run in a working folder, without the secret ones.
 pub(super) fn of(survey: &Survey, folder: &Path) -> Vec<Variable> {
     let variable = |(name, value): &(OsString, OsString)| match value.to_str() {

@@ -10,6 +10,7 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use essaim_os::channel::ToParent;
+use essaim_os::file::{Attributes, Form};
 use essaim_os::native::{self as system, send_file};
 use essaim_os::process::shell_status;
 use essaim_wasi::{Chunk, ProgramSpec};
@@ -82,14 +83,20 @@ fn unusable(error: &io::Error) -> Failure {
     }
 }
 
-impl<'a> Saver<'a> {
-    /// Returns the paths of the entries in the checkpoint with which a chunk begins.
-    pub(super) fn paths_in(chunk: &Chunk) -> Result<Vec<PathBuf>, Failure> {
-        let Some(packed) = &chunk.checkpoint else { return Ok(Vec::new()) };
-        let entries = saved_in(packed).map_err(|error| unusable(&error))?;
-        Ok(entries.into_iter().map(|entry| entry.path).collect())
-    }
+/// Puts the checkpoint of a chunk among the real files in its working `folder`, unless these have later progress.
+pub(super) fn catch_up(job: &ProgramSpec, chunk: &Chunk, folder: &Path) -> Result<(), Failure> {
+    let Some(packed) = &chunk.checkpoint else { return Ok(()) };
+    let paths = job.program.checkpoint();
+    let catch_up = || {
+        let written = |found: Attributes| (found.form == Form::File).then_some(found.modified);
+        let here = list(folder, paths)?.iter().filter_map(|item| written(item.attributes)).max();
+        let saved = saved_in(packed)?.iter().filter_map(|entry| written(entry.attributes)).max();
+        if here < saved { unpack(packed, folder, paths) } else { Ok(()) }
+    };
+    catch_up().map_err(|error| unusable(&error))
+}
 
+impl<'a> Saver<'a> {
     /// Puts the checkpoint of a chunk into its working `folder`, if it has one. Returns `None` if its job saves none.
     pub(super) fn begin(
         job: &ProgramSpec,

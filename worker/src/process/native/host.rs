@@ -9,16 +9,17 @@ use bytes::Bytes;
 use essaim_jobs::as_here::AsHere;
 use essaim_jobs::native::WHOLE_GPU;
 use essaim_jobs::native::{Native, Origin, platform};
-use essaim_jobs::{BlobId, BlobRef, Diagnostic};
+use essaim_jobs::{AuthorId, BlobId, BlobRef, Diagnostic};
 use essaim_os::file::AtOffset;
-use essaim_os::native::{self as system, Support};
+use essaim_os::native::{self as system, Obstacle, Presentation, Support};
+use essaim_os::private::temporary_folder;
 use essaim_wasi::{Author, Input, ProgramSpec};
 use serde::{Deserialize, Serialize};
 
 use super::common::{Common, CommonCopy, has_common_data};
 use super::gpus::{self, Gpu, Offer};
-use super::layers;
 use super::software::{self, with_interpreter};
+use super::{layers, scratch};
 use crate::error::{ProgramError, bounded};
 use crate::process::Launch;
 
@@ -97,6 +98,8 @@ impl Allowance {
 pub struct Terms {
     /// True if the programs of the swarm's other members may run, too.
     pub lends: bool,
+    /// Author who has started this node by logging in, and so has a shell here anyway.
+    pub login: Option<AuthorId>,
     /// Rights of the programs.
     pub allowance: Allowance,
     /// Words by which jobs choose this machine.
@@ -111,12 +114,50 @@ pub struct Terms {
     pub kept: Option<PathBuf>,
 }
 
-/// Starts a sandbox process, and returns the protection that it could give.
-fn find_support(launch: &Launch) -> Result<Support, String> {
-    let done = launch.command(&[CHECK.to_owned()]).stderr(Stdio::piped()).output();
-    let done = done.map_err(|error| error.to_string())?;
+/// Relation of a job's author to this machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::process) enum Standing {
+    /// The author only has the key of the swarm.
+    Guest,
+    /// The author has a shell here.
+    Login,
+    /// This node is the author's.
+    Owner,
+}
+
+impl Standing {
+    /// Returns the standing whose number a sandbox process has among its arguments.
+    pub(in crate::process) fn of_number(number: u64) -> Standing {
+        [Standing::Login, Standing::Owner]
+            .into_iter()
+            .find(|standing| *standing as u64 == number)
+            .unwrap_or(Standing::Guest)
+    }
+}
+
+/// Protection that a system can give, and the way in which it can show a view.
+type Probed = (Support, Result<Presentation, Obstacle>);
+
+/// Starts a sandbox process that tries this machine out, with its files in the folder `scratch`.
+fn probe(launch: &Launch, scratch: &Path) -> Result<Probed, String> {
+    let run = || {
+        let folder = temporary_folder(scratch, scratch::PROCESS_FOLDER)?.keep();
+        let mut command =
+            launch.command(&[CHECK.to_owned(), folder.to_string_lossy().into_owned()]);
+        let done = command.stderr(Stdio::piped()).output();
+        // A later sweep tries again.
+        let _ = system::remove_all(&folder);
+        done
+    };
+    let done = run().map_err(|error| error.to_string())?;
     postcard::from_bytes(&done.stderr)
         .map_err(|_| format!("a check ended early ({})", done.status))?
+}
+
+/// True if the view of a job has the software of its author. Otherwise it has that of this machine.
+#[must_use]
+pub fn has_authors_software(job: &AsHere) -> bool {
+    !job.has_pack && job.platform == platform()
 }
 
 /// Everything that a sandbox process needs to run one native program.
@@ -130,9 +171,7 @@ pub(super) struct Order {
     /// Folder with the job's software.
     pub(super) software: Option<PathBuf>,
     pub(super) common: Option<Common>,
-    /// True if the chunks get their author's files on demand.
-    pub(super) is_as_here: bool,
-    /// State of the machine. It has GPUs only if the job asks for some, and a view only if the job's software runs here.
+    /// State of the machine. It has GPUs only if the job asks for some.
     pub(super) host: NativeMachine,
 }
 
@@ -171,24 +210,79 @@ pub(super) struct NativeMachine {
     pub(super) support: Support,
     /// Protection that the system has.
     full_support: Support,
+    /// Way in which the system can show a view.
+    view: Result<Presentation, Obstacle>,
+    /// Way in which the programs of one job get their view. They have none if they use the real files, or name theirs.
+    pub(super) presentation: Option<Presentation>,
 }
 
 impl NativeMachine {
-    /// Returns the same place for a job with files on demand. Its programs are confined in any case.
-    fn as_here(&self, job: &AsHere) -> NativeMachine {
-        let Support { has_view, landlock, .. } = self.full_support;
-        let has_view = has_view && landlock > 0 && job.platform == platform();
-        let has_network = self.allowance.has_network || self.allowance.is_unconfined;
-        let read =
-            self.allowance.read.iter().cloned().chain(resolver().filter(|_| has_network)).collect();
-        let allowance =
-            Allowance { read, has_network, is_unconfined: false, ..self.allowance.clone() };
-        NativeMachine {
-            allowance,
-            support: Support { has_view, ..self.full_support },
-            kept: None,
-            ..self.clone()
+    /// Returns the same place with the rights that the programs of a job have.
+    pub(super) fn for_job(&self, native: &Native, standing: Standing) -> NativeMachine {
+        let mut place = self.clone();
+        let allows_all = self.allowance.is_unconfined;
+        let has_shell =
+            standing == Standing::Login || standing == Standing::Owner && native.as_here.is_some();
+        let can_confine = self.full_support.landlock > 0;
+        // Outside a view, only the confinement keeps a program from writing results that would never come home.
+        let is_confined = match &native.as_here {
+            Some(_) => !has_shell && (can_confine || !allows_all),
+            None => !allows_all && (can_confine || !has_shell),
+        };
+        place.allowance.is_unconfined = !is_confined;
+        place.allowance.has_network |= allows_all || has_shell;
+        place.allowance.read.extend(resolver().filter(|_| place.allowance.has_network));
+        if let Some(job) = &native.as_here {
+            place.kept = None;
+            place.presentation =
+                self.view.ok().filter(|_| standing != Standing::Owner || job.has_pack);
         }
+        let has_namespaces = place.presentation == Some(Presentation::Mount);
+        place.support = if is_confined {
+            self.full_support
+        } else {
+            Support { has_namespaces, ..Support::NONE }
+        };
+        place
+    }
+
+    /// Returns the reason why the programs of one job cannot have their confinement.
+    fn lack_of_confinement(&self) -> Option<Diagnostic> {
+        let Support { has_namespaces, has_deputy, landlock } = self.support;
+        // A program could then not change permissions, or move files, as it can on its author's machine.
+        let needs_deputy = landlock < 2 || !has_namespaces && !essaim_os::confine::is_root();
+        let reason = match self.presentation {
+            _ if self.allowance.is_unconfined => return None,
+            _ if landlock == 0 => system::why_no_landlock(),
+            Some(Presentation::Tracer) if needs_deputy && !has_deputy => {
+                "its kernel or container lets essaim answer no system calls"
+            }
+            _ => return None,
+        };
+        let hint = "name it with -S; or with --allow-all there, programs run all the same";
+        Some(Diagnostic::new(format!("it cannot confine native programs: {reason}"), hint))
+    }
+
+    /// Returns the reason why this machine cannot run the software of a job that is from another kind of machine.
+    fn lack_of_software(&self, job: &AsHere, variables: &[(String, String)]) -> Option<Diagnostic> {
+        let foreign = format!("your software does not run on a {} machine", platform());
+        if job.has_pack || job.platform == platform() {
+            return None;
+        } else if job.needs_view {
+            return Some(Diagnostic::new(
+                foreign,
+                "install the programs there, and name the host with -S",
+            ));
+        }
+        let lacking = job.requires.iter().find(|command| self.find(command, variables).is_none());
+        let lack = match &job.unsent {
+            Some(prefix) => format!("it lacks your {prefix}"),
+            None => format!("it has no command `{}`", lacking?),
+        };
+        Some(Diagnostic::new(
+            format!("{lack}, and {foreign}"),
+            "install the program there, and add --no-software",
+        ))
     }
 
     /// Returns the file of a command that programs may run. `command` is a name or a path. A `PATH`
@@ -222,27 +316,23 @@ impl Host {
     pub fn new(terms: Terms, launch: &Launch) -> Host {
         let mut gpu_obstacles = Vec::new();
         let mut state = || {
-            let protection = find_support(launch).map_err(|reason| {
+            let cannot_confine = |reason: &str| {
                 let hint = "docs/sandbox.md lists what native programs need";
                 Diagnostic::new(format!("it cannot confine native programs: {reason}"), hint)
-            })?;
-            if protection.landlock == 0 && !terms.allowance.is_unconfined {
-                let message =
-                    format!("it cannot confine native programs: {}", system::why_no_landlock());
-                return Err(Diagnostic::new(
-                    message,
-                    "with --allow-all there, they run all the same",
-                ));
-            }
+            };
             let scratch = system::scratch_path(terms.scratch.as_deref());
-            let scratch = scratch
-                .and_then(|folder| system::open_scratch(&folder).map(|()| folder))
-                .map_err(|error| {
+            let scratch = scratch.and_then(|folder| system::open_scratch(&folder).map(|()| folder));
+            let scratch = scratch.map_err(|error| match error.kind() {
+                io::ErrorKind::Unsupported => cannot_confine(&error.to_string()),
+                _ => {
                     let message = format!("it has no folder for native programs: {error}");
                     Diagnostic::new(message, "name one there with --scratch DIR")
-                })?;
+                }
+            })?;
+            let (protection, view) =
+                probe(launch, &scratch).map_err(|reason| cannot_confine(&reason))?;
             // After a power cut, no program may follow that would do this.
-            super::scratch::sweep(&scratch);
+            scratch::sweep(&scratch);
             let mut allowance = terms.allowance.resolved()?;
             allowance
                 .read
@@ -281,14 +371,44 @@ impl Host {
                 kept,
                 support,
                 full_support,
+                view,
+                presentation: None,
             })
         };
         Host { state: state(), terms, gpu_obstacles }
     }
 
-    /// Returns the protection against native programs, or the reason why none run here.
-    pub fn protection(&self) -> Result<Support, &Diagnostic> {
-        self.state.as_ref().map(|place| place.support)
+    /// Returns the protection against the native programs of other users, or the reason why none run here.
+    pub fn protection(&self) -> Result<Support, Diagnostic> {
+        let place = self.state.as_ref().map_err(Clone::clone)?;
+        place.lack_of_confinement().map_or(Ok(place.support), Err)
+    }
+
+    /// Returns the reason why this machine cannot show the files of another one, if it runs native programs at all.
+    #[must_use]
+    pub fn lack_of_view(&self) -> Option<Diagnostic> {
+        let (reason, hint) = match self.state.as_ref().ok()?.view.err()? {
+            Obstacle::Tracing => (
+                "it allows neither to mount them nor to trace a program",
+                "run `sudo sysctl kernel.yama.ptrace_scope=1` there; a container must allow `ptrace`",
+            ),
+            Obstacle::NoExec => (
+                "its folder for native programs is on a disk with `noexec`",
+                "name another one there with --scratch DIR",
+            ),
+            Obstacle::Processor => {
+                ("with its processor, that needs user namespaces and FUSE", "allow both there")
+            }
+        };
+        Some(Diagnostic::new(format!("it cannot give programs your files: {reason}"), hint))
+    }
+
+    pub(in crate::process) fn standing(&self, author: Author) -> Standing {
+        match author {
+            Author::Own => Standing::Owner,
+            Author::Other(id) if self.terms.login == Some(id) => Standing::Login,
+            Author::Other(_) => Standing::Guest,
+        }
     }
 
     /// Returns the file that chunks run here for the name of a command, in a job with `variables`.
@@ -334,68 +454,28 @@ impl Host {
         }
     }
 
-    /// True if the chunks of a job get the root folder of its author here, and so need none of its layers.
-    #[must_use]
-    pub fn shows_all(&self, job: &AsHere) -> bool {
-        self.state.as_ref().is_ok_and(|place| place.as_here(job).support.has_view)
-    }
-
-    /// Returns the reason why this machine cannot run a job with files on demand, beside those of [`Host::refusal`].
-    #[must_use]
-    pub fn refusal_as_here(
-        &self,
-        job: &AsHere,
-        variables: &[(String, String)],
-    ) -> Option<Diagnostic> {
-        let place = self.state.as_ref().ok()?.as_here(job);
-        let Support { has_view, has_deputy, landlock, .. } = place.support;
-        if has_view {
-            return None;
-        } else if !has_deputy || landlock == 0 {
-            let hint = "leave out --as-here, and name the files with --in";
-            return Some(Diagnostic::new("its system can give programs no files on demand", hint));
-        } else if job.needs_view {
-            return Some(if job.platform == platform() {
-                let (reason, remedy) = no_view(place.support);
-                Diagnostic::new(format!("it cannot run your software: {reason}"), remedy)
-            } else {
-                let message = format!("your software does not run on a {} machine", platform());
-                Diagnostic::new(message, "install the programs there, and name the host with -S")
-            });
-        }
-        let lacking = job.requires.iter().find(|command| place.find(command, variables).is_none());
-        let (message, named) = match (&job.unsent, lacking) {
-            (Some(prefix), _) => (format!("it lacks your {prefix}"), prefix),
-            (None, Some(command)) => (format!("it has no command `{command}`"), command),
-            (None, None) => return None,
-        };
-        Some(if job.platform == platform() {
-            let (reason, remedy) = no_view(place.support);
-            Diagnostic::new(
-                format!("{message}, and cannot run your software: {reason}"),
-                format!("add --with {named}, or {remedy}"),
-            )
-        } else {
-            let message =
-                format!("{message}, and your software does not run on a {} machine", platform());
-            Diagnostic::new(message, "install the program there, and add --no-software")
-        })
-    }
-
-    /// Returns the reason why this machine, which offers `cores` cores, cannot run a program that needs `gpus`
-    /// hundredths of its GPUs.
+    /// Returns the reason why this machine, which offers `cores` cores, cannot run a program of an author that needs
+    /// `gpus` hundredths of its GPUs.
     #[must_use]
     pub fn refusal(
         &self,
         native: &Native,
+        author: Author,
         variables: &[(String, String)],
         gpus: u16,
         cores: u16,
     ) -> Option<Diagnostic> {
+        let standing = self.standing(author);
         let place = match &self.state {
-            Ok(place) => place,
+            Ok(place) => place.for_job(native, standing),
             Err(reason) => return Some(reason.clone()),
         };
+        let in_view =
+            native.as_here.as_ref().filter(|job| standing != Standing::Owner || job.has_pack);
+        let of_view = |job| self.lack_of_view().or_else(|| place.lack_of_software(job, variables));
+        if let Some(lack) = place.lack_of_confinement().or_else(|| in_view.and_then(of_view)) {
+            return Some(lack);
+        }
         let (message, hint);
         if let Some(other) = native.platform.as_ref().filter(|other| **other != platform()) {
             message = format!("it is a {} machine, and the program is for {other}", platform());
@@ -458,16 +538,12 @@ impl Host {
         let prepare = || {
             let mut host = self.state.clone().map_err(|error| io::Error::other(error.message))?;
             let native = job.program.native().cloned().ok_or(io::ErrorKind::InvalidInput)?;
-            if let Some(as_here) = job.program.as_here() {
-                host = host.as_here(as_here);
-            }
-            let shows_all =
-                job.program.as_here().is_some() && host.support.has_view && !job.program.has_pack();
+            let shows_all = job.program.as_here().is_some_and(has_authors_software);
             let executable =
                 if native.origin == Origin::Job { program.bytes()? } else { Bytes::new() };
             // A cleaner of temporary files may have removed the folder.
             system::open_scratch(&host.scratch)?;
-            super::scratch::sweep(&host.scratch);
+            scratch::sweep(&host.scratch);
             let is_own = job.author == Author::Own;
             let environment = if shows_all { &[] } else { &job.environment[..] };
             let mut layers = layers::unpack(&host.scratch, environment, host.disk_bytes, is_own)?;
@@ -496,7 +572,6 @@ impl Host {
                 layers,
                 software,
                 common,
-                is_as_here: job.program.as_here().is_some(),
                 host,
             });
             file.write_all(&order.map_err(io::Error::other)?)
@@ -508,34 +583,16 @@ impl Host {
     }
 }
 
-/// Returns the reason why a machine has no view, and what to do there.
-pub fn no_view(support: Support) -> (&'static str, &'static str) {
-    let is_ubuntu = std::fs::read("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")
-        .is_ok_and(|text| text.starts_with(b"1"));
-    let is_closed =
-        File::open("/dev/fuse").is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
-    let are_off =
-        std::fs::read("/proc/sys/user/max_user_namespaces").is_ok_and(|text| text == b"0\n");
-    match support.has_namespaces {
-        true if is_closed => {
-            ("it does not let you use FUSE", "run `sudo chmod 666 /dev/fuse` there")
-        }
-        true => (
-            "it has no FUSE",
-            "run `sudo modprobe fuse` there; a container needs `--device /dev/fuse`",
-        ),
-        false if is_ubuntu => (
-            "it allows no user namespaces",
-            "run `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0` there",
-        ),
-        false if are_off => (
-            "it allows no user namespaces",
-            "run `sudo sysctl user.max_user_namespaces=10000` there",
-        ),
-        false => (
-            "it allows no user namespaces, or no /proc in them",
-            "allow both there; a container needs `--security-opt seccomp=unconfined --security-opt systempaths=unconfined`",
-        ),
+/// Returns the change by which a machine would allow namespaces.
+#[must_use]
+pub fn remedy_for_namespaces() -> &'static str {
+    let is = |file: &str, value: &[u8]| std::fs::read(file).is_ok_and(|text| text == value);
+    if is("/proc/sys/kernel/apparmor_restrict_unprivileged_userns", b"1\n") {
+        "run `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0`"
+    } else if is("/proc/sys/user/max_user_namespaces", b"0\n") {
+        "run `sudo sysctl user.max_user_namespaces=10000`"
+    } else {
+        "a container needs `--security-opt seccomp=unconfined --security-opt systempaths=unconfined`"
     }
 }
 

@@ -27,8 +27,11 @@ pub use checkpoint::{Saved, saved_in};
 pub use common::has_common_data;
 pub use essaim_wasi::Layer;
 pub use gpus::Gpu;
-pub(super) use host::Held;
-pub use host::{Allowance, Host, Terms, folder_to_allow, in_path, in_path_of, no_view, path_among};
+pub use host::{
+    Allowance, Host, Terms, folder_to_allow, has_authors_software, in_path, in_path_of, path_among,
+    remedy_for_namespaces,
+};
+pub(super) use host::{Held, Standing};
 pub use layers::remove_layers;
 pub use scratch::is_executable;
 

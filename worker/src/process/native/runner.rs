@@ -26,7 +26,7 @@ use essaim_wasi::{
 use super::checkpoint::Saver;
 use super::command::{Commands, has_value_argument, user_name, with_slot};
 use super::ending::{self, Delivery, add_bytes, is_void};
-use super::host::Order;
+use super::host::{Order, Standing};
 use super::scratch::{self, Scratch};
 use super::site::Site;
 use super::watch::{self, Streams, Watch};
@@ -64,16 +64,19 @@ struct Runner {
 }
 
 /// Runs chunks until the node closes the socket. Standard output is the file with the [`Order`].
-pub(in crate::process) fn run(nice: u8, memory_bytes: u64) -> Result<(), Broken> {
+pub(in crate::process) fn run(
+    nice: u8,
+    memory_bytes: u64,
+    standing: Standing,
+) -> Result<(), Broken> {
     confine::lower_priority(nice)?;
     let broken = |error: io::Error| Broken {
         unreadable: error.kind() == ErrorKind::NotFound,
         message: bounded(error),
     };
     let order = stdio::stdout_file().and_then(|file| Order::read(&file)).map_err(broken)?;
-    let is_as_here = order.is_as_here;
-    let site = Site::new(order).map_err(broken)?;
-    if is_as_here {
+    let site = Site::new(order, standing).map_err(broken)?;
+    if site.commands.native.as_here.is_some() {
         return as_here::run(site, memory_bytes).map_err(|error| Broken::from(error.to_string()));
     }
     let mut runner = Runner::start(site, memory_bytes).map_err(broken)?;
@@ -278,7 +281,8 @@ impl Runner {
         let mut watch = Watch {
             limits,
             memory_bytes,
-            folder: own,
+            threads: watch::THREADS,
+            written_bytes: &|| scratch::size(own),
             disk_bytes,
             serves,
             asked,

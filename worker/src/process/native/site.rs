@@ -10,7 +10,7 @@ use essaim_os::native::{self as system, Rules};
 use essaim_os::private;
 
 use super::command::Commands;
-use super::host::Order;
+use super::host::{Order, Standing};
 use super::watch::THREADS;
 use super::{gpus, layers, scratch};
 
@@ -26,8 +26,9 @@ pub(super) struct Site {
 
 impl Site {
     /// Creates the folders, and makes this process their keeper. Only its child returns.
-    pub(super) fn new(order: Order) -> io::Result<Site> {
-        let Order { native, executable, layers, software, common, host, .. } = order;
+    pub(super) fn new(order: Order, standing: Standing) -> io::Result<Site> {
+        let Order { native, executable, layers, software, common, host } = order;
+        let host = host.for_job(&native, standing);
         let support = host.support;
         system::open_scratch(&host.scratch)?;
         let folder = private::temporary_folder(&host.scratch, scratch::PROCESS_FOLDER)?;
@@ -59,10 +60,10 @@ impl Site {
             hidden: host.secrets.clone(),
             has_network: host.allowance.has_network,
             is_confined: !host.allowance.is_unconfined,
+            is_login: standing == Standing::Login,
             file_bytes: host.disk_bytes,
             // The watch ends a chunk earlier, with a better message.
             threads: 4 * THREADS,
-            lookups: None,
             notes_appends: false,
         };
         system::keep(&rules.folder, support)?;

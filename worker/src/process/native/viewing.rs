@@ -9,7 +9,7 @@ use essaim_jobs::encode;
 use essaim_os::native::serve_view;
 use essaim_view::relay;
 use essaim_view::sight::{Fault, View, Window};
-use essaim_view::wire::{Paths, Refusal};
+use essaim_view::wire::Refusal;
 use essaim_wasi::{Chunk, ProgramSpec};
 
 use crate::error::{Failure, bounded};
@@ -17,8 +17,6 @@ use crate::error::{Failure, bounded};
 /// State of the view of a sandbox process.
 #[derive(Default)]
 pub(in crate::process) struct Viewing {
-    /// View of the running chunk.
-    view: Option<Arc<View>>,
     /// Access that the process has.
     window: Option<Arc<Window>>,
     /// Reason why the running chunk has got none.
@@ -30,9 +28,9 @@ pub(in crate::process) struct Viewing {
 impl Viewing {
     /// Prepares the view of a chunk. Returns the encoded setting of its run, if the process has to begin a new view.
     pub(in crate::process) fn begin(&mut self, spec: &ProgramSpec, chunk: &Chunk) -> Option<Bytes> {
-        self.view = chunk.view.0.clone().and_then(|view| view.downcast().ok());
         spec.program.as_here()?;
-        let sight = self.view.as_ref().ok_or(Refusal::NoRun).and_then(|view| view.sight());
+        let view: Option<Arc<View>> = chunk.view.0.clone().and_then(|view| view.downcast().ok());
+        let sight = view.ok_or(Refusal::NoRun).and_then(|view| view.sight());
         self.refusal = sight.as_ref().err().copied();
         let is_shown =
             |sight| self.window.as_ref().is_some_and(|window| Arc::ptr_eq(&window.sight, sight));
@@ -40,7 +38,7 @@ impl Viewing {
             return None;
         }
         self.window = sight.ok().map(|sight| Arc::new(Window::new(sight)));
-        self.is_expected = self.window.is_some();
+        self.is_expected = self.window.is_some() && !spec.has_real_files();
         Some(encode(&self.window.as_ref().map(|window| window.sight.setting())).into())
     }
 
@@ -63,11 +61,6 @@ impl Viewing {
             .map(drop)
     }
 
-    /// Tells the author of the paths that the running chunk has missed.
-    pub(in crate::process) fn pass_on(&self, paths: Paths) {
-        self.view.iter().for_each(|view| view.report_missed(paths.clone()));
-    }
-
     /// Gives up the files that the ended program of a chunk has read, and tells the author of them. Waits for the author.
     pub(in crate::process) fn stop_reading(&self) {
         if let Some(window) = &self.window {
@@ -78,7 +71,6 @@ impl Viewing {
 
     /// Ends a chunk. Returns its failure if it has lacked a file, whatever the program has made of that.
     pub(in crate::process) fn end(&mut self) -> Option<Failure> {
-        self.view = None;
         if let Some(refusal) = self.refusal.take() {
             return Some(Failure::Internal {
                 message: format!("it cannot get its files: {refusal}"),

@@ -3,7 +3,6 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
-use std::path::Path;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
@@ -14,7 +13,7 @@ use essaim_os::native::{Running, reaped_cpu, usage};
 use essaim_wasi::{Collector, Input, Tail};
 
 use super::checkpoint::{Saver, Turn};
-use super::{scratch, terminated};
+use super::terminated;
 use crate::error::{Failure, bounded};
 use crate::message::{LOG_EVERY, Report};
 
@@ -44,8 +43,10 @@ pub(super) struct Watch<'a> {
     pub(super) limits: Limits,
     /// Maximum memory of one chunk on this machine, in bytes.
     pub(super) memory_bytes: u64,
-    /// Folder with all files of the chunk.
-    pub(super) folder: &'a Path,
+    /// Maximum number of the chunk's processes and threads.
+    pub(super) threads: u64,
+    /// Function that returns the size of the chunk's files, in bytes.
+    pub(super) written_bytes: &'a dyn Fn() -> u64,
     /// Maximum size of the chunk's files, in bytes.
     pub(super) disk_bytes: u64,
     /// True if the program serves many chunks.
@@ -269,9 +270,12 @@ impl Watch<'_> {
         self.follow_sleep(slept, (!used.is_busy).then_some(passed), streams);
         let stderr = || streams.stderr.text();
         let reached = |time: Duration| millis.filter(|millis| time.as_millis() >= (*millis).into());
-        Err(if used.threads > THREADS {
+        Err(if used.threads > self.threads {
             Failure::Native {
-                message: format!("the program has more than {THREADS} processes and threads"),
+                message: format!(
+                    "the program has more than {} processes and threads",
+                    self.threads
+                ),
                 hint: "let it start fewer at once: essaim runs chunks in parallel itself"
                     .to_owned(),
                 code: None,
@@ -292,7 +296,7 @@ impl Watch<'_> {
 
     fn check_files(&self, streams: &Streams) -> Result<(), Failure> {
         let most = self.disk_bytes;
-        if scratch::size(self.folder).max(streams.stdout.len()) <= most {
+        if (self.written_bytes)().max(streams.stdout.len()) <= most {
             Ok(())
         } else {
             Err(no_room(most, streams.stderr.text()))

@@ -36,10 +36,9 @@ impl Queue {
         let is_own = state.is_own();
         let counts = |other: &WorkerState| other.evicted.is_none() && other.is_own() == is_own;
         let may_end = |other: &&mut WorkerState| {
-            let can_grow = other
-                .window
-                .front()
-                .is_some_and(|item| item.spec.limits.first_memory_bytes.is_some());
+            let can_grow = other.window.front().is_some_and(|item| {
+                item.spec.limits.first_memory_bytes.is_some() && !item.spec.has_real_files()
+            });
             can_grow && counts(other) && other.child.is_some() && other.author() == author
         };
         while self.booked_by(counts) > self.ready.total()

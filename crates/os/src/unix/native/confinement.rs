@@ -16,25 +16,40 @@ use landlock::{
 use rustix::process::{self as system, DumpableBehavior, Resource, Signal};
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
 
-use super::super::confine::{NEWEST_LANDLOCK, limit, replacement_of_root};
+use super::super::confine::{limit, newest_landlock, replacement_of_root};
 use super::deputy::cards::Granted;
-use super::deputy::{Deputy, lookups};
+use super::deputy::{Deputy, appends};
 use super::devices::give_up_root_with;
 use super::landlock_calls::restrict;
+use super::tracer::Tracer;
 use super::view::{self, DEVICES};
-use super::{Running, filter, keeper, namespaces, path_of, refusals, root};
-use crate::common::{Overlay, Rules, Support};
+use super::{Running, filter, keeper, namespaces, path_of, refusals, root, tree};
+use crate::common::{Rules, Support};
 use crate::confine::is_root;
+use crate::viewing::{Overlay, TracedRoot};
+
+/// Devices of terminals.
+const TERMINALS: [&str; 3] = ["/dev/ptmx", "/dev/pts", "/dev/tty"];
 
 /// Proof that this process is confined as far as its rules demand.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Confined {
     /// Rights of programs, and Landlock's rules for them and for all devices.
     landlock: Option<(Rights, OwnedFd)>,
     granted: Granted,
+    tracer: Option<Tracer>,
 }
 
 impl Confined {
+    /// Leaves this process as it is, so that its programs can do all that they could in a shell.
+    ///
+    /// # Errors
+    /// Never fails on this system.
+    pub fn not_at_all() -> Result<Confined, String> {
+        keep_files_from_programs();
+        Ok(Confined::default())
+    }
+
     /// Confines this process, which [`keep`](super::keep) has started, and all that it starts.
     ///
     /// # Errors
@@ -47,7 +62,23 @@ impl Confined {
                 support.has_namespaces && rules.has_own_root && root::enter(rules, &mounted);
             Ok((Rights::of(rules, support, has_own_root), mounted))
         };
-        confine(rules, support, isolate).map_err(|error| format!("cannot confine it: {error}"))
+        confine(rules, support, false, isolate)
+            .map_err(|error| format!("cannot confine it: {error}"))
+    }
+
+    /// Works as [`Confined::new`] does, and starts a tracer with the same rights. It gives programs a `/dev/shm`.
+    ///
+    /// # Errors
+    /// Returns a description of what the system refused.
+    pub fn with_tracer(rules: &Rules, support: Support) -> Result<Confined, String> {
+        let isolate = || {
+            if support.has_namespaces {
+                namespaces::seal_others(rules)?;
+            }
+            Ok((Rights::of(rules, support, false), Vec::new()))
+        };
+        confine(rules, support, true, isolate)
+            .map_err(|error| format!("cannot make its view: {error}"))
     }
 
     /// Works as [`Confined::new`] does, in a root folder that shows a view. Beside that, this process can read only
@@ -73,14 +104,39 @@ impl Confined {
             };
             Ok((rights, vec!["/dev/shm".into()]))
         };
-        confine(rules, support, isolate).map_err(|error| format!("cannot make its view: {error}"))
+        confine(rules, support, false, isolate)
+            .map_err(|error| format!("cannot make its view: {error}"))
     }
 
     /// Starts a program, with pipes as its standard streams. Nothing else may start processes. Of the
     /// devices in the rules, the program gets only `devices`, if that names any.
-    #[allow(unsafe_code, reason = "the child has to confine itself")]
-    pub fn start(
+    pub fn start(&self, command: Command, name: &str, devices: &[PathBuf]) -> io::Result<Running> {
+        self.start_by(Running::start, command, name, devices)
+    }
+
+    /// Works as [`Confined::start`] does, in a process [with a tracer](Confined::with_tracer). The working folder of the command
+    /// is a path in `root`.
+    pub fn start_traced(
         &self,
+        command: Command,
+        name: &str,
+        devices: &[PathBuf],
+        root: TracedRoot,
+    ) -> io::Result<Running> {
+        let tracer = self.tracer.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        self.start_by(|command| tracer.run(command, root), command, name, devices)
+    }
+
+    /// Kills all processes of the latest program. Afterwards, nothing uses its files.
+    pub fn end_program(&self) {
+        tree::end_descendants();
+        self.tracer.iter().for_each(Tracer::wait);
+    }
+
+    #[allow(unsafe_code, reason = "the child has to confine itself")]
+    fn start_by(
+        &self,
+        start: impl FnOnce(Command) -> io::Result<Running>,
         mut command: Command,
         name: &str,
         devices: &[PathBuf],
@@ -106,25 +162,30 @@ impl Confined {
                 rules.map_or(Ok(()), restrict)
             });
         }
-        Running::start(command)
+        start(command)
     }
 }
 
 fn version_of(support: Support) -> ABI {
-    if support.landlock < 2 { ABI::V1 } else { NEWEST_LANDLOCK }
+    if support.landlock < 2 { ABI::V1 } else { newest_landlock() }
+}
+
+/// Keeps the files that the node has inherited from its own parent from programs.
+#[allow(unsafe_code, reason = "there is no safe form of close_range(2)")]
+fn keep_files_from_programs() {
+    // SAFETY: the flag 4 (`CLOSE_RANGE_CLOEXEC`) closes nothing in this process.
+    unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, 4) };
 }
 
 /// Confines this process. `isolate` makes its mounts, and returns its rights, with the further paths of the folder for
 /// temporary files.
-#[allow(unsafe_code, reason = "there is no safe form of close_range(2)")]
 fn confine(
     rules: &Rules,
     support: Support,
+    has_tracer: bool,
     isolate: impl FnOnce() -> io::Result<(Rights, Vec<PathBuf>)>,
 ) -> Result<Confined, Box<dyn Error>> {
-    // Files that the node has inherited from its own parent must not reach a program.
-    // SAFETY: the flag 4 (`CLOSE_RANGE_CLOEXEC`) closes nothing in this process.
-    unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, 4) };
+    keep_files_from_programs();
     // If the machine runs out of memory, these processes go first.
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
     limit(Resource::Core, 0)?;
@@ -144,7 +205,10 @@ fn confine(
     let granted = Granted::default();
     let guards = |rights: Rights| {
         let deputy = support.has_deputy.then(|| rights.deputy(rules, mounted, granted.clone()));
-        let deputy = deputy.transpose()?;
+        let deputy = deputy.transpose()?.map(|mut deputy| {
+            deputy.memory.take_if(|_| has_tracer);
+            deputy
+        });
         Ok::<_, Box<dyn Error>>((rights.with(&rules.devices)?, deputy, rights))
     };
     let guards = rules.is_confined.then(|| guards(rights)).transpose()?;
@@ -157,8 +221,12 @@ fn confine(
     // A change of the user cancels the signal at the parent's death.
     system::set_parent_process_death_signal(Some(Signal::KILL))?;
     system::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
+    let start_tracer = |of_deputy| has_tracer.then(|| Tracer::start(of_deputy)).transpose();
     let Some((landlock, deputy, rights)) = guards else {
-        return Ok(Confined { landlock: None, granted });
+        if rules.notes_appends {
+            appends::listen()?;
+        }
+        return Ok(Confined { landlock: None, granted, tracer: start_tracer(Default::default())? });
     };
     rustix::thread::set_no_new_privs(true)?;
     let owns_files = !support.has_namespaces && other.is_none();
@@ -166,12 +234,14 @@ fn confine(
         |deputy: Deputy| Ok::<_, Box<dyn Error>>((deputy.calls(owns_files)?, deputy.start()?));
     let deputy = deputy.map(started).transpose()?;
     restrict(landlock.as_raw_fd())?;
+    // The tracer is within Landlock, and needs some of the calls that are refused next.
+    let tracer =
+        start_tracer(deputy.iter().flat_map(|(calls, _)| calls.keys().copied()).collect())?;
     refusals::refuse(rules, owns_files, deputy.is_some())?;
     if let Some((calls, deputy)) = deputy {
-        let observer = rules.lookups.clone().map(lookups::start).transpose()?;
-        deputy.send((filter::listen(calls)?, observer))?;
+        deputy.send(filter::listen(calls, has_tracer)?)?;
     }
-    Ok(Confined { landlock: Some((rights, landlock)), granted })
+    Ok(Confined { landlock: Some((rights, landlock)), granted, tracer })
 }
 
 /// Rights to files in the form that Landlock needs.
@@ -198,7 +268,10 @@ impl Rights {
             whole
         };
         let mut read = visible(&rules.read);
-        let allowed = visible(&rules.write);
+        let mut allowed = visible(&rules.write);
+        if rules.is_login {
+            allowed.extend(TERMINALS.map(PathBuf::from));
+        }
         read.extend(rules.software.iter().chain([&rules.folder]).cloned());
         Rights {
             version: version_of(support),
@@ -256,11 +329,11 @@ impl Rights {
             moves,
             has_gpu: rules.has_gpu,
             granted,
-            observes: rules.lookups.is_some(),
             notes_appends: rules.notes_appends,
             sockets,
             made_sockets: Default::default(),
             secret: Default::default(),
+            unanswered: Default::default(),
         })
     }
 }

@@ -11,6 +11,7 @@ use rustix::fs::{Dir, Mode, OFlags};
 
 use super::super::channel::{ToParent, send};
 use super::super::confine::replacement_of_root;
+use crate::common::FileId;
 use crate::confine::is_root;
 use crate::file::name_of_bytes;
 use crate::private::{can_create_in, is_own_folder, user_name};
@@ -138,6 +139,11 @@ pub fn stamp(about: &Metadata) -> [i128; 5] {
     let written = time(about.mtime(), about.mtime_nsec());
     let changed = time(about.ctime(), about.ctime_nsec());
     [about.ino().into(), about.len().into(), about.mode().into(), written, changed]
+}
+
+/// Returns the identity of the entry that some metadata describe.
+pub fn identity_on_disk(about: &Metadata) -> FileId {
+    FileId { disk: about.dev(), number: about.ino() }
 }
 
 /// Removes a folder, even if a program has withdrawn the rights to folders in it.

@@ -17,7 +17,7 @@ use fuser::{
 
 use super::view::account_number;
 use crate::attributes::{Attributes, Form};
-use crate::common::Viewed;
+use crate::viewing::Viewed;
 
 /// Time for which the kernel keeps an answer.
 const FOR_EVER: Duration = Duration::from_secs(1 << 30);

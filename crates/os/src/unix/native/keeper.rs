@@ -8,28 +8,34 @@ use std::time::Duration;
 
 use rustix::process::{self as system, Pid, Signal, WaitOptions, getpid};
 
-use super::{deputy, landlock_calls, namespaces, remove_all, tree, view};
+use super::super::confine::newest_landlock;
+use super::{deputy, landlock_calls, namespaces, remove_all, tracer, tree, view};
 use crate::common::Support;
+use crate::viewing::{Obstacle, Presentation};
 
 /// Signal that tells a keeper to end. A shutdown and Slurm send SIGTERM to all processes at once.
 const END: Signal = Signal::USR1;
 
-/// Finds out how this system can confine native programs. The process must have one thread only.
+/// Finds out how this system can confine native programs, and how it can show a view to those whose files are in the empty
+/// folder `scratch`. The process must have one thread only, and is of no other use afterwards.
 ///
 /// # Errors
 /// Returns the reason why it cannot even watch them.
-pub fn support() -> Result<Support, &'static str> {
+pub fn support(scratch: &Path) -> Result<(Support, Result<Presentation, Obstacle>), &'static str> {
     if !Path::new("/proc/thread-self/children").exists() {
         return Err("its /proc does not list the children of a process");
     } else if crate::confine::is_root() && super::super::confine::unprivileged().is_none() {
         return Err("it runs as root, and cannot change to another user");
     }
     let trial = || in_child(|| namespaces::enter().is_ok() && in_child(namespaces::can_mount));
-    let landlock = landlock_calls::landlock_version().try_into().unwrap_or(0);
+    let landlock =
+        landlock_calls::landlock_version().min(newest_landlock() as i64).try_into().unwrap_or(0);
     let has_namespaces = trial();
-    let has_view =
-        has_namespaces && in_child(|| namespaces::enter().is_ok() && view::is_possible());
-    Ok(Support { has_namespaces, has_deputy: in_child(deputy::is_possible), landlock, has_view })
+    let support = Support { has_namespaces, has_deputy: in_child(deputy::is_possible), landlock };
+    if has_namespaces && in_child(|| namespaces::enter().is_ok() && view::is_possible(scratch)) {
+        return Ok((support, Ok(Presentation::Mount)));
+    }
+    Ok((support, tracer::obstacle(scratch).map_or(Ok(Presentation::Tracer), Err)))
 }
 
 /// Calls a function in a copy of this process, and returns its result. The copy adopts the orphans among its
@@ -52,7 +58,7 @@ fn in_child(function: impl FnOnce() -> bool) -> bool {
 
 /// Copies this process. Returns the copy, or `None` in the copy.
 #[allow(unsafe_code, reason = "only a child can be the first process of a namespace")]
-fn fork() -> io::Result<Option<Pid>> {
+pub(super) fn fork() -> io::Result<Option<Pid>> {
     // SAFETY: the process has one thread only, so the copy has all that it needs.
     match unsafe { libc::fork() } {
         -1 => Err(io::Error::last_os_error()),

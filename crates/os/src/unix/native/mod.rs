@@ -13,16 +13,17 @@ mod namespaces;
 mod refusals;
 mod root;
 mod running;
+mod tracer;
 mod tree;
 mod view;
 
 pub use confinement::Confined;
 pub use deputy::appends::appended_files;
-pub use deputy::signals::has_lost_lookup;
 pub use devices::can_use_device;
 pub use files::{
-    create_file, create_folder, hand_over, is_private, list_unnoticed, open_scratch, path_of,
-    remove_all, scratch_path, send_file, set_umask, share_new_files, socket_pair, stamp,
+    create_file, create_folder, hand_over, identity_on_disk, is_private, list_unnoticed,
+    open_scratch, path_of, remove_all, scratch_path, send_file, set_umask, share_new_files,
+    socket_pair, stamp,
 };
 pub use fuse::serve_view;
 pub use keeper::{dismiss, in_copy, keep, support, was_terminated};

@@ -62,6 +62,13 @@ pub(super) fn isolate(rules: &Rules) -> io::Result<Vec<PathBuf>> {
     Ok(folders)
 }
 
+/// Gives this process mounts of its own, in which only the folders of a traced program can be changed.
+pub(super) fn seal_others(rules: &Rules) -> io::Result<()> {
+    separate()?;
+    let own = [&rules.work, &rules.temporary];
+    seal(&Vec::from_iter(own.into_iter().chain(&rules.write).chain(&rules.devices).cloned()))
+}
+
 /// Gives this process mounts of its own.
 pub(super) fn separate() -> io::Result<()> {
     unshare(UnshareFlags::NEWNS)?;

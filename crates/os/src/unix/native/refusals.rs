@@ -77,7 +77,10 @@ pub(super) fn refuse(
     }
     // Such a file does not count as memory either, but CUDA needs one.
     let missing = MISSING.iter().copied().chain((!rules.has_gpu).then_some(libc::SYS_memfd_create));
-    let mut filters = vec![(always(missing), libc::ENOSYS), (refused, libc::EPERM)];
+    let mut filters = vec![(refused, libc::EPERM)];
+    if !rules.is_login {
+        filters.push((always(missing), libc::ENOSYS));
+    }
     if !rules.has_network {
         let rules = families.iter().map(|family| when(0, Eq, *family)).collect::<Result<_, _>>()?;
         filters.push((BTreeMap::from([(libc::SYS_socket, rules)]), libc::ENETDOWN));

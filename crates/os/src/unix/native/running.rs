@@ -1,10 +1,11 @@
 //! Running native program, and the pipes to it.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, PipeReader};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, poll};
@@ -22,8 +23,18 @@ pub struct Running {
     /// End of the program's first process.
     status: Option<ExitStatus>,
     pid: Pid,
-    /// File that becomes readable at the end of the first process.
-    end: OwnedFd,
+    /// File that becomes readable at the end of the first process. A kernel before 5.3 has none.
+    end: Option<OwnedFd>,
+    /// Place in which a tracer tells the end. It alone may wait for the processes.
+    traced: Option<Arc<Mutex<Option<End>>>>,
+}
+
+/// End of a program's first process.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct End {
+    pub(super) status: ExitStatus,
+    /// True if the program has no other processes left.
+    pub(super) is_alone: bool,
 }
 
 impl Running {
@@ -41,15 +52,26 @@ impl Running {
             stderr: pipe(child.stderr.take().map(Into::into))?,
             status: None,
             pid,
-            end: pidfd_open(pid, PidfdFlags::empty())?,
+            end: pidfd_open(pid, PidfdFlags::empty()).ok(),
+            traced: None,
         })
+    }
+
+    /// Starts a program whose tracer sets its `end`, and then closes the other end of `notice`.
+    pub(super) fn traced(
+        command: Command,
+        end: Arc<Mutex<Option<End>>>,
+        notice: PipeReader,
+    ) -> io::Result<Running> {
+        Ok(Running { end: Some(notice.into()), traced: Some(end), ..Running::start(command)? })
     }
 
     /// Waits until a pipe can be read, the first process ends, or `timeout` has passed. With
     /// `has_input`, also returns if standard input can be written.
     pub fn wait(&self, has_input: bool, timeout: Duration) {
         let outputs = [&self.stdout, &self.stderr].into_iter().flatten().map(File::as_fd);
-        let readable = outputs.chain(self.status.is_none().then(|| self.end.as_fd()));
+        let readable =
+            outputs.chain(self.end.iter().filter(|_| self.status.is_none()).map(AsFd::as_fd));
         let mut files: Vec<_> =
             readable.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
         if has_input && let Some(stdin) = &self.stdin {
@@ -62,6 +84,10 @@ impl Running {
     /// Collects the processes that have ended. Once the first process has, returns its status, and
     /// true if the program has no other processes left.
     pub fn ended(&mut self) -> Option<(ExitStatus, bool)> {
+        if let Some(told) = &self.traced {
+            let End { status, is_alone } = (*told.lock().unwrap_or_else(PoisonError::into_inner))?;
+            return Some((*self.status.insert(status), is_alone));
+        }
         loop {
             match wait(WaitOptions::NOHANG) {
                 Ok(Some((pid, status))) if pid == self.pid && self.status.is_none() => {

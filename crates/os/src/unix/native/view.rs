@@ -15,7 +15,8 @@ use rustix::process::{getegid, geteuid};
 
 use super::super::confine::replacement_of_root;
 use super::namespaces::{mount_overlay, separate, set_read_only};
-use crate::common::{Overlay, Rules};
+use crate::common::Rules;
+use crate::viewing::Overlay;
 
 /// Devices that every program may use.
 pub(super) const DEVICES: [&str; 5] =
@@ -62,15 +63,16 @@ pub fn own_mounts() -> io::Result<()> {
     Ok(mount("proc", "/proc", "proc", flags, None)?)
 }
 
-/// True if this process, which may mount, can make a view. It is of no other use afterwards.
-pub(super) fn is_possible() -> bool {
+/// True if this process, which may mount, can make a view in an empty folder. It is of no other use afterwards.
+pub(super) fn is_possible(folder: &Path) -> bool {
     let attempt = || {
         separate()?;
-        let folder = Path::new("/dev/shm");
-        mount("tmpfs", folder, "tmpfs", MountFlags::empty(), None)?;
         let [lower, upper, spare, root] = ["l", "u", "s", "r"].map(|name| folder.join(name));
         [&lower, &upper, &spare, &root].into_iter().try_for_each(fs::create_dir)?;
+        // No overlay can keep its changes on another one, on NFS, or on a disk without extended attributes.
+        rustix::fs::setxattr(&spare, "user.essaim", b"", rustix::fs::XattrFlags::empty())?;
         mount_overlay(&root, [&lower, &upper, &spare], ",volatile")?;
+        fs::write(root.join("trial"), "")?;
         Mount::new(&lower).map(drop)
     };
     attempt().is_ok()
@@ -102,11 +104,34 @@ pub(super) fn enter(overlay: &Overlay, rules: &Rules) -> io::Result<()> {
     separate()?;
     // Without this option, the end of the mount would wait until the whole disk is written.
     mount_overlay(root, [&overlay.lower, &overlay.upper, &overlay.spare], ",volatile")?;
+    if rules.is_confined {
+        show_devices(root, &rules.devices)?;
+    } else {
+        mount_bind_recursive("/dev", &dev)?;
+    }
+    for (file, path) in &overlay.shown {
+        mount_bind_recursive(file, inside(path))?;
+        set_read_only(&inside(path), true, libc::AT_RECURSIVE)?;
+    }
+    mount_bind_recursive("/proc", &proc)?;
+    mount_bind_recursive("/sys", &sys)?;
+    // A debugger writes to /proc.
+    for folder in [&dev, &proc, &sys].into_iter().filter(|_| rules.is_confined) {
+        set_read_only(folder, true, libc::AT_RECURSIVE)?;
+    }
+    mount_bind(&rules.temporary, dev.join("shm"))?;
+    env::set_current_dir(root)?;
+    // Below the keeper's folder, a program could have more rights than its root folder gives.
+    mount_move(".", "/")?;
+    chroot(".")
+}
+
+/// Gives a root folder a `/dev` with only the usual devices, and some further ones.
+fn show_devices(root: &Path, further: &[PathBuf]) -> io::Result<()> {
+    let dev = root.join("dev");
     mount("tmpfs", &dev, "tmpfs", MountFlags::NOSUID | MountFlags::NOEXEC, c"size=64k,mode=755")?;
-    for device in
-        DEVICES.map(Path::new).into_iter().chain(rules.devices.iter().map(PathBuf::as_path))
-    {
-        let place = inside(device);
+    for device in DEVICES.map(Path::new).into_iter().chain(further.iter().map(PathBuf::as_path)) {
+        let place = root.join(device.strip_prefix("/").unwrap_or(device));
         place.parent().map_or(Ok(()), fs::create_dir_all)?;
         if device.is_dir() {
             fs::create_dir_all(&place)?;
@@ -116,19 +141,5 @@ pub(super) fn enter(overlay: &Overlay, rules: &Rules) -> io::Result<()> {
         mount_bind(device, &place)?;
     }
     LINKS.iter().try_for_each(|(name, target)| symlink(target, dev.join(name)))?;
-    fs::create_dir(dev.join("shm"))?;
-    for (file, path) in &overlay.shown {
-        mount_bind_recursive(file, inside(path))?;
-        set_read_only(&inside(path), true, libc::AT_RECURSIVE)?;
-    }
-    mount_bind_recursive("/proc", &proc)?;
-    mount_bind_recursive("/sys", &sys)?;
-    for folder in [&dev, &proc, &sys] {
-        set_read_only(folder, true, libc::AT_RECURSIVE)?;
-    }
-    mount_bind(&rules.temporary, dev.join("shm"))?;
-    env::set_current_dir(root)?;
-    // Below the keeper's folder, a program could have more rights than its root folder gives.
-    mount_move(".", "/")?;
-    chroot(".")
+    fs::create_dir(dev.join("shm"))
 }

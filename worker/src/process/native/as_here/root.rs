@@ -1,13 +1,17 @@
 //! Parts of a view that belong to the worker's machine: its name resolution, the driver of its GPUs, and the account
-//! under which the program runs. Beside a pack, its whole system does.
+//! under which the program runs. Beside a pack, and beside the files of another kind of machine, its whole system does.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use essaim_jobs::as_here::AsHere;
+use essaim_os::file::{Attributes, Form};
 use essaim_os::native::{Rules, account_number};
 use essaim_view::places::{LOCAL, below, is_in};
 use essaim_view::wire::Setting;
+
+use super::super::host::has_authors_software;
 
 /// Files by which programs resolve the names of machines.
 const RESOLUTION: [&str; 3] = ["/etc/resolv.conf", "/etc/hosts", "/etc/hostname"];
@@ -31,7 +35,42 @@ const DRIVER_NAMES: [&str; 6] = [
     "nvidia-smi",
 ];
 
-/// Entries with which the upper folder of an overlay begins.
+/// Facts about this machine that views need. A confined process could not find them.
+pub(super) enum ThisMachine {
+    /// Programs are those of their author.
+    Bare {
+        /// Texts of the files [`RESOLUTION`].
+        resolution: [String; 3],
+        /// Files of the driver, if programs have a GPU.
+        driver: Option<Vec<PathBuf>>,
+    },
+    /// Programs are those of this machine.
+    Installed(System),
+}
+
+/// Software of this machine.
+pub(super) struct System {
+    /// Paths that programs may read.
+    paths: Vec<PathBuf>,
+    /// Links in the root folder that lead into them, such as `/bin`.
+    links: Vec<PathBuf>,
+    /// Folder among the paths with the software of the job. It lies in one that is hidden.
+    software: Option<PathBuf>,
+    hidden: Vec<PathBuf>,
+    /// True if the author's files are a pack. That has only what this machine may lack.
+    is_beside_pack: bool,
+}
+
+/// Part of the files at a path that a view takes from its author.
+#[derive(PartialEq, Eq)]
+enum Share {
+    Nothing,
+    /// The path is a folder on the way to some of them.
+    Passage,
+    All,
+}
+
+/// Entries that take the place of the author's in a view.
 #[derive(Default)]
 pub(super) struct Prepared {
     /// Their paths in the view.
@@ -40,92 +79,163 @@ pub(super) struct Prepared {
     pub(super) shown: Vec<(PathBuf, PathBuf)>,
 }
 
+impl ThisMachine {
+    pub(super) fn new(rules: &Rules, job: Option<&AsHere>) -> ThisMachine {
+        let Some(job) = job.filter(|job| !has_authors_software(job)) else {
+            let resolution = RESOLUTION.map(|path| fs::read_to_string(path).unwrap_or_default());
+            return ThisMachine::Bare { resolution, driver: rules.has_gpu.then(driver) };
+        };
+        let paths: Vec<PathBuf> = rules.read.iter().chain(&rules.software).cloned().collect();
+        let is_shown = |real: PathBuf| paths.iter().any(|path| real.starts_with(path));
+        let entries = fs::read_dir("/").into_iter().flatten().flatten().map(|entry| entry.path());
+        let links = entries
+            .filter(|link| link.is_symlink() && link.canonicalize().is_ok_and(is_shown))
+            .collect();
+        let Rules { software, hidden, .. } = rules.clone();
+        ThisMachine::Installed(System {
+            paths,
+            links,
+            software,
+            hidden,
+            is_beside_pack: job.has_pack,
+        })
+    }
+
+    /// Returns the files and folders of this machine that a view may show.
+    pub(super) fn shown(&self) -> impl Iterator<Item = PathBuf> {
+        let all = match self {
+            ThisMachine::Bare { driver, .. } => driver.as_deref().unwrap_or_default(),
+            ThisMachine::Installed(system) => &system.paths,
+        };
+        all.iter().filter_map(|path| path.canonicalize().ok())
+    }
+
+    /// Fills the empty folder `upper` for a view. `look` returns the author's entry at a path.
+    pub(super) fn prepare(
+        &self,
+        upper: &Path,
+        setting: &Setting,
+        look: &dyn Fn(&Path) -> Option<Attributes>,
+    ) -> io::Result<Prepared> {
+        let mut prepared = Prepared::default();
+        for folder in LOCAL {
+            fs::create_dir(prepared.place(upper, Path::new(folder)))?;
+        }
+        match self {
+            ThisMachine::Bare { resolution, driver } => {
+                prepared.add_accounts(upper, setting)?;
+                for (path, text) in RESOLUTION.into_iter().zip(resolution) {
+                    fs::write(prepared.place(upper, Path::new(path)), text)?;
+                }
+                driver.iter().try_for_each(|files| prepared.add_driver(upper, files))?;
+            }
+            ThisMachine::Installed(system) => {
+                let share = |path: &Path| match system.is_beside_pack {
+                    true => share_of_pack(look(path)),
+                    false => share_of_project(setting, path),
+                };
+                prepared.add_system(upper, system, &share)?;
+            }
+        }
+        Ok(prepared)
+    }
+}
+
+/// Returns the share of a pack that has an entry. Only a folder on the way to others is marked by the lack of a length.
+fn share_of_pack(packed: Option<Attributes>) -> Share {
+    match packed {
+        None => Share::Nothing,
+        Some(Attributes { form: Form::Folder, len: 0, .. }) => Share::Passage,
+        Some(_) => Share::All,
+    }
+}
+
+/// Returns the share of an author whose software does not run here.
+fn share_of_project(setting: &Setting, path: &Path) -> Share {
+    if setting.own.iter().any(|own| path.starts_with(&**own)) {
+        Share::All
+    } else if setting.own.iter().any(|own| own.starts_with(path)) {
+        Share::Passage
+    } else {
+        Share::Nothing
+    }
+}
+
 impl Prepared {
-    /// Fills the empty folder `upper`.
-    pub(super) fn new(upper: &Path, setting: &Setting, has_gpu: bool) -> io::Result<Prepared> {
+    fn add_accounts(&mut self, upper: &Path, setting: &Setting) -> io::Result<()> {
         let (user, group) = account_number();
         let name = setting.user.0.to_string_lossy();
         let home = setting.home.display();
         let accounts =
             format!("{name}:x:{user}:{group}::{home}:/bin/sh\nroot:x:0:0::/root:/bin/sh\n");
         let groups = format!("{name}:x:{group}:\nroot:x:0:\n");
-        let own = [
+        let files = [
             ("/etc/passwd", accounts),
             ("/etc/group", groups),
             ("/etc/nsswitch.conf", "hosts: files dns\n".into()),
         ];
-        let copied = RESOLUTION.map(|path| (path, fs::read_to_string(path).unwrap_or_default()));
-        let mut prepared = Prepared::default();
-        for folder in LOCAL
+        fs::create_dir(self.place(upper, Path::new("/etc")))?;
+        files
             .into_iter()
-            .chain(["/etc"])
-            .chain(["/run", DRIVER].into_iter().filter(|_| has_gpu))
-        {
-            fs::create_dir(prepared.place(upper, Path::new(folder)))?;
-        }
-        for (path, text) in own.into_iter().chain(copied) {
-            fs::write(prepared.place(upper, Path::new(path)), text)?;
-        }
-        for file in if has_gpu { driver() } else { Vec::new() } {
-            let path = Path::new(DRIVER).join(file.file_name().unwrap_or_default());
-            if !prepared.paths.contains(&path) {
-                fs::write(prepared.place(upper, &path), "")?;
-                prepared.shown.push((file, path));
-            }
-        }
-        Ok(prepared)
+            .try_for_each(|(path, text)| fs::write(self.place(upper, Path::new(path)), text))
     }
 
-    /// Fills the empty folder `upper` so that the view has these `paths` of this machine, wherever the pack at `lower` has nothing.
-    pub(super) fn of_this_machine(
-        upper: &Path,
-        lower: &Path,
-        paths: &[PathBuf],
-        rules: &Rules,
-    ) -> io::Result<Prepared> {
-        let mut prepared = Prepared::default();
-        for folder in LOCAL {
-            fs::create_dir(prepared.place(upper, Path::new(folder)))?;
+    fn add_driver(&mut self, upper: &Path, files: &[PathBuf]) -> io::Result<()> {
+        for folder in ["/run", DRIVER] {
+            fs::create_dir(self.place(upper, Path::new(folder)))?;
         }
+        for file in files {
+            let path = Path::new(DRIVER).join(file.file_name().unwrap_or_default());
+            if !self.paths.contains(&path) {
+                fs::write(self.place(upper, &path), "")?;
+                self.shown.push((file.canonicalize()?, path));
+            }
+        }
+        Ok(())
+    }
+
+    /// Shows the software of this machine wherever the author has no `share`.
+    fn add_system(
+        &mut self,
+        upper: &Path,
+        system: &System,
+        share: &dyn Fn(&Path) -> Share,
+    ) -> io::Result<()> {
+        let System { paths, links, software, hidden, .. } = system;
         let is_outermost = |path: &&PathBuf| {
             !path.ancestors().skip(1).any(|above| paths.iter().any(|other| other == above))
         };
-        for path in paths.iter().filter(is_outermost).filter(|path| !is_in(path, &LOCAL)) {
-            // The software of the job lies in a folder that is otherwise hidden.
-            let hidden =
-                if Some(path) == rules.software.as_ref() { &[] } else { &rules.hidden[..] };
-            prepared.show(upper, lower, path, hidden)?;
+        for path in
+            paths.iter().filter(is_outermost).filter(|path| !is_in(path, &LOCAL)).chain(links)
+        {
+            let hidden = if Some(path) == software.as_ref() { &[] } else { &hidden[..] };
+            self.show(upper, share, path, hidden)?;
         }
-        // Such as /bin, which leads to /usr/bin.
-        for link in fs::read_dir("/")?.flatten().map(|entry| entry.path()) {
-            let is_shown = |real: PathBuf| paths.iter().any(|path| real.starts_with(path));
-            if link.is_symlink() && link.canonicalize().is_ok_and(is_shown) {
-                prepared.show(upper, lower, &link, &rules.hidden)?;
-            }
-        }
-        Ok(prepared)
+        Ok(())
     }
 
-    /// Shows a path of this machine. A folder that the pack has, too, or that has something hidden, is shown entry by entry.
+    /// Shows a path of this machine. A folder in which the author has something, or that has something hidden, is shown entry by
+    /// entry.
     fn show(
         &mut self,
         upper: &Path,
-        lower: &Path,
+        share: &dyn Fn(&Path) -> Share,
         path: &Path,
         hidden: &[PathBuf],
     ) -> io::Result<()> {
         let Ok(about) = path.symlink_metadata() else { return Ok(()) };
-        let packed = below(lower, path).symlink_metadata().ok();
-        if hidden.iter().any(|secret| path.starts_with(secret))
+        let of_author = share(path);
+        if of_author == Share::All
+            || hidden.iter().any(|secret| path.starts_with(secret))
             || self.paths.iter().any(|known| known == path)
         {
             return Ok(());
-        } else if packed.is_some() || hidden.iter().any(|secret| secret.starts_with(path)) {
-            // Only a folder on the way to others is marked by the lack of a length.
-            let is_passage = packed.is_none_or(|packed| packed.is_dir() && packed.len() == 0);
-            let entries = fs::read_dir(path).into_iter().flatten().flatten();
-            let mut entries = entries.filter(|_| is_passage && about.is_dir());
-            return entries.try_for_each(|entry| self.show(upper, lower, &entry.path(), hidden));
+        } else if of_author == Share::Passage
+            || hidden.iter().any(|secret| secret.starts_with(path))
+        {
+            let mut entries =
+                fs::read_dir(path).into_iter().flatten().flatten().filter(|_| about.is_dir());
+            return entries.try_for_each(|entry| self.show(upper, share, &entry.path(), hidden));
         }
         for folder in Vec::from_iter(path.ancestors().skip(1)).into_iter().rev().skip(1) {
             if !self.paths.iter().any(|known| known == folder) {

@@ -1,9 +1,9 @@
-//! One chunk with files on demand, in a process of its own.
+//! One chunk that runs as on its author's machine.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,25 +14,24 @@ use essaim_jobs::native::platform;
 use essaim_jobs::step::{ENDING, NEAR_BYTES};
 use essaim_jobs::{Role, encode};
 use essaim_os::channel::ToParent;
-use essaim_os::file::{AtOffset, Attributes, Moment, free_bytes};
-use essaim_os::native::{self as system, Confined, Lookups, Need, Overlay, Rules, Viewed, path_of};
+use essaim_os::file::{Attributes, Form, Moment, free_bytes};
+use essaim_os::native::{self as system};
 use essaim_os::process::shell_status;
 use essaim_view::changes::Search;
-use essaim_view::mirror::Mirror;
-use essaim_view::places::below;
-use essaim_view::wire::{Paths, Setting};
+use essaim_view::wire::Setting;
 use essaim_wasi::{
     Chunk, ChunkError, Collector, Input, Output, ProgramSpec, Tail, with_archive, with_values,
 };
 
-use super::super::checkpoint::Saver;
+use super::super::checkpoint::{self, Saver};
 use super::super::command::{has_value_argument, with_slot};
 use super::super::ending::{self, Delivery, add_bytes};
-use super::super::host::no_view;
+use super::super::host::has_authors_software;
 use super::super::site::Site;
-use super::super::watch::{self, Streams, Watch};
-use super::super::{advice, scratch, terminated};
-use super::root::{DRIVER, Prepared};
+use super::super::watch::{self, Streams, THREADS, Watch};
+use super::super::{advice, terminated};
+use super::root::DRIVER;
+use super::stage::{Room, Stage};
 use crate::error::{Failure, bounded};
 use crate::message::Report;
 use crate::meter::Spent;
@@ -42,20 +41,12 @@ use crate::process::frame;
 /// Free space below which a disk counts as full, in bytes.
 const FULL_BYTES: u64 = 1 << 20;
 
-/// Way in which a sandbox process gets at the files of a run.
-pub(super) enum Access {
-    /// A mount at this path shows them.
-    Mounted(PathBuf),
-    /// The node answers calls.
-    Relayed(Arc<dyn Viewed>),
-}
-
 /// Chunk with all that it needs.
 pub(super) struct Visit<'a> {
     pub(super) site: &'a Site,
     pub(super) node: &'a Arc<ToParent>,
     pub(super) setting: &'a Setting,
-    pub(super) access: &'a Access,
+    pub(super) stage: &'a Stage,
     pub(super) job: &'a ProgramSpec,
     pub(super) chunk: &'a Chunk,
     /// Maximum memory of one chunk on this machine, in bytes.
@@ -64,53 +55,12 @@ pub(super) struct Visit<'a> {
     pub(super) is_first: bool,
 }
 
-/// Folder in which a chunk finds the files of its author.
-enum Root {
-    /// The root folder of this process is an overlay. The open folders are outside it.
-    Overlay { lower: File, files: File, prepared: Vec<PathBuf> },
-    /// The folder at this path is filled on demand.
-    Mirror(PathBuf, Arc<Mirror>),
-}
-
-impl Root {
-    /// Returns the path at which the program has had a file of its author.
-    fn inside(&self, path: &Path) -> PathBuf {
-        if let Root::Mirror(root, _) = self { below(root, path) } else { path.to_owned() }
+/// Returns the failure of a chunk whose files cannot be prepared.
+fn unprepared(error: &io::Error) -> Failure {
+    match error.raw_os_error() {
+        Some(_) => Failure::of_disk(error),
+        None => Failure::Internal { message: bounded(error) },
     }
-
-    /// Returns the chunk's own folder for temporary files.
-    fn temporary<'a>(&self, site: &'a Site) -> &'a Path {
-        match self {
-            Root::Overlay { .. } => Path::new("/dev/shm"),
-            Root::Mirror(..) => &site.rules.temporary,
-        }
-    }
-
-    /// Reads a file as the chunk has found it.
-    fn read_original(&self, path: &Path, at: u64, len: u32) -> io::Result<Vec<u8>> {
-        match self {
-            Root::Mirror(_, mirror) => mirror.read_original(path, at, len),
-            Root::Overlay { lower, .. } => {
-                let mut bytes = vec![0; len as usize];
-                File::open(below(path_of(lower).as_ref(), path))?.read_exact_at(&mut bytes, at)?;
-                Ok(bytes)
-            }
-        }
-    }
-}
-
-/// Confined process, and its folders.
-struct Room {
-    confined: Confined,
-    root: Root,
-    /// Folder with all that the program writes.
-    written: PathBuf,
-    /// Time at which the folders were made, by the clock of their disk.
-    began: Moment,
-}
-
-fn internal(error: impl std::fmt::Display) -> Failure {
-    Failure::Internal { message: bounded(error) }
 }
 
 impl Visit<'_> {
@@ -118,17 +68,22 @@ impl Visit<'_> {
     pub(super) fn answer(&self) -> io::Result<()> {
         let ticket = self.chunk.ticket;
         let at = Instant::now();
+        let cpu = watch::cpu();
         let mut logs = Unsent::default();
-        let mut result = self.run(&mut logs);
+        let mut result = self.run(&mut logs, cpu);
         system::end_descendants();
         if ending::is_void(&result) {
             result = Err(terminated());
         }
         let (pieces, is_first) = logs.finish(result.is_ok() && self.job.program.step().is_none());
         let spent = Spent {
-            cpu_micros: watch::cpu().as_micros() as u64,
+            cpu_micros: watch::cpu().saturating_sub(cpu).as_micros() as u64,
             wall_micros: at.elapsed().as_micros() as u64,
         };
+        if self.stage.clean(self.site).is_err() {
+            // The keeper can remove more.
+            frame::write(&**self.node, &Message::NeedsRestart)?;
+        }
         let last = Report::last(ticket, result.map(|output| (output, None)), spent);
         let reports = Report::log(ticket, pieces, is_first).into_iter().chain([last]).collect();
         frame::write(&**self.node, &Message::Reports(reports))
@@ -138,71 +93,22 @@ impl Visit<'_> {
         self.job.program.as_here().map_or(&self.job.name, |job| &job.program)
     }
 
-    /// Creates the folders of the chunk, and confines this process.
-    fn enter(&self, devices: &[PathBuf]) -> Result<Room, Failure> {
-        let Site { rules, commands, .. } = self.site;
-        let rules = &Rules { notes_appends: self.chunk.step.is_some(), ..rules.clone() };
-        let support = commands.host.support;
-        let own = rules.folder.join("own");
-        let of_disk = |error| Failure::of_disk(&error);
-        let create =
-            |folders: &[&PathBuf]| folders.iter().try_for_each(fs::create_dir_all).map_err(of_disk);
-        create(&[&rules.work, &rules.temporary])?;
-        let began =
-            Attributes::at(&rules.work).ok_or_else(|| internal("its folder is gone"))?.modified;
-        let lower = match self.access {
-            Access::Mounted(lower) => lower,
-            Access::Relayed(files) => {
-                let mirror = Arc::new(Mirror::new(rules.work.clone(), Arc::clone(files)));
-                let rules = Rules { lookups: Some(Arc::clone(&mirror) as _), ..rules.clone() };
-                let confined = Confined::new(&rules, support).map_err(internal)?;
-                return Ok(Room {
-                    confined,
-                    root: Root::Mirror(rules.work, mirror),
-                    written: own,
-                    began,
-                });
-            }
-        };
-        let [files, upper, temporary, spare] =
-            ["files", "files/upper", "files/shm", "spare"].map(|name| own.join(name));
-        create(&[&upper, &temporary, &spare])?;
-        let prepared = if self.job.program.has_pack() {
-            let shown: Vec<_> = rules.read.iter().chain(&rules.software).cloned().collect();
-            Prepared::of_this_machine(&upper, lower, &shown, rules)
-        } else {
-            Prepared::new(&upper, self.setting, rules.has_gpu)
-        };
-        let Prepared { paths, shown } = prepared.map_err(of_disk)?;
-        system::hand_over(&files).map_err(of_disk)?;
-        let overlay = Overlay { lower: lower.clone(), upper, spare, shown };
-        let allowed = rules
-            .write
-            .iter()
-            .filter(|path| path.starts_with("/dev") && !path.starts_with("/dev/shm"));
-        let devices =
-            devices.iter().chain(allowed.filter(|path| path.parent() != Some(Path::new("/"))));
-        let rules = Rules { temporary, devices: devices.cloned().collect(), ..rules.clone() };
-        let lower = File::open(lower).map_err(internal)?;
-        let files = File::open(files).map_err(internal)?;
-        let confined =
-            Confined::in_view(&rules, support, &overlay, &[&lower, &files]).map_err(internal)?;
-        let written = path_of(&files).into();
-        Ok(Room { confined, root: Root::Overlay { lower, files, prepared: paths }, written, began })
+    /// Returns the present time by the clock of the chunk's disk.
+    fn now(&self) -> io::Result<Moment> {
+        let rules = &self.site.rules;
+        [&rules.work, &rules.temporary].into_iter().try_for_each(fs::create_dir_all)?;
+        Ok(tempfile::tempfile_in(&rules.temporary)?.metadata()?.modified()?.into())
     }
 
     /// Returns the command of the chunk, whose values are among the arguments of `job`.
-    fn command(&self, job: &ProgramSpec, root: &Root) -> io::Result<Command> {
-        let commands = &self.site.commands;
-        let share = &self.chunk.share;
-        let program = self.program();
-        let Root::Mirror(root, mirror) = root else {
-            if job.program.has_pack() {
-                return self.command_with_pack(job);
-            }
-            let mut command = commands.in_view(program, job, share, self.setting);
-            for name in ["PATH", "LD_LIBRARY_PATH"].into_iter().filter(|_| self.site.rules.has_gpu)
-            {
+    fn command(&self, job: &ProgramSpec, room: &Room<'_>) -> io::Result<Command> {
+        if !job.program.as_here().is_some_and(has_authors_software) {
+            return self.installed_command(job);
+        }
+        let mut command =
+            self.site.commands.in_view(self.program(), job, &self.chunk.share, self.setting);
+        if self.site.rules.has_gpu && !matches!(room, Room::Real(_)) {
+            for name in ["PATH", "LD_LIBRARY_PATH"] {
                 let others =
                     command.get_envs().find_map(|(other, value)| value.filter(|_| other == name));
                 let all = [DRIVER.as_ref()]
@@ -212,35 +118,12 @@ impl Visit<'_> {
                     .join(":".as_ref());
                 command.env(name, all);
             }
-            return Ok(command);
-        };
-        let folder = below(root, &self.setting.folder);
-        mirror.prepare(&folder, Need::Target)?;
-        let is_own = Path::new(program).is_relative()
-            || self.setting.own.iter().any(|own| Path::new(program).starts_with(&**own));
-        let file = (program.contains('/') && is_own)
-            .then(|| below(root, &self.setting.folder.join(program)));
-        file.iter().try_for_each(|file| mirror.prepare(file, Need::Target))?;
-        let mut command = commands.with_file(job, share, file).ok_or(ErrorKind::NotFound)?;
-        // The variables that name the author's places would be wrong here.
-        let given: Vec<OsString> = command.get_envs().map(|(name, _)| name.to_owned()).collect();
-        let of_shell = self.setting.variables.iter().map(|(name, value)| (&name.0, &value.0));
-        let of_shell = of_shell.filter(|(name, value)| {
-            let is_given = given.contains(name) && *name != "LANG";
-            !is_given && !value.as_encoded_bytes().starts_with(b"/")
-        });
-        command.envs(of_shell).env("USER", &self.setting.user.0).current_dir(folder);
-        // What the program writes there is a change like any other.
-        let home = below(root, &self.setting.home);
-        mirror.prepare(&home, Need::Target)?;
-        if home.is_dir() {
-            command.env("HOME", home);
         }
         Ok(command)
     }
 
     /// Returns the command of a chunk that finds its author's files at their paths, among the software of this machine.
-    fn command_with_pack(&self, job: &ProgramSpec) -> io::Result<Command> {
+    fn installed_command(&self, job: &ProgramSpec) -> io::Result<Command> {
         let program = self.program();
         let file = program.contains('/').then(|| self.setting.folder.join(program));
         let command = self.site.commands.with_file(job, &self.chunk.share, file);
@@ -254,7 +137,8 @@ impl Visit<'_> {
         Ok(command)
     }
 
-    fn run(&self, logs: &mut Unsent) -> Result<Output, Failure> {
+    /// Runs the chunk. `cpu` is the CPU time of earlier ones.
+    fn run(&self, logs: &mut Unsent, cpu: Duration) -> Result<Output, Failure> {
         let Visit { site, chunk, .. } = *self;
         let host = &site.commands.host;
         let ticket = chunk.ticket;
@@ -268,24 +152,25 @@ impl Visit<'_> {
         let node = Arc::clone(self.node);
         // The chunk's last report meets the same error.
         let say = move |report| drop(frame::write(&*node, &Message::Reports(vec![report])));
-        let room = self.enter(&devices)?;
+        let began = self.now().map_err(|error| unprepared(&error))?;
+        let room = self
+            .stage
+            .enter(site, self.setting, &job, &devices)
+            .map_err(|error| unprepared(&error))?;
+        let is_real = matches!(room, Room::Real(_));
         let not_started = |error| ending::not_started(self.program(), &error);
-        let mut command = self.command(&job, &room.root).map_err(not_started)?;
+        let mut command = self.command(&job, &room).map_err(not_started)?;
         command
             .env("ESSAIM_CHUNK", chunk.chunk.to_string())
             .env("ESSAIM_SLOT", chunk.share.slot.to_string());
         system::set_umask(self.setting.umask);
-        let folder = room.root.inside(&self.setting.folder);
-        if let Root::Mirror(_, mirror) = &room.root {
-            // The changes that come home need to know what was at these paths before.
-            for path in Saver::paths_in(chunk)? {
-                mirror.prepare(&folder.join(path), Need::Target).map_err(internal)?;
-            }
-        }
-        let temporary = room.root.temporary(site);
-        let saver = Saver::begin(&job, chunk, &folder, temporary, self.node)?;
-        let mut program =
-            room.confined.start(command, self.program(), &devices).map_err(not_started)?;
+        let folder = room.place(&self.setting.folder);
+        let saver = if is_real {
+            checkpoint::catch_up(&job, chunk, &folder).map(|()| None)?
+        } else {
+            Saver::begin(&job, chunk, &folder, room.temporary(site), self.node)?
+        };
+        let mut program = room.start(command, self.program(), &devices).map_err(not_started)?;
         let pass = say.clone();
         let drain = Box::new(move |at, bytes| pass(Report::Part { ticket, at, bytes }));
         let mut streams = Streams {
@@ -295,8 +180,10 @@ impl Visit<'_> {
         };
         let mut watch = Watch {
             limits: job.limits,
-            memory_bytes: self.memory_bytes,
-            folder: &room.written,
+            // On its author's machine, a command has only the limits that its author has set.
+            memory_bytes: if is_real { u64::MAX } else { self.memory_bytes },
+            threads: if is_real { u64::MAX } else { THREADS },
+            written_bytes: &|| room.written_bytes(site),
             disk_bytes: host.disk_bytes,
             serves: false,
             asked: job.limits.first_memory_bytes,
@@ -305,54 +192,54 @@ impl Visit<'_> {
             logs,
             saver,
         };
-        let status = watch.follow(&mut program, input, Duration::ZERO, &mut streams)?;
-        self.end(&job, &room, status.unwrap_or_default(), streams)
+        let status = watch.follow(&mut program, input, cpu, &mut streams)?;
+        self.end(&job, &room, began, status.unwrap_or_default(), streams)
     }
 
-    /// Returns the output of a program that has ended.
+    /// Returns the output of a program that has ended, and that `began` at some time.
     fn end(
         &self,
         job: &ProgramSpec,
-        room: &Room,
+        room: &Room<'_>,
+        began: Moment,
         status: ExitStatus,
         mut streams: Streams,
     ) -> Result<Output, Failure> {
         let host = &self.site.commands.host;
         let unfinished = system::files_being_written();
-        system::end_descendants();
-        if let Root::Mirror(_, mirror) = &room.root {
-            let missed = Paths::of(mirror.missed(), &self.site.rules.temporary);
-            frame::write(&**self.node, &Message::Missed(missed)).map_err(internal)?;
-            if self.is_first || !status.success() {
-                self.remark_on_software(&mut streams);
-            }
-            if system::has_lost_lookup() {
-                let remedy = no_view(host.support).1;
-                streams.remark(&format!("a signal may have let the program take a file for missing; check its result, and {remedy}"));
-            }
+        room.confined().end_program();
+        let is_real = matches!(room, Room::Real(_));
+        if job.program.as_here().is_some_and(|job| job.platform != platform())
+            && (self.is_first || !status.success())
+        {
+            streams.remark(&format!(
+                "a {} machine gets your files, and runs its own software",
+                platform()
+            ));
         }
         // A program can also choose this status.
-        let is_full = || status.code().is_none() || scratch::size(&room.written) >= host.disk_bytes;
-        if shell_status(status) == Some(watch::TOO_LONG) && is_full() {
+        let is_full =
+            || status.code().is_none() || room.written_bytes(self.site) >= host.disk_bytes;
+        if !is_real && shell_status(status) == Some(watch::TOO_LONG) && is_full() {
             return Err(watch::no_room(host.disk_bytes, streams.stderr.text()));
         }
         // The program may have ignored an error that it would not have had at home.
-        if free_bytes(&room.written).is_ok_and(|free| free < FULL_BYTES) {
+        if !is_real && free_bytes(room.temporary(self.site)).is_ok_and(|free| free < FULL_BYTES) {
             return Err(Failure::of_disk(&ErrorKind::StorageFull.into()));
         }
         let code =
             self.chunk.step.as_ref().and_then(|_| ending::of_step(job, host, status, &mut streams));
-        let mut search = Search::new(self.setting, room.began);
-        let found = self.search(&room.root, &mut search);
+        let mut search = Search::new(self.setting, began);
+        let found = room.search(self.site, &mut search);
         let delivery =
             Delivery { node: self.node, ticket: self.chunk.ticket, heavy_bytes: NEAR_BYTES };
         let is_found = found.is_ok();
         match found.map_err(|error| (Failure::of_disk(&error), error)) {
             Err((full @ Failure::NoRoom { .. }, _)) => return Err(full),
             _ if code.is_none() && !status.code().is_some_and(|code| job.ok.contains(code)) => {
-                if is_found && self.chunk.step.is_none() {
+                if is_found && !is_real && self.chunk.step.is_none() {
                     let output = |streams, to: &Delivery<'_>| output(&search, streams, None, to);
-                    delivery.remains(&mut streams, room.root.temporary(self.site), output);
+                    delivery.remains(&mut streams, room.temporary(self.site), output);
                 }
                 return Err(ending::failure(job, host, status, streams.stderr.text()));
             }
@@ -374,48 +261,20 @@ impl Visit<'_> {
                 .iter()
                 .for_each(|hint| streams.remark(hint));
         }
-        let appended = system::appended_files();
-        search.find_tails(
-            |path| appended.get(&room.root.inside(path)).copied(),
-            |path, at, len| room.root.read_original(path, at, len),
-        );
-        if let Some(change) = search
-            .found
-            .changes
-            .iter()
-            .find(|change| unfinished.contains(&room.root.inside(&change.path)))
+        if self.chunk.step.is_some() {
+            room.find_tails(&mut search);
+        }
+        let is_changed = |file: &&PathBuf| {
+            let is_new = |found: Attributes| found.form == Form::File && found.changed >= began;
+            is_real && Attributes::at(file).is_some_and(is_new)
+        };
+        let changed = search.found.changes.iter().map(|change| &*change.path);
+        let mut cut = changed.filter(|path| unfinished.contains(&room.place(path)));
+        if let Some(path) = cut.next().or(unfinished.iter().find(is_changed).map(PathBuf::as_path))
         {
-            return Err(ending::unfinished(&change.path.to_string_lossy(), streams.stderr.text()));
+            return Err(ending::unfinished(&path.to_string_lossy(), streams.stderr.text()));
         }
         output(&search, streams, code, &delivery)
-    }
-
-    /// Finds all changes of the program, also among its temporary files.
-    fn search(&self, root: &Root, search: &mut Search<'_>) -> io::Result<()> {
-        match root {
-            Root::Overlay { lower, files, prepared } => {
-                let files = PathBuf::from(path_of(files));
-                search.in_overlay(&files.join("upper"), path_of(lower).as_ref(), prepared)?;
-                search.add_new(Path::new("/dev/shm"), &files.join("shm"))?;
-            }
-            Root::Mirror(_, mirror) => {
-                mirror.search(search)?;
-                search.add_new(Path::new("/tmp"), &self.site.rules.temporary)?;
-            }
-        }
-        search.add_moved()
-    }
-
-    /// Says that the software of this machine runs, and not the author's.
-    fn remark_on_software(&self, streams: &mut Streams) {
-        if self.job.program.as_here().is_some_and(|job| job.platform != platform()) {
-            return streams.remark(&format!(
-                "a {} machine gets your files, and runs its own software",
-                platform()
-            ));
-        }
-        let (reason, remedy) = no_view(self.site.commands.host.support);
-        streams.remark(&format!("a machine gets your project by relative paths only, and runs its own software, except what --with sends: {reason}; {remedy}"));
     }
 }
 

@@ -20,7 +20,7 @@ const LIST_BYTES: u64 = 64 << 20;
 pub(super) struct Item {
     /// Path from the working folder on.
     pub(super) path: RawPath,
-    attributes: Attributes,
+    pub(super) attributes: Attributes,
     /// Target of a link.
     target: Option<RawPath>,
 }

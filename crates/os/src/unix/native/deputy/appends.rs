@@ -1,15 +1,18 @@
 //! Files that programs open in order to append to them. Only the call tells that from writing a whole file.
 
 use std::collections::BTreeMap;
+use std::error::Error;
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use seccompiler::SeccompCmpOp::MaskedEq;
 use seccompiler::SeccompRule;
 
-use super::super::filter::{Calls, is};
-use super::call::Call;
-use super::lookups::path_in;
+use super::super::filter::{self, Calls, is};
+use super::call::{Answer, Call};
 
 /// Maximum number of the files that are noted.
 const FILES: usize = 4_096;
@@ -35,13 +38,39 @@ pub(super) fn add_calls(calls: &mut Calls) -> Result<(), seccompiler::Error> {
     Ok(())
 }
 
+/// Notes the appends of the programs of a process that has no deputy.
+pub(in super::super) fn listen() -> Result<(), Box<dyn Error>> {
+    let mut calls = Calls::new();
+    add_calls(&mut calls)?;
+    let thread = super::start_listening(|call| {
+        note(&call);
+        call.answer(Answer::Pass);
+    })?;
+    // Where another listener is the only one, as under WSL2, an append counts as any other change.
+    if let Ok(listener) = filter::listen(calls, false) {
+        thread.send(listener)?;
+    }
+    Ok(())
+}
+
+/// Returns the absolute form of the path that is the argument with the index `at`. A folder precedes any but the first.
+fn path_in(call: &Call, at: usize) -> Option<PathBuf> {
+    let path = PathBuf::from(OsStr::from_bytes(call.text(at).ok()?.as_bytes()));
+    if path.is_absolute() {
+        return Some(path);
+    }
+    let folder = if at > 0 { call.args[at - 1] as i32 } else { libc::AT_FDCWD };
+    let name = if folder == libc::AT_FDCWD { "cwd".into() } else { format!("fd/{folder}") };
+    Some(fs::read_link(format!("/proc/{}/{name}", call.thread)).ok()?.join(path))
+}
+
 /// Examines a call, which then goes on.
 pub(super) fn note(call: &Call) -> Option<()> {
     let at = usize::from(FORMS.iter().find(|(number, _)| *number == call.number)?.1);
     if call.args[at + 1] as i32 & (libc::O_APPEND | libc::O_TRUNC) != libc::O_APPEND {
         return None;
     }
-    let path = path_in(call, at, at > 0)?;
+    let path = path_in(call, at)?;
     let new = || Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
     let path = path.canonicalize().ok().or_else(new)?;
     let len = path.metadata().map_or(0, |about| about.len());

@@ -13,7 +13,7 @@ use super::{Deputy, path_of};
 /// Maximum length of the value of an extended attribute, in bytes.
 const VALUE_BYTES: u64 = 64 << 10;
 /// Number of the call `fchmodat2`.
-pub(super) const FCHMODAT2: i64 = 452;
+const FCHMODAT2: i64 = 452;
 
 /// Way in which a call names its file.
 #[derive(Clone, Copy)]

@@ -25,6 +25,14 @@ pub(super) struct Call {
     pub(super) args: [u64; 6],
 }
 
+/// Facts by which a call is known when it is made again.
+#[derive(PartialEq, Eq)]
+pub(super) struct Description {
+    pub(super) thread: u32,
+    pub(super) number: i64,
+    pub(super) paths: Vec<CString>,
+}
+
 /// End of a call.
 pub(super) enum Answer {
     /// The kernel makes the call, within the program's own rights.
@@ -47,15 +55,15 @@ fn request<T>(listener: &OwnedFd, request: libc::Ioctl, data: &mut T) -> io::Res
 }
 
 impl Call {
-    /// Waits for the next call. Calls `on_lost` for each one that a signal has ended before.
-    pub(super) fn next(listener: &Arc<OwnedFd>, on_lost: fn()) -> io::Result<Call> {
+    /// Waits for the next call.
+    pub(super) fn next(listener: &Arc<OwnedFd>) -> io::Result<Call> {
         loop {
             let data = libc::seccomp_data { nr: 0, arch: 0, instruction_pointer: 0, args: [0; 6] };
             let mut notice = libc::seccomp_notif { id: 0, pid: 0, flags: 0, data };
             match request(listener, libc::SECCOMP_IOCTL_NOTIF_RECV, &mut notice) {
-                Err(error) if error.kind() == ErrorKind::NotFound => on_lost(),
-                // This process was suspended.
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                // A signal has ended the call, or this process was suspended.
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Interrupted) => {}
                 received => {
                     let libc::seccomp_notif { id, pid: thread, data, .. } = notice;
                     let listener = Arc::clone(listener);
@@ -72,16 +80,15 @@ impl Call {
         }
     }
 
-    /// Ends the call.
-    pub(super) fn answer(&self, answer: Answer) {
+    /// Ends the call. Returns false if a signal has ended it before.
+    pub(super) fn answer(&self, answer: Answer) -> bool {
         let (val, error, flags) = match answer {
             Answer::Pass => (0, 0, libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32),
             Answer::Done(Ok(value)) => (value, 0, 0),
             Answer::Done(Err(error)) => (0, -error.raw_os_error().unwrap_or(libc::EFAULT), 0),
         };
         let mut answer = libc::seccomp_notif_resp { id: self.id, val, error, flags };
-        // The program may have ended.
-        let _ = request(&self.listener, libc::SECCOMP_IOCTL_NOTIF_SEND, &mut answer);
+        request(&self.listener, libc::SECCOMP_IOCTL_NOTIF_SEND, &mut answer).is_ok()
     }
 
     /// Returns something of the calling thread, unless the call has ended, and the thread may be another one.
@@ -116,30 +123,6 @@ impl Call {
     pub(super) fn bytes_at(&self, address: u64, len: usize) -> io::Result<Vec<u8>> {
         let bytes = self.read(address, len)?;
         if bytes.len() == len { Ok(bytes) } else { Err(Errno::FAULT.into()) }
-    }
-
-    /// Writes bytes to the place to which the argument with the index `at` points.
-    #[allow(unsafe_code, reason = "no crate in use has this call")]
-    pub(super) fn write(&self, at: usize, bytes: &[u8]) -> io::Result<()> {
-        let memory = File::options().write(true).open(format!("/proc/{}/mem", self.thread));
-        if !memory.as_ref().is_err_and(|error| error.kind() == ErrorKind::ReadOnlyFilesystem) {
-            return self
-                .still(memory?)?
-                .write_all_at(bytes, self.args[at])
-                .map_err(|_| Errno::FAULT.into());
-        }
-        // With namespaces, /proc is read-only, and only a process of this chunk can get the thread's number.
-        let thread = self.still(self.thread.cast_signed())?;
-        let from = libc::iovec { iov_base: bytes.as_ptr().cast_mut().cast(), iov_len: bytes.len() };
-        let to = libc::iovec { iov_base: self.args[at] as *mut _, iov_len: bytes.len() };
-        // SAFETY: in this process, the call only reads the bytes.
-        let written =
-            unsafe { libc::process_vm_writev(thread, &raw const from, 1, &raw const to, 1, 0) };
-        if checked(written as i64)? == bytes.len() as i64 {
-            Ok(())
-        } else {
-            Err(Errno::FAULT.into())
-        }
     }
 
     /// Copies the text to which the argument with the index `at` points.

@@ -10,22 +10,19 @@ mod attributes;
 mod call;
 pub(super) mod cards;
 mod datagrams;
-pub(super) mod lookups;
 mod names;
-pub(super) mod signals;
 mod sockets;
 
 use std::hash::RandomState;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::{fs, io, thread};
 
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
 
 use call::{Answer, Call};
-use lookups::Observer;
 
 use super::filter::{self, Calls};
 use super::path_of;
@@ -46,8 +43,6 @@ pub(super) struct Deputy {
     /// seeming success in naming their threads in `/proc`, without which CUDA does not start.
     pub(super) has_gpu: bool,
     pub(super) granted: cards::Granted,
-    /// True if each call with a path waits for an observer of [lookups].
-    pub(super) observes: bool,
     /// True if the deputy notes [appends].
     pub(super) notes_appends: bool,
     /// Landlock's rules that allow new sockets only where programs may write.
@@ -55,7 +50,18 @@ pub(super) struct Deputy {
     pub(super) made_sockets: sockets::Made,
     /// Secret by which abstract sockets get names that no other program has.
     pub(super) secret: RandomState,
+    /// Calls that the deputy has made, and whose programs have not got the answer.
+    pub(super) unanswered: Mutex<Vec<Unanswered>>,
 }
+
+/// Call that a signal has interrupted while the deputy made it, as is possible before Linux 5.19. The program makes it again.
+pub(super) struct Unanswered {
+    call: call::Description,
+    result: i64,
+}
+
+/// Maximum number of such calls that are remembered.
+const UNANSWERED: usize = 64;
 
 /// Kind of place in which programs may change files.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,13 +75,37 @@ pub(super) fn is_possible() -> bool {
     // From this level of Yama on, no process may read the memory of its children.
     let yama = fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope");
     let listens = || {
-        rustix::thread::set_no_new_privs(true)?;
-        let listener =
-            filter::listen(Calls::new()).map_err(|error| io::Error::other(error.to_string()))?;
+        let listener = filter::listen(Calls::new(), false)
+            .map_err(|error| io::Error::other(error.to_string()))?;
         let me = pidfd_open(getpid(), PidfdFlags::empty())?;
         io::Result::Ok(pidfd_getfd(me, listener.as_raw_fd(), PidfdGetfdFlags::empty())?)
     };
     yama.map_or(true, |level| level.trim() < "2") && listens().is_ok()
+}
+
+/// Keeps all signals from the calling thread. Its calls can cause one, such as that for a file that is too long.
+#[allow(unsafe_code, reason = "there is no safe way to block a signal")]
+pub(super) fn block_signals() {
+    // SAFETY: the calls write only to the set, which consists of numbers.
+    unsafe {
+        let mut all: libc::sigset_t = std::mem::zeroed();
+        libc::sigfillset(&raw mut all);
+        libc::pthread_sigmask(libc::SIG_BLOCK, &raw const all, std::ptr::null_mut());
+    }
+}
+
+/// Starts a thread that waits for a listener, and then passes each of its calls to `serve`.
+fn start_listening(serve: impl Fn(Call) + Send + 'static) -> io::Result<SyncSender<OwnedFd>> {
+    let (sender, listener) = sync_channel(1);
+    thread::Builder::new().name("deputy".into()).spawn(move || {
+        block_signals();
+        let Ok(listener) = listener.recv().map(Arc::new) else { return };
+        // Without a listener, the calls fail.
+        while let Ok(call) = Call::next(&listener) {
+            serve(call);
+        }
+    })?;
+    Ok(sender)
 }
 
 impl Deputy {
@@ -86,44 +116,16 @@ impl Deputy {
         calls.extend(filter::always(sockets::CALLS));
         calls.extend(if self.has_gpu { datagrams::calls()? } else { Calls::new() });
         calls.extend(if owns_files { attribute_calls()? } else { Calls::new() });
-        calls.extend(if self.observes { lookups::calls() } else { Calls::new() });
         if self.notes_appends {
             appends::add_calls(&mut calls)?;
         }
         Ok(calls)
     }
 
-    /// Starts the deputy with the rights that the calling thread has now. It waits for the listener of a filter, and for
-    /// the observer of lookups.
-    #[allow(unsafe_code, reason = "there is no safe way to block a signal")]
-    pub(super) fn start(self) -> io::Result<SyncSender<(OwnedFd, Option<Observer>)>> {
-        let (sender, listener) = sync_channel::<(OwnedFd, Option<Observer>)>(1);
-        thread::Builder::new().name("deputy".into()).spawn(move || {
-            // A call can cause a signal, such as that for a file that is too long.
-            // SAFETY: the calls write only to the set, which consists of numbers.
-            unsafe {
-                let mut all: libc::sigset_t = std::mem::zeroed();
-                libc::sigfillset(&raw mut all);
-                libc::pthread_sigmask(libc::SIG_BLOCK, &raw const all, std::ptr::null_mut());
-            }
-            let Ok((listener, observer)) = listener.recv() else { return };
-            let listener = Arc::new(listener);
-            let deputy = Arc::new(self);
-            let observed =
-                observer.map(|observer| observer.before(Arc::clone(&deputy))).transpose();
-            let Ok(observed) = observed else { return };
-            // Without a listener, the calls fail.
-            while let Ok(call) = Call::next(&listener, signals::on_lost_call) {
-                match &observed {
-                    // Until a call is received, a signal can interrupt it. So this thread never waits for the observer.
-                    Some(observed) if lookups::is_of_program(&call) => drop(observed.send(call)),
-                    // That process makes its own calls only while no program runs.
-                    Some(_) => call.answer(Answer::Pass),
-                    None => deputy.serve(call),
-                }
-            }
-        })?;
-        Ok(sender)
+    /// Starts the deputy with the rights that the calling thread has now. It waits for the listener of a filter.
+    pub(super) fn start(self) -> io::Result<SyncSender<OwnedFd>> {
+        let deputy = Arc::new(self);
+        start_listening(move |call| deputy.serve(call))
     }
 
     fn serve(self: &Arc<Deputy>, call: Call) {
@@ -132,13 +134,27 @@ impl Deputy {
         } else if call.number == libc::SYS_sendmsg && datagrams::is_concerned(&call) {
             return self.serve_apart(&call, datagrams::send);
         } else if call.number == libc::SYS_socket {
-            return call.answer(Answer::Done(datagrams::create(&call)));
+            call.answer(Answer::Done(datagrams::create(&call)));
+            return;
         }
         if self.notes_appends {
             appends::note(&call);
         }
-        let made = attributes::make(self, &call).or_else(|| names::make(self, &call));
-        call.answer(made.map_or(Answer::Pass, Answer::Done));
+        let mut unanswered = self.unanswered.lock().unwrap_or_else(PoisonError::into_inner);
+        let described = names::describe(&call);
+        let earlier =
+            unanswered.iter().position(|earlier| Some(&earlier.call) == described.as_ref());
+        let made = match earlier {
+            Some(at) => Some(Ok(unanswered.remove(at).result)),
+            None => attributes::make(self, &call).or_else(|| names::make(self, &call)),
+        };
+        let result = made.as_ref().and_then(|made| made.as_ref().ok().copied());
+        if !call.answer(made.map_or(Answer::Pass, Answer::Done))
+            && let Some((call, result)) = described.zip(result)
+        {
+            unanswered.insert(0, Unanswered { call, result });
+            unanswered.truncate(UNANSWERED);
+        }
     }
 
     /// Makes a call on a thread of its own, because it can take minutes.

@@ -11,7 +11,7 @@ use seccompiler::SeccompCmpOp::{Eq, MaskedEq};
 use seccompiler::SeccompRule;
 
 use super::super::filter::{Calls, is};
-use super::call::Call;
+use super::call::{Call, Description};
 use super::{Deputy, cards};
 
 const MEMORY: &[u8] = b"/dev/shm/";
@@ -64,6 +64,19 @@ pub(super) fn calls(deputy: &Deputy) -> Result<Calls, seccompiler::Error> {
         calls.insert(number, rules);
     }
     Ok(calls)
+}
+
+/// Describes a call that would fail if it were made twice.
+pub(super) fn describe(call: &Call) -> Option<Description> {
+    let &(_, action, has_folders) = FORMS.iter().find(|(number, ..)| *number == call.number)?;
+    let count = match action {
+        Action::Open => return None,
+        Action::Unlink => 1,
+        Action::Link | Action::Rename => 2,
+    };
+    let stride = 1 + usize::from(has_folders);
+    let paths = (1..=count).map(|nth| call.text(nth * stride - 1).ok()).collect::<Option<_>>()?;
+    Some(Description { thread: call.thread, number: call.number, paths })
 }
 
 /// Makes a call. Returns `None` if the kernel is to make it.

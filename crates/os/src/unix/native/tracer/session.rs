@@ -1,0 +1,244 @@
+//! All processes of one traced program, from its start to the end of the last one.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use std::process::ExitStatus;
+use std::rc::Rc;
+
+use rustix::io::Result;
+use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
+
+use super::super::filter::TRANSLATED;
+use super::super::running::End;
+use super::super::tree::signal;
+use super::buffer::Ranges;
+use super::call::{Call, Image, Outcome, Sequel};
+use super::sockets::Addresses;
+use super::tracee::{self, Event, Tracee};
+use crate::viewing::TracedRoot;
+
+/// Call that the kernel is making with changed arguments.
+struct Passed {
+    /// Arguments of the program. It expects them in its registers after the call.
+    arguments: [u64; 6],
+    /// Starts of the ranges of the buffer that the call uses.
+    taken: Vec<u64>,
+    sequel: Sequel,
+}
+
+pub(super) struct Session<'a> {
+    root: &'a TracedRoot,
+    /// Numbers of the calls that the deputy has to see behind the tracer.
+    of_deputy: &'a BTreeSet<i64>,
+    first: Tracee,
+    /// True once the first process has become the program.
+    has_begun: bool,
+    images: HashMap<Tracee, Rc<Image>>,
+    passed: HashMap<Tracee, Passed>,
+    ranges: Ranges,
+    addresses: Addresses,
+    /// Thread whose call has a stand-in. The events of the others wait for its next one.
+    exclusive: Option<Tracee>,
+    waiting: VecDeque<(Tracee, Event)>,
+}
+
+impl<'a> Session<'a> {
+    /// Begins with a first process that is traced already, and has its buffer at an address.
+    pub(super) fn new(
+        root: &'a TracedRoot,
+        first: Tracee,
+        buffer: u64,
+        of_deputy: &'a BTreeSet<i64>,
+    ) -> Session<'a> {
+        let image = Rc::new(Image { program: "/".into(), buffer });
+        Session {
+            root,
+            of_deputy,
+            first,
+            has_begun: false,
+            images: [(first, image)].into(),
+            passed: HashMap::new(),
+            ranges: Ranges::default(),
+            addresses: Addresses::default(),
+            exclusive: None,
+            waiting: VecDeque::new(),
+        }
+    }
+
+    /// Serves all processes. Calls `tell` at the end of the first one, and at that of the last one.
+    pub(super) fn run(mut self, mut tell: impl FnMut(End)) {
+        let mut status = None;
+        while let Some((tracee, event)) = self.next() {
+            if let Event::Ended(raw) = event
+                && tracee == self.first
+                && status.is_none()
+            {
+                let status = *status.insert(ExitStatus::from_raw(raw));
+                let is_alone =
+                    tracee::wait(-1, libc::WNOHANG).map(|next| self.waiting.extend(next)).is_err();
+                tell(End { status, is_alone });
+            }
+            // A request fails if its thread has just been killed, and the end of that comes next.
+            let _ = self.handle(tracee, event);
+        }
+        self.root.tree.settle();
+        tell(End { status: status.unwrap_or(ExitStatus::from_raw(libc::SIGKILL)), is_alone: true });
+    }
+
+    /// Returns the next event to handle, unless all processes have ended.
+    fn next(&mut self) -> Option<(Tracee, Event)> {
+        if !self.has_begun {
+            // The standard library waits for a child that could not become its program.
+            let any = WaitIdOptions::EXITED | WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT;
+            waitid(WaitId::All, any).ok()?.filter(|next| !next.exited())?;
+        }
+        let Some(exclusive) = self.exclusive.take() else {
+            return self.waiting.pop_front().or_else(|| tracee::wait(-1, 0).ok()?);
+        };
+        loop {
+            let (tracee, event) = tracee::wait(-1, 0).ok()??;
+            if tracee == exclusive {
+                self.root.tree.settle();
+                return Some((tracee, event));
+            }
+            self.waiting.push_back((tracee, event));
+        }
+    }
+
+    fn handle(&mut self, tracee: Tracee, event: Event) -> Result<()> {
+        if !matches!(event, Event::Ended(_)) && !self.images.contains_key(&tracee) {
+            self.adopt(tracee);
+        }
+        match event {
+            Event::Ended(_) => {
+                self.forget(tracee);
+                Ok(())
+            }
+            Event::Filtered => self.begin_call(tracee),
+            Event::AtCall => self.end_call(tracee),
+            Event::Replaced => self.replace(tracee),
+            Event::Parent => {
+                let child = tracee.other()?;
+                // The child may have been heard of first, and may even have ended.
+                if !self.images.contains_key(&child)
+                    && Path::new(&format!("/proc/{}", child.0)).exists()
+                {
+                    self.inherit(child, tracee);
+                }
+                tracee.resume(0)
+            }
+            Event::Signal(signal) => tracee.resume(signal),
+            Event::Suspended => tracee.listen(),
+            Event::Awake => tracee.resume(0),
+        }
+    }
+
+    fn inherit(&mut self, child: Tracee, parent: Tracee) {
+        if let Some(image) = self.images.get(&parent).cloned() {
+            self.images.insert(child, image);
+        }
+    }
+
+    /// Finds the parent of a thread that has stopped before that. The parent still waits, and so has the same image.
+    fn adopt(&mut self, child: Tracee) {
+        let of_process = || child.number_in("status", "PPid:").map(|number| Tracee(number as i32));
+        if let Some(parent) =
+            Some(child.leader()).filter(|leader| *leader != child).or_else(of_process)
+        {
+            self.inherit(child, parent);
+        }
+    }
+
+    /// Forgets a thread. Returns the call in which it was.
+    fn forget(&mut self, tracee: Tracee) -> Option<Passed> {
+        self.images.remove(&tracee);
+        self.passed.remove(&tracee).inspect(|passed| self.ranges.free(&passed.taken))
+    }
+
+    fn begin_call(&mut self, tracee: Tracee) -> Result<()> {
+        let mut registers = tracee.registers()?;
+        let number = registers.call();
+        let given = registers.arguments();
+        let mut call = Call {
+            root: self.root,
+            images: &self.images,
+            ranges: &mut self.ranges,
+            addresses: &mut self.addresses,
+            tracee,
+            arguments: given,
+            taken: Vec::new(),
+            has_stand_in: false,
+        };
+        let outcome = call.serve(number);
+        let Call { mut arguments, taken, has_stand_in, .. } = call;
+        let result = match outcome {
+            Ok(Outcome::Passed(sequel)) => {
+                if self.of_deputy.contains(&number) {
+                    arguments[5] = TRANSLATED;
+                }
+                if arguments == given && matches!(sequel, Sequel::Nothing) {
+                    return tracee.resume(0);
+                }
+                let number =
+                    if matches!(sequel, Sequel::Seek(_)) { libc::SYS_lseek } else { number };
+                self.passed.insert(tracee, Passed { arguments: given, taken, sequel });
+                self.exclusive = has_stand_in.then_some(tracee);
+                registers.set_arguments(arguments);
+                return tracee
+                    .replace_call(registers, number)
+                    .and_then(|()| tracee.resume_to_call());
+            }
+            Ok(Outcome::Answered(value)) => Ok(value),
+            Err(error) => Err(error),
+        };
+        self.ranges.free(&taken);
+        if has_stand_in {
+            self.root.tree.settle();
+        }
+        registers.set_result(result);
+        tracee.replace_call(registers, -1)?;
+        tracee.resume(0)
+    }
+
+    fn end_call(&mut self, tracee: Tracee) -> Result<()> {
+        if let Some(Passed { arguments, taken, sequel }) = self.passed.remove(&tracee) {
+            self.ranges.free(&taken);
+            let mut registers = tracee.registers()?;
+            let result = registers.result().and_then(|value| match sequel {
+                Sequel::Seek(len) => Ok(len),
+                Sequel::Address(room) => {
+                    self.addresses.correct(tracee, arguments, room).map(|()| value)
+                }
+                Sequel::Nothing | Sequel::Start(_) => Ok(value),
+            });
+            registers.set_arguments(arguments);
+            registers.set_result(result);
+            tracee.set_registers(registers)?;
+        }
+        tracee.resume(0)
+    }
+
+    /// Completes a process that has become another program. Its other threads are gone.
+    fn replace(&mut self, process: Tracee) -> Result<()> {
+        self.has_begun = true;
+        let passed = self.forget(process.other()?);
+        self.forget(process);
+        let mut interruption = None;
+        let image = match passed.map(|passed| passed.sequel) {
+            Some(Sequel::Start(start)) => start.complete(process, &mut interruption).ok(),
+            _ => None,
+        };
+        let number = process.0.cast_unsigned();
+        match (image, interruption) {
+            (_, Some(end @ Event::Ended(_))) => self.waiting.push_front((process, end)),
+            (None, _) => signal(number, Signal::KILL),
+            (Some(image), suspension) => {
+                self.images.insert(process, Rc::new(image));
+                suspension.into_iter().for_each(|_| signal(number, Signal::STOP));
+                return process.resume(0);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,23 @@
+//! Paths in messages.
+
+use std::path::Path;
+
+use essaim_jobs::printable_line;
+
+/// Maximum number of the paths that a message names.
+const NAMED: usize = 4;
+
+/// Returns a path as the user would type it in a folder.
+pub fn spelled(path: &Path, folder: &Path) -> String {
+    let inner = path
+        .strip_prefix(folder)
+        .ok()
+        .filter(|inner| !inner.as_os_str().is_empty() && folder.parent().is_some());
+    printable_line(&inner.unwrap_or(path).to_string_lossy())
+}
+
+/// Names the first of some paths.
+pub fn listed(mut paths: impl Iterator<Item = String>) -> String {
+    let named: Vec<String> = paths.by_ref().take(NAMED).collect();
+    named.join(", ") + if paths.next().is_some() { " and more" } else { "" }
+}
