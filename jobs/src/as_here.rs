@@ -21,7 +21,7 @@ pub struct AsHere {
     /// Commands that a worker must have if the author's software does not run there.
     #[serde(deserialize_with = "bounds::words::<_, { bounds::TAGS }>")]
     pub requires: Vec<String>,
-    /// Environment of the author's that the program needs, and that is not among the job's layers.
+    /// Environment of the author's that the program needs. Only a worker that runs the author's software has it.
     #[serde(deserialize_with = "bounds::optional_text::<_, { bounds::ARG_BYTES }>")]
     pub unsent: Option<String>,
     /// True if only the author's software may run, so that a worker must show all of the author's files.

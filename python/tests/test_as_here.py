@@ -1,9 +1,11 @@
 """Calls that find the user's files, packages and models by themselves."""
 
+import json
 import os
 import sqlite3
 import subprocess
 import sys
+import threading
 import time
 import warnings
 from pathlib import Path
@@ -15,17 +17,28 @@ from conftest import linux, until, write
 
 import essaim
 from essaim import CallFailed, DifferenceWarning, Swarm, SwarmError
+from essaim._connection import command
 from essaim._sizer import StartSizer
 
 pytestmark = [linux, pytest.mark.filterwarnings("error::essaim.DifferenceWarning")]
 with_view = pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="needs Linux: root, who has a view")
 
 
-@pytest.fixture(scope="module")
-def shared(key):
-    with Swarm(key, as_here=True, cpus=2) as swarm:
-        yield swarm
-        swarm.shutdown(cancel_futures=True)
+@pytest.fixture(scope="module", params=["mount", "tracer"])
+def shared(key, request, tmp_path_factory):
+    """A swarm whose calls all run on one other node."""
+    weak = ["setpriv", "--bounding-set=-sys_admin"] if request.param == "tracer" and os.geteuid() == 0 else []
+    words = f"join --json --native --no-mdns --cpus 2 --nice 0 --swarm {key} --home {tmp_path_factory.mktemp('home')}".split()
+    with subprocess.Popen([*weak, command(), *words], stdin=subprocess.DEVNULL, stderr=subprocess.PIPE) as worker:
+        try:
+            peers = json.loads(worker.stderr.readline())["addresses"][:1]
+            threading.Thread(target=worker.stderr.read, daemon=True).start()
+            with Swarm(key, as_here=True, cpus=0, peers=peers) as swarm:
+                yield swarm
+                swarm.shutdown(cancel_futures=True)
+        finally:
+            worker.terminate()
+            worker.wait()
 
 
 @pytest.fixture
@@ -187,7 +200,7 @@ def test_the_initializer_and_the_users_modules_run(run, tmp_path):
 
 
 @with_view
-def test_calls_fail_with_the_reason_if_no_machine_has_a_view(run, tmp_path):
+def test_calls_on_this_machine_need_no_view(run, tmp_path):
     write(
         tmp_path,
         {"python": f"#!/bin/sh\nexec unshare -m sh -c 'mount --bind /dev/null /dev/fuse; exec {sys.executable} $0' $1"},
@@ -195,10 +208,9 @@ def test_calls_fail_with_the_reason_if_no_machine_has_a_view(run, tmp_path):
     (tmp_path / "python").chmod(0o755)
     text = """
         with swarm(as_here=True) as pool:
-            print(repr(str(next(pool.map(abs, range(500), return_exceptions=True)))))
+            print(pool.submit(os.stat, "python").result().st_ino)
     """
-    (said,) = run(text, python=tmp_path / "python")
-    assert "no FUSE" in said and "leave out as_here" in said
+    assert run(text, python=tmp_path / "python") == [str((tmp_path / "python").stat().st_ino)]
 
 
 def test_the_warning_for_a_missing_file_names_the_option(native, tmp_path):

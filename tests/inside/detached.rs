@@ -326,10 +326,27 @@ fn nothing_is_left_of_a_job_that_is_cancelled_or_has_expired() {
 #[test]
 fn a_host_that_would_end_the_worker_at_the_logout_says_so_unless_the_user_lingers() {
     let bench = Bench::new(&["a"]);
-    script(bench.lab.path("a/bin/busctl"), "#!/bin/sh\necho b true\n");
     script(bench.lab.path("a/bin/loginctl"), "#!/bin/sh\necho Linger=no\n");
-    let ran = run(&mut bench.exec("a", &["--detach"], "true"), b"");
-    assert!(ran.status == 1 && ran.stderr.contains("loginctl enable-linger"), "{}", ran.stderr);
+    let me = r#"as 2 \"other\" \"$(id -un)\""#;
+    let other = r#"as 1 \"other\""#;
+    for (kills, only, excluded, is_mortal) in [
+        (true, "as 0", me, false),
+        (true, other, "as 0", false),
+        (false, me, "as 0", true),
+        (true, "as 0", other, true),
+    ] {
+        let settings = format!(
+            "#!/bin/sh\ncase $5 in KillUserProcesses) echo b {kills};; KillOnlyUsers) echo {only};; *) echo {excluded};; esac"
+        );
+        script(bench.lab.path("a/bin/busctl"), &settings);
+        let ran = run(&mut bench.exec("a", &["--detach"], "true"), b"");
+        if is_mortal {
+            assert!(ran.status == 1 && ran.stderr.contains("enable-linger"), "{}", ran.stderr);
+        } else {
+            bench.run("attach", &[text(ran).trim()]).well();
+            bench.lab.is_left_clean("a");
+        }
+    }
 
     script(bench.lab.path("a/bin/loginctl"), "#!/bin/sh\necho Linger=yes\n");
     script(

@@ -4,7 +4,7 @@
 use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::process::{Command, Stdio};
 use std::thread;
 
@@ -53,6 +53,23 @@ fn a_bare_host_gets_a_copy_once_and_bad_hosts_cost_a_message() {
     assert_eq!(ran.stdout, numbers(12).as_bytes());
     assert!(!ran.stderr.contains("host-copying"), "{}", ran.stderr);
     assert_ne!(fs::read_to_string(lab.path("author/occasion.swarm")).unwrap(), key);
+}
+
+#[test]
+fn a_host_never_replaces_the_copy_that_another_one_has_put_into_their_shared_home() {
+    let lab = Lab::new(&[]);
+    lab.add("one");
+    run(&mut lab.count("one", 1), b"").well();
+    let folder = lab.path("one/.cache/essaim/bin");
+    let copy = fs::read_dir(&folder).unwrap().next().unwrap().unwrap().path();
+    // The other host's copy appears while this one receives its own.
+    fs::rename(&copy, lab.path("theirs")).unwrap();
+    let gzip = format!("#!/bin/sh\nln {:?} {copy:?}; exec /bin/gzip -d", lab.path("theirs"));
+    script(lab.path("one/bin/gzip"), &gzip);
+    let ran = run(&mut lab.count("one", 2), b"").well();
+    assert_eq!(ran.event("host-copying")["host"], "one");
+    assert_eq!(copy.metadata().unwrap().nlink(), 2);
+    assert_eq!(fs::read_dir(folder).unwrap().count(), 1);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator_free::{Config, Member, Message, Notice, Output};
+use coordinator_free::{Config, Member, Message, Notice, Output, Tuning};
 use essaim_jobs::{ChunkIndex, ChunkSet, FailureKind, FailureNote, Leaf, Trust};
 
 use super::support::{
@@ -18,6 +18,26 @@ fn finish_own(author: &mut Member) -> Vec<ChunkIndex> {
     own.into_iter()
         .flat_map(|chunk| own_runs(&finish(author, 3 * MS, chunk, right(chunk))))
         .collect()
+}
+
+#[test]
+fn a_binding_run_is_given_to_nobody_else_even_if_it_fails() {
+    for is_binding in [false, true] {
+        let tuning = Tuning { are_runs_binding: is_binding, ..Tuning::default() };
+        let config = Config { tuning, retries: 0, ..config(0, 1, 2) };
+        let mut author = Member::new(config, Duration::ZERO);
+        let own = own_runs(&drain(&mut author));
+        assert_eq!(
+            own.len(),
+            if is_binding { 1 } else { 2 },
+            "a binding run cannot wait in a queue"
+        );
+        assert!(!is_binding || !take(&mut author, 1, 5).contains(own[0]));
+        let crash = Leaf::Failed(FailureNote::new(FailureKind::Worker, "killed", ""));
+        let outputs = finish(&mut author, 2 * MS, own[0], crash);
+        let has_ended = outputs.iter().any(|output| matches!(output, Output::Ended { .. }));
+        assert_eq!(has_ended, is_binding, "{outputs:?}");
+    }
 }
 
 #[test]

@@ -95,7 +95,7 @@ class Executor(RemoteExecutor):
         variables = {name: value for name, value in changed.items() if not name.endswith(("PATH", "TMPDIR", "_HOME"))}
         variables |= self.envvars()
         secrets = _secrets_among(command, variables)
-        self._steps = Steps(self.workflow, variables, secrets, is_as_here, "--no-software" not in options)
+        self._steps = Steps(self.workflow, variables, secrets, is_as_here)
         self._running: set[subprocess.Popen[bytes]] = set()
         self._is_cancelled = False
         self._steps.refuse(self.workflow.dag.needrun_jobs())

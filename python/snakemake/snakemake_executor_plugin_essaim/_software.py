@@ -1,4 +1,4 @@
-"""Software of a job: its conda environment, its environment modules, and the environments with its commands.
+"""Software of a job: its conda environment, and its environment modules.
 
 Conda and `module` run only on this machine. A worker gets their results, which are a folder and variables.
 """
@@ -8,9 +8,7 @@ from __future__ import annotations
 import functools
 import json
 import os
-import re
 import shlex
-import shutil
 import subprocess
 import sys
 from typing import Any
@@ -22,21 +20,6 @@ from snakemake_interface_common.exceptions import WorkflowError
 def is_environment(prefix: str) -> bool:
     """True if a folder is a venv or a conda environment."""
     return any(os.path.exists(os.path.join(prefix, name)) for name in ["pyvenv.cfg", "conda-meta"])
-
-
-def environments_of(script: str, provided: list[str]) -> list[str]:
-    """Returns the environments in the `PATH` with commands of a script that the environments `provided` lack."""
-    prefixes = {os.path.dirname(folder.rstrip("/")) for folder in os.get_exec_path() if os.path.isabs(folder)}
-    names = {name for prefix in filter(is_environment, prefixes) for name in _commands(prefix)}
-    names &= set(re.split(r"""[\s'"|&;()`]+""", script))
-    names.difference_update(*map(_commands, provided))
-    found = {os.path.dirname(os.path.dirname(file)) for file in map(shutil.which, names) if file}
-    return sorted(filter(is_environment, found & prefixes))
-
-
-def _commands(prefix: str) -> list[str]:
-    folder = os.path.join(prefix, "bin")
-    return os.listdir(folder) if os.path.isdir(folder) else []
 
 
 def conda_prefix(environment: Any) -> str:

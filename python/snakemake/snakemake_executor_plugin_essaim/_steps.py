@@ -2,9 +2,7 @@
 
 A shell rule runs as its command. For all else, Snakemake starts again on the worker.
 
-By default, a step runs with `--as-here` in the working folder. A worker with the *view* shows all files and software at
-their usual paths. Any other worker has the files at relative paths only, and the software of `--with`. The same words
-must suit both.
+By default, a step runs with `--as-here` in the working folder, and so finds all files and software at their usual paths.
 
 With only the declared files, a step that starts Snakemake runs in the folder that contains all its paths, and then
 changes to the workflow's folder.
@@ -15,8 +13,6 @@ from __future__ import annotations
 import functools
 import os
 import pickle
-import re
-import shlex
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
@@ -91,14 +87,11 @@ class Steps:
     """Translator of the jobs of a workflow, with the environment `variables` that it has declared.
 
     The values of the `secrets` among them are in no step's input, which a host may write to its disk.
-    If `finds_software` is true, a step sends the environments in the `PATH` that have its commands.
     """
 
-    def __init__(
-        self, workflow: Any, variables: dict[str, str], secrets: list[str], is_as_here: bool, finds_software: bool
-    ) -> None:
+    def __init__(self, workflow: Any, variables: dict[str, str], secrets: list[str], is_as_here: bool) -> None:
         self._workflow, self._variables, self._secrets = workflow, variables, secrets
-        self._is_as_here, self._finds_software = is_as_here, finds_software
+        self._is_as_here = is_as_here
         self._methods = workflow.deployment_settings.deployment_method
 
     def refuse(self, jobs: Iterable[Any]) -> None:
@@ -118,7 +111,7 @@ class Steps:
         return None if self._is_as_here else self._need_of_view(job)
 
     def _need_of_view(self, job: Any) -> str | None:
-        """Returns the reason why only a worker with the view can run a job, if there is one."""
+        """Returns the reason why a job cannot run with only its declared files, if there is one."""
         if self._modules(job):
             return "loads environment modules"
         if self._is_plain(job):
@@ -146,7 +139,7 @@ class Steps:
         """Returns the step of a job. `arguments` returns those with which Snakemake runs it elsewhere."""
         conda = _shared(job, self._conda, "conda environments")
         modules = _shared(job, self._modules, "lists of modules")
-        start = self._guard(job) + _TEMPORARY if self._is_as_here else ""
+        start = _TEMPORARY if self._is_as_here else ""
         start += _ACTIVATE if conda else ""
         hidden = _SEARCH_PATHS if conda and shell.conda_block_conflicting_envvars else []
         command = command_of(job) if self._is_plain(job) else None
@@ -161,9 +154,6 @@ class Steps:
         if self._is_as_here:
             # Two steps can write different bytecode for one module, which would be a conflict.
             words += ["--as-here", "--env=PYTHONDONTWRITEBYTECODE=1"]
-            # Only `--with` gives software to a worker without the view.
-            if self._finds_software:
-                environments += _software.environments_of(" ".join([*command_words, command or ""]), environments)
             folders = [str(self._workflow.basedir), self._workflow.workdir_init]
             inputs += [folder for folder in folders if os.path.relpath(folder).startswith(os.pardir)]
         elif job.is_shadow:
@@ -187,26 +177,10 @@ class Steps:
             variables={**(_software.variables_with(modules) if modules else os.environ), **self._variables},
         )
 
-    def _guard(self, job: Any) -> str:
-        """Returns the line that ends a step on a worker without the view, if its job needs that."""
-        reasons = [f"rule {one.rule.name} {reason}" for one in _members(job) if (reason := self._need_of_view(one))]
-        if not reasons:
-            return ""
-        message = (
-            f"essaim: {reasons[0]}, which needs a machine with user namespaces and FUSE\n"
-            f"  hint: `essaim doctor` there says what is missing; or {LOCAL}"
-        )
-        return f"{_has_view()} || {{ echo {shlex.quote(message)} >&2; exit 125; }}; "
-
     def _shell(self, job: Any, command: str, hidden: list[str]) -> _Program:
         """Returns the program that runs the command of a plain job, without the variables `hidden`."""
         program = os.path.basename(job.resources.get("shell_exec") or shell.get_executable() or "sh")
         script = " ".join([shell._get_process_prefix(program), command, shell._process_suffix]).strip()
-        if self._is_as_here:
-            inputs, outputs, logs = _files(job)
-            relative = _with_relative_paths(script, [os.getcwd(), str(self._workflow.basedir), *inputs, *outputs, *logs])
-            if relative != script:
-                script = f"if {_has_view()}; then eval {shlex.quote(script)}; else eval {shlex.quote(relative)}; fi"
         start = f"export {' '.join(f'{name}={job.threads}' for name in _THREADS)}; "
         start += f"unset {' '.join(hidden)}; " if hidden else ""
         if len(script) > _ARGUMENT:
@@ -284,24 +258,6 @@ def _files(job: Any) -> tuple[list[str], list[str], list[str]]:
 def _distinct(files: list[str], root: str | None) -> list[str]:
     """Returns each path once, from the folder `root` on if there is one."""
     return list(dict.fromkeys(os.path.relpath(file, root) if root else str(file) for file in files))
-
-
-def _has_view() -> str:
-    """Returns a command for the start of a step that succeeds on a worker with the view."""
-    return f'[ "$(pwd -P)" = {shlex.quote(os.getcwd())} ]'
-
-
-def _with_relative_paths(script: str, paths: list[str]) -> str:
-    """Makes the absolute paths in a script relative, if they begin with one of `paths`."""
-    starts: list[str] = []
-    for path in sorted(path for path in map(str, paths) if os.path.isabs(path) and path != os.sep):
-        if not starts or not path.startswith(starts[-1]):
-            starts.append(path)
-    if not starts:
-        return script
-    # A path can follow an option directly, as in `-I/home/ada`.
-    pattern = rf"(?:(?<![\w./])|(?<=\s-\w))(?={'|'.join(map(re.escape, starts))})"
-    return re.sub(pattern, os.path.relpath(os.sep), script)
 
 
 def _for_worker(arguments: list[str]) -> list[str]:

@@ -58,7 +58,7 @@ def options():
 
 
 @pytest.fixture(scope="session")
-def options_without_view():
+def options_with_tracer():
     """Options for a worker without namespaces."""
     unshare = ["unshare", "--map-user=4242", "--map-group=4242", "--keep-caps"]
     if subprocess.run([*unshare, "true"]).returncode != 0:
@@ -69,14 +69,14 @@ def options_without_view():
 
 @pytest.fixture
 def mode():
-    """Way in which jobs get their files: "view", "no view" or "declared". A test can have it as a parameter."""
+    """Way in which jobs get their files: "view", "traced" or "declared". A test can have it as a parameter."""
     return "view"
 
 
 @pytest.fixture
 def workflow(tmp_path, monkeypatch, request, mode):
     """Function that writes a Snakefile into the working folder, and returns the command that runs it."""
-    options = request.getfixturevalue("options_without_view" if mode == "no view" else "options")
+    options = request.getfixturevalue("options_with_tracer" if mode == "traced" else "options")
     settings = [f"--essaim-options={options}", *(["--essaim-declared-only"] if mode == "declared" else [])]
     (tmp_path / "flow").mkdir()
     monkeypatch.chdir(tmp_path / "flow")

@@ -140,7 +140,7 @@ def test_the_conda_environment_of_a_rule_comes_before_that_of_the_shell(workflow
     assert read("out") == "own\nown\n"
 
 
-@pytest.mark.parametrize("mode", ["no view"])
+@declared_only
 def test_a_missing_command_has_a_hint(workflow):
     said = run(workflow('rule:\n    output: "out"\n    shell: "no-such-command >{output}"'), status=1)
     assert "--essaim-options='--with COMMAND'" in said
@@ -208,18 +208,12 @@ def modules(tmp_path, monkeypatch):
     return 'rule:\n    output: "out"\n    envmodules: config["name"]\n    shell: "greet >{output}"'
 
 
+@as_here
 def test_a_rule_gets_the_software_of_its_modules(workflow, modules):
     said = run(workflow(modules, "--sdm=env-modules", "--config", "name=absent"), status=1)
     assert "cannot load the modules absent" in said
     run(workflow(modules, "--sdm=env-modules", "--config", "name=tools"))
     assert read("out") == "hello\n"
-
-
-@pytest.mark.parametrize("mode", ["no view"])
-def test_a_rule_with_modules_does_not_run_with_the_software_of_a_worker(workflow, modules):
-    said = run(workflow(modules, "--sdm=env-modules", "--config", "name=tools"), status=1)
-    assert "loads environment modules, which needs a machine with user namespaces" in said
-    assert not os.path.exists("out")
 
 
 def test_a_script_runs_with_the_python_of_its_modules(workflow, modules, tmp_path):

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-as_here = pytest.mark.parametrize("mode", ["view", "no view"])
+as_here = pytest.mark.parametrize("mode", ["view", "traced"])
 declared_only = pytest.mark.parametrize("mode", ["declared"])
-in_each_mode = pytest.mark.parametrize("mode", ["view", "no view", "declared"])
+in_each_mode = pytest.mark.parametrize("mode", ["view", "traced", "declared"])
 
 
 def run(command, status=0):
@@ -82,7 +82,7 @@ def test_python_rules_benchmarks_and_checkpoints_run_with_the_snakemake_that_tra
     run(workflow(text, "--config", "names=ab"))
     assert read("all") == "aabb"
     assert read("times").startswith("s\th:m:s\t")
-    assert (read("prefix") == sys.prefix) == (mode == "view")
+    assert (read("prefix") == sys.prefix) == (mode != "declared")
 
 
 def test_a_command_is_the_one_that_snakemake_would_run(workflow):

@@ -8,13 +8,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
-use essaim_test_support::native::{author, fails, open_folder, private, worker};
-use essaim_test_support::{Process, cannot_run, copy_env, noise, process, run, until};
+use essaim_test_support::native::{author, fails, open_folder, private};
+use essaim_test_support::{Process, Worker, in_shell, noise, process, run, until};
 
 use super::homecoming::unsaved;
+use super::hosts::{Part, has_hosts, on_each_host};
 use super::machines::on_each_machine;
 use super::pipeline::Pipeline;
-use super::{text, with_script};
+use super::{logged, text, with_script};
 
 /// Scripts for `sh`, one per line.
 const SCRIPTS: &str = include_str!("as_here.txt");
@@ -71,14 +72,6 @@ fn state(root: &Path, folder: &Path) -> BTreeMap<PathBuf, String> {
     all
 }
 
-fn has_fuse() -> bool {
-    let has_fuse = File::options().read(true).write(true).open("/dev/fuse").is_ok();
-    if !has_fuse {
-        cannot_run("with /dev/fuse");
-    }
-    has_fuse
-}
-
 /// Runs all scripts as the chunks of one job, each in a project of its own, and compares with a shell.
 fn compare(base: &Path, owner: u32, mut command: Command) {
     let scripts: Vec<&str> = SCRIPTS.lines().collect();
@@ -95,7 +88,7 @@ fn compare(base: &Path, owner: u32, mut command: Command) {
         values.push(format!("cd {number}/work; {script}"));
     }
     run(Command::new("chown").args(["-hR", &owner.to_string()]).arg(&ours), b"").well();
-    command.current_dir(&ours).envs([("GREETING", "hello"), ("LC_ALL", "C")]).arg("--as-here");
+    command.current_dir(&ours).envs([("GREETING", "hello"), ("LC_ALL", "C")]);
     let values: Vec<&str> = values.iter().map(String::as_str).collect();
     let ran = run(with_script(&mut command, r#"eval "$1""#, &values), b"").well();
     assert_eq!(String::from_utf8_lossy(&ran.stdout), expected, "{}", ran.stderr);
@@ -109,102 +102,144 @@ fn compare(base: &Path, owner: u32, mut command: Command) {
 #[test]
 fn commands_leave_the_files_that_they_leave_in_a_shell_on_each_machine() {
     on_each_machine(|machine| {
-        compare(machine.world.dir.path(), machine.owner, machine.command("run", &[]));
+        compare(machine.world.dir.path(), machine.owner, machine.command("run", &["--as-here"]));
     });
 }
 
 #[test]
-fn commands_leave_the_files_that_they_leave_in_a_shell_on_a_worker() {
-    let world = private();
-    let worker = worker(&world, &[]);
-    let me = fs::metadata("/proc/self").unwrap().uid();
-    compare(world.dir.path(), me, author(&world, &[&worker]));
+fn commands_leave_the_files_that_they_leave_in_a_shell_on_each_host() {
+    on_each_host(|pipeline| compare(&pipeline.path(""), 0, pipeline.job(&[])));
 }
 
 #[test]
-fn commands_leave_the_files_that_they_leave_in_a_shell_with_namespaces_and_without_fuse() {
-    let world = private();
-    if fs::metadata("/proc/self").unwrap().uid() != 0 {
-        return cannot_run("as root");
+fn commands_leave_the_files_that_they_leave_in_a_shell_on_a_lender_that_is_root() {
+    if !has_hosts() {
+        return;
     }
-    let inner = author(&world, &[]);
-    let mut command = Command::new("unshare");
-    command.args(["--mount", "sh", "-c", "mount --bind /dev/null /dev/fuse; exec \"$@\"", "sh"]);
-    command.arg(inner.get_program()).args(inner.get_args());
-    copy_env(&inner, &mut command);
-    compare(world.dir.path(), 0, command);
+    // Root has a mount, namespaces without FUSE, or neither.
+    for line in [
+        r#"exec "$@""#,
+        r#"exec unshare --mount sh -c 'mount --bind /dev/null /dev/fuse; exec "$@"' sh "$@""#,
+        r#"exec setpriv --bounding-set=-sys_admin --inh-caps=-sys_admin "$@""#,
+    ] {
+        let world = private();
+        let worker = Worker::start(in_shell(line, world.alone("join").arg("--native")));
+        let mut command = author(&world, &[&worker]);
+        command.arg("--as-here");
+        compare(world.dir.path(), 0, command);
+    }
+}
+
+#[test]
+fn on_its_authors_machine_a_command_has_the_real_files_and_no_confinement() {
+    on_each_machine(|machine| {
+        let work = open_folder(&machine.world, "work");
+        let far = machine.own_file("far");
+        let script = "cat far-link; echo; stat -Lc %i far-link; id -u; grep -E 'Seccomp:|TracerPid' /proc/self/status";
+        symlink(&far, work.join("far-link")).unwrap();
+        let mut command = machine.command("run", &["--as-here"]);
+        let ran = run(with_script(command.current_dir(&work), script, &["a"]), b"");
+        let mut shell = Command::new("env");
+        shell.args(&machine.prefix).args(["sh", "-c", script]).current_dir(&work);
+        assert_eq!(text(ran), text(run(&mut shell, b"")));
+    });
+}
+
+#[test]
+fn a_chunk_that_has_begun_on_its_authors_machine_is_not_started_again_unasked() {
+    let world = private();
+    let work = open_folder(&world, "work");
+    for (options, runs) in [(&[][..], 1), (&["--retries", "1"], 2)] {
+        let mut command = author(&world, &[]);
+        command.current_dir(&work).arg("--as-here").args(options);
+        let ran = run(with_script(&mut command, "echo $1 >>log; kill -9 $$", &["a"]), b"");
+        assert_eq!((ran.status, logged(&work).len()), (1, runs), "{}", ran.stderr);
+        fs::remove_file(work.join("log")).unwrap();
+    }
 }
 
 #[test]
 fn a_step_has_the_paths_and_the_software_of_its_author() {
-    if !has_fuse() {
-        return;
-    }
-    let pipeline = Pipeline::new(1);
-    let beside = |name: &str| pipeline.path("..").canonicalize().unwrap().join(name);
-    for (name, content) in [
-        ("tools/bin/tool", "#!/bin/sh\ncat \"${0%/bin/*}/share/table\" \"$1\" \"$1.idx\"; pwd"),
-        ("tools/share/table", "table\n"),
-        ("data/ref", "ref\n"),
-        ("data/ref.idx", "index\n"),
-    ] {
-        fs::create_dir_all(beside(name).parent().unwrap()).unwrap();
-        fs::write(beside(name), content).unwrap();
-    }
-    fs::set_permissions(beside("tools/bin/tool"), fs::Permissions::from_mode(0o755)).unwrap();
-    let script = format!("tool {0}/ref | tee {0}/out.txt", beside("data").display());
-    let mut step = pipeline.shell(&["--as-here"], &script);
-    let ran =
-        run(step.env("PATH", format!("{}:/usr/bin:/bin", beside("tools/bin").display())), b"")
-            .well();
-    let expected = format!("table\nref\nindex\n{}\n", beside("work").display());
-    assert_eq!(
-        (String::from_utf8_lossy(&ran.stdout), &*ran.stderr),
-        (expected.as_str().into(), "")
-    );
-    assert_eq!(fs::read_to_string(beside("data/out.txt")).unwrap(), expected);
+    on_each_host(|pipeline| {
+        let beside = |name: &str| pipeline.path("..").canonicalize().unwrap().join(name);
+        for (name, content) in [
+            ("tools/bin/tool", "#!/bin/sh\ncat \"${0%/bin/*}/share/table\" \"$1\" \"$1.idx\"; pwd"),
+            ("tools/share/table", "table\n"),
+            ("data/ref", "ref\n"),
+            ("data/ref.idx", "index\n"),
+        ] {
+            fs::create_dir_all(beside(name).parent().unwrap()).unwrap();
+            fs::write(beside(name), content).unwrap();
+        }
+        fs::set_permissions(beside("tools/bin/tool"), fs::Permissions::from_mode(0o755)).unwrap();
+        let script = format!("tool {0}/ref | tee {0}/out.txt", beside("data").display());
+        let path =
+            format!("{}:{}:/usr/bin:/bin", beside("tools/bin").display(), beside("bin").display());
+        let ran = run(pipeline.shell(&["--as-here"], &script).env("PATH", path), b"").well();
+        let expected = format!("table\nref\nindex\n{}\n", beside("work").display());
+        assert_eq!(
+            (String::from_utf8_lossy(&ran.stdout), &*ran.stderr),
+            (expected.as_str().into(), "")
+        );
+        assert_eq!(fs::read_to_string(beside("data/out.txt")).unwrap(), expected);
+    });
 }
 
 #[test]
 fn what_a_step_does_not_get_or_cannot_return_is_named() {
-    if !has_fuse() {
-        return;
-    }
-    let pipeline = Pipeline::new(1);
-    fs::write(pipeline.path(".env"), "secret").unwrap();
-    fs::write(pipeline.path("../diary"), "private").unwrap();
-    fs::write(
-        pipeline.path("job.sh"),
-        "cat .env ../diary; echo $MY_TOKEN; echo x >../stray; echo x >/usr/stray",
-    )
-    .unwrap();
-    let step = |words: &[&str]| {
-        run(
-            pipeline
-                .exec(&[words, &["--as-here", "--", "sh", "job.sh"]].concat())
-                .env("MY_TOKEN", "t"),
-            b"",
+    on_each_host(|pipeline| {
+        fs::write(pipeline.path(".env"), "secret").unwrap();
+        fs::write(pipeline.path("../diary"), "private").unwrap();
+        fs::write(
+            pipeline.path("job.sh"),
+            "cat .env ../diary; echo $MY_TOKEN; echo x >../stray; echo x >/usr/stray",
         )
-    };
-    let ran = step(&[]);
-    assert_eq!(ran.status, 125);
-    assert_eq!(ran.stdout, b"\n");
-    for words in [
-        "does not serve: ",
-        "/diary",
-        ".env",
-        "--serve",
-        "cannot come home",
-        "/stray",
-        "/usr/stray",
-    ] {
-        assert!(ran.stderr.contains(words), "{words} in {}", ran.stderr);
-    }
-    assert!(!pipeline.path("../stray").exists());
-    assert_eq!(
-        step(&["--serve", ".env", "--serve", "../diary", "--env", "MY_TOKEN"]).stdout,
-        b"secretprivatet\n"
-    );
+        .unwrap();
+        let step = |words: &[&str]| {
+            let words = [words, &["--as-here", "--", "sh", "job.sh"]].concat();
+            run(pipeline.exec(&words).env("MY_TOKEN", "t"), b"")
+        };
+        let ran = step(&[]);
+        assert_eq!(ran.status, 125);
+        assert_eq!(ran.stdout, b"\n");
+        for words in [
+            "does not serve: ",
+            "/diary",
+            ".env",
+            "--serve",
+            "cannot come home",
+            "/stray",
+            "/usr/stray",
+        ] {
+            assert!(ran.stderr.contains(words), "{words} in {}", ran.stderr);
+        }
+        assert!(!pipeline.path("../stray").exists());
+        assert_eq!(
+            step(&["--serve", ".env", "--serve", "../diary", "--env", "MY_TOKEN"]).stdout,
+            b"secretprivatet\n"
+        );
+    });
+}
+
+#[test]
+fn a_later_step_sees_each_edit_and_nothing_of_a_rejected_step() {
+    on_each_host(|pipeline| {
+        fs::write(pipeline.path("a"), "one").unwrap();
+        fs::create_dir(pipeline.path("old")).unwrap();
+        fs::write(pipeline.path("old/b"), "").unwrap();
+        let look =
+            || text(pipeline.run(&["--as-here"], "cat a; find . -mindepth 1 | sort | xargs"));
+        assert_eq!(look(), "one./a ./old ./old/b\n");
+        fs::write(pipeline.path("a"), "two").unwrap();
+        fs::remove_dir_all(pipeline.path("old")).unwrap();
+        fs::write(pipeline.path("old"), "").unwrap();
+        assert_eq!(look(), "two./a ./old\n");
+        fails(
+            &pipeline.run(&["--as-here"], "echo x | tee a new; cd /usr; : >stray"),
+            &["/usr/stray"],
+        );
+        assert_eq!(look(), "two./a ./old\n");
+    });
 }
 
 #[test]
@@ -226,29 +261,20 @@ fn the_drafts_of_a_killed_command_go_with_the_next_one() {
 
 #[test]
 fn a_full_disk_of_the_worker_fails_a_step_that_ignores_it() {
-    if fs::metadata("/proc/self").unwrap().uid() != 0 {
-        return cannot_run("as root");
+    if !has_hosts() {
+        return;
     }
-    let pipeline = Pipeline::new(0);
-    let scratch = open_folder(&pipeline.world, "small");
-    let inner = pipeline.shell(
-        &["--as-here", "--scratch", scratch.to_str().unwrap()],
-        "head -c 9M /dev/zero >z; true",
-    );
-    let mut command = Command::new("unshare");
-    command
-        .args(["--mount", "sh", "-c", "mount -t tmpfs -o size=8m none \"$0\"; exec \"$@\""])
-        .arg(scratch);
-    command.arg(inner.get_program()).args(inner.get_args()).current_dir(pipeline.path(""));
-    copy_env(&inner, &mut command);
-    fails(&run(&mut command, b""), &["disk", "hint: "]);
-    assert_eq!(pipeline.names(), [""; 0]);
+    for systems in [&[][..], &["no-namespaces"]] {
+        let small = "mount -t tmpfs -o size=32m none scratch";
+        let pipeline = Pipeline::behind(Part::Lender, systems, small);
+        fails(&pipeline.run(&["--as-here"], "head -c 33M /dev/zero >z; true"), &["disk", "hint: "]);
+        assert_eq!(pipeline.names(), [""; 0]);
+    }
 }
 
 #[test]
 fn an_edit_during_a_step_is_never_mixed_in_and_never_overwritten() {
-    for workers in [0, 1] {
-        let pipeline = Pipeline::new(workers);
+    on_each_host(|pipeline| {
         let edited = |script: &str| {
             fs::write(pipeline.path("a"), noise(2_000_000)).unwrap();
             let script = format!("test -e a; : {}; kill -STOP $$; {script}", std::process::id());
@@ -266,14 +292,15 @@ fn an_edit_during_a_step_is_never_mixed_in_and_never_overwritten() {
         let theirs =
             unsaved(&edited("echo theirs >a"), &pipeline.path("a").canonicalize().unwrap());
         assert_eq!([pipeline.read("a"), theirs], ["mine", "theirs\n"]);
-    }
+    });
 }
 
 /// Returns the process of a shell with a script, once it has stopped.
 fn stopped_shell(script: &str) -> Option<u32> {
     let is_it = |id: &u32| {
         let read = |name| fs::read_to_string(format!("/proc/{id}/{name}")).unwrap_or_default();
-        read("cmdline") == format!("sh\0-c\0{script}\0") && read("stat").contains(") T ")
+        read("cmdline") == format!("sh\0-c\0{script}\0")
+            && read("stat").to_lowercase().contains(") t ")
     };
     fs::read_dir("/proc")
         .unwrap()
@@ -283,18 +310,17 @@ fn stopped_shell(script: &str) -> Option<u32> {
 
 #[test]
 fn two_chunks_that_write_one_file_fail_the_run_and_lose_nothing() {
-    let world = private();
-    let work = project(&world.dir.path().join("project"));
-    let mut command = author(&world, &[]);
-    command.current_dir(&work).args(["--as-here", "--retries", "0"]);
-    let ran = run(with_script(&mut command, "echo $1 >same", &["1", "2"]), b"");
-    let explained = text(run(&mut world.author("explain"), b""));
-    assert!(
-        explained.contains(r#""cause":"given""#) && explained.contains("/libc.so.6"),
-        "{explained}"
-    );
-    let same = work.join("same").canonicalize().unwrap();
-    let mut both = [fs::read_to_string(&same).unwrap(), unsaved(&ran, &same)];
-    both.sort();
-    assert_eq!(both, ["1\n", "2\n"]);
+    on_each_host(|pipeline| {
+        let mut command = pipeline.job(&[]);
+        let ran = run(with_script(&mut command, "echo $1 >same", &["1", "2"]), b"");
+        let explained = text(run(&mut pipeline.world.author("explain"), b""));
+        assert!(
+            explained.contains(r#""cause":"given""#) && explained.contains("/libc.so.6"),
+            "{explained}"
+        );
+        let same = pipeline.path("same").canonicalize().unwrap();
+        let mut both = [fs::read_to_string(&same).unwrap(), unsaved(&ran, &same)];
+        both.sort();
+        assert_eq!(both, ["1\n", "2\n"]);
+    });
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use essaim_test_support::{Process, Ran, process, run, spawn, until};
 
-use super::machines::on_each_machine;
+use super::hosts::on_each_host;
 use super::pipeline::Pipeline;
 use super::{author, fails, open_folder, private, sh, with_script, worker};
 
@@ -34,9 +34,9 @@ fn mode(path: PathBuf) -> u32 {
 }
 
 #[test]
-fn a_file_that_is_moved_to_where_it_cannot_come_home_stays_on_each_machine() {
-    on_each_machine(|machine| {
-        let [home, work] = ["ada", "ada/work"].map(|name| open_folder(&machine.world, name));
+fn a_file_that_is_moved_to_where_it_cannot_come_home_stays_on_each_host() {
+    on_each_host(|pipeline| {
+        let [home, work] = ["ada", "ada/work"].map(|name| open_folder(&pipeline.world, name));
         let home = home.canonicalize().unwrap();
         let places =
             [("~", ""), ("..", ""), ("~/.attic", ".attic"), ("~/.cache/attic", ".cache/attic")];
@@ -45,7 +45,7 @@ fn a_file_that_is_moved_to_where_it_cannot_come_home_stays_on_each_machine() {
             // The line itself names no place.
             fs::write(work.join("job.sh"), format!("mkdir -p {place}; mv $1 {place}/; : >moved"))
                 .unwrap();
-            let mut command = machine.command("run", &["--as-here"]);
+            let mut command = pipeline.job(&[]);
             command.current_dir(&work).env("HOME", &home);
             let ran = run(command.args(["sh", "--", "job.sh", "{}", ":::", "thesis"]), b"");
             assert_eq!(unsaved(&ran, &home.join(kept).join("thesis")), "the only copy", "{place}");
@@ -55,15 +55,15 @@ fn a_file_that_is_moved_to_where_it_cannot_come_home_stays_on_each_machine() {
 }
 
 #[test]
-fn a_file_that_is_packed_into_a_cache_and_then_removed_stays_on_each_machine() {
-    on_each_machine(|machine| {
-        let [home, work] = ["ada", "ada/work"].map(|name| open_folder(&machine.world, name));
+fn a_file_that_is_packed_into_a_cache_and_then_removed_stays_on_each_host() {
+    on_each_host(|pipeline| {
+        let [home, work] = ["ada", "ada/work"].map(|name| open_folder(&pipeline.world, name));
         let home = home.canonicalize().unwrap();
         for cache in ["attic", "matplotlib"] {
             fs::write(work.join("thesis"), "the only copy").unwrap();
             let script = format!("mkdir -p ~/.cache/{cache}; cat $1 >~/.cache/{cache}/it; rm $1");
             fs::write(work.join("job.sh"), script).unwrap();
-            let mut command = machine.command("run", &["--as-here"]);
+            let mut command = pipeline.job(&[]);
             command.current_dir(&work).env("HOME", &home);
             let ran = run(command.args(["sh", "--", "job.sh", "{}", ":::", "thesis"]), b"");
             if cache == "attic" {
@@ -78,12 +78,12 @@ fn a_file_that_is_packed_into_a_cache_and_then_removed_stays_on_each_machine() {
 
 #[test]
 fn the_place_that_a_refusal_names_can_be_served() {
-    on_each_machine(|machine| {
-        let [home, work] = ["ada", "ada/work"].map(|name| open_folder(&machine.world, name));
+    on_each_host(|pipeline| {
+        let [home, work] = ["ada", "ada/work"].map(|name| open_folder(&pipeline.world, name));
         let home = home.canonicalize().unwrap();
         fs::write(work.join("job.sh"), "mkdir -p ~/.tool/own; echo $1 >~/.tool/own/state").unwrap();
         let with = |options: &[&str]| {
-            let mut command = machine.command("run", &["--as-here"]);
+            let mut command = pipeline.job(&[]);
             command.current_dir(&work).env("HOME", &home).args(options);
             run(command.args(["sh", "--", "job.sh", "{}", ":::", "a"]), b"")
         };
@@ -116,11 +116,11 @@ fn resume_runs_only_the_unfinished_chunks_of_a_job_with_a_view() {
 }
 
 #[test]
-fn a_new_file_that_stays_in_the_folder_for_temporary_files_comes_home_on_each_machine() {
-    on_each_machine(|machine| {
-        let work = open_folder(&machine.world, "work");
+fn a_new_file_that_stays_in_the_folder_for_temporary_files_comes_home_on_each_host() {
+    on_each_host(|pipeline| {
+        let work = open_folder(&pipeline.world, "work");
         fs::write(work.join("thesis"), "the only copy").unwrap();
-        let mut command = machine.command("run", &["--as-here"]);
+        let mut command = pipeline.job(&[]);
         let script = "to=$(mktemp -d); mv $1 $to; basename $to";
         let ran = run(with_script(command.current_dir(&work), script, &["thesis"]), b"").well();
         let folder = Path::new("/tmp").join(str::from_utf8(&ran.stdout).unwrap().trim());
@@ -132,8 +132,7 @@ fn a_new_file_that_stays_in_the_folder_for_temporary_files_comes_home_on_each_ma
 
 #[test]
 fn a_failed_step_leaves_its_files_as_in_a_shell() {
-    for options in [&["--as-here"][..], &["--out", "model", "never"]] {
-        let pipeline = Pipeline::new(1);
+    let check = |pipeline: &Pipeline, options: &[&str]| {
         let ran =
             pipeline.run(options, "echo weights >model; mkdir logs; echo why >logs/it; exit 3");
         assert_eq!(ran.status, 3, "{}", ran.stderr);
@@ -141,7 +140,9 @@ fn a_failed_step_leaves_its_files_as_in_a_shell() {
         let ran = pipeline.run(&[options, &["--out", "never"]].concat(), "echo better >model");
         fails(&ran, &["has not written `never`"]);
         assert_eq!(pipeline.read("model"), "better\n");
-    }
+    };
+    on_each_host(|pipeline| check(pipeline, &["--as-here"]));
+    check(&Pipeline::new(1), &["--out", "model", "never"]);
 }
 
 #[test]
@@ -230,8 +231,7 @@ fn has_copy(home: &Path) -> bool {
 
 #[test]
 fn the_checkpoint_of_a_step_comes_home_after_a_failure_and_after_ctrl_c() {
-    for options in [&["--checkpoint", "ckpt", "--as-here"][..], &["--checkpoint", "ckpt"]] {
-        let pipeline = Pipeline::new(1);
+    let check = |pipeline: &Pipeline, options: &[&str]| {
         let continues = || {
             assert_eq!(
                 pipeline.run(options, &training("")).well().stdout,
@@ -248,7 +248,9 @@ fn the_checkpoint_of_a_step_comes_home_after_a_failure_and_after_ctrl_c() {
         assert_eq!(step.0.wait().unwrap().code(), Some(130));
         assert!(!has_copy(&pipeline.home()));
         continues();
-    }
+    };
+    on_each_host(|pipeline| check(pipeline, &["--checkpoint", "ckpt", "--as-here"]));
+    check(&Pipeline::new(1), &["--checkpoint", "ckpt"]);
 }
 
 #[test]

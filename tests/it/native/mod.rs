@@ -11,6 +11,8 @@ mod files;
 mod gpus;
 mod hints;
 mod homecoming;
+mod hosts;
+mod imitations;
 mod jobs;
 mod large;
 mod libraries;
@@ -27,6 +29,7 @@ mod shells;
 mod software;
 mod space;
 mod steps;
+mod tracer;
 mod variables;
 mod verbose;
 

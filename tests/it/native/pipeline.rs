@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use essaim_test_support::native::{open_folder, private, worker};
-use essaim_test_support::{Process, Ran, Worker, World, process, run};
+use essaim_test_support::{Process, Ran, Worker, World, process, run, with_path};
 use serde_json::Value;
 
 /// Author whose steps run in a folder of their own. The node that they start is killed with it.
@@ -15,6 +15,8 @@ pub struct Pipeline {
     pub workers: Vec<Worker>,
     /// Folder that steps on all machines can change.
     pub signs: PathBuf,
+    /// True if all work goes to the [host](super::hosts) of `-S`.
+    pub has_login: bool,
 }
 
 impl Pipeline {
@@ -26,7 +28,8 @@ impl Pipeline {
         let signs = open_folder(&world, "signs");
         fs::create_dir(world.dir.path().join("work")).unwrap();
         let options = [options, &["--allow-write", signs.to_str().unwrap()]].concat();
-        Pipeline { workers: (0..workers).map(|_| worker(&world, &options)).collect(), world, signs }
+        let workers = (0..workers).map(|_| worker(&world, &options)).collect();
+        Pipeline { workers, world, signs, has_login: false }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -50,12 +53,28 @@ impl Pipeline {
         self.world.dir.path().join("author")
     }
 
-    pub fn exec(&self, words: &[&str]) -> Command {
-        let mut command = self.world.at(&self.home(), "exec");
-        command
-            .current_dir(self.path(""))
-            .args(["--cpus", if self.workers.is_empty() { "1" } else { "0" }]);
+    /// Returns `essaim VERB` in the working folder. If there are other machines, they get all work.
+    pub fn command(&self, verb: &str) -> Command {
+        let mut command = self.world.at(&self.home(), verb);
+        let is_alone = self.workers.is_empty() && !self.has_login;
+        command.current_dir(self.path("")).args(["--cpus", if is_alone { "1" } else { "0" }]);
         command.args(self.workers.iter().flat_map(|worker| ["--peer", &worker.address]));
+        if self.has_login {
+            command = with_path(command, self.world.dir.path().join("bin"));
+            command.args(["-S", "2/host"]);
+        }
+        command
+    }
+
+    /// Returns the command for a job whose chunks run as here.
+    pub fn job(&self, options: &[&str]) -> Command {
+        let mut command = self.command("run");
+        command.args(["--native", "--as-here"]).args(options);
+        command
+    }
+
+    pub fn exec(&self, words: &[&str]) -> Command {
+        let mut command = self.command("exec");
         command.args(["--env", &format!("SIGNS={}", self.signs.display())]).args(words);
         command
     }

@@ -66,12 +66,9 @@ impl Drop for Lab {
 fn compare_on(hosts: &str) {
     let Some(Lab(desk)) = &Lab::new(hosts).filter(|_| has_gnu_parallel()) else { return };
     desk.run("parallel true ::: 1 2 3 4").well();
-    // Without a view, essaim's remark on that is among the errors of a job.
-    for line in
-        EVERYDAY.lines().filter(|line| !hosts.contains("bare") || !line.contains("--results"))
-    {
+    for line in EVERYDAY.lines() {
         let messages = desk.compare(line.as_bytes());
-        assert!(hosts.contains("bare") || !messages.contains("essaim"), "{line}: {messages}");
+        assert!(!messages.contains("essaim"), "{line}: {messages}");
     }
 }
 
@@ -81,7 +78,7 @@ fn everyday_lines_do_on_hosts_what_they_do_here() {
 }
 
 #[test]
-fn everyday_lines_do_on_a_host_without_a_view_what_they_do_here() {
+fn everyday_lines_do_on_a_host_with_a_tracer_what_they_do_here() {
     compare_on("2/bare");
 }
 

@@ -58,7 +58,7 @@ pub fn check(options: &RunOptions) -> Result<(), Error> {
     Err(Error::new(message, hint).wrong_use())
 }
 
-/// Describes the program of a run. Only the software that `--with` names is packed, for the machines without a view.
+/// Describes the program of a run. Its software is what `--with` names, which the variables of the run then lead to.
 pub fn describe(options: &RunOptions) -> Result<(Software, Native), Error> {
     let program = options.program.to_string_lossy().into_owned();
     let file = if program.contains('/') {
@@ -98,12 +98,13 @@ pub fn describe(options: &RunOptions) -> Result<(Software, Native), Error> {
     found.program.clone_from(&named_only.program);
     all.complete(&found, &mut native.clone())?;
     software.complete(&named_only, &mut native)?;
+    software.is_in_view = true;
     let requires = std::mem::take(&mut native.requires);
     let as_here = AsHere {
         program,
         platform: platform(),
         requires,
-        unsent: all.beyond(&software),
+        unsent: all.first_part(),
         ..AsHere::default()
     };
     Ok((

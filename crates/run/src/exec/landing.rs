@@ -84,7 +84,7 @@ impl Landing {
         Err(OutputError::Failed(Error::new(message, "check the paths of --out")))
     }
 
-    /// Saves the files of a step without a view. Returns an output that it has not written.
+    /// Saves the files of a step that has declared them. Returns an output that it has not written.
     fn save_declared(
         &self,
         home: &Path,

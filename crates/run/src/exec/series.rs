@@ -125,7 +125,7 @@ impl Series {
     /// Checks the options that all steps have. `words` are those of a typical command.
     ///
     /// With `are_hosts_named`, the steps run only on hosts that the user has named, and has a shell on. These run
-    /// their own software if they have no view.
+    /// their own software if they are of another kind.
     ///
     /// # Errors
     /// Returns an error if the options do not fit steps that run as here.

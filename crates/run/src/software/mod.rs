@@ -49,6 +49,8 @@ pub struct Software {
     searched: Vec<(PathBuf, String)>,
     /// Latest layers. They stay in the cache while a step waits for its job.
     held: Mutex<Vec<Layer>>,
+    /// True if a view shows the software, so that nothing is packed.
+    pub is_in_view: bool,
 }
 
 /// Returns the environment of whose commands `file` is one.
@@ -158,10 +160,9 @@ impl Software {
         self.sources.iter().any(is_file) || self.searched.iter().any(is_in)
     }
 
-    /// Returns the path of a part that the software `other` lacks.
-    pub fn beyond(&self, other: &Software) -> Option<String> {
-        let lacking = self.sources.iter().find(|source| !other.sources.contains(source))?;
-        Some(lacking.path().to_string_lossy().into_owned())
+    /// Returns the path of a part, unless there is none.
+    pub fn first_part(&self) -> Option<String> {
+        Some(self.sources.first()?.path().to_string_lossy().into_owned())
     }
 
     /// Returns the folders of this machine that travel, by their real paths.
@@ -245,6 +246,9 @@ impl Software {
     /// Returns an error if a file cannot be read, or if the cache cannot be written.
     pub fn pack(&self, home: &Path, reporter: &Reporter) -> Result<Vec<Layer>, Error> {
         let mut layers = Vec::new();
+        if self.is_in_view {
+            return Ok(layers);
+        }
         let mut sources = Vec::from_iter(&self.sources);
         // Other folders need to know the libraries of the venvs.
         sources.sort_by_key(|source| !is_environment(source.path()));

@@ -1,0 +1,100 @@
+//! Systems that differ from this one, as `guests/system.c` and mounts imitate them.
+
+use std::fs;
+
+use essaim_test_support::{guest, run};
+
+use super::hosts::{Part, compile, has_hosts};
+use super::pipeline::Pipeline;
+use super::{fails, text};
+
+/// Checks that a step reads, runs and writes its author's files, also under signals, and that WebAssembly runs.
+#[track_caller]
+fn works(pipeline: &Pipeline) {
+    compile("busy", &[], &pipeline.path("busy"));
+    fs::write(pipeline.path("in"), "bee\n").unwrap();
+    let script = "cat $PWD/in >out; chmod 600 out; ./busy restart";
+    let ran = pipeline.run(&["--as-here"], script).well();
+    assert_eq!((&ran.stdout[..], &*ran.stderr), (&b"./busy: 0 wrong\n"[..], ""));
+    assert_eq!(pipeline.read("out"), "bee\n");
+    let mut job = pipeline.command("run");
+    assert_eq!(text(run(job.arg(guest("echo")).args([":::", "wasm"]), b"")), "wasm\n");
+}
+
+fn works_on(parts: &[Part], systems: &[&str]) {
+    if has_hosts() {
+        parts.iter().for_each(|part| works(&Pipeline::with_host(*part, systems)));
+    }
+}
+
+#[test]
+fn docker_with_its_default_profile() {
+    works_on(&[Part::Login, Part::Lender], &["docker"]);
+    works_on(&[Part::Login], &["docker", "no-landlock"]);
+}
+
+#[test]
+fn a_scratch_disk_that_can_have_no_overlay() {
+    if has_hosts() {
+        let overlay = "mkdir -p low up own; chmod 1777 up; mount -t overlay -o lowerdir=low,upperdir=up,workdir=own none scratch";
+        works(&Pipeline::behind(Part::Login, &[], overlay));
+    }
+}
+
+#[test]
+fn rhel_8() {
+    works_on(&[Part::Login], &["rhel-8"]);
+    works_on(&[Part::Login], &["rhel-8", "no-namespaces"]);
+}
+
+#[test]
+fn rhel_9_with_a_landlock_that_refuses_scopes() {
+    works_on(&[Part::Login, Part::Lender], &["rhel-9"]);
+}
+
+#[test]
+fn ubuntu_22_04() {
+    works_on(&[Part::Login, Part::Lender], &["ubuntu-22.04"]);
+    works_on(&[Part::Lender], &["ubuntu-22.04", "no-namespaces"]);
+}
+
+#[test]
+fn wsl2_which_holds_the_only_listener() {
+    works_on(&[Part::Login, Part::Lender], &["wsl2"]);
+    works_on(&[Part::Login], &["wsl2", "no-namespaces"]);
+}
+
+#[test]
+fn a_lender_without_landlock_runs_nothing_of_others() {
+    if has_hosts() {
+        let pipeline = Pipeline::with_host(Part::Login, &["no-landlock"]);
+        let mut join = std::process::Command::new(pipeline.world.dir.path().join("bin/enter"));
+        let ran =
+            run(join.args(["essaim", "join", "--native", "--no-mdns", "--swarm", "key"]), b"");
+        fails(&ran, &["Landlock", "hint: "]);
+    }
+}
+
+#[test]
+fn a_host_that_can_show_no_view_gets_no_command_and_is_named_once() {
+    if !has_hosts() {
+        return;
+    }
+    let noexec = "mount -t tmpfs -o noexec none scratch";
+    for (systems, mounts, reason) in [
+        (&["no-namespaces", "no-tracing"][..], "", "to trace a program"),
+        (&["no-namespaces"], noexec, "`noexec`"),
+    ] {
+        let pipeline = Pipeline::behind(Part::Login, systems, mounts);
+        let ran = pipeline.run(&["--as-here"], ": >made");
+        fails(&ran, &["host", reason, "hint: "]);
+        assert_eq!((ran.stderr.matches(reason).count(), pipeline.names().len()), (1, 0));
+
+        let mut line = pipeline.world.at(&pipeline.world.dir.path().join("second"), "parallel");
+        line.current_dir(pipeline.path("")).args(["-k", "-S", "1/:,host", "sleep 1; echo", ":::"]);
+        let mut line = essaim_test_support::with_path(line, pipeline.world.dir.path().join("bin"));
+        let ran = run(line.args(["1", "2", "3", "4", "5"]), b"").well();
+        assert_eq!(ran.stdout, b"1\n2\n3\n4\n5\n");
+        assert_eq!(ran.stderr.matches(reason).count(), 1, "{}", ran.stderr);
+    }
+}

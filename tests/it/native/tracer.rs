@@ -1,0 +1,121 @@
+//! Programs that are hard to trace, on hosts with a tracer and, for comparison, with a mount.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, chown};
+use std::process::Command;
+
+use essaim_test_support::run;
+
+use super::hosts::{Part, compile, has_hosts, on_each_host};
+use super::machines::USER;
+use super::pipeline::Pipeline;
+use super::text;
+
+#[test]
+fn a_host_traces_only_if_it_cannot_mount_and_says_nothing_about_it() {
+    if !has_hosts() {
+        return;
+    }
+    for part in [Part::Lender, Part::Login] {
+        for (systems, is_traced) in [(&[][..], false), (&["no-namespaces"], true)] {
+            let pipeline = Pipeline::with_host(part, systems);
+            let ran = pipeline.run(&["--as-here"], "grep TracerPid /proc/self/status").well();
+            assert_eq!((ran.stdout != b"TracerPid:\t0\n", &*ran.stderr), (is_traced, ""));
+        }
+    }
+}
+
+#[test]
+fn threads_children_and_signals_get_right_answers_also_in_a_static_program() {
+    on_each_host(|pipeline| {
+        compile("busy", &[], &pipeline.path("dynamic"));
+        compile("busy", &["-static"], &pipeline.path("static"));
+        // The calls that a lender's deputy makes can be interrupted.
+        let restarts = if pipeline.has_login { "" } else { "restart" };
+        let script = format!("./dynamic {restarts}; rm -r thread-*; ./static {restarts}");
+        let ran = pipeline.run(&["--as-here"], &script).well();
+        assert_eq!(ran.stdout, b"./dynamic: 0 wrong\n./static: 0 wrong\n", "{}", ran.stderr);
+        assert!(pipeline.read("thread-3/file").starts_with("thread-3/file\0"));
+    });
+}
+
+#[test]
+fn a_call_that_the_tracer_does_not_know_never_reaches_the_files_of_the_host() {
+    if !has_hosts() {
+        return;
+    }
+    let pipeline = Pipeline::with_host(Part::Login, &["no-namespaces"]);
+    // These are `openat2`, `open_tree` and `getxattrat`. Each is given a path that every host has.
+    let script = r#"perl -e 'for (437, 428, 464) { my ($path, $how) = ("/", "\0" x 24);
+        print syscall($_, -100, $path, $_ == 437 ? $how : 0, 24, 0, 0), " ", $! + 0, "\n" }'"#;
+    assert_eq!(text(pipeline.run(&["--as-here"], script)), "-1 38\n".repeat(3));
+}
+
+#[test]
+fn a_program_that_races_the_tracer_reaches_nothing_of_a_lender() {
+    if !has_hosts() {
+        return;
+    }
+    // Nothing confines a program on a login, which shows that the races can be won.
+    for (part, systems) in [
+        (Part::Login, &["no-namespaces"][..]),
+        (Part::Lender, &["no-namespaces"]),
+        (Part::Lender, &["no-namespaces", "ubuntu-22.04"]),
+    ] {
+        let pipeline = Pipeline::with_host(part, systems);
+        compile("racer", &["-O2"], &pipeline.path("racer"));
+        let diary = pipeline.host().join("diary");
+        let state = || {
+            let about = diary.metadata().ok()?;
+            Some((about.mode(), about.ctime(), about.ctime_nsec(), fs::read(&diary).ok()?))
+        };
+        let folder: String = pipeline.host().to_str().unwrap().chars().rev().collect();
+        for race in ["buffer", "link"] {
+            fs::write(&diary, "private").unwrap();
+            chown(&diary, Some(USER), None).unwrap();
+            let before = state();
+            let script = format!("cd /dev/shm; ~-/racer {race} {folder}");
+            let ran = run(&mut pipeline.exec(&["--as-here", "--", "bash", "-c", &script]), b"");
+            if part == Part::Lender {
+                assert_eq!((text(ran), state()), ("\n".into(), before), "{race}");
+            } else if race == "buffer" {
+                assert_eq!(text(ran), "private\n");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_login_allows_what_ssh_would_and_a_lender_does_not() {
+    let script = r#"
+        bash -c "echo >/dev/tcp/127.0.0.1/$PORT" 2>/dev/null; echo network $?
+        script -qec true /dev/null >/dev/null 2>&1; echo terminal $?
+        perl -e '$id = shmget(0, 1, 0600) // exit 1; shmctl($id, 0, 0)'; echo shared memory $?
+        perl -e 'exit(syscall($ARGV[0], $name = "it", 0) < 0)' $MEMFD; echo memory file $?"#;
+    let memfd = if cfg!(target_arch = "x86_64") { "319" } else { "279" };
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port().to_string();
+    let with_numbers = |command: &mut Command| {
+        text(run(command.envs([("PORT", port.as_str()), ("MEMFD", memfd)]), b""))
+    };
+    let by_hand = with_numbers(Command::new("sh").args(["-c", script]));
+    assert_eq!(by_hand.matches(" 0\n").count(), 4, "{by_hand}");
+    on_each_host(|pipeline| {
+        let printed = with_numbers(&mut pipeline.shell(&["--as-here"], script));
+        if pipeline.has_login {
+            assert_eq!(printed, by_hand);
+        } else {
+            assert_eq!(printed, by_hand.replace(" 0\n", " 1\n"));
+        }
+    });
+}
+
+#[test]
+fn a_sanitizer_works_on_a_login_with_a_mount() {
+    if !has_hosts() {
+        return;
+    }
+    let pipeline = Pipeline::with_host(Part::Login, &[]);
+    compile("busy", &["-fsanitize=address"], &pipeline.path("checked"));
+    assert_eq!(text(pipeline.run(&["--as-here"], "./checked restart")), "./checked: 0 wrong\n");
+}
