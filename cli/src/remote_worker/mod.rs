@@ -92,7 +92,7 @@ pub async fn work(
     close_inherited();
     join.native.check_paths()?;
     let ended = || Fail::new("the connection has ended", "");
-    let (home, _lock) = place::take(&started.name).await?.ok_or_else(ended)?;
+    let (home, lock) = place::take(&started.name).await?.ok_or_else(ended)?;
     let folder = home.dir().to_owned();
     let options = NodeOptions {
         home: Some(folder.clone()),
@@ -136,7 +136,8 @@ pub async fn work(
     if !is_kept {
         // A thread that was saving something may have made the folder again.
         sleep(LAST_WRITE).await;
-        let _ = std::fs::remove_dir_all(&folder);
+        drop(lock);
+        place::remove(&folder);
     }
     worked
 }

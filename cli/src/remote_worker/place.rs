@@ -78,6 +78,14 @@ fn clear(folder: &Path) -> bool {
     true
 }
 
+/// Deletes the folder of this worker, which has ended, unless the next login has taken that path already.
+pub fn remove(folder: &Path) {
+    if let Some(_lock) = lock(folder) {
+        // After an error, the next worker tries again.
+        let _ = fs::remove_dir_all(folder);
+    }
+}
+
 /// Kills the worker in a folder if it does not answer, and deletes its remains. No login may ever come for it: most keys serve
 /// only one occasion.
 fn clear_if_hung(folder: &Path) {

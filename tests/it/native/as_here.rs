@@ -15,7 +15,7 @@ use super::homecoming::unsaved;
 use super::hosts::{Part, has_hosts, on_each_host};
 use super::machines::on_each_machine;
 use super::pipeline::Pipeline;
-use super::{logged, text, with_script};
+use super::{logged, long_time, sleeping, text, with_script};
 
 /// Scripts for `sh`, one per line.
 const SCRIPTS: &str = include_str!("as_here.txt");
@@ -149,13 +149,11 @@ fn on_its_authors_machine_a_command_has_the_real_files_and_no_confinement() {
 fn a_chunk_that_has_begun_on_its_authors_machine_is_not_started_again_unasked() {
     let world = private();
     let work = open_folder(&world, "work");
-    for (options, runs) in [(&[][..], 1), (&["--retries", "1"], 2)] {
-        let mut command = author(&world, &[]);
-        command.current_dir(&work).arg("--as-here").args(options);
-        let ran = run(with_script(&mut command, "echo $1 >>log; kill -9 $$", &["a"]), b"");
-        assert_eq!((ran.status, logged(&work).len()), (1, runs), "{}", ran.stderr);
-        fs::remove_file(work.join("log")).unwrap();
-    }
+    let mut command = author(&world, &[]);
+    command.current_dir(&work).arg("--as-here");
+    // Elsewhere, the end of the sandbox process is no fault of the chunk's.
+    let ran = run(with_script(&mut command, "echo $1 >>log; kill -9 $PPID", &["a"]), b"");
+    assert_eq!((ran.status, logged(&work).len()), (1, 1), "{}", ran.stderr);
 }
 
 #[test]
@@ -173,8 +171,11 @@ fn a_step_has_the_paths_and_the_software_of_its_author() {
         }
         fs::set_permissions(beside("tools/bin/tool"), fs::Permissions::from_mode(0o755)).unwrap();
         let script = format!("tool {0}/ref | tee {0}/out.txt", beside("data").display());
-        let path =
-            format!("{}:{}:/usr/bin:/bin", beside("tools/bin").display(), beside("bin").display());
+        let path = format!(
+            "{}:{}:/usr/bin:/bin",
+            beside("tools/bin").display(),
+            beside("client/bin").display()
+        );
         let ran = run(pipeline.shell(&["--as-here"], &script).env("PATH", path), b"").well();
         let expected = format!("table\nref\nindex\n{}\n", beside("work").display());
         assert_eq!(
@@ -277,13 +278,14 @@ fn an_edit_during_a_step_is_never_mixed_in_and_never_overwritten() {
     on_each_host(|pipeline| {
         let edited = |script: &str| {
             fs::write(pipeline.path("a"), noise(2_000_000)).unwrap();
-            let script = format!("test -e a; : {}; kill -STOP $$; {script}", std::process::id());
+            let time = long_time(77);
+            let script = format!("test -e a; sleep {time}; {script}");
             std::thread::scope(|threads| {
                 let mut command = pipeline.shell(&["--as-here"], &script);
                 let step = threads.spawn(move || run(&mut command, b""));
-                until("the step has stopped", || stopped_shell(&script).is_some());
+                until("the step waits", || sleeping(&time).count() == 1);
                 fs::write(pipeline.path("a"), "mine").unwrap();
-                process::signal(stopped_shell(&script).unwrap(), "CONT");
+                sleeping(&time).for_each(|sleeper| _ = process::signal(sleeper, "KILL"));
                 step.join().unwrap()
             })
         };
@@ -293,19 +295,6 @@ fn an_edit_during_a_step_is_never_mixed_in_and_never_overwritten() {
             unsaved(&edited("echo theirs >a"), &pipeline.path("a").canonicalize().unwrap());
         assert_eq!([pipeline.read("a"), theirs], ["mine", "theirs\n"]);
     });
-}
-
-/// Returns the process of a shell with a script, once it has stopped.
-fn stopped_shell(script: &str) -> Option<u32> {
-    let is_it = |id: &u32| {
-        let read = |name| fs::read_to_string(format!("/proc/{id}/{name}")).unwrap_or_default();
-        read("cmdline") == format!("sh\0-c\0{script}\0")
-            && read("stat").to_lowercase().contains(") t ")
-    };
-    fs::read_dir("/proc")
-        .unwrap()
-        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-        .find(is_it)
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use essaim_test_support::{Process, Ran, process, run, spawn, until};
+use essaim_test_support::{Process, Ran, Worker, process, run, spawn, until};
 
 use super::hosts::on_each_host;
 use super::pipeline::Pipeline;
@@ -99,18 +99,20 @@ fn resume_runs_only_the_unfinished_chunks_of_a_job_with_a_view() {
     let world = private();
     let work = open_folder(&world, "work");
     let script = "echo $1 >>$1.log; if [ $1 = b ] && [ ! -e go ]; then sleep 999; fi";
-    let line = |options: &[&str]| {
-        let mut command = author(&world, &[]);
+    let line = |peer: &Worker, options: &[&str]| {
+        let mut command = author(&world, &[peer]);
         command.current_dir(&work).args(["--as-here", "--timeout", "60s"]).args(options);
         with_script(&mut command, script, &["a", "b"]);
         command
     };
-    let (mut job, _events) = spawn(&mut line(&[]));
+    let peer = worker(&world, &[]);
+    let (mut job, _events) = spawn(&mut line(&peer, &[]));
     until("the first chunk has come home", || work.join("a.log").exists());
     process::signal(job.id(), "INT");
     job.wait().unwrap();
+    drop(peer);
     fs::write(work.join("go"), "").unwrap();
-    run(&mut line(&["--resume"]), b"").well();
+    run(&mut line(&worker(&world, &[]), &["--resume"]), b"").well();
     let logs = ["a.log", "b.log"].map(|name| fs::read_to_string(work.join(name)).unwrap());
     assert_eq!(logs, ["a\n", "b\n"]);
 }
@@ -303,20 +305,27 @@ fn an_interrupted_job_continues_with_its_checkpoint() {
     {
         let world = private();
         let work = open_folder(&world, "work");
-        let mut command = author(&world, &[]);
-        command.current_dir(&work).args(["--checkpoint", "ckpt", "--timeout", "60s"]).args(options);
         let script = "mkdir -p ckpt; if cat ckpt/n; then echo 2000 >ckpt/n; else echo 1000 >ckpt/n; sleep 999; fi";
-        let (mut job, _events) = spawn(with_script(&mut command, script, &["a"]));
+        let line = |peer: &Worker| {
+            let mut command = author(&world, &[peer]);
+            command.current_dir(&work).args(["--checkpoint", "ckpt", "--timeout", "60s"]);
+            with_script(command.args(options), script, &["a"]);
+            command
+        };
+        let first = worker(&world, &[]);
+        let (mut job, _events) = spawn(&mut line(&first));
         until("the author has a copy", || has_copy(&world.dir.path().join("author")));
         process::signal(job.id(), "INT");
         job.wait().unwrap();
-        let mut attach = world.author("attach");
-        let again = if is_attached {
-            attach.arg(world.jobs(&world.dir.path().join("author"))[0]["job"].as_str().unwrap())
-        } else {
-            &mut command
-        };
-        assert_eq!(run(again, b"").well().stdout, b"1000\n", "{options:?}");
+        drop(first);
+        let second = worker(&world, &[]);
+        let mut again = line(&second);
+        if is_attached {
+            again = world.author("attach");
+            again.args(["--cpus", "0", "--peer", &second.address]);
+            again.arg(world.jobs(&world.dir.path().join("author"))[0]["job"].as_str().unwrap());
+        }
+        assert_eq!(run(&mut again, b"").well().stdout, b"1000\n", "{options:?}");
         let last = fs::read_to_string(work.join("ckpt/n")).ok();
         assert_eq!(last.as_deref(), (!options.is_empty()).then_some("2000\n"));
     }

@@ -58,7 +58,7 @@ impl Pipeline {
         let mut pipeline = Pipeline::in_world(private(), 0, &[]);
         let folder = pipeline.world.dir.path().to_owned();
         let home = pipeline.host();
-        for name in ["host/bin", "host/scratch", "host/.config/essaim", "bin"] {
+        for name in ["host/bin", "host/scratch", "host/.config/essaim", "client/bin"] {
             fs::create_dir_all(folder.join(name)).unwrap();
         }
         fs::copy(pipeline.world.swarm(), home.join("key")).unwrap();
@@ -78,13 +78,13 @@ impl Pipeline {
                 unshare --mount sh -ec '{mounts}
                 exec {systems}setpriv --reuid={USER} --regid={USER} --clear-groups "$@"' sh "$@""#
         );
-        script(folder.join("bin/enter"), &enter);
+        script(folder.join("client/bin/enter"), &enter);
         let ssh = "#!/bin/sh\nwhile [ \"$1\" != -- ]; do shift; done; exec enter sh -c \"$3\"";
-        script(folder.join("bin/ssh"), ssh);
+        script(folder.join("client/bin/ssh"), ssh);
         fs::set_permissions(pipeline.path(""), fs::Permissions::from_mode(0o700)).unwrap();
         pipeline.has_login = part == Part::Login;
         if part == Part::Lender {
-            let mut join = Command::new(folder.join("bin/enter"));
+            let mut join = Command::new(folder.join("client/bin/enter"));
             join.args(["essaim", "join", "--native", "--no-mdns", "--swarm", "key"]);
             pipeline.workers.push(Worker::start(join));
         }

@@ -6,7 +6,7 @@ use essaim_test_support::{guest, run};
 
 use super::hosts::{Part, compile, has_hosts};
 use super::pipeline::Pipeline;
-use super::{fails, text};
+use super::{fails, text, with_script};
 
 /// Checks that a step reads, runs and writes its author's files, also under signals, and that WebAssembly runs.
 #[track_caller]
@@ -29,7 +29,7 @@ fn works_on(parts: &[Part], systems: &[&str]) {
 
 #[test]
 fn docker_with_its_default_profile() {
-    works_on(&[Part::Login, Part::Lender], &["docker"]);
+    works_on(&[Part::Login], &["docker"]);
     works_on(&[Part::Login], &["docker", "no-landlock"]);
 }
 
@@ -65,13 +65,14 @@ fn wsl2_which_holds_the_only_listener() {
 }
 
 #[test]
-fn a_lender_without_landlock_runs_nothing_of_others() {
-    if has_hosts() {
-        let pipeline = Pipeline::with_host(Part::Login, &["no-landlock"]);
-        let mut join = std::process::Command::new(pipeline.world.dir.path().join("bin/enter"));
-        let ran =
-            run(join.args(["essaim", "join", "--native", "--no-mdns", "--swarm", "key"]), b"");
-        fails(&ran, &["Landlock", "hint: "]);
+fn a_lender_that_cannot_confine_programs_runs_none() {
+    if !has_hosts() {
+        return;
+    }
+    for (system, reason) in [("no-landlock", "Landlock"), ("docker", "container")] {
+        let pipeline = Pipeline::with_host(Part::Lender, &[system]);
+        fails(&pipeline.run(&["--as-here"], ": >made"), &[reason, "name it with -S"]);
+        assert_eq!(pipeline.names(), [""; 0]);
     }
 }
 
@@ -87,13 +88,13 @@ fn a_host_that_can_show_no_view_gets_no_command_and_is_named_once() {
     ] {
         let pipeline = Pipeline::behind(Part::Login, systems, mounts);
         let ran = pipeline.run(&["--as-here"], ": >made");
-        fails(&ran, &["host", reason, "hint: "]);
+        fails(&ran, &[reason, "hint: "]);
         assert_eq!((ran.stderr.matches(reason).count(), pipeline.names().len()), (1, 0));
 
-        let mut line = pipeline.world.at(&pipeline.world.dir.path().join("second"), "parallel");
-        line.current_dir(pipeline.path("")).args(["-k", "-S", "1/:,host", "sleep 1; echo", ":::"]);
-        let mut line = essaim_test_support::with_path(line, pipeline.world.dir.path().join("bin"));
-        let ran = run(line.args(["1", "2", "3", "4", "5"]), b"").well();
+        let mut line = pipeline.command("run");
+        line.args(["--native", "--as-here", "--cpus", "1"]);
+        let values = ["1", "2", "3", "4", "5"];
+        let ran = run(with_script(&mut line, "sleep 1; echo $1", &values), b"").well();
         assert_eq!(ran.stdout, b"1\n2\n3\n4\n5\n");
         assert_eq!(ran.stderr.matches(reason).count(), 1, "{}", ran.stderr);
     }

@@ -60,7 +60,7 @@ impl Pipeline {
         command.current_dir(self.path("")).args(["--cpus", if is_alone { "1" } else { "0" }]);
         command.args(self.workers.iter().flat_map(|worker| ["--peer", &worker.address]));
         if self.has_login {
-            command = with_path(command, self.world.dir.path().join("bin"));
+            command = with_path(command, self.world.dir.path().join("client/bin"));
             command.args(["-S", "2/host"]);
         }
         command

@@ -30,10 +30,7 @@ fn threads_children_and_signals_get_right_answers_also_in_a_static_program() {
     on_each_host(|pipeline| {
         compile("busy", &[], &pipeline.path("dynamic"));
         compile("busy", &["-static"], &pipeline.path("static"));
-        // The calls that a lender's deputy makes can be interrupted.
-        let restarts = if pipeline.has_login { "" } else { "restart" };
-        let script = format!("./dynamic {restarts}; rm -r thread-*; ./static {restarts}");
-        let ran = pipeline.run(&["--as-here"], &script).well();
+        let ran = pipeline.run(&["--as-here"], "./dynamic; rm -r thread-*; ./static").well();
         assert_eq!(ran.stdout, b"./dynamic: 0 wrong\n./static: 0 wrong\n", "{}", ran.stderr);
         assert!(pipeline.read("thread-3/file").starts_with("thread-3/file\0"));
     });

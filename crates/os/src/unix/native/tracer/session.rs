@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::ExitStatus;
 use std::rc::Rc;
 
-use rustix::io::Result;
+use rustix::io::{Errno, Result};
 use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
 
 use super::super::filter::TRANSLATED;
@@ -25,7 +25,21 @@ struct Passed {
     /// Starts of the ranges of the buffer that the call uses.
     taken: Vec<u64>,
     sequel: Sequel,
+    /// Set if the deputy makes the call.
+    held: Option<Held>,
 }
+
+/// Call during which its thread gets no signals. One could interrupt it after the deputy has made it, and its paths would then
+/// lead elsewhere a second time.
+#[derive(Clone, Copy)]
+struct Held {
+    /// Signals that the program has blocked.
+    blocked: u64,
+    translated: [u64; 6],
+}
+
+/// Result by which the kernel marks a call that it is about to begin anew (`ERESTARTSYS`).
+const RESTART: Errno = Errno::from_raw_os_error(512);
 
 pub(super) struct Session<'a> {
     root: &'a TracedRoot,
@@ -158,6 +172,10 @@ impl<'a> Session<'a> {
 
     fn begin_call(&mut self, tracee: Tracee) -> Result<()> {
         let mut registers = tracee.registers()?;
+        if let Some(held) = self.passed.get(&tracee).and_then(|passed| passed.held) {
+            registers.set_arguments(held.translated);
+            return tracee.set_registers(registers).and_then(|()| tracee.resume_to_call());
+        }
         let number = registers.call();
         let given = registers.arguments();
         let mut call = Call {
@@ -174,15 +192,21 @@ impl<'a> Session<'a> {
         let Call { mut arguments, taken, has_stand_in, .. } = call;
         let result = match outcome {
             Ok(Outcome::Passed(sequel)) => {
+                let mut held = None;
                 if self.of_deputy.contains(&number) {
                     arguments[5] = TRANSLATED;
+                    // Only this call may wait for long.
+                    if number != libc::SYS_connect {
+                        let blocked = tracee.swap_blocked_signals(u64::MAX)?;
+                        held = Some(Held { blocked, translated: arguments });
+                    }
                 }
                 if arguments == given && matches!(sequel, Sequel::Nothing) {
                     return tracee.resume(0);
                 }
                 let number =
                     if matches!(sequel, Sequel::Seek(_)) { libc::SYS_lseek } else { number };
-                self.passed.insert(tracee, Passed { arguments: given, taken, sequel });
+                self.passed.insert(tracee, Passed { arguments: given, taken, sequel, held });
                 self.exclusive = has_stand_in.then_some(tracee);
                 registers.set_arguments(arguments);
                 return tracee
@@ -202,20 +226,24 @@ impl<'a> Session<'a> {
     }
 
     fn end_call(&mut self, tracee: Tracee) -> Result<()> {
-        if let Some(Passed { arguments, taken, sequel }) = self.passed.remove(&tracee) {
-            self.ranges.free(&taken);
-            let mut registers = tracee.registers()?;
-            let result = registers.result().and_then(|value| match sequel {
-                Sequel::Seek(len) => Ok(len),
-                Sequel::Address(room) => {
-                    self.addresses.correct(tracee, arguments, room).map(|()| value)
-                }
-                Sequel::Nothing | Sequel::Start(_) => Ok(value),
-            });
-            registers.set_arguments(arguments);
-            registers.set_result(result);
-            tracee.set_registers(registers)?;
+        let Some(passed) = self.passed.remove(&tracee) else { return tracee.resume(0) };
+        let mut registers = tracee.registers()?;
+        let result = registers.result().and_then(|value| match passed.sequel {
+            Sequel::Seek(len) => Ok(len),
+            Sequel::Address(room) => {
+                self.addresses.correct(tracee, passed.arguments, room).map(|()| value)
+            }
+            Sequel::Nothing | Sequel::Start(_) => Ok(value),
+        });
+        registers.set_arguments(passed.arguments);
+        registers.set_result(result);
+        if passed.held.is_some() && result == Err(RESTART) {
+            self.passed.insert(tracee, passed);
+        } else {
+            self.ranges.free(&passed.taken);
+            passed.held.map(|held| tracee.swap_blocked_signals(held.blocked)).transpose()?;
         }
+        tracee.set_registers(registers)?;
         tracee.resume(0)
     }
 
