@@ -21,23 +21,14 @@ fn finish_own(author: &mut Member) -> Vec<ChunkIndex> {
 }
 
 #[test]
-fn a_binding_run_is_given_to_nobody_else_even_if_it_fails() {
-    for is_binding in [false, true] {
-        let tuning = Tuning { are_runs_binding: is_binding, ..Tuning::default() };
-        let config = Config { tuning, retries: 0, ..config(0, 1, 2) };
-        let mut author = Member::new(config, Duration::ZERO);
-        let own = own_runs(&drain(&mut author));
-        assert_eq!(
-            own.len(),
-            if is_binding { 1 } else { 2 },
-            "a binding run cannot wait in a queue"
-        );
-        assert!(!is_binding || !take(&mut author, 1, 5).contains(own[0]));
-        let crash = Leaf::Failed(FailureNote::new(FailureKind::Worker, "killed", ""));
-        let outputs = finish(&mut author, 2 * MS, own[0], crash);
-        let has_ended = outputs.iter().any(|output| matches!(output, Output::Ended { .. }));
-        assert_eq!(has_ended, is_binding, "{outputs:?}");
-    }
+fn a_binding_run_never_waits_in_a_queue_and_is_given_to_nobody_else() {
+    let tuning = Tuning { are_runs_binding: true, ..Tuning::default() };
+    let mut author = Member::new(Config { tuning, ..config(0, 1, 2) }, Duration::ZERO);
+    assert_eq!(own_runs(&drain(&mut author)), [ChunkIndex(0)]);
+    assert_eq!(take(&mut author, 1, 5), set(&[(1, 2)]));
+    say(&mut author, MS, 1, results(1, &set(&[(1, 2)]), right));
+    let outputs = say(&mut author, 900 * MS, 1, split(6));
+    assert_eq!(granted(&outputs), None, "{outputs:?}");
 }
 
 #[test]

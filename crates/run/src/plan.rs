@@ -197,6 +197,8 @@ impl Plan {
             let survey = as_here::survey(words, options)?;
             let survey = crate::Survey { is_elsewhere: options.detach, ..survey };
             let mut run = as_here::begin(home.dir(), id, &survey)?;
+            essaim_view::source::note_script(home.dir(), id, &survey.words)
+                .map_err(|error| not_stored(home.dir(), &error))?;
             if options.detach && !options.dry_run {
                 let words = [&args[..], &options.named].concat();
                 if values > 0 {

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 use std::fs::{self, File};
-use std::io;
-use std::path::{Path, PathBuf};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf, absolute};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::SystemTime;
 
@@ -13,6 +13,7 @@ use essaim_os::file::{AtOffset, Attributes, Form, has_reliable_times, open_witho
 
 pub use crate::ahead::Memory;
 use crate::journal::{JournaledRun, Log, Record};
+use crate::places::Trail;
 use crate::scope::{Access, Judge};
 use crate::secrets::{START_BYTES, has_secret};
 use crate::seen::Seen;
@@ -66,6 +67,24 @@ type Version = (RawPath, Attributes);
 
 fn versions(home: &Path, run: BlobId) -> Log<Version> {
     Log::named(home, &format!("{run}.versions"))
+}
+
+/// Lets the run `id` count as having got its script, which is the first text file among the `words` of its command. Nothing
+/// notes what a chunk reads on the author's machine.
+///
+/// # Errors
+/// Returns an error if the home cannot be written.
+pub fn note_script(home: &Path, id: BlobId, words: &[String]) -> io::Result<()> {
+    let is_text = |path: &&String| {
+        let mut head = Vec::new();
+        let read = |file: File| file.take(START_BYTES as u64).read_to_end(&mut head);
+        Path::new(path).is_file() && File::open(path).and_then(read).is_ok() && !head.contains(&0)
+    };
+    let trail = words.iter().find(is_text).and_then(|word| Trail::of(&absolute(word).ok()?));
+    let paths = trail.into_iter().flat_map(|trail| trail.passed.into_iter().chain([trail.end]));
+    let version = |path: PathBuf| Some(((&path).into(), Attributes::at(&path)?));
+    let is_file_or_link = |(_, found): &Version| found.form != Form::Folder;
+    versions(home, id).append(&Vec::from_iter(paths.filter_map(version).filter(is_file_or_link)))
 }
 
 /// Returns a file that a job of the run `id` has got, and that has changed since, other than by the job's own chunks.

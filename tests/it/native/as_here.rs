@@ -244,6 +244,22 @@ fn a_later_step_sees_each_edit_and_nothing_of_a_rejected_step() {
 }
 
 #[test]
+fn what_a_step_appends_is_added_to_the_file_as_it_is_now() {
+    on_each_host(|pipeline| {
+        fs::write(pipeline.path("log"), "first\n").unwrap();
+        let time = long_time(78);
+        let mut step =
+            pipeline.shell(&["--as-here"], &format!("echo theirs >>log; sleep {time}; :"));
+        let mut step = Process(step.spawn().unwrap());
+        until("the step waits", || sleeping(&time).count() == 1);
+        fs::write(pipeline.path("log"), "first\nmine\n").unwrap();
+        sleeping(&time).for_each(|sleeper| _ = process::signal(sleeper, "KILL"));
+        assert!(step.0.wait().unwrap().success());
+        assert_eq!(pipeline.read("log"), "first\nmine\ntheirs\n");
+    });
+}
+
+#[test]
 fn the_drafts_of_a_killed_command_go_with_the_next_one() {
     let pipeline = Pipeline::new(1);
     pipeline.run(&["--as-here"], "true").well();

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use essaim_test_support::{guest, run};
+use essaim_test_support::{guest, run, with_path};
 
 use super::hosts::{Part, compile, has_hosts};
 use super::pipeline::Pipeline;
@@ -91,8 +91,9 @@ fn a_host_that_can_show_no_view_gets_no_command_and_is_named_once() {
         fails(&ran, &[reason, "hint: "]);
         assert_eq!((ran.stderr.matches(reason).count(), pipeline.names().len()), (1, 0));
 
-        let mut line = pipeline.command("run");
-        line.args(["--native", "--as-here", "--cpus", "1"]);
+        let line = pipeline.world.at(&pipeline.home(), "run");
+        let mut line = with_path(line, pipeline.world.dir.path().join("client/bin"));
+        line.current_dir(pipeline.path("")).args(["--native", "--as-here", "-S", "1/:,host"]);
         let values = ["1", "2", "3", "4", "5"];
         let ran = run(with_script(&mut line, "sleep 1; echo $1", &values), b"").well();
         assert_eq!(ran.stdout, b"1\n2\n3\n4\n5\n");

@@ -125,6 +125,7 @@ impl Stage {
         site: &Site,
         setting: &Setting,
         job: &ProgramSpec,
+        is_step: bool,
         devices: &[PathBuf],
     ) -> io::Result<Room<'_>> {
         let Site { rules, commands, .. } = site;
@@ -144,12 +145,7 @@ impl Stage {
             machine.prepare(&upper, setting, &|path| Attributes::at(&below(&lower, path)))?;
         system::hand_over(&files)?;
         let devices = devices.iter().chain(allowed_devices(rules)).cloned().collect();
-        let rules = Rules {
-            temporary,
-            devices,
-            notes_appends: job.program.step().is_some(),
-            ..rules.clone()
-        };
+        let rules = Rules { temporary, devices, notes_appends: is_step, ..rules.clone() };
         let overlay = Overlay { lower: lower.clone(), upper, spare, shown };
         let lower = File::open(lower)?;
         let files = File::open(files)?;

@@ -155,7 +155,7 @@ impl Visit<'_> {
         let began = self.now().map_err(|error| unprepared(&error))?;
         let room = self
             .stage
-            .enter(site, self.setting, &job, &devices)
+            .enter(site, self.setting, &job, chunk.step.is_some(), &devices)
             .map_err(|error| unprepared(&error))?;
         let is_real = matches!(room, Room::Real(_));
         let not_started = |error| ending::not_started(self.program(), &error);
