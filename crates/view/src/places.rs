@@ -61,9 +61,10 @@ const PROBED: [&str; 4] = ["/run", "/var/run", "/var/cache", "/var/lock"];
 /// Folder in one of them that has the user's disks.
 pub const MEDIA: &str = "/run/media";
 /// Entries of the home folder that programs look for without need.
-const PROBED_AT_HOME: [&str; 9] = [
+const PROBED_AT_HOME: [&str; 10] = [
     ".local/state",
     ".cache",
+    ".npm",
     ".inputrc",
     ".terminfo",
     ".Xauthority",

@@ -77,6 +77,21 @@ fn a_file_that_is_packed_into_a_cache_and_then_removed_stays_on_each_host() {
 }
 
 #[test]
+fn the_logs_of_npm_stay_on_the_host() {
+    on_each_host(|pipeline| {
+        let home = open_folder(&pipeline.world, "ada");
+        fs::write(
+            pipeline.path("job.sh"),
+            "mkdir -p ~/.npm/_logs; echo x | tee out ~/.npm/_logs/1",
+        )
+        .unwrap();
+        let ran = run(pipeline.shell(&["--as-here"], "sh job.sh").env("HOME", &home), b"").well();
+        assert_eq!((&*pipeline.read("out"), &*ran.stderr), ("x\n", ""));
+        assert!(!home.join(".npm").exists());
+    });
+}
+
+#[test]
 fn the_place_that_a_refusal_names_can_be_served() {
     on_each_host(|pipeline| {
         let [home, work] = ["ada", "ada/work"].map(|name| open_folder(&pipeline.world, name));

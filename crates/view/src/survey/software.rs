@@ -40,7 +40,7 @@ const SEARCHED: [&str; 24] = [
 /// Variables with the path of a command.
 const PROGRAMS: [&str; 2] = ["CONDA_EXE", "MAMBA_EXE"];
 /// Software and data for it in the home folder.
-const AT_HOME: [&str; 16] = [
+const AT_HOME: [&str; 17] = [
     ".local/lib",
     ".local/pipx",
     ".local/share/pipx",
@@ -51,6 +51,7 @@ const AT_HOME: [&str; 16] = [
     ".config/fontconfig",
     ".conda/envs",
     ".conda/environments.txt",
+    ".npm/_npx",
     ".rustup",
     ".julia/packages",
     ".texlive",
