@@ -77,9 +77,10 @@ pub static TABLE: &[Row] = rows! {
     "checkpoint": Texts "PATH" [fits: |job| job.is_native], path => |run, path| run.checkpoint.push(path);
     /// Use your files and software, and bring changes home
     ///
-    /// Each chunk starts in your working folder, with your shell's variables. It can read your
-    /// project, the paths that the command names, and your software, but no keys or tokens. Its
-    /// changes in the project and at those paths come home, all or none.
+    /// Each chunk starts in your working folder, with your shell's variables. On this machine, it
+    /// has the real files. Elsewhere, it can read your project, the paths that the command names,
+    /// and your software, but no keys or tokens. Its changes in the project and at those paths
+    /// come home, all or none.
     "as-here": Switch [fits: |job| job.is_native,
         excludes: &["per-file", "data", "out-file", "collect", "return", "trc", "log", "cache"]],
         switch => |run, on| run.is_as_here = on;

@@ -1,1 +1,0 @@
-essaim-options: "--with bwa --with samtools --with bcftools"
