@@ -183,6 +183,10 @@ fn a_step_has_the_paths_and_the_software_of_its_author() {
             (expected.as_str().into(), "")
         );
         assert_eq!(fs::read_to_string(beside("data/out.txt")).unwrap(), expected);
+        for tool in ["~/tools/bin/tool", "$HOME/tools/bin/tool"] {
+            let mut step = pipeline.shell(&["--as-here"], &format!("{tool} ~/data/ref"));
+            assert_eq!(text(run(step.env("HOME", beside("")), b"")), expected);
+        }
     });
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use super::words::with_variables;
 use super::{Survey, grants, is_too_wide};
 use crate::places::{self, Trail};
 use crate::scope::{Grant, Role};
@@ -119,7 +120,10 @@ pub(super) fn of(survey: &Survey, home: &Path) -> Vec<Grant> {
 fn commands(survey: &Survey, path: &[PathBuf]) -> Vec<PathBuf> {
     const MOST: usize = 64;
     let is_separator = |letter: char| letter.is_whitespace() || "'\"`|;&()".contains(letter);
-    let words = survey.words.iter().flat_map(|word| word.split(is_separator));
+    let expand =
+        |word: &String| with_variables(&word.replace("~/", "$HOME/"), |name| survey.variable(name));
+    let expanded: Vec<String> = survey.words.iter().map(expand).collect();
+    let words = expanded.iter().flat_map(|word| word.split(is_separator));
     let words = words.filter(|word| {
         word.starts_with(|first: char| first.is_ascii_alphabetic() || "./".contains(first))
     });

@@ -1,5 +1,6 @@
 //! Paths among the words of a command. A word may be a whole script for a shell.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
@@ -14,7 +15,10 @@ const MATCHES: usize = 100_000;
 
 /// Returns all that could be a path in a word, as absolute paths or patterns.
 pub(super) fn paths_in(word: &str, setting: &Setting) -> Vec<PathBuf> {
-    let expanded = with_variables(word, setting);
+    let variable = |name: &str| {
+        setting.variables.iter().find(|(other, _)| other.0 == name).map(|(_, value)| &*value.0)
+    };
+    let expanded = with_variables(word, variable);
     let quoted = ['\'', '"'].into_iter().flat_map(|quote| expanded.split(quote).skip(1).step_by(2));
     let parts = expanded.split(|letter| SEPARATORS.contains(letter));
     // A path may follow an option directly, as in `-I/opt/include`.
@@ -34,17 +38,20 @@ pub(super) fn paths_in(word: &str, setting: &Setting) -> Vec<PathBuf> {
     texts.into_iter().map(absolute).collect()
 }
 
-/// Replaces `$NAME` and `${NAME}` in a script by the values of the run's variables.
-fn with_variables(word: &str, setting: &Setting) -> String {
+/// Replaces `$NAME` and `${NAME}` in a script by the values that `variable` returns.
+pub(super) fn with_variables<'a>(
+    word: &str,
+    variable: impl Fn(&str) -> Option<&'a OsStr>,
+) -> String {
     let mut parts = word.split('$');
     let mut expanded = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let inner = part.trim_start_matches('{');
         let len = inner.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let (name, rest) = inner.split_at(len.unwrap_or(inner.len()));
-        match setting.variables.iter().find(|(other, _)| other.0 == name) {
-            Some((_, value)) => {
-                expanded.extend([&*value.0.to_string_lossy(), rest.trim_start_matches('}')]);
+        match variable(name) {
+            Some(value) => {
+                expanded.extend([&*value.to_string_lossy(), rest.trim_start_matches('}')])
             }
             None => expanded.extend(["$", part]),
         }
