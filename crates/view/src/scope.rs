@@ -26,6 +26,8 @@ pub enum Role {
     Passage,
     /// The path has keys of essaim.
     Secret,
+    /// The run may read the path, which is no software. So no host keeps it afterwards.
+    Private,
 }
 
 /// Path without links, and its role.
@@ -64,6 +66,8 @@ pub struct Scope {
     named: HashSet<PathBuf>,
     served: HashSet<PathBuf>,
     software: HashSet<PathBuf>,
+    /// Those among the paths of `software` that are private.
+    private: HashSet<PathBuf>,
     secrets: HashSet<PathBuf>,
     /// Paths up to the first dot in the names of the named ones.
     stems: HashSet<PathBuf>,
@@ -98,6 +102,10 @@ impl Scope {
             }
             Role::Served => _ = self.served.insert(path),
             Role::Software => _ = self.software.insert(path),
+            Role::Private => {
+                self.private.insert(path.clone());
+                self.software.insert(path);
+            }
             Role::Secret => _ = self.secrets.insert(path),
             Role::Passage => {}
         }
@@ -121,6 +129,11 @@ impl Scope {
     /// True if a path is in a folder with software, even one in the project.
     pub fn is_software(&self, path: &Path) -> bool {
         path.ancestors().any(|folder| self.software.contains(folder))
+    }
+
+    /// True if a path is in a [private](Role::Private) one.
+    pub fn is_private(&self, path: &Path) -> bool {
+        path.ancestors().any(|above| self.private.contains(above))
     }
 
     /// True if the option `--serve` names this very path.

@@ -268,6 +268,9 @@ impl Reply<'_> {
             folder.ends_with("node_modules")
                 || ["pyvenv.cfg", "conda-meta"].iter().any(|mark| folder.join(mark).exists())
         };
+        if self.run.scope.is_private(file) {
+            return false;
+        }
         let is_apart = |folder: &&Path| !self.run.setting.folder.starts_with(folder);
         self.judge.supposed(file, Form::File) != Access::Own
             || file.ancestors().skip(1).take_while(is_apart).any(is_installed)

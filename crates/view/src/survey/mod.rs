@@ -1,5 +1,6 @@
 //! Beginning of a run on the author's machine: finds its project, its software, and the paths that its command names.
 
+mod git;
 mod software;
 mod variables;
 mod words;
@@ -17,6 +18,18 @@ use crate::places::{self, Trail};
 use crate::scope::{Grant, Role};
 use crate::secrets::is_secret_file;
 use crate::wire::{RawPath, Setting};
+
+/// Files that lie at the top of a project.
+const MARKS: [&str; 8] = [
+    "configure",
+    "CMakeLists.txt",
+    "meson.build",
+    "pyproject.toml",
+    "setup.py",
+    "Cargo.toml",
+    "go.mod",
+    "package.json",
+];
 
 /// Command of a run, and its surroundings.
 #[derive(Clone, Debug, Default)]
@@ -67,11 +80,14 @@ impl Survey {
         self.variables.iter().rfind(|(other, _)| other == name).map(|(_, value)| &**value)
     }
 
-    /// Returns the git work tree around the working folder, or else that folder, unless it is too wide.
+    /// Returns the git work tree around the working folder, or else the nearest folder with a mark, or else the working folder.
+    /// None of them may be too wide.
     fn project(&self, home: &Path) -> Option<&Path> {
-        let mut folders = self.folder.ancestors().take_while(|folder| !is_too_wide(folder, home));
-        let innermost = folders.clone().next()?;
-        Some(folders.find(|folder| folder.join(".git").exists()).unwrap_or(innermost))
+        let folders = self.folder.ancestors().take_while(|folder| !is_too_wide(folder, home));
+        let nearest_with = |names: &[&str]| {
+            folders.clone().find(|folder| names.iter().any(|name| folder.join(name).exists()))
+        };
+        nearest_with(&[".git"]).or_else(|| nearest_with(&MARKS)).or(folders.clone().next())
     }
 
     /// Begins the journal of the run `id` in the home folder `of_essaim`.
@@ -98,6 +114,8 @@ impl Survey {
             kinds.into_iter().filter_map(place::of).chain([std::path::absolute(of_essaim)?]);
         all.extend(secrets.flat_map(|folder| grants(&folder, Role::Secret)));
         all.extend(software::of(self, &home));
+        let of_git = git::needed(self, &home, project);
+        all.extend(of_git.iter().flat_map(|path| grants(path, Role::Private)));
         let setting = Setting {
             folder: (&self.folder).into(),
             home: (&home).into(),

@@ -51,7 +51,7 @@ pub(super) fn with_variables<'a>(
         let (name, rest) = inner.split_at(len.unwrap_or(inner.len()));
         match variable(name) {
             Some(value) => {
-                expanded.extend([&*value.to_string_lossy(), rest.trim_start_matches('}')])
+                expanded.extend([&*value.to_string_lossy(), rest.trim_start_matches('}')]);
             }
             None => expanded.extend(["$", part]),
         }

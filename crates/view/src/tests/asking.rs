@@ -5,7 +5,7 @@ use std::fs;
 use essaim_os::file::{Attributes, set_mode};
 
 use super::{Author, read};
-use crate::scope::{Access, Scope};
+use crate::scope::{Access, Judge, Scope};
 use crate::source::Source;
 use crate::wire::{Fact, Question, Refusal, Use};
 
@@ -126,6 +126,55 @@ fn the_home_folder_is_no_project() {
     );
     let (_, source) = author.begin_in("data", &["ls"], &[]);
     assert!(read(&source, &author.path("diary.txt")).is_err());
+}
+
+#[test]
+fn without_git_the_project_is_the_nearest_folder_with_a_mark() {
+    let author = Author::new();
+    fs::create_dir_all(author.path("data/build/deep")).unwrap();
+    fs::write(author.path("package.json"), "").unwrap();
+    let readable = || beyond_usual(&author, &author.begin_in("data/build/deep", &["cc"], &[]).1);
+    assert_eq!(readable(), [""; 0]);
+    fs::write(author.path("data/configure"), "").unwrap();
+    assert_eq!(readable(), ["data/ref.fa", "data/ref.fa.bwt", "data/other.fa"]);
+}
+
+#[test]
+fn the_settings_of_git_are_served_unless_they_have_a_secret() {
+    let author = Author::new();
+    let file = author.path(".gitconfig");
+    for (line, is_served) in [
+        ("autocrlf = input", true),
+        ("signingkey = ~/.ssh/id.pub", true),
+        ("helper = store", true),
+        ("smtpPass = hunter2", false),
+        ("token = 0123456789abcdef", false),
+        ("extraHeader = Authorization: Basic YQ==", false),
+        ("[url \"https://ada:hunter2@example.org\"]", false),
+    ] {
+        fs::write(&file, format!("[user]\n\tname = Ada\n\t{line}\n")).unwrap();
+        assert_eq!(read(&author.begin(&["git"]).1, &file).is_ok(), is_served, "{line}");
+    }
+}
+
+#[test]
+fn a_linked_work_tree_gets_its_repository_only_if_that_names_it() {
+    let author = Author::new();
+    let own = author.path("work/.git/worktrees/data");
+    fs::create_dir_all(&own).unwrap();
+    fs::write(own.join("commondir"), "../..\n").unwrap();
+    fs::write(author.path("data/.git"), format!("gitdir: {}\n", own.display())).unwrap();
+    for (named, is_served) in [("data/.git", true), ("work/.git", false)] {
+        fs::write(own.join("gitdir"), format!("{}\n", author.path(named).display())).unwrap();
+        let (run, source) = author.begin_in("data", &["git"], &[]);
+        let hook = author.path("work/.git/hooks/pre-commit");
+        assert_eq!(read(&source, &hook).is_ok(), is_served);
+        assert!(read(&source, &author.path("work/src/a.txt")).is_err());
+        let facts = source.answer(&Question::Read((&hook).into(), Attributes::at(&hook).unwrap()));
+        let may_stay = |fact: &Fact| matches!(fact, Fact::Software(_));
+        assert!(!facts.is_ok_and(|facts| facts.0.iter().any(may_stay)));
+        assert!(!Judge::new(&run.scope).may_change(&hook, essaim_os::file::Form::File));
+    }
 }
 
 #[test]
