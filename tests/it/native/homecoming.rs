@@ -154,6 +154,10 @@ fn a_failed_step_leaves_its_files_as_in_a_shell() {
             pipeline.run(options, "echo weights >model; mkdir logs; echo why >logs/it; exit 3");
         assert_eq!(ran.status, 3, "{}", ran.stderr);
         assert_eq!(["model", "logs/it"].map(|name| pipeline.read(name)), ["weights\n", "why\n"]);
+        for (end, status) in [("exit 143", 143), ("exit 137", 137), ("kill -9 $$", 137)] {
+            let ran = pipeline.run(options, &format!("echo '{end}' >model; {end}"));
+            assert_eq!((ran.status, pipeline.read("model").trim()), (status, end));
+        }
         let ran = pipeline.run(&[options, &["--out", "never"]].concat(), "echo better >model");
         fails(&ran, &["has not written `never`"]);
         assert_eq!(pipeline.read("model"), "better\n");

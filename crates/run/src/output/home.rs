@@ -151,15 +151,17 @@ impl Home {
     pub fn report_withheld(&mut self, reporter: &Reporter) {
         self.run.refresh();
         let new: Vec<&PathBuf> = self.run.withheld.difference(&self.told).collect();
-        let Some(first) = new.first() else { return };
+        if new.is_empty() {
+            return;
+        }
         let paths = listed(new.iter().map(|path| spelled(path, &self.run.setting.folder)));
         let message = format!(
             "the program has looked for files of yours that essaim does not serve: {paths}"
         );
-        let hint = format!(
-            "if it needs them, and you trust the machines, add `--serve {}`",
-            shell_word(first)
-        );
+        // Nobody should serve the whole home folder.
+        let narrow = new.iter().find(|path| !self.run.scope.home.starts_with(path));
+        let path = narrow.map_or("PATH".into(), |path| shell_word(path));
+        let hint = format!("if it needs them, and you trust the machines, add `--serve {path}`");
         reporter.warn(&Diagnostic::new(message, hint), "not-served");
         self.told.clone_from(&self.run.withheld);
     }

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::process::ExitStatus;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,11 +14,11 @@ use essaim_os::channel::ToParent;
 use essaim_os::file::AtOffset;
 use essaim_os::native::{send_file, was_terminated};
 use essaim_os::process::{describe_end, shell_status};
-use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec, Tail};
+use essaim_wasi::{Chunk, ChunkError, Collector, Output, ProgramSpec, Tail};
 
 use super::host::NativeMachine;
 use super::watch::Streams;
-use super::{TERMINATED, advice};
+use super::{TERMINATED, advice, terminated};
 use crate::error::{Failure, bounded};
 use crate::message::Report;
 use crate::process::child::Message;
@@ -25,10 +26,27 @@ use crate::process::frame;
 
 /// Exit status by which a shell reports a program that it cannot start.
 const NOT_STARTED: i32 = 126;
-/// Exit statuses for SIGKILL and SIGTERM. With these, a step counts as failed, and may run elsewhere.
-const BY_THE_SYSTEM: [i32; 2] = [137, TERMINATED];
+/// Exit status for SIGKILL.
+const KILLED: i32 = 137;
 /// Time in which SIGTERM reaches this process, if it has ended a program and is meant for all.
 const SIGNALS: Duration = Duration::from_millis(200);
+
+/// Result of [`memory_kills`] at the beginning of the running chunk.
+static EARLIER_KILLS: AtomicU64 = AtomicU64::new(0);
+
+/// Returns the number of the processes that this machine's kernel has killed for lack of memory.
+fn memory_kills() -> u64 {
+    let counts = std::fs::read_to_string("/proc/vmstat").unwrap_or_default();
+    counts.lines().find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok()).unwrap_or(0)
+}
+
+/// Forgets what the system has done before a chunk begins.
+pub(super) fn begin(chunk: &Chunk) {
+    was_terminated(Duration::ZERO);
+    if chunk.step.is_some() {
+        EARLIER_KILLS.store(memory_kills(), Ordering::Relaxed);
+    }
+}
 
 /// True if all processes of the worker have got SIGTERM during a chunk, as from Slurm. The program may then have ended
 /// early, with any status.
@@ -84,14 +102,20 @@ pub(super) fn unfinished(path: &str, stderr: String) -> Failure {
     }
 }
 
-/// Returns the status with which a step ends, and adds the remarks on it. Returns `None` if the system has ended the step.
+/// Returns the status with which a step ends, and adds the remarks on it. Returns `None` if this machine has lacked the
+/// memory for the step, which may then run elsewhere. Fails if all processes of the worker have got SIGTERM.
 pub(super) fn of_step(
     job: &ProgramSpec,
     host: &NativeMachine,
     status: ExitStatus,
     streams: &mut Streams,
-) -> Option<u8> {
-    let code = shell_status(status).filter(|code| !BY_THE_SYSTEM.contains(code))?;
+) -> Result<Option<u8>, Failure> {
+    let code = match shell_status(status) {
+        Some(TERMINATED) if was_terminated(SIGNALS) => return Err(terminated()),
+        Some(KILLED) if memory_kills() > EARLIER_KILLS.load(Ordering::Relaxed) => return Ok(None),
+        Some(code) => code,
+        None => return Ok(None),
+    };
     let errors = streams.stderr.text();
     let hint = match code {
         0 => advice::of_refusal(&errors, job, &host.allowance),
@@ -99,7 +123,7 @@ pub(super) fn of_step(
     };
     let death = status.code().is_none().then(|| format!("the program {}", describe_end(status)));
     death.iter().chain(&hint).for_each(|remark| streams.remark(remark));
-    Some(code as u8)
+    Ok(Some(code as u8))
 }
 
 /// Adds bytes in memory to an output.

@@ -137,7 +137,7 @@ impl Runner {
         chunk: &Chunk,
     ) -> io::Result<Option<Result<Output, Failure>>> {
         let file = chunk.file.as_deref().map(archive_path);
-        system::was_terminated(Duration::ZERO);
+        ending::begin(chunk);
         let result = self.run(job, chunk, file.as_deref());
         if result.is_err() {
             system::end_descendants();
@@ -307,7 +307,7 @@ impl Runner {
         let delivery = &Delivery { node: &self.node, ticket, heavy_bytes };
         let is_written = |path: &String| self.scratch.folder.join(archive_path(path)).exists();
         if let Some(step) = chunk.step.as_ref().filter(|_| !serves)
-            && let Some(code) = ending::of_step(&job, &self.commands.host, status, &mut streams)
+            && let Some(code) = ending::of_step(&job, &self.commands.host, status, &mut streams)?
         {
             // The author's side reports a missing output, after all that the step has printed.
             let job = job.to_mut();

@@ -142,7 +142,7 @@ impl Visit<'_> {
         let Visit { site, chunk, .. } = *self;
         let host = &site.commands.host;
         let ticket = chunk.ticket;
-        system::was_terminated(Duration::ZERO);
+        ending::begin(chunk);
         // A program such as ffmpeg takes its standard input for keys that the user presses.
         let input = if has_value_argument(self.job) { &Input::from("") } else { &chunk.input };
         let job = with_slot(self.job, chunk.share.slot);
@@ -227,8 +227,10 @@ impl Visit<'_> {
         if !is_real && free_bytes(room.temporary(self.site)).is_ok_and(|free| free < FULL_BYTES) {
             return Err(Failure::of_disk(&ErrorKind::StorageFull.into()));
         }
-        let code =
-            self.chunk.step.as_ref().and_then(|_| ending::of_step(job, host, status, &mut streams));
+        let code = match self.chunk.step {
+            Some(_) => ending::of_step(job, host, status, &mut streams)?,
+            None => None,
+        };
         let mut search = Search::new(self.setting, began);
         let found = room.search(self.site, &mut search);
         let delivery =
