@@ -108,10 +108,10 @@ impl<'a> Session<'a> {
             waitid(WaitId::All, any).ok()?.filter(|next| !next.exited())?;
         }
         let Some(exclusive) = self.exclusive.take() else {
-            return self.waiting.pop_front().or_else(|| tracee::wait(-1, 0).ok()?);
+            return self.waiting.pop_front().or_else(tracee::next_event);
         };
         loop {
-            let (tracee, event) = tracee::wait(-1, 0).ok()??;
+            let (tracee, event) = tracee::next_event()?;
             if tracee == exclusive {
                 self.root.tree.settle();
                 return Some((tracee, event));

@@ -2,6 +2,7 @@
 //! the numbers of calls.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
 use rustix::io::{Errno, Result};
 
@@ -25,6 +26,8 @@ pub(super) const MACHINE: u16 = if IS_X86 { libc::EM_X86_64 } else { libc::EM_AA
 pub(super) const PATH_BYTES: usize = libc::PATH_MAX as usize;
 /// Length that divides that of a page. A read that stays within such a piece works wholly or not at all.
 const PIECE_BYTES: u64 = 4_096;
+/// Time for which the tracer looks for a further event before it sleeps.
+const AWAKE: Duration = Duration::from_micros(60);
 
 /// Requests whose numbers not every C library has.
 const PTRACE_GETSIGMASK: u32 = 0x420a;
@@ -127,6 +130,19 @@ pub(super) fn wait(of: i32, flags: i32) -> Result<Option<(Tracee, Event)>> {
         _ => Event::Parent,
     };
     Ok((thread != 0).then_some((Tracee(thread as i32), event)))
+}
+
+/// Waits for an event of any thread. Calls come in bursts, and waking an idle core takes longer than serving one. So the tracer
+/// stays awake for a moment, unless another thread needs its core.
+pub(super) fn next_event() -> Option<(Tracee, Event)> {
+    let began = Instant::now();
+    while began.elapsed() < AWAKE {
+        if let Some(next) = wait(-1, libc::WNOHANG).ok()? {
+            return Some(next);
+        }
+        std::thread::yield_now();
+    }
+    wait(-1, 0).ok()?
 }
 
 #[allow(clippy::unnecessary_cast, reason = "the C libraries differ in the type of a request")]
