@@ -40,7 +40,7 @@ pub trait Viewed: Send + Sync {
     fn list(&self, folder: &Path) -> io::Result<Vec<(OsString, Form)>>;
     /// Returns `len` bytes of a file from the offset `at` on, or fewer at its end.
     fn read(&self, file: &Path, at: u64, len: u32) -> io::Result<Vec<u8>>;
-    /// Fetches a file as a read does, and returns the hash of its content, if that is known.
+    /// Returns the hash of the content of a file, if that is known. It may fetch the file as a read does.
     fn digest(&self, file: &Path) -> io::Result<Option<[u8; 32]>>;
 }
 

@@ -1,6 +1,7 @@
 //! Passes the calls of a sandbox process with a tracer to the view in its node. Each message follows its length in four
-//! bytes (little-endian).
+//! bytes (little-endian). A call wakes two threads, so the process first gets all that the node knows already.
 
+use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
@@ -8,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use essaim_jobs::bounds::PATH_BYTES;
+use essaim_jobs::bounds::{self, PATH_BYTES};
 use essaim_jobs::{decode, encode};
 use essaim_os::file::{Attributes, Form};
 use essaim_os::native::Viewed;
@@ -16,13 +17,28 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::locked;
-use crate::wire::{ANSWER_BYTES, RawPath};
+use crate::sight::Window;
+use crate::wire::{ANSWER_BYTES, RawPath, Use};
 
 /// Maximum number of bytes that one call reads.
 pub const PIECE_BYTES: u32 = 1 << 20;
+/// Maximum number of the paths in one call.
+const PATHS: usize = 128;
+
+/// Entry that the node knows without asking the author.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AtHand {
+    pub(crate) path: RawPath,
+    /// Attributes of the entry, unless it is missing.
+    pub(crate) attributes: Option<Attributes>,
+    pub(crate) digest: Option<[u8; 32]>,
+}
 
 #[derive(Serialize, Deserialize)]
 enum Call {
+    AtHand,
+    /// Names those entries at hand that have been used.
+    Used(#[serde(deserialize_with = "bounds::seq::<_, _, PATHS>")] Vec<(RawPath, Use)>),
     Look(RawPath),
     Target(RawPath),
     List(RawPath),
@@ -51,10 +67,15 @@ fn result<T: Serialize>(result: io::Result<T>) -> Vec<u8> {
 }
 
 /// Answers the calls on a connection, until that ends or makes no sense.
-pub fn serve(connection: &File, files: &dyn Viewed) -> io::Result<()> {
+pub fn serve(connection: &File, files: &Window) -> io::Result<()> {
     loop {
         let named = |(name, form): (OsString, Form)| (RawPath::from(&name), form);
-        let answer = match receive(connection, 2 * PATH_BYTES)? {
+        let answer = match receive(connection, 2 * PATHS * PATH_BYTES)? {
+            Call::AtHand => result(Ok(files.sight.at_hand())),
+            Call::Used(used) => {
+                files.sight.note(&used);
+                result(Ok(()))
+            }
             Call::Look(path) => result(files.look(&path)),
             Call::Target(link) => result(files.target(&link).map(|target| RawPath::from(&target))),
             Call::List(folder) => {
@@ -71,15 +92,38 @@ pub fn serve(connection: &File, files: &dyn Viewed) -> io::Result<()> {
 
 /// View at the other end of a connection.
 #[derive(Debug)]
-pub struct Relayed(Mutex<File>);
+pub struct Relayed {
+    connection: Mutex<File>,
+    at_hand: HashMap<OsString, AtHand>,
+    /// Uses of those entries of which the node has not heard.
+    used: Mutex<Vec<(RawPath, Use)>>,
+}
 
 impl Relayed {
-    pub fn new(connection: File) -> Relayed {
-        Relayed(Mutex::new(connection))
+    /// Begins to use a connection that the node serves.
+    pub fn open(connection: File) -> io::Result<Relayed> {
+        let connection = Mutex::new(connection);
+        let mut relayed = Relayed { connection, at_hand: HashMap::new(), used: Mutex::default() };
+        let all: Vec<AtHand> = relayed.call(&Call::AtHand)?;
+        relayed.at_hand = all.into_iter().map(|entry| (entry.path.0.clone(), entry)).collect();
+        Ok(relayed)
+    }
+
+    /// Tells the node which entries were used without a call, so that the author goes on sending them ahead.
+    pub fn report_use(&self) -> io::Result<()> {
+        let used = std::mem::take(&mut *locked(&self.used));
+        used.chunks(PATHS).try_for_each(|some| self.call(&Call::Used(some.to_vec())))
+    }
+
+    /// Returns something of an entry at hand, and notes that use.
+    fn known<T>(&self, path: &Path, how: Use, get: impl Fn(&AtHand) -> Option<T>) -> Option<T> {
+        let found = get(self.at_hand.get(path.as_os_str())?)?;
+        locked(&self.used).push((path.into(), how));
+        Some(found)
     }
 
     fn call<T: DeserializeOwned>(&self, call: &Call) -> io::Result<T> {
-        let connection = locked(&self.0);
+        let connection = locked(&self.connection);
         send(&connection, &encode(call))?;
         let kind = |is_refusal| {
             if is_refusal { io::ErrorKind::PermissionDenied } else { io::ErrorKind::Other }
@@ -91,7 +135,8 @@ impl Relayed {
 
 impl Viewed for Relayed {
     fn look(&self, path: &Path) -> io::Result<Option<Attributes>> {
-        self.call(&Call::Look(path.into()))
+        let known = self.known(path, Use::Look, |entry| Some(entry.attributes));
+        known.map_or_else(|| self.call(&Call::Look(path.into())), Ok)
     }
 
     fn target(&self, link: &Path) -> io::Result<PathBuf> {
@@ -108,6 +153,9 @@ impl Viewed for Relayed {
     }
 
     fn digest(&self, file: &Path) -> io::Result<Option<[u8; 32]>> {
-        self.call(&Call::Digest(file.into()))
+        match self.known(file, Use::Read, |entry| entry.digest) {
+            None => self.call(&Call::Digest(file.into())),
+            known => Ok(known),
+        }
     }
 }

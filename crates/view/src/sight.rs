@@ -15,6 +15,7 @@ use essaim_os::file::{AtOffset, Attributes, Form};
 use essaim_os::native::Viewed;
 
 use crate::locked;
+use crate::relay::AtHand;
 use crate::source::Source;
 use crate::wire::{
     AHEAD, Answer, Content, Fact, Facts, FolderEntry, INQUIRY_BYTES, Question, RawPath, Refusal,
@@ -225,6 +226,13 @@ impl Known {
         Some(order.as_ref()?.iter().filter_map(with_form).collect())
     }
 
+    fn digest(&self, path: &Path, attributes: Attributes) -> Option<[u8; 32]> {
+        match self.contents.get(path)? {
+            (of, Content::Blob(name)) if *of == attributes => Some(name.id.0),
+            _ => None,
+        }
+    }
+
     fn note(&mut self, path: &Path, how: Use) {
         if self.used.len() < AHEAD {
             self.used.insert((path.into(), how));
@@ -263,6 +271,26 @@ impl Sight {
     /// Returns the surroundings in which the commands of the run start.
     pub fn setting(&self) -> Setting {
         locked(&self.known).setting.clone()
+    }
+
+    /// Returns some of the entries that are known, each with the hash of its content if that is known, too.
+    pub(crate) fn at_hand(&self) -> Vec<AtHand> {
+        let known = locked(&self.known);
+        let entries = known.folders.iter().flat_map(|(folder, Folder { entries, .. })| {
+            entries.iter().map(|(name, entry)| (folder.join(name), entry))
+        });
+        let at_hand = |(path, entry): (PathBuf, &Option<FolderEntry>)| {
+            let attributes = entry.as_ref().map(|entry| entry.attributes);
+            let digest = attributes.and_then(|attributes| known.digest(&path, attributes));
+            AtHand { path: (&path).into(), attributes, digest }
+        };
+        entries.take(AHEAD).map(at_hand).collect()
+    }
+
+    /// Notes uses that a sandbox process has made of such entries.
+    pub(crate) fn note(&self, used: &[(RawPath, Use)]) {
+        let mut known = locked(&self.known);
+        used.iter().for_each(|(path, how)| known.note(path, *how));
     }
 
     /// Tells the author what the chunks so far have used, unless it has sent all that ahead.
@@ -399,10 +427,7 @@ impl Sight {
 
     fn digest(&self, reader: &Window, path: &Path) -> Result<Option<[u8; 32]>, Fault> {
         let (attributes, _) = self.open(reader, path)?;
-        Ok(match locked(&self.known).contents.get(path) {
-            Some((of, Content::Blob(name))) if *of == attributes => Some(name.id.0),
-            _ => None,
-        })
+        Ok(locked(&self.known).digest(path, attributes))
     }
 
     fn read(&self, reader: &Window, path: &Path, at: u64, len: u32) -> Result<Vec<u8>, Fault> {

@@ -57,7 +57,7 @@ impl Viewing {
         }
         thread::Builder::new()
             .name("essaim-view".into())
-            .spawn(move || relay::serve(&file, &*window))
+            .spawn(move || relay::serve(&file, &window))
             .map(drop)
     }
 

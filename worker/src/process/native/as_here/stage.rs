@@ -44,7 +44,8 @@ pub(super) struct Traced {
     confined: Confined,
     mirror: Arc<Mirror>,
     /// Way to the view that the next chunk is the first to see.
-    next: RefCell<Option<Relayed>>,
+    next: RefCell<Option<File>>,
+    files: RefCell<Option<Arc<Relayed>>>,
     root: RefCell<TracedRoot>,
 }
 
@@ -99,7 +100,7 @@ impl Stage {
         node: &ToParent,
     ) -> io::Result<()> {
         if let Stage::Mounted(_, mount) = self {
-            drop(mount.take());
+            *mount = None;
         }
         let file = match self {
             Stage::Mounted(_, mount) if is_next => {
@@ -111,7 +112,7 @@ impl Stage {
             }
             Stage::Traced(traced) if is_next => {
                 let (ours, theirs) = system::socket_pair()?;
-                traced.next.replace(Some(Relayed::new(ours)));
+                traced.next.replace(Some(ours));
                 theirs
             }
             _ => return Ok(()),
@@ -186,11 +187,20 @@ impl Traced {
         [&folder, &spare, &prepared].into_iter().try_for_each(fs::create_dir)?;
         let mirror = Arc::new(Mirror::new(folder.clone()));
         let root = TracedRoot { tree: Arc::clone(&mirror) as _, folder, spare, shown: Vec::new() };
-        Ok(Traced { machine, confined, mirror, next: RefCell::default(), root: root.into() })
+        Ok(Traced {
+            machine,
+            confined,
+            mirror,
+            next: RefCell::default(),
+            files: RefCell::default(),
+            root: root.into(),
+        })
     }
 
     fn enter(&self, rules: &Rules, setting: &Setting, job: &ProgramSpec) -> io::Result<()> {
-        if let Some(files) = self.next.take() {
+        if let Some(connection) = self.next.take() {
+            let files = Arc::new(Relayed::open(connection)?);
+            self.files.replace(Some(Arc::clone(&files)));
             let folder = rules.work.join("prepared");
             scratch::empty(&folder)?;
             let Prepared { paths, shown } =
@@ -198,7 +208,7 @@ impl Traced {
             let local = LOCAL.map(|path| (path.into(), path.into()));
             let memory = (rules.temporary.clone(), MEMORY.into());
             self.root.borrow_mut().shown = [memory].into_iter().chain(local).chain(shown).collect();
-            self.mirror.show(Arc::new(files), folder, paths);
+            self.mirror.show(files, folder, paths);
         }
         // The saver of checkpoints uses the mirror's folder itself.
         for path in job.program.checkpoint() {
@@ -265,6 +275,7 @@ impl Room<'_> {
                 search.add_new(Path::new(MEMORY), &files.join("shm"))?;
             }
             Room::Traced(traced) => {
+                traced.files.borrow().iter().try_for_each(|files| files.report_use())?;
                 traced.mirror.search(search)?;
                 search.add_new(Path::new(MEMORY), &site.rules.temporary)?;
             }
