@@ -43,6 +43,9 @@ static void refuse_if(unsigned call, int argument, unsigned bits, int error) {
 
 static void refuse(unsigned call, int error) { refuse_if(call, 0, 0, error); }
 
+// Before Linux 6.4, a process finds its auxiliary vector only in /proc. No older option of the call has this bit.
+static void refuse_auxiliary_vector(void) { refuse_if(SYS_prctl, 0, 1 << 30, EINVAL); }
+
 static void refuse_namespaces(void) {
     refuse(SYS_unshare, EPERM);
     refuse(SYS_setns, EPERM);
@@ -89,11 +92,14 @@ int main(int count, char **words) {
     } else if (!strcmp(name, "no-tracing")) {
         refuse(SYS_ptrace, EPERM);
     } else if (!strcmp(name, "rhel-8")) {
+        refuse_auxiliary_vector();
         filter(BPF_JGE, FIRST_OF_LINUX_5, 0, 0, SECCOMP_RET_ERRNO | ENOSYS);
         refuse_if(SYS_seccomp, 1, SECCOMP_FILTER_FLAG_NEW_LISTENER, EINVAL);
     } else if (!strcmp(name, "rhel-9")) {
+        refuse_auxiliary_vector();
         listen_to(LANDLOCK_CREATE);
     } else if (!strcmp(name, "ubuntu-22.04")) {
+        refuse_auxiliary_vector();
         refuse_if(SYS_seccomp, 1, WAIT_KILLABLE, EINVAL);
         setenv("ESSAIM_FIRST_LANDLOCK", "1", 1);
     } else if (!strcmp(name, "wsl2")) {

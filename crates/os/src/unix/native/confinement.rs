@@ -186,6 +186,8 @@ fn confine(
     isolate: impl FnOnce() -> io::Result<(Rights, Vec<PathBuf>)>,
 ) -> Result<Confined, Box<dyn Error>> {
     keep_files_from_programs();
+    // Before Linux 6.4, the first such call reads a file that this process is about to lose.
+    std::hint::black_box(rustix::param::page_size());
     // If the machine runs out of memory, these processes go first.
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
     limit(Resource::Core, 0)?;
