@@ -378,7 +378,8 @@ mod tests {
         let spec = defaults.fold(JobSpec::new("p"), |spec, row| spec.option(row.name, row.default));
         let [shown, real] = [spec, JobSpec::new("p")].map(|spec| complete("", spec).unwrap());
         // A limit that the user has named is no longer a first guess.
-        let real = RunOptions { limits_output: true, limits_memory: true, ..real };
+        let retries = Some(real.of_job().retries);
+        let real = RunOptions { limits_output: true, limits_memory: true, retries, ..real };
         assert_eq!(format!("{shown:?}"), format!("{real:?}"));
     }
 

@@ -6,7 +6,9 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use essaim_base::private_files;
 use essaim_jobs::JobId;
+use essaim_os::file::sync;
 
 /// Version of the data format of a home folder.
 pub(super) const VERSION: u64 = 2;
@@ -122,4 +124,24 @@ pub(super) fn unless_missing<T: Default>(result: io::Result<T>) -> io::Result<T>
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
         other => other,
     }
+}
+
+/// Moves a file or folder to the folder `lost` of a home, under an unused name.
+pub(super) fn set_aside(home: &Path, path: &Path) -> io::Result<()> {
+    if let Some(name) = path.file_name()
+        && path.exists()
+    {
+        let lost = home.join(LOST);
+        private_files::folder(&lost)?;
+        let mut to = lost.join(name);
+        let mut numbers = 2..;
+        while let Some(number) = numbers.next()
+            && to.exists()
+        {
+            to = lost.join(format!("{}.{number}", name.display()));
+        }
+        fs::rename(path, to)?;
+        sync(&lost)?;
+    }
+    Ok(())
 }

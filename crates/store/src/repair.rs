@@ -12,7 +12,7 @@ use essaim_os::file::{remove_folder, rename, sync};
 
 use super::backup::{Backup, path};
 use super::error::unless_full;
-use super::layout::{JOBS, LOST, OUTPUTS, PAST, STORE, unless_missing};
+use super::layout::{JOBS, LOST, OUTPUTS, PAST, STORE, set_aside, unless_missing};
 use super::rows::{Batch, JobRow};
 use super::{Store, StoreError, database_file, migration};
 
@@ -81,26 +81,6 @@ pub(super) fn set_aside_if_damaged(home: &Path) -> Result<Option<PathBuf>, Store
         Ok(Ok(())) => Ok(None),
         _ => Ok(set_aside(home, &path).map(|()| Some(home.join(LOST)))?),
     }
-}
-
-/// Moves a file or folder to the folder `lost` of a home, under an unused name.
-pub(super) fn set_aside(home: &Path, path: &Path) -> io::Result<()> {
-    if let Some(name) = path.file_name()
-        && path.exists()
-    {
-        let lost = home.join(LOST);
-        private_files::folder(&lost)?;
-        let mut to = lost.join(name);
-        let mut numbers = 2..;
-        while let Some(number) = numbers.next()
-            && to.exists()
-        {
-            to = lost.join(format!("{}.{number}", name.display()));
-        }
-        fs::rename(path, to)?;
-        sync(&lost)?;
-    }
-    Ok(())
 }
 
 /// Creates the missing database of a home from the backups of its jobs. Does nothing if the home

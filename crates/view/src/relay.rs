@@ -17,22 +17,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::locked;
-use crate::sight::Window;
+use crate::sight::{AtHand, Window};
 use crate::wire::{ANSWER_BYTES, RawPath, Use};
 
 /// Maximum number of bytes that one call reads.
 pub const PIECE_BYTES: u32 = 1 << 20;
 /// Maximum number of the paths in one call.
 const PATHS: usize = 128;
-
-/// Entry that the node knows without asking the author.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct AtHand {
-    pub(crate) path: RawPath,
-    /// Attributes of the entry, unless it is missing.
-    pub(crate) attributes: Option<Attributes>,
-    pub(crate) digest: Option<[u8; 32]>,
-}
 
 #[derive(Serialize, Deserialize)]
 enum Call {

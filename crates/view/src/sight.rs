@@ -13,9 +13,9 @@ use bytes::Bytes;
 use essaim_jobs::{BlobRef, printable_line};
 use essaim_os::file::{AtOffset, Attributes, Form};
 use essaim_os::native::Viewed;
+use serde::{Deserialize, Serialize};
 
 use crate::locked;
-use crate::relay::AtHand;
 use crate::source::Source;
 use crate::wire::{
     AHEAD, Answer, Content, Fact, Facts, FolderEntry, INQUIRY_BYTES, Question, RawPath, Refusal,
@@ -242,6 +242,15 @@ impl Known {
 
 fn inline_len(content: &Content) -> usize {
     if let Content::Inline(bytes) = content { bytes.len() } else { 0 }
+}
+
+/// Entry that the node knows without asking the author.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AtHand {
+    pub(crate) path: RawPath,
+    /// Attributes of the entry, unless it is missing.
+    pub(crate) attributes: Option<Attributes>,
+    pub(crate) digest: Option<[u8; 32]>,
 }
 
 /// Facts that a worker has learned about the files of a run.

@@ -203,7 +203,8 @@ fn paired_machines_have_their_key_and_meet_for_a_job_that_one_has_kept() {
         assert_eq!(shown[0]["fingerprint"], job["swarm"]["fingerprint"]);
     }
     let alone = ["--no-mdns", "--listen", "127.0.0.1:0"];
-    let carol = Worker::start(machines.command("carol", &[&["join"], &alone[..]].concat()));
+    let carol =
+        Worker::start(machines.command("carol", &[&["join", "--nice", "0"], &alone[..]].concat()));
     let attach = ["attach", text(&job["job"]), "--cpus", "0", "--peer", &carol.address];
     let ran = machines.run("bob", &[&attach[..], &alone].concat());
     assert!(!ran.stderr.contains("must run now"), "{}", ran.stderr);

@@ -6,8 +6,8 @@
 #include <fcntl.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
+#include <poll.h>
 #include <sched.h>
-#include <signal.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -57,12 +57,13 @@ static void refuse_namespaces(void) {
 // Holds the only listener, in a child. That refuses each set of Landlock's rules that has a scope.
 static void listen_to(unsigned call) {
     int listener = filter(BPF_JEQ, call, 0, 0, SECCOMP_RET_USER_NOTIF);
+    pid_t command = getpid();
     if (fork()) return (void)close(listener);
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
     for (int stream = 0; stream < 3; stream++) close(stream);
-    for (;;) {
+    // The command becomes another user, whose end sends no signal to root.
+    while (getppid() == command) {
         struct seccomp_notif asked = {0};
-        if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &asked)) continue;
+        if (poll(&(struct pollfd){listener, POLLIN, 0}, 1, 200) <= 0 || ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &asked)) continue;
         char path[64];
         uint64_t scope = 0;
         snprintf(path, sizeof path, "/proc/%d/mem", asked.pid);
@@ -72,6 +73,7 @@ static void listen_to(unsigned call) {
         struct seccomp_notif_resp answer = {asked.id, 0, has_scope ? -EINVAL : 0, has_scope ? 0 : SECCOMP_USER_NOTIF_FLAG_CONTINUE};
         ioctl(listener, SECCOMP_IOCTL_NOTIF_SEND, &answer);
     }
+    exit(0);
 }
 
 int main(int count, char **words) {

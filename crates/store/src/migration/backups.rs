@@ -61,7 +61,7 @@ pub(super) fn convert(home: &Path, disk: &mut Disk) -> io::Result<()> {
             None => None,
         };
         let Some(Converted { row, batches: changed }) = converted else {
-            disk.write(|| crate::repair::set_aside(home, &dir))?;
+            disk.write(|| crate::layout::set_aside(home, &dir))?;
             continue;
         };
         let mut text = Backup::Job(Box::new(row), has_cache_key.then(|| lone_key(job))).line();

@@ -18,7 +18,7 @@ use crate::database::{self, CACHE_KEYS, CACHED_JOBS, CACHED_ROWS, FAILURES, JOBS
 use crate::job_outcomes::OUTCOMES;
 use crate::layout::{AUTHOR_KEY, PAST, job_dir};
 use crate::rows::{Batch, CacheKey, CachedJob, JobRow};
-use crate::{Store, StoreError, backup, repair};
+use crate::{Store, StoreError, backup, layout};
 
 /// Database table in which the first release has its cache keys.
 const FIRST_KEYS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("kins");
@@ -224,7 +224,7 @@ impl Conversion<'_> {
     fn set_aside(&mut self, job: JobId, dir: &Path) -> Result<(), StoreError> {
         tracing::warn!(job = %job.short(), "a damaged job moves to the folder `lost` of its home");
         private_files::restrict(dir);
-        Ok(self.disk.write(|| repair::set_aside(self.home, dir))?)
+        Ok(self.disk.write(|| layout::set_aside(self.home, dir))?)
     }
 }
 

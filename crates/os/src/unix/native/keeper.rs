@@ -48,21 +48,11 @@ pub fn in_copy(function: impl FnOnce() -> bool) -> bool {
 
 /// Calls a function in a copy of this process, and returns its result.
 fn in_child(function: impl FnOnce() -> bool) -> bool {
-    match fork() {
+    match tree::fork() {
         Ok(None) => std::process::exit(i32::from(!function())),
         Ok(child) => system::waitpid(child, WaitOptions::empty())
             .is_ok_and(|ended| ended.is_some_and(|(_, status)| status.exit_status() == Some(0))),
         Err(_) => false,
-    }
-}
-
-/// Copies this process. Returns the copy, or `None` in the copy.
-#[allow(unsafe_code, reason = "only a child can be the first process of a namespace")]
-pub(super) fn fork() -> io::Result<Option<Pid>> {
-    // SAFETY: the process has one thread only, so the copy has all that it needs.
-    match unsafe { libc::fork() } {
-        -1 => Err(io::Error::last_os_error()),
-        pid => Ok(Pid::from_raw(pid)),
     }
 }
 
@@ -88,7 +78,7 @@ pub fn keep(folder: &Path, support: Support) -> io::Result<()> {
     let signals = mask(libc::SIG_BLOCK);
     system::set_parent_process_death_signal(Some(END))?;
     system::set_child_subreaper(Some(getpid()))?;
-    let Some(child) = fork()? else {
+    let Some(child) = tree::fork()? else {
         mask(libc::SIG_UNBLOCK);
         // A blocked signal waits for `was_terminated`, even if it is ignored.
         mask_termination(libc::SIG_BLOCK);

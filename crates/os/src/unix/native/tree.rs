@@ -2,10 +2,10 @@
 //! its tree, whatever group or session it begins.
 
 use std::collections::HashSet;
-use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::Duration;
+use std::{fs, io};
 
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
@@ -23,6 +23,16 @@ fn threads(pid: u32) -> impl Iterator<Item = PathBuf> {
         .flatten()
         .flatten()
         .map(|entry| entry.path())
+}
+
+/// Copies this process. Returns the copy, or `None` in the copy.
+#[allow(unsafe_code, reason = "only a child can be the first process of a namespace")]
+pub(super) fn fork() -> io::Result<Option<Pid>> {
+    // SAFETY: the process has one thread only, so the copy has all that it needs.
+    match unsafe { libc::fork() } {
+        -1 => Err(io::Error::last_os_error()),
+        pid => Ok(Pid::from_raw(pid)),
+    }
 }
 
 /// Returns the children of a process.

@@ -11,7 +11,6 @@ use rustix::io::{Errno, Result};
 use rustix::param::page_size;
 
 use super::buffer;
-use super::call::Image;
 use super::tracee::{self, CALL_INSTRUCTION, Event, MACHINE, PATH_BYTES, Registers, Tracee};
 
 /// Beginning of an executable with 64 bits and the little-endian order of bytes.
@@ -23,6 +22,15 @@ const SEGMENT_BYTES: usize = 56;
 const ADDRESSES: u64 = 1 << 56;
 /// Maximum number of the facts that the kernel gives to a program (its auxiliary vector).
 const FACTS: u64 = 64;
+
+/// Program that a process runs.
+#[derive(Debug)]
+pub(super) struct Image {
+    /// Path of its executable, without links.
+    pub(super) program: PathBuf,
+    /// Address of the [buffer](super::buffer).
+    pub(super) buffer: u64,
+}
 
 /// Program that a process is about to become.
 #[derive(Debug)]

@@ -5,15 +5,11 @@
 //! another thread of the program can change a path after the tracer has written it. Where a guard is needed, Landlock confines
 //! both the program and the tracer.
 
-mod answers;
 mod buffer;
 mod call;
 mod calls;
 mod loading;
-mod paths;
-mod programs;
 mod session;
-mod sockets;
 mod tracee;
 
 use std::collections::BTreeSet;
@@ -35,7 +31,7 @@ use self::session::Session;
 use self::tracee::Tracee;
 use super::filter::{self, Calls};
 use super::running::{End, Running};
-use super::{deputy, keeper};
+use super::{deputy, tree};
 use crate::viewing::{Need, Obstacle, TracedRoot};
 
 /// Handle of the thread that traces the programs of this process, one after another.
@@ -65,7 +61,7 @@ pub(super) fn obstacle(scratch: &Path) -> Option<Obstacle> {
         return Some(Obstacle::NoExec);
     }
     let traces = || {
-        let Some(child) = keeper::fork()? else {
+        let Some(child) = tree::fork()? else {
             loop {
                 thread::park();
             }

@@ -13,8 +13,8 @@ use super::super::filter::TRANSLATED;
 use super::super::running::End;
 use super::super::tree::signal;
 use super::buffer::Ranges;
-use super::call::{Call, Image, Outcome, Sequel};
-use super::sockets::Addresses;
+use super::call::{Addresses, Call, Outcome, Sequel};
+use super::loading::Image;
 use super::tracee::{self, Event, Tracee};
 use crate::viewing::TracedRoot;
 

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use rustix::io::{Errno, Result};
 
-use super::call::{Call, Sequel};
-use super::calls::{Follow, Use};
+use super::super::calls::{Follow, Use};
+use super::super::tracee::Tracee;
 use super::paths::errno;
-use super::tracee::Tracee;
+use super::{Call, Sequel};
 
 /// Beginning of the address of a local socket.
 const LOCAL: [u8; 2] = (libc::AF_UNIX as libc::sa_family_t).to_ne_bytes();
@@ -25,7 +25,7 @@ const SOCKETS: usize = 65_536;
 
 /// Paths that a program has given to its sockets.
 #[derive(Debug, Default)]
-pub(super) struct Addresses {
+pub(in super::super) struct Addresses {
     /// Each path, by the one that the kernel has got.
     given: HashMap<Vec<u8>, Vec<u8>>,
     /// Short links to the folders whose places are too long.
@@ -59,7 +59,7 @@ fn header_at(tracee: Tracee, address: u64) -> Result<([u8; HEADER_BYTES], Option
 
 impl Addresses {
     /// Corrects the address that a call with some arguments has returned in a buffer of `room` bytes.
-    pub(super) fn correct(
+    pub(in super::super) fn correct(
         &self,
         tracee: Tracee,
         [_, to, len_at, ..]: [u64; 6],

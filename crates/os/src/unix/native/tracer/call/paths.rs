@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use rustix::io::{Errno, Result};
 
-use super::call::Call;
-use super::calls::Follow;
-use super::tracee::Tracee;
+use super::super::calls::Follow;
+use super::super::tracee::Tracee;
+use super::Call;
 use crate::attributes::Form;
 use crate::viewing::{Found, Original, TracedRoot};
 
@@ -71,7 +71,7 @@ impl TracedRoot {
         self.shown.iter().find_map(|(place, shown)| Some(joined(place, inside(path, shown)?)))
     }
 
-    pub(super) fn place_in_tree(&self, path: &Path) -> PathBuf {
+    pub(in super::super) fn place_in_tree(&self, path: &Path) -> PathBuf {
         joined(&self.folder, path.as_os_str())
     }
 

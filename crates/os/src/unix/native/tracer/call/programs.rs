@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use rustix::fs::{Access, access};
 use rustix::io::{Errno, Result};
 
-use super::call::Call;
-use super::calls::{Follow, Named, Use};
-use super::loading::{Executable, Loaded, Start};
+use super::super::calls::{Follow, Named, Use};
+use super::super::loading::{Executable, Loaded, Start};
+use super::Call;
 use super::paths::{Entry, Resolved, errno};
 use crate::attributes::Form;
 

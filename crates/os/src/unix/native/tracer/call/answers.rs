@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, AtFlags, CWD, Stat, Statx, StatxFlags, accessat, statat, statx};
 use rustix::io::{Errno, Result};
 
-use super::call::{Call, Outcome, Sequel};
-use super::calls::{Follow, Named};
+use super::super::calls::{Follow, Named};
 use super::paths::{Entry, Resolved, errno};
+use super::{Call, Outcome, Sequel};
 use crate::attributes::{Attributes, Form, Moment};
 use crate::viewing::{Identity, Listed};
 

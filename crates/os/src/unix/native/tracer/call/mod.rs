@@ -1,4 +1,9 @@
-//! Call that the filter has stopped. Its paths are replaced by places, or the tracer [answers](super::answers) it.
+//! Call that the filter has stopped. Its paths are replaced by places, or the tracer [answers](answers) it.
+
+mod answers;
+mod paths;
+mod programs;
+mod sockets;
 
 use std::collections::HashMap;
 use std::fs;
@@ -8,22 +13,14 @@ use std::rc::Rc;
 
 use rustix::io::{Errno, Result};
 
+use self::paths::{Entry, Resolved, errno};
 use super::buffer::Ranges;
 use super::calls::{Follow, Form, Named, Use, form_of, uses_of_rename};
-use super::loading::Start;
-use super::paths::{Entry, Resolved, errno};
-use super::sockets::Addresses;
+use super::loading::{Image, Start};
 use super::tracee::Tracee;
 use crate::viewing::{Need, TracedRoot};
 
-/// Program that a process runs.
-#[derive(Debug)]
-pub(super) struct Image {
-    /// Path of its executable, without links.
-    pub(super) program: PathBuf,
-    /// Address of the [buffer](super::buffer).
-    pub(super) buffer: u64,
-}
+pub(super) use self::sockets::Addresses;
 
 /// Call that waits for the tracer.
 pub(super) struct Call<'a> {
