@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use essaim_os::file::lock_holder;
+use essaim_os::file::{NAMES_LOCK_HOLDERS, lock_holder};
 use essaim_os::process::kill_lock_holder;
 use essaim_service::remote::OCCUPIED;
 use serde::Deserialize;
@@ -55,7 +55,7 @@ pub async fn end_if_idle(folder: &Path) -> Result<(), Fail> {
         return Ok(());
     }
     // Linux names the holder of a lock unless that process has ended.
-    let has_ended = cfg!(target_os = "linux") && worker.is_none();
+    let has_ended = NAMES_LOCK_HOLDERS && worker.is_none();
     if has_ended || lock_holder(folder) != worker {
         return Ok(());
     }

@@ -31,10 +31,11 @@ pub mod file {
     };
     pub use crate::common::{AtOffset, FileId, Stamp};
     pub use crate::system::file::{
-        allow_holes, begin_sync, bytes_on_disk, copy_range, free_bytes, has_reliable_times,
-        identify, identify_open, is_device, is_executable, is_of_this_process, is_pipe, is_regular,
-        lock_holder, make_hole, read_within, remove_folder, rename, set_executable, stamp,
-        successor, symlink, sync, sync_open, touched, try_lock, try_lock_shared, unlock,
+        NAMES_LOCK_HOLDERS, allow_holes, begin_sync, bytes_on_disk, copy_range, free_bytes,
+        has_reliable_times, identify, identify_open, is_device, is_executable, is_of_this_process,
+        is_pipe, is_regular, lock_holder, make_hole, read_within, remove_folder, rename,
+        set_executable, stamp, successor, symlink, sync, sync_open, touched, try_lock,
+        try_lock_shared, unlock,
     };
     pub use crate::system::names::{
         IS_LIKE_WORKERS, bytes_of_name, name_of_bytes, quoted, refusal, wildcard_matches,

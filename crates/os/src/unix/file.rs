@@ -275,9 +275,12 @@ pub fn free_bytes(dir: &Path) -> io::Result<u64> {
     Ok(about.f_bavail.saturating_mul(about.f_frsize))
 }
 
+/// True if the system tells which process has locked a file.
+pub const NAMES_LOCK_HOLDERS: bool = cfg!(linux);
+
 /// Returns the ID of the process that has locked a file. Only Linux tells.
 pub fn lock_holder(path: &Path) -> Option<u32> {
-    if cfg!(not(linux)) {
+    if !NAMES_LOCK_HOLDERS {
         return None;
     }
     let inode = fs::metadata(path).ok()?.ino();

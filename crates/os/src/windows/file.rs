@@ -358,6 +358,9 @@ pub fn free_bytes(dir: &Path) -> io::Result<u64> {
     Ok(free)
 }
 
+/// True if the system tells which process has locked a file.
+pub const NAMES_LOCK_HOLDERS: bool = false;
+
 /// Returns `None`: Windows does not tell which process has locked a file.
 pub fn lock_holder(_path: &Path) -> Option<u32> {
     None
