@@ -6,9 +6,8 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use essaim_base::private_files;
 use essaim_jobs::JobId;
-use essaim_os::file::{remove_folder, rename, sync};
+use essaim_os::file::{remove_folder, rename};
 
 use super::backup::{Backup, path};
 use super::error::unless_full;

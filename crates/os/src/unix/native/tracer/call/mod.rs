@@ -100,7 +100,7 @@ impl Call<'_> {
     }
 
     /// Writes bytes into the thread's buffer, and returns their address there.
-    pub(super) fn put(&mut self, bytes: &[u8]) -> Result<u64> {
+    fn put(&mut self, bytes: &[u8]) -> Result<u64> {
         let start = self.ranges.take(bytes.len())?;
         self.taken.push(start);
         let address = self.images.get(&self.tracee).ok_or(Errno::SRCH)?.buffer + start;
@@ -108,17 +108,17 @@ impl Call<'_> {
     }
 
     /// Works as [`Call::put`] does, and adds a zero byte.
-    pub(super) fn put_text(&mut self, text: &[u8]) -> Result<u64> {
+    fn put_text(&mut self, text: &[u8]) -> Result<u64> {
         self.put(&[text, &[0]].concat())
     }
 
     /// Returns the open folder at which a path begins if it is relative.
-    pub(super) fn folder_of(&self, named: Named) -> i32 {
+    fn folder_of(&self, named: Named) -> i32 {
         if named.has_folder { self.arguments[named.at - 1] as i32 } else { libc::AT_FDCWD }
     }
 
     /// Returns a path among the arguments. It is empty if the call names none, and so means its open file.
-    pub(super) fn given(&self, named: Named) -> Result<Vec<u8>> {
+    fn given(&self, named: Named) -> Result<Vec<u8>> {
         match self.arguments[named.at] {
             0 if named.has_folder => Ok(Vec::new()),
             address => self.tracee.path(address),
@@ -172,7 +172,7 @@ impl Call<'_> {
     }
 
     /// Makes an entry ready for a use, and returns the path for the kernel.
-    pub(super) fn provide(&mut self, resolved: &Resolved, how: Use) -> Result<Vec<u8>> {
+    fn provide(&mut self, resolved: &Resolved, how: Use) -> Result<Vec<u8>> {
         let Resolved { path, entry, ending } = resolved;
         let is_missing = matches!(entry, Entry::Missing);
         let need = match how {
@@ -201,7 +201,7 @@ impl Call<'_> {
     }
 
     /// Returns the place of a new file for the calling thread, which replaces its earlier one with the same `name`.
-    pub(super) fn spare_file(&self, name: &str) -> PathBuf {
+    fn spare_file(&self, name: &str) -> PathBuf {
         let place = self.root.spare.join(format!("{name}-{}", self.tracee.0));
         // The thread may still have the earlier one open. If it stays, the new one cannot be made.
         let _ = fs::remove_file(&place);
