@@ -28,7 +28,7 @@ const FACTS: u64 = 64;
 pub(super) struct Image {
     /// Path of its executable, without links.
     pub(super) program: PathBuf,
-    /// Address of the [buffer](super::buffer).
+    /// Address of the [buffer].
     pub(super) buffer: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Call that the filter has stopped. Its paths are replaced by places, or the tracer [answers](answers) it.
+//! Call that the filter has stopped. Its paths are replaced by places, or the tracer [answers] it.
 
 mod answers;
 mod paths;
