@@ -1,4 +1,4 @@
-//! Tracer: shows a [`Tree`] to a program as its root folder, without namespaces, FUSE or privileges.
+//! Tracer: shows a [`Tree`](crate::viewing::Tree) to a program as its root folder, without namespaces, FUSE or privileges.
 //!
 //! A filter stops each call that names a path (`SECCOMP_RET_TRACE`). A thread of the program's parent then follows the path in
 //! the tree, and either answers the call, or lets it go on with the path at which the file really lies. That guards nothing:
