@@ -166,7 +166,7 @@ def test_a_package_has_the_same_archive_on_all_systems(folder, monkeypatch):
 
 def test_functions_of_the_system_become_those_of_the_sandbox(swarm, path=os.path, getcwd=os.getcwd):
     def call():
-        return join("a", "b"), path.sep, isdir("/usr/local/lib"), isdir("/proc"), getcwd(), unicodedata.name("a")
+        return join("a", "b"), path.sep, isdir("/tmp"), isdir("/proc"), getcwd(), unicodedata.name("a")
 
     assert swarm.submit(call).result() == ("a/b", "/", True, False, "/", "LATIN SMALL LETTER A")
     assert list(swarm.map(join, "a", "b")) == ["a/b"]
