@@ -21,6 +21,9 @@ use crate::node::NodeOptions;
 /// Returns an error if a home is damaged or a file cannot be deleted, after it has cleaned the rest.
 /// Also returns an error if the outputs of the named job are missing or in use.
 pub async fn clean(console: Console, options: &NodeOptions, args: &Clean) -> Result<(), Fail> {
+    if args.forget {
+        return crate::explain::Served::here(options)?.forget(console, args.dry_run);
+    }
     let mut cleaning = Cleaning::default();
     cleaning.is_dry = args.dry_run;
     let homes = options.homes()?;

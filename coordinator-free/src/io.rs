@@ -48,6 +48,15 @@ pub enum Input {
         /// True if the output is stored safely.
         safe: bool,
     },
+    /// An output has arrived (see [`Output::Collect`]), and stands for a failure. Only the author's member receives this.
+    Rejected {
+        /// Chunk that produced the output.
+        chunk: ChunkIndex,
+        /// Node that ran the chunk.
+        worker: NodeId,
+        /// Description of the failure.
+        note: FailureNote,
+    },
     /// This node has stored a result as requested with [`Output::Keep`].
     Kept {
         /// Chunk that produced the result.
@@ -244,6 +253,15 @@ pub enum Notice {
         note: FailureNote,
         /// True if another peer tries the chunk again. Otherwise the job has failed.
         retried: bool,
+    },
+    /// A run of a chunk at a peer counts for nothing, and the author's node runs the chunk.
+    Dropped {
+        /// Chunk that is dropped.
+        chunk: ChunkIndex,
+        /// Peer that had it.
+        worker: NodeId,
+        /// Reason, and what would let the chunk run at a peer.
+        note: FailureNote,
     },
     /// A chunk has failed, because the peers that ran it returned different outputs.
     Disagreement {

@@ -32,7 +32,10 @@ pub struct ArchiveEntry {
 /// List of the files in an archive, in the order of their contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Index(
-    #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::DATA_FILES }>")] pub Vec<ArchiveEntry>,
+    #[serde(
+        deserialize_with = "bounds::seq::<_, _, { bounds::DATA_FILES + bounds::CHANGED_FILES }>"
+    )]
+    pub Vec<ArchiveEntry>,
 );
 
 impl Index {
@@ -51,7 +54,15 @@ impl Index {
     pub fn read(len: u64, read: impl Fn(u64, u64) -> io::Result<Bytes>) -> io::Result<Index> {
         let (index, at): (Index, u64) = read_end(len, read)?;
         let contents = index.0.iter().try_fold(0_u64, |sum, entry| sum.checked_add(entry.len));
-        if contents == Some(at) { Ok(index) } else { Err(malformed()) }
+        let others = index
+            .0
+            .iter()
+            .filter(|entry| !entry.path.as_str().starts_with(crate::as_here::CHANGED));
+        if contents == Some(at) && others.count() <= bounds::DATA_FILES {
+            Ok(index)
+        } else {
+            Err(malformed())
+        }
     }
 }
 

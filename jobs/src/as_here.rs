@@ -4,8 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{BlobId, bounds};
 
-/// Path of the list of a chunk's changes in the archive of its output.
-pub const CHANGES: &str = "/dev/changes";
+/// Path of a chunk's changes in the archive of its output.
+pub const TRANSACTION: &str = "/dev/transaction";
+/// Path of the list that stored outputs of the release d315d5d0 have instead.
+pub const EARLIER_CHANGES: &str = "/dev/changes";
 /// Beginning of the paths of the changed files there. Their numbers follow, from 0 on.
 pub const CHANGED: &str = "/dev/changed/";
 
@@ -33,6 +35,12 @@ pub struct AsHere {
 }
 
 impl AsHere {
+    /// True if the chunks ask their author for its files, and have the real ones on its machine.
+    #[must_use]
+    pub fn is_live(&self) -> bool {
+        !self.has_pack
+    }
+
     /// True if all fields are within their bounds.
     pub(crate) fn is_valid(&self) -> bool {
         let mut texts = [&self.program, &self.platform].into_iter().chain(&self.unsent);

@@ -23,6 +23,8 @@ pub const ENVIRONMENT_PARTS: usize = 200;
 pub const TAGS: usize = 16;
 /// Maximum number of data files of a job, including those in archives, and of their folders.
 pub const DATA_FILES: usize = 1 << 16;
+/// Maximum number of the files that a chunk with a view changes on another machine.
+pub const CHANGED_FILES: usize = 1 << 20;
 /// Maximum number of output files and folders that a job can name.
 pub const OUT_FILES: usize = 64;
 /// Maximum number of names in the path of a data file, including the file's own name.

@@ -53,6 +53,8 @@ pub enum FailureKind {
     Disagreement,
     /// An output file of the chunk is missing, or cannot be kept.
     OutFile,
+    /// The author cannot vouch for the chunk on another machine. It has changed nothing.
+    Dropped,
 }
 
 /// Number that stands for no kind of failure, or for no resource.
@@ -61,7 +63,7 @@ pub enum FailureKind {
 pub struct UnknownNumber(u8);
 
 /// Kinds of failures, ordered by their numbers.
-const KINDS: [FailureKind; 11] = [
+const KINDS: [FailureKind; 12] = [
     FailureKind::Worker,
     FailureKind::Trap,
     FailureKind::Exit,
@@ -73,6 +75,7 @@ const KINDS: [FailureKind; 11] = [
     FailureKind::InputMissing,
     FailureKind::Disagreement,
     FailureKind::OutFile,
+    FailureKind::Dropped,
 ];
 
 impl TryFrom<u8> for FailureKind {
@@ -200,7 +203,7 @@ mod tests {
     #[test]
     fn only_the_numbers_of_kinds_and_resources_are_read_and_they_come_back() {
         let kinds = (0..=u8::MAX).filter_map(|number| FailureKind::try_from(number).ok());
-        assert!(kinds.map(u8::from).eq(0..=10));
+        assert!(kinds.map(u8::from).eq(0..=11));
         let resources = (0..=u8::MAX).filter_map(|number| Resource::try_from(number).ok());
         assert!(resources.map(u8::from).eq([0, 1, 2, 3, 255]));
     }

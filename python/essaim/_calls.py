@@ -66,8 +66,6 @@ class Batch(NamedTuple):
     items: list
     # Outputs for which the batch must find out if machine code appends to them; see `_outputs.Doubt`.
     doubted: tuple[str, ...] = ()
-    # Number of its runs as here that have failed without a fault of its calls.
-    mishaps: int = 0
 
     def split(self, count: int) -> list[Batch]:
         """Splits the batch into at most `count` parts."""

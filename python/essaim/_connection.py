@@ -188,7 +188,7 @@ class Connection:
         if not length or len(encoded := read(length)) < length:
             return None
         event = json.loads(encoded)
-        for part in [event, *event.get("findings", ()), *event.get("warnings", ())]:
+        for part in [event, *event.get("findings", ())]:
             if part.get("hint"):
                 part["hint"] = _hints.in_python(part["hint"])
         event["data"] = read(event["len"])

@@ -39,8 +39,6 @@ _BATCH_SECONDS = 10
 _NATIVE_BATCH_SECONDS = 60
 # Number of parts into which a failed batch is split.
 _PARTS = 8
-# Number of times that a call runs again as here after a mishap, as when another call has appended to a file that it fetches.
-_MISHAPS = 3
 # Length of the input from which on a batch is split, and from which on a job is full, in bytes.
 _BATCH_BYTES, _JOB_BYTES = 16 << 20, 128 << 20
 # Length that a file of `essaim.file` counts for. A batch should have fewer than a tree has blobs.
@@ -112,6 +110,8 @@ class Dispatcher:
         self.node = self._connection.node
         self.images: Images | Environment | Here | None = None
         self._is_native, self._values = is_native, values
+        # Line that says how many batches have run here instead of on another machine, and why.
+        self._drops = ""
         # Folder for long outputs. Those of strangers pass through memory, which bounds them.
         self._folder = str(values.store.folder) if self.node["private"] else None
         self.inputs, self._snapshots = Inputs(self.post), snapshots
@@ -377,6 +377,8 @@ class Dispatcher:
             self.bound = event["bound"]
             if event["warning"]:
                 tell(str(SwarmError(**event["warning"])))
+        elif name == "dropped":
+            self._drops = event["line"]
         elif name == "warning":
             tell(str(SwarmError(event["message"], event["hint"])))
         elif tag in self._questions:
@@ -421,9 +423,7 @@ class Dispatcher:
         if self._is_native and event["event"] == "output":
             seconds, lacking = status.read(content(event["data"]), None if job.is_attached else job.unsent)
         calls.sizer.record(count, seconds, "" if is_trusted else peer)
-        if difference := _difference(calls, event):
-            calls.deliver(batch, difference, event["peer"])
-        elif lacking and job.is_attached:
+        if lacking and job.is_attached:
             error = SwarmError(
                 f"the call needs the module {printable(lacking[0][1])}, which was not sent", "run this call again"
             )
@@ -444,8 +444,6 @@ class Dispatcher:
             self._maps[calls].errors.append((batch.numbers, failure(event, self._is_native)))
         elif count > 1:
             calls.retried += batch.split(_PARTS)
-        elif is_here and event.get("hint") and not event["limit"] and batch.mishaps < _MISHAPS:
-            calls.retried.append(batch._replace(mishaps=batch.mishaps + 1))
         else:
             calls.deliver(batch, failure(event, self._is_native, is_here), event["peer"])
         if job.is_attached:
@@ -518,6 +516,8 @@ class Dispatcher:
             for calls in unwanted:
                 calls.results.tell_differences()
                 self._forget(calls)
+            if self._drops:
+                tell(self._drops)
         finally:
             self._connection.close()
             # The node may have started further jobs.
@@ -534,16 +534,6 @@ class Dispatcher:
 def _remains(calls: Mapped, is_finished: bool) -> bool:
     """True if a map stays on the disk when its node ends. After `is_finished`, all of its outputs are in this process."""
     return not calls.results.is_closed and (calls.results.is_kept or not is_finished)
-
-
-def _difference(calls: Calls, event: dict) -> Warning | None:
-    """Warns of the files that a step has lacked or lost. Returns a warning of which the user's filters make an error."""
-    try:
-        for warning in event.get("warnings", ()):
-            calls.settings.unpacker.notices.differs(str(SwarmError(warning["message"], warning["hint"])))
-    except Warning as error:
-        return error
-    return None
 
 
 def _values_of(packed: list[Packed]) -> set[Value | OwnFile]:

@@ -85,9 +85,6 @@ pub enum Request {
         /// Ticket numbers of the chunks to stop. Unknown ones are ignored.
         tickets: Vec<u64>,
     },
-    /// Request to a sandbox process to begin a new view, which its next chunks get. The field is the encoded setting
-    /// of their run. Workers ignore it.
-    View(Bytes),
     /// Request to forget a job. Its submitted chunks still run.
     ForgetJob {
         /// Number of the job to forget.

@@ -179,7 +179,6 @@ impl Pool {
                 }
             }
             Request::Run { job, role, chunks } => self.shared.run(job, role, chunks),
-            Request::View(_) => {}
             Request::Stop { tickets } => self.shared.stop(&tickets.into_iter().collect()),
             Request::ForgetJob { job } => {
                 self.shared.queue().jobs.remove(&job);

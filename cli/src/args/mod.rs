@@ -208,6 +208,11 @@ pub struct Clean {
     /// Show how much space would be freed, and delete nothing
     #[arg(long, short = 'n')]
     pub dry_run: bool,
+    /// Only forget the paths that essaim has learned to serve for this project
+    ///
+    /// `essaim explain` lists them.
+    #[arg(long, conflicts_with = "job")]
+    pub forget: bool,
 }
 
 /// Install tab completion and man pages.
@@ -494,7 +499,8 @@ pub struct Cancel {
 /// Explain why a job is stuck or has failed.
 ///
 /// Each explanation names the machines, quotes their errors, and says what you can do. If no job is
-/// unfinished, the command explains the one that ended last. With --json, each reason is one line.
+/// unfinished, the command explains the one that ended last. It also lists the paths that essaim has
+/// learned to serve for this project. With --json, each reason is one line.
 #[derive(Debug, Args)]
 pub struct Explain {
     /// Job, or its first four digits; without it, all unfinished jobs

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::{JobId, printable_line};
-use essaim_view::journal::Log;
+use essaim_view::log::Log;
 use essaim_view::places::is_fixed;
 use serde_json::json;
 

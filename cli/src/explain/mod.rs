@@ -3,6 +3,7 @@
 mod debug_commands;
 mod diagnosis;
 mod given;
+mod served;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use super::jobs::{ending, job_prefix, remedy, result};
 use super::node::NodeOptions;
 
 pub use diagnosis::{hint, sentence};
+pub use served::Served;
 
 /// Minimum free disk space, in bytes; a disk with less counts as full.
 const FULL_BYTES: u64 = 1 << 20;
@@ -92,8 +94,10 @@ pub async fn explain(
     for job in jobs.iter().filter(|job| job.is_stored) {
         reports.push(of_unfinished(job, wanted.chunk).await?);
     }
-    if reports.is_empty() {
-        let last = jobs.first().and_then(|job| Some((&job.home, job.end()?)));
+    let served =
+        Some(Served::here(options)?).filter(|served| wanted.job.is_none() && !served.is_empty());
+    let last = jobs.first().and_then(|job| Some((&job.home, job.end()?)));
+    if reports.is_empty() && (last.is_some() || served.is_none()) {
         let (home, last) = last.ok_or_else(|| nothing_known(wanted.job.as_deref()))?;
         reports.push(of_ended(home, last, wanted.chunk)?);
     }
@@ -104,7 +108,7 @@ pub async fn explain(
             print_text(report.as_text())?;
         }
     }
-    Ok(())
+    served.map_or(Ok(()), |served| served.print(console))
 }
 
 /// Returns the error for an unknown job.

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, SystemTime};
 
-use essaim_run::SeriesChanges;
 use serde::{Deserialize, Serialize};
 
 use super::jobs::Job;
@@ -76,17 +75,4 @@ pub struct Outcome {
 pub struct Times {
     pub began: SystemTime,
     pub took: Duration,
-}
-
-/// Attempt that has ended, with the changes that it has made on another machine.
-#[derive(Debug)]
-pub struct Ended {
-    pub outcome: Outcome,
-    pub changes: Option<SeriesChanges>,
-}
-
-impl From<Outcome> for Ended {
-    fn from(outcome: Outcome) -> Ended {
-        Ended { outcome, changes: None }
-    }
 }

@@ -25,10 +25,8 @@ const LOOK: Duration = Duration::from_millis(10);
 #[derive(Debug, Default)]
 pub struct Groups {
     leaders: Mutex<HashSet<u32>>,
-    /// Lock that is held while the changes of a job on another machine are made here. A signal waits for it.
-    pub changing: Mutex<()>,
-    /// Lock that is taken after that one, and held until the job is printed and logged. A signal waits for it only briefly,
-    /// as the reader of the output may have stopped.
+    /// Lock that is held while a job is printed and logged. A signal waits for it only briefly, as the reader of the output may
+    /// have stopped.
     pub printing: Mutex<()>,
     /// Notice of a SIGHUP, after which no further job starts.
     pub hang_up: Notify,
@@ -77,8 +75,7 @@ impl Groups {
                 suspensions.suspend();
                 send(&leaders, GroupSignal::Resume);
             };
-            // With these locks, no job starts, and none that this signal ends is taken for finished.
-            let _changing = guarded.changing.locked();
+            // With this lock, no job starts, and none that this signal ends is taken for finished.
             let leaders = guarded.leaders.locked();
             end(&leaders);
             let began = Instant::now();

@@ -1,30 +1,36 @@
 //! Receipts for the jobs that have made their changes, and whose outputs and lines in the log are still to come. After a signal
 //! or a crash, `--resume` prints and logs these jobs, and does not run them again.
 //!
-//! The receipt of a job on another machine gets its name together with the job's changes. Its file has the length of its
-//! [`Heading`], the heading, and the job's standard output and standard error.
+//! A receipt has the length of its [`Heading`], the heading, and the job's standard output and standard error. A job on another
+//! machine first gets one from the node, together with its changes. That is the output of its step, and has the extension `step`.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf, absolute};
+use std::time::Duration;
 
 use essaim_base::private_files;
 use essaim_jobs::{BlobId, decode, encode};
 use essaim_os::file::{bytes_of_name, rename};
-use essaim_run::complete_killed;
+use essaim_run::{complete_killed, replay};
 use essaim_store::Home;
+use essaim_view::homecoming::wait_for_others;
 use serde::{Deserialize, Serialize};
 
-use super::attempt::{Outcome, Times};
+use super::attempt::{Ending, Outcome, Times};
 use super::job_log;
 use super::options::Options;
-use super::printer::Printer;
+use super::printer::{Inlet, Printer, unprinted};
 use super::remote::Remote;
 use crate::fail::{Fail, cannot, with_hint};
 
 /// Folder with the receipts of all runs, beside the user's homes, or in the one that the user has named.
 const FOLDER: &str = "receipts";
+/// Extension of a receipt of the node's.
+const STEP: &str = "step";
+/// Extension of the empty file without which the node makes no changes for a run.
+const TOKEN: &str = "token";
 /// Maximum length of an encoded [`Heading`], in bytes.
 const HEADING_BYTES: usize = 4_096;
 
@@ -41,8 +47,16 @@ pub struct Heading {
 #[derive(Debug)]
 pub struct Receipt {
     pub heading: Heading,
-    /// File, which has been read up to the streams.
-    file: File,
+    streams: Streams,
+}
+
+/// Place of the streams of a job.
+#[derive(Debug)]
+enum Streams {
+    /// File that has been read up to them.
+    Own(File),
+    /// Output of a step.
+    Step(PathBuf),
 }
 
 /// Receipts of the runs with one job log, or else with one folder of results.
@@ -51,6 +65,8 @@ pub struct Receipts {
     folder: PathBuf,
     /// Numbers of the jobs that have one.
     jobs: HashSet<u64>,
+    /// Token of this run, once a job has needed it.
+    token: Option<PathBuf>,
 }
 
 impl Receipts {
@@ -64,38 +80,74 @@ impl Receipts {
         let record = log.clone().or_else(|| options.results.as_deref().map(super::options::path));
         let Some(record) = record.filter(|_| !options.is_dry_run) else { return Ok(None) };
         let nodes = remote.command_line()?.global.node_options();
-        for home in nodes.homes()? {
-            complete_killed(&home)?;
-        }
+        let homes = nodes.homes()?;
         let root = nodes.home.map_or_else(Home::root, Ok).map_err(with_hint)?;
         let real = record.canonicalize().or_else(|_| in_real_folder(&record)).unwrap_or(record);
         let key = BlobId::of(bytes_of_name(real.as_os_str()));
         let folder = root.join(FOLDER).join(key.to_string());
+        let entries =
+            || fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        for token in entries().filter(|path| path.extension() == Some(TOKEN.as_ref())) {
+            fs::remove_file(&token).map_err(|error| unwritten(&token, &error))?;
+        }
+        for home in homes {
+            wait_for_others(&home);
+            complete_killed(&home)?;
+        }
         // The user begins anew by removing the log.
         if !options.resumes || log.is_some_and(|log| !log.exists()) {
             remove_all(&folder).map_err(|error| unwritten(&folder, &error))?;
         }
-        let entries = fs::read_dir(&folder).into_iter().flatten().flatten();
-        let jobs = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
-        Ok(Some(Receipts { folder, jobs }))
+        let number = |path: PathBuf| {
+            path.file_name()?.to_str()?.trim_end_matches(STEP).trim_end_matches('.').parse().ok()
+        };
+        let jobs = entries().filter_map(number).collect();
+        Ok(Some(Receipts { folder, jobs, token: None }))
+    }
+
+    /// Returns the place for the receipt that the node gives to a job.
+    ///
+    /// # Errors
+    /// Returns an error if the disk is full.
+    pub fn for_step(&mut self, job: u64) -> Result<essaim_node::Receipt, Fail> {
+        let token = match &self.token {
+            Some(token) => token,
+            None => {
+                let token = self.folder.join(format!("{:x}.{TOKEN}", rand::random::<u64>()));
+                let write = || {
+                    private_files::folder(&self.folder)
+                        .and_then(|()| private_files::write(&token, &[]))
+                };
+                write().map_err(|error| unwritten(&self.folder, &error))?;
+                self.token.insert(token)
+            }
+        };
+        let absolute =
+            |path: &Path| absolute(path).map(Into::into).map_err(|error| unwritten(path, &error));
+        let receipt = essaim_node::Receipt {
+            token: absolute(token)?,
+            path: absolute(&self.path(job).with_extension(STEP))?,
+        };
+        self.jobs.insert(job);
+        Ok(receipt)
     }
 
     fn path(&self, job: u64) -> PathBuf {
         self.folder.join(job.to_string())
     }
 
-    /// Writes the receipt of a job whose output a printer holds at a position. Returns its path, and the one that it must get.
+    /// Writes the receipt of a job whose output a printer holds at a position.
     ///
     /// # Errors
     /// Returns an error if the disk is full.
-    pub fn draft(
+    pub fn issue(
         &mut self,
         job: u64,
         outcome: &Outcome,
         times: Times,
         printer: &mut Printer,
         position: u64,
-    ) -> Result<[PathBuf; 2], Fail> {
+    ) -> Result<(), Fail> {
         let draft = self.folder.join("draft");
         let mut write = || {
             private_files::folder(&self.folder)?;
@@ -103,19 +155,12 @@ impl Receipts {
             let heading = encode(&Heading { outcome: outcome.clone(), times, lens });
             let mut file = private_files::options().create(true).truncate(true).open(&draft)?;
             file.write_all(&[&(heading.len() as u32).to_le_bytes()[..], &heading].concat())?;
-            printer.copy_held(position, &mut file)
+            printer.copy_held(position, &mut file)?;
+            rename(&draft, &self.path(job))
         };
         write().map_err(|error| unwritten(&self.folder, &error))?;
         self.jobs.insert(job);
-        Ok([draft, self.path(job)])
-    }
-
-    /// Gives a draft its name.
-    ///
-    /// # Errors
-    /// Returns the system's error.
-    pub fn issue([draft, path]: [PathBuf; 2]) -> Result<(), Fail> {
-        rename(&draft, &path).map_err(|error| unwritten(&path, &error))
+        Ok(())
     }
 
     /// Returns the receipt of a job, if it has one.
@@ -123,10 +168,12 @@ impl Receipts {
     /// # Errors
     /// Returns an error if it cannot be read.
     pub fn of(&self, job: u64) -> Result<Option<Receipt>, Fail> {
+        let path = self.path(job);
         if !self.jobs.contains(&job) {
             return Ok(None);
+        } else if !path.exists() {
+            return Receipt::of_step(path.with_extension(STEP));
         }
-        let path = self.path(job);
         let read = || {
             let mut file = File::open(&path)?;
             let mut len = [0; 4];
@@ -134,7 +181,7 @@ impl Receipts {
             let mut heading = vec![0; (u32::from_le_bytes(len) as usize).min(HEADING_BYTES)];
             file.read_exact(&mut heading)?;
             let heading = decode(&heading, HEADING_BYTES).map_err(io::Error::other)?;
-            io::Result::Ok(Some(Receipt { heading, file }))
+            io::Result::Ok(Some(Receipt { heading, streams: Streams::Own(file) }))
         };
         let hint = "the job has made its changes; delete this file to run it again";
         read().map_err(|error| cannot("read", &path, error, hint))
@@ -144,7 +191,9 @@ impl Receipts {
     pub fn remove(&mut self, job: u64) {
         if self.jobs.remove(&job) {
             // The log has precedence over a receipt that stays.
-            let _ = fs::remove_file(self.path(job));
+            for path in [self.path(job), self.path(job).with_extension(STEP)] {
+                let _ = fs::remove_file(path);
+            }
         }
     }
 }
@@ -159,15 +208,29 @@ impl Drop for Receipts {
 }
 
 impl Receipt {
+    /// Reads the receipt of the node's at a path, if there is one. It names no host.
+    fn of_step(path: PathBuf) -> Result<Option<Receipt>, Fail> {
+        let Ok(began) = path.metadata().and_then(|about| about.modified()) else { return Ok(None) };
+        let ending = Ending::Status(replay(&path, [Box::new(io::sink()), Box::new(io::sink())])?);
+        let times = Times { began, took: Duration::ZERO };
+        let heading =
+            Heading { outcome: Outcome { ending, host: "?".to_owned() }, times, lens: [0; 2] };
+        Ok(Some(Receipt { heading, streams: Streams::Step(path) }))
+    }
+
     /// Copies the job's standard output and standard error.
     ///
     /// # Errors
     /// Returns the error of either side.
-    pub fn copy_to(&mut self, to: [impl Write; 2]) -> io::Result<()> {
-        for (len, mut to) in self.heading.lens.into_iter().zip(to) {
-            io::copy(&mut (&self.file).take(len), &mut to)?;
+    pub fn copy_to(&self, to: [Inlet; 2]) -> Result<(), Fail> {
+        match &self.streams {
+            Streams::Step(path) => replay(path, to.map(|inlet| Box::new(inlet) as _)).map(drop),
+            Streams::Own(file) => {
+                let mut all = self.heading.lens.into_iter().zip(to);
+                all.try_for_each(|(len, mut to)| io::copy(&mut file.take(len), &mut to).map(drop))
+                    .map_err(unprinted)
+            }
         }
-        Ok(())
     }
 }
 

@@ -1,4 +1,5 @@
-//! Jobs on other machines. Each is a step that runs as here, through the node for steps. That node runs none itself.
+//! Jobs on other machines. Each is a step that runs as here, through the node for steps. That node runs only those
+//! that it drops.
 
 use std::cell::OnceCell;
 use std::collections::HashMap;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
-use essaim_jobs::{FailureKind, FailureNote};
+use essaim_node::Receipt;
 use essaim_os::file::name_of_bytes;
 use essaim_run::{Series, SeriesEnd, SeriesStep};
 use essaim_service::Service;
@@ -20,7 +21,7 @@ use essaim_view::secrets::is_secret_variable;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::attempt::{Attempt, Ended, Ending, Outcome};
+use super::attempt::{Attempt, Ending, Outcome};
 use super::options::{Grouping, path};
 use super::plan::{Plan, shown};
 use super::printer::Inlet;
@@ -36,21 +37,8 @@ const ALONE: Duration = Duration::from_millis(500);
 /// Shortest and longest interval between two counts of the cores of other machines.
 const FIRST_COUNT: Duration = Duration::from_millis(100);
 const LAST_COUNT: Duration = Duration::from_secs(3);
-/// Number of the runs of a job that may fail without its fault, as when a file changes while it is fetched.
-const RUNS: u32 = 5;
-/// Number of the runs of a job that may find no room on a disk. The second has a machine for itself, so a third would be in vain.
-const RUNS_WITHOUT_ROOM: u32 = 2;
 /// Maximum number of the warnings of one kind.
 const WARNINGS: usize = 5;
-
-/// Returns the number of the runs that a job gets if they fail in this way.
-fn runs_after(note: &FailureNote) -> u32 {
-    match note.kind {
-        _ if note.limit.is_some() => 1,
-        FailureKind::DiskFull => RUNS_WITHOUT_ROOM,
-        _ => RUNS,
-    }
-}
 
 /// Observer that passes on only the first different warnings of each kind. Thousands of jobs can have the same.
 struct Firsts(Reporter, Mutex<HashMap<String, Vec<serde_json::Value>>>);
@@ -114,7 +102,7 @@ impl<'a> Remote<'a> {
     /// Returns the line of `essaim exec` with the options of all steps.
     pub fn command_line(&self) -> Result<Cli, Fail> {
         let mut words: Vec<OsString> = [&["essaim".into()], self.global].concat();
-        words.extend(["exec", "--as-here", "--cpus=0"].map(Into::into));
+        words.extend(["exec", "--as-here"].map(Into::into));
         if self.is_named() {
             words.extend([
                 "--allow-network".into(),
@@ -197,25 +185,32 @@ impl<'a> Remote<'a> {
         }
     }
 
-    /// Runs a job. `inlets` begins its output. The inner error says why no machine has run the job.
+    /// Says how many jobs have run here instead of on other machines, if any.
+    pub fn report_drops(&self) {
+        self.connected.get().inspect(|(series, _)| series.report_drops());
+    }
+
+    /// Runs a job, whose output goes to `inlets`. The inner error says why no machine has run the job.
     ///
     /// # Errors
     /// Returns an error if this machine's disk or the output cannot be written.
     pub async fn run(
         &self,
         attempt: &Attempt,
-        inlets: impl Fn() -> Result<[Inlet; 2], Fail>,
-    ) -> Result<Result<Ended, Fail>, Fail> {
+        inlets: [Inlet; 2],
+        receipt: Option<Receipt>,
+    ) -> Result<Result<Outcome, Fail>, Fail> {
         let limit = self.plan.options.timeout.unwrap_or(Duration::MAX);
         let timed_out = Outcome { ending: Ending::TimedOut, host: "?".to_owned() };
-        timeout(limit, self.run_steps(attempt, inlets)).await.unwrap_or(Ok(Ok(timed_out.into())))
+        timeout(limit, self.run_step(attempt, inlets, receipt)).await.unwrap_or(Ok(Ok(timed_out)))
     }
 
-    async fn run_steps(
+    async fn run_step(
         &self,
         attempt: &Attempt,
-        inlets: impl Fn() -> Result<[Inlet; 2], Fail>,
-    ) -> Result<Result<Ended, Fail>, Fail> {
+        inlets: [Inlet; 2],
+        receipt: Option<Receipt>,
+    ) -> Result<Result<Outcome, Fail>, Fail> {
         let Plan { options, shell, places, .. } = self.plan;
         let Some((series, service)) = self.connected.get() else {
             unreachable!("there are no slots before")
@@ -226,38 +221,38 @@ impl<'a> Remote<'a> {
             "-c".to_owned(),
             shell.dialect.as_text(&attempt.script),
         ];
-        for run in 1.. {
-            let step = SeriesStep {
-                name: essaim_jobs::bounds::cut(
-                    shown(&attempt.command),
-                    essaim_jobs::bounds::NAME_BYTES,
-                ),
-                arguments: [&variables[..], &script].concat(),
-                values: attempt.job.values.iter().map(|value| path(value)).collect(),
-                stdin: &mut Parts(&attempt.job.input, 0),
-                streams: inlets()?.map(|inlet| Box::new(inlet) as _),
-                is_live: options.grouping != Grouping::Jobs && options.results.is_none(),
-                is_alone: run > 1 || attempt.failures > 0,
-                is_impatient: places.here > 0,
-            };
-            let (machine, ending, changes) = match series.run(service, step).await? {
-                SeriesEnd::Unplaced(reason) => return Ok(Err(reason)),
-                SeriesEnd::Exited(machine, status, changes) => {
-                    (Some(machine), Ending::Status(status), Some(changes))
-                }
-                SeriesEnd::Failed(_, note, _) if run < runs_after(&note) => continue,
-                SeriesEnd::Failed(machine, note, error) => {
-                    let ending = note.exit_status().map_or(Ending::OWN_FAILURE, |status| {
+        let step = SeriesStep {
+            name: essaim_jobs::bounds::cut(
+                shown(&attempt.command),
+                essaim_jobs::bounds::NAME_BYTES,
+            ),
+            arguments: [&variables[..], &script].concat(),
+            values: attempt.job.values.iter().map(|value| path(value)).collect(),
+            stdin: &mut Parts(&attempt.job.input, 0),
+            streams: inlets.map(|inlet| Box::new(inlet) as _),
+            is_live: options.grouping != Grouping::Jobs && options.results.is_none(),
+            receipt,
+            is_impatient: places.here > 0,
+        };
+        let (machine, ending) = match series.run(service, step).await? {
+            SeriesEnd::Unplaced(reason) => return Ok(Err(reason)),
+            SeriesEnd::Exited(machine, status) => (Some(machine), Ending::Status(status)),
+            SeriesEnd::Failed(machine, note, error) => {
+                attempt.report(error);
+                (
+                    machine,
+                    note.exit_status().map_or(Ending::OWN_FAILURE, |status| {
                         Ending::Status((status as u8).max(1))
-                    });
-                    attempt.report(error);
-                    (machine, ending, None)
-                }
-            };
-            let label = machine.unwrap_or("?".to_owned());
-            let host = label.split_once('@').map_or(&*label, |(_, name)| name).to_owned();
-            return Ok(Ok(Ended { outcome: Outcome { ending, host }, changes }));
-        }
-        unreachable!("the last run returns")
+                    }),
+                )
+            }
+        };
+        let label = machine.unwrap_or("?".to_owned());
+        let host = match label.split_once('@') {
+            _ if label.starts_with(&service.me().short()) => ":",
+            Some((_, name)) => name,
+            None => &label,
+        };
+        Ok(Ok(Outcome { ending, host: host.to_owned() }))
     }
 }

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io::Write;
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use essaim_base::locking::Locking;
@@ -14,7 +13,7 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use super::attempt::{Attempt, Ended, Ending, Outcome, Times};
+use super::attempt::{Attempt, Ending, Outcome, Times};
 use super::halt::{Counted, Tally};
 use super::job_log::{JobLog, Line};
 use super::jobs::Job;
@@ -39,7 +38,7 @@ struct Waiting {
 struct Over {
     attempt: Attempt,
     is_local: bool,
-    outcome: Result<Result<Ended, Fail>, Fail>,
+    outcome: Result<Result<Outcome, Fail>, Fail>,
 }
 
 /// Receivers of what the jobs print, and of how they end.
@@ -118,6 +117,7 @@ impl<'a> Schedule<'a> {
             let is_at_once = tally.has_halted() && tally.halt.is_some_and(|halt| halt.is_at_once);
             let has_more = self.starts_jobs() && (input_end.is_none() || !self.waiting.is_empty());
             if is_at_once || !has_more && self.running.is_empty() {
+                self.remote.report_drops();
                 return input_end.unwrap_or(Ok(())).map(|()| self.reports.tally.status());
             }
             let wants_job =
@@ -156,26 +156,19 @@ impl<'a> Schedule<'a> {
         let receipt = receipts.map(|receipts| receipts.of(job.number)).transpose()?.flatten();
         let counts =
             |outcome: &Outcome| outcome.ending.status() == 0 || !self.plan.options.repeats_failed;
-        let Some(mut receipt) = receipt.filter(|receipt| counts(&receipt.heading.outcome)) else {
+        let Some(receipt) = receipt.filter(|receipt| counts(&receipt.heading.outcome)) else {
             self.waiting.push_back(Waiting { job, position, failures: 0 });
             return Ok(());
         };
         let slot = 1;
-        let (changing, _printing) = self.begin_printing();
-        drop(changing);
+        let _printing = self.local.groups.printing.locked();
         self.reports.printer.locked().begin(position, self.plan.tag(&job, slot));
-        receipt.copy_to(Inlet::both(&self.reports.printer, position)).map_err(unprinted)?;
+        receipt.copy_to(Inlet::both(&self.reports.printer, position))?;
         let (command, script) = self.plan.commands(&job, slot);
         let times = receipt.heading.times;
         let attempt =
             Attempt { job, position, failures: 0, slot, command, script, began: times.began };
         self.conclude(&attempt, &receipt.heading.outcome, times)
-    }
-
-    /// Takes the locks for which a signal waits: one for the changes of a job, and one for its output and its line.
-    fn begin_printing(&self) -> (MutexGuard<'a, ()>, MutexGuard<'a, ()>) {
-        let groups = self.local.groups;
-        (groups.changing.locked(), groups.printing.locked())
     }
 
     /// Lets this machine run all further jobs, because others do not, for some reason.
@@ -240,14 +233,21 @@ impl<'a> Schedule<'a> {
         }
         let attempt =
             Attempt { job, position, failures, slot, command, script, began: SystemTime::now() };
+        let receipts = self.reports.receipts.as_mut();
+        // The receipt of an earlier attempt does not count.
+        let receipt = receipts.and_then(|receipts| {
+            receipts.remove(attempt.job.number);
+            (!is_local).then(|| receipts.for_step(attempt.job.number))
+        });
+        let receipt = receipt.transpose()?;
         self.running_here += usize::from(is_local);
         self.next_start = Instant::now() + options.delay;
         self.running.push(Box::pin(async move {
             let run = async {
                 if is_local {
-                    local.run(&attempt, begin()?).await.map(|outcome| Ok(outcome.into()))
+                    local.run(&attempt, begin()?).await.map(Ok)
                 } else {
-                    remote.run(&attempt, begin).await
+                    remote.run(&attempt, begin()?, receipt).await
                 }
             };
             let outcome = run.await;
@@ -275,7 +275,7 @@ impl<'a> Schedule<'a> {
         let Attempt { position, failures, slot, began, .. } = attempt;
         self.running_here -= usize::from(is_local);
         self.free_slots.insert(slot);
-        let Ended { mut outcome, changes } = match outcome? {
+        let outcome = match outcome? {
             Ok(ended) => ended,
             Err(reason) => {
                 self.waiting.push_front(Waiting { job: attempt.job, position, failures });
@@ -283,21 +283,7 @@ impl<'a> Schedule<'a> {
             }
         };
         let times = Times { began, took: began.elapsed().unwrap_or_default() };
-        let (changing, _printing) = self.begin_printing();
-        let mut has_receipt = false;
-        if let Some(changes) = changes {
-            let is_final = !changes.is_empty() && !self.is_retried(&attempt, &outcome);
-            let draft =
-                if is_final { self.draft_receipt(&attempt, &outcome, times)? } else { None };
-            match changes.make(draft) {
-                Ok(()) => has_receipt = is_final,
-                Err(error) => {
-                    attempt.report(error);
-                    outcome.ending = Ending::OWN_FAILURE;
-                }
-            }
-        }
-        drop(changing);
+        let _printing = self.local.groups.printing.locked();
         if outcome.ending == Ending::TimedOut {
             self.tell(&attempt, "has exceeded --timeout");
         }
@@ -305,9 +291,11 @@ impl<'a> Schedule<'a> {
             self.waiting.push_front(Waiting { job: attempt.job, position, failures: failures + 1 });
             return Ok(());
         }
-        let is_held = !self.reports.printer.locked().is_due(position);
-        if is_held && !has_receipt {
-            self.draft_receipt(&attempt, &outcome, times)?.map_or(Ok(()), Receipts::issue)?;
+        let Reports { receipts, printer, .. } = &mut self.reports;
+        if let Some(receipts) = receipts
+            && !printer.locked().is_due(position)
+        {
+            receipts.issue(attempt.job.number, &outcome, times, &mut printer.locked(), position)?;
         }
         self.conclude(&attempt, &outcome, times)
     }
@@ -318,19 +306,6 @@ impl<'a> Schedule<'a> {
         outcome.ending.status() != 0
             && self.plan.options.attempts.is_some_and(has_more)
             && self.starts_jobs()
-    }
-
-    /// Writes the draft of a job's receipt, if this run can be resumed.
-    fn draft_receipt(
-        &mut self,
-        attempt: &Attempt,
-        outcome: &Outcome,
-        times: Times,
-    ) -> Result<Option<[PathBuf; 2]>, Fail> {
-        let Reports { receipts, printer, .. } = &mut self.reports;
-        let Some(receipts) = receipts else { return Ok(None) };
-        let Attempt { job, position, .. } = attempt;
-        receipts.draft(job.number, outcome, times, &mut printer.locked(), *position).map(Some)
     }
 
     fn tell(&self, attempt: &Attempt, what: &str) {

@@ -1,13 +1,10 @@
 //! Batch of a client that runs as here: its interpreter ends with it, and its changes come home.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
 
-use essaim_base::locking::Locking;
 use essaim_jobs::output::STDERR_BYTES;
 use essaim_jobs::{BlobId, printable};
 use essaim_run::{Survey, Trace};
-use essaim_service::report::{Event, Observer, Reporter};
 use essaim_store::SealedOutput;
 use serde_json::{Value, json};
 
@@ -15,20 +12,9 @@ use super::followed::unread;
 use super::frames::HereRequest;
 use crate::fail::Fail;
 
-/// Warnings about the files of one batch.
-#[derive(Default)]
-struct Warnings(Mutex<Vec<Value>>);
-
-impl Observer for Warnings {
-    fn event(&self, event: Event) {
-        self.0.locked().push(event.fields);
-    }
-}
-
 /// Run of a batch.
 pub struct Here {
     trace: Trace,
-    warnings: Arc<Warnings>,
 }
 
 impl Here {
@@ -49,9 +35,7 @@ impl Here {
             software: request.read.clone(),
             is_elsewhere: false,
         };
-        let warnings = Arc::<Warnings>::default();
-        let trace = Trace::begin(home, &survey, Reporter(Arc::clone(&warnings) as _))?;
-        Ok(Here { trace, warnings })
+        Ok(Here { trace: Trace::begin(home, &survey)? })
     }
 
     /// Returns the identifier by which the node knows the run.
@@ -59,14 +43,11 @@ impl Here {
         self.trace.id()
     }
 
-    /// Makes the changes of the batch, and adds its `warnings` to the `fields` of its event. If its interpreter has failed,
-    /// adds those of a failure instead, and returns false. Blocks.
-    pub fn end(mut self, output: &SealedOutput, fields: &mut Value) -> Result<bool, Fail> {
+    /// Returns false if the interpreter of the batch has failed, and then adds the `fields` of a failure. Blocks.
+    pub fn end(self, output: &SealedOutput, fields: &mut Value) -> Result<bool, Fail> {
         let ending = output.ending().map_err(unread)?.ok_or_else(|| unread("it has no status"))?;
         let status = ending.read(0, 1).map_err(unread)?.first().copied().unwrap_or(1);
-        if status == 0 {
-            self.trace.bring(output)?;
-        } else {
+        if status != 0 {
             let start = ending.len().saturating_sub(STDERR_BYTES as u64).max(1);
             let errors = ending.read(start, STDERR_BYTES).map_err(unread)?;
             let errors = printable(&String::from_utf8_lossy(&errors));
@@ -74,8 +55,6 @@ impl Here {
             fields["message"] = json!(message.trim_end());
             fields["limit"] = Value::Null;
         }
-        drop(self.trace);
-        fields["warnings"] = json!(*self.warnings.0.locked());
         Ok(status == 0)
     }
 }

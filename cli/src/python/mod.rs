@@ -109,6 +109,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         visit: None,
         jobs: BTreeMap::new(),
         pushed: BTreeMap::new(),
+        drops: Default::default(),
         lane,
     };
     let served = server.serve(&mut requests, &mut interrupts).await;
@@ -181,6 +182,7 @@ struct Server {
     /// Jobs by the tag of the request that has submitted or attached them.
     jobs: BTreeMap<u64, Held>,
     pushed: BTreeMap<u64, PushedStep>,
+    drops: std::sync::Arc<std::sync::Mutex<essaim_run::Drops>>,
     /// Lane of the run that these jobs belong to.
     lane: Lane,
 }
@@ -286,7 +288,7 @@ impl Server {
         let order = StepOrder { run: here.as_ref().map(Here::id), ..order_of(&mut job) };
         let work = self.work(job, inputs)?;
         self.client.send("started", tag, json!({ "cores": self.cores.known() }), &[]);
-        let to = Addressee { client: self.client.clone(), tag, folder };
+        let to = Addressee { client: self.client.clone(), tag, folder, drops: self.drops.clone() };
         self.pushed.insert(tag, PushedStep::start(self.service.clone(), work, order, here, to));
         Ok(())
     }

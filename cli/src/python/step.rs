@@ -8,6 +8,7 @@ use essaim_base::locking::Locking;
 use essaim_jobs::step::{Preview, Step};
 use essaim_jobs::{BlobId, BlobRef, Diagnostic, encode};
 use essaim_node::{NewJob, OutputFile, StepEnd, StepNews, save_output};
+use essaim_run::Drops;
 use essaim_service::{Service, StepOrder};
 use essaim_store::SealedOutput;
 use serde_json::{Value, json};
@@ -33,6 +34,8 @@ pub struct Addressee {
     pub tag: u64,
     /// Folder in which a long output becomes a file.
     pub folder: PathBuf,
+    /// Its batches that have run here instead of on another machine.
+    pub drops: Arc<Mutex<Drops>>,
 }
 
 /// Removes from a request what its step does not share with others.
@@ -56,7 +59,7 @@ impl PushedStep {
         mut work: NewJob,
         order: StepOrder,
         here: Option<Here>,
-        Addressee { client, tag, folder }: Addressee,
+        Addressee { client, tag, folder, drops }: Addressee,
     ) -> PushedStep {
         work.draft.close_files();
         let mut task = JoinSet::new();
@@ -68,6 +71,11 @@ impl PushedStep {
                 while let Some(next) = news.recv().await {
                     if let StepNews::Made(preview) = &next {
                         send_preview(preview, &folder, tag, &client);
+                    }
+                    if let StepNews::Dropped(reason) = &next {
+                        let mut drops = drops.locked();
+                        drops.add(reason.clone());
+                        client.send("dropped", 0, json!({ "line": drops.line() }), &[]);
                     }
                     *latest.locked() = on_news(next, &client);
                 }

@@ -195,7 +195,10 @@ impl Checks {
                 let is_right = self.stored(*chunk) == Some(leaf_of(*chunk, false).digest());
                 self.has_named_wrong = !is_right && self.counts_wrong;
             }
-            Notice::Disagreement { .. } | Notice::Failed { .. } | Notice::Lost { .. } => {}
+            Notice::Disagreement { .. }
+            | Notice::Failed { .. }
+            | Notice::Dropped { .. }
+            | Notice::Lost { .. } => {}
             // `World` checks these notices, because it knows the attackers.
             Notice::Outvoted { .. } | Notice::Banned { .. } => {}
         }

@@ -119,7 +119,8 @@ impl Chunks {
 
     pub(crate) fn set_threads(&mut self, threads: u16) {
         self.threads = threads;
-        if threads == 0 {
+        // No other member runs a chunk that has been dropped.
+        if threads == 0 && !self.are_runs_binding {
             self.urgent = ChunkSet::new();
         }
     }

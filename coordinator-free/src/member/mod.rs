@@ -9,6 +9,7 @@ mod assigning;
 mod balancing;
 mod chunk_map;
 mod doubles;
+mod dropping;
 mod inspect;
 mod inviting;
 mod messages;
@@ -192,6 +193,7 @@ impl Member {
                 self.on_finished(results, cpu_micros, wall_micros);
             }
             Input::Collected { chunk, worker, safe } => self.on_collected(chunk, worker, safe),
+            Input::Rejected { chunk, worker, note } => self.on_rejected(chunk, worker, &note),
             Input::Up(peer) => self.on_up(peer),
             Input::Down(peer) => {
                 self.ctx.disconnected(peer);

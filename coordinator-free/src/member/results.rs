@@ -143,8 +143,10 @@ impl Member {
     ///
     /// If results are checked, the word of one peer does not end a job: the chunk must fail at the
     /// author's own node. If that node runs nothing, several peers must agree.
-    fn on_failure(&mut self, worker: NodeId, chunk: ChunkIndex, note: &FailureNote) {
-        if worker == self.ctx.config.me && note.deterministic {
+    pub(super) fn on_failure(&mut self, worker: NodeId, chunk: ChunkIndex, note: &FailureNote) {
+        if self.take_home(worker, chunk, note) {
+            return;
+        } else if worker == self.ctx.config.me && note.deterministic {
             self.author.iter_mut().for_each(|author| author.verification.on_own_failure(chunk));
         } else if worker == self.ctx.config.me {
             self.cannot_check(chunk, note);
@@ -456,7 +458,7 @@ impl Member {
     }
 
     /// Handles the permanent failure of a chunk. The job goes on without its output, or fails too.
-    fn fail(&mut self, chunk: ChunkIndex) {
+    pub(super) fn fail(&mut self, chunk: ChunkIndex) {
         let Some(author) = &mut self.author else { return };
         let Some((worker, note)) = author.failures.last(chunk) else { return };
         if author.verification.is_decided(chunk) {

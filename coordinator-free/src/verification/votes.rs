@@ -228,6 +228,12 @@ impl Verification {
         Some(Err(gone))
     }
 
+    /// Removes all results for a chunk whose output from `worker` is no result. Returns false unless that was being collected.
+    pub(crate) fn reject(&mut self, chunk: ChunkIndex, worker: NodeId) -> bool {
+        self.ballots.get(&chunk).is_some_and(|ballot| ballot.collecting.contains(&worker))
+            && self.remove(chunk).is_some()
+    }
+
     /// Removes all results for a chunk, and removes the chunk from each member's lists.
     pub(super) fn remove(&mut self, chunk: ChunkIndex) -> Option<Ballot> {
         let ballot = self.ballots.remove(&chunk)?;

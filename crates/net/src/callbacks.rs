@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use essaim_base::blob::{Blob, Pieces};
-use essaim_jobs::{BlobId, BlobRef};
+use essaim_jobs::{BlobId, BlobRef, NodeId};
 
 use super::naming::topic::Topic;
 
@@ -31,6 +31,6 @@ pub enum Verdict {
     Ignore,
 }
 
-/// Function that answers an encoded question about the files of a run. Called where blocking is allowed, from several
+/// Function that answers a peer's encoded question about the files of a run. Called where blocking is allowed, from several
 /// threads at once.
-pub type Answerer = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
+pub type Answerer = Arc<dyn Fn(NodeId, &[u8]) -> Vec<u8> + Send + Sync>;

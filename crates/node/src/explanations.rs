@@ -93,6 +93,10 @@ fn of_notice(notice: &Notice) {
             let decision = if *retried { "a chunk is to run again" } else { "the job fails" };
             debug!("{decision}: {}", note.diagnostic().inline());
         }
+        Notice::Dropped { chunk, worker, note } => {
+            let _chunk = spans::chunk(Some(*worker), *chunk).entered();
+            debug!("a chunk is dropped, and runs here: {}", note.diagnostic().inline());
+        }
         Notice::GivenUp { chunk, worker, note } => {
             let _chunk = spans::chunk(Some(*worker), *chunk).entered();
             debug!("a chunk is given up: {}", note.diagnostic().inline());

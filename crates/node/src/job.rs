@@ -44,7 +44,9 @@ pub const ENTRY_BYTES: usize = 256;
 /// State of a job in which this node takes part.
 pub struct JobState {
     /// Right of workers to ask about the files of a native job of this node's user.
-    pub _served: Option<Served>,
+    pub served: Option<Served>,
+    /// Facts that decide what becomes of a chunk with a view that is in doubt.
+    pub recourse: crate::views::Recourse,
     /// Number that identifies the job in the worker pool.
     pub number: u32,
     /// Manifest that describes the job.

@@ -65,7 +65,9 @@ pub use authoring::handover::Handed;
 pub use authoring::job_handle::{End, Job, OpenJob, Progress};
 pub use authoring::own_nodes::{StartedNode, runs_here, started_here};
 pub use authoring::reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
-pub use authoring::step::{NewStep, OutputFile, StartingHosts, StepEnd, StepNews, save_output};
+pub use authoring::step::{
+    NewStep, OutputFile, Receipt, StartingHosts, StepEnd, StepNews, save_output,
+};
 pub use authoring::survey::survey_after;
 pub use authoring::survey::{SurveyPurpose, SurveyedJob, onlooker, survey};
 pub use config::{Config, StartError, Volunteering};
@@ -106,6 +108,7 @@ pub use tabs::offer::{BROWSERS, Worker, obstacle as obstacle_for_tabs};
 pub use tabs::port::{TabPort, TabStatus};
 pub use tabs::reception::Reception;
 pub use tabs::roster::TabReport;
+pub use views::Returned;
 
 /// Maximum number of queued commands to the event loop.
 const COMMANDS: usize = 16;
@@ -532,7 +535,7 @@ impl Node {
         run: essaim_jobs::BlobId,
     ) -> Option<Arc<essaim_view::source::Source>> {
         let views = self.ask(Command::Views).await?;
-        let open = move || views.source(essaim_view::wire::Subject::Run(run));
+        let open = move || views.source(run);
         tokio::task::spawn_blocking(open).await.ok()?
     }
 

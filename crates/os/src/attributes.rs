@@ -2,10 +2,13 @@
 
 use std::fs::{self, File, Metadata};
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
+
+use crate::common::FileId;
 
 /// Type of an entry of a folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -37,6 +40,26 @@ pub struct Attributes {
     pub changed: Moment,
 }
 
+/// Facts about the inode of an entry, which all its names share.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inode {
+    /// Number of the inode. No other one in a view has the same.
+    pub number: u64,
+    /// Number of its names.
+    pub links: u32,
+    /// Space that it takes on the disk, in units of 512 bytes.
+    pub blocks: u64,
+}
+
+/// Kind of lock on a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Lock {
+    /// True for a lock of fcntl(2), and false for one of flock(2). The two kinds do not meet.
+    pub is_of_range: bool,
+    /// False if others may have the same lock.
+    pub is_exclusive: bool,
+}
+
 impl From<SystemTime> for Moment {
     fn from(time: SystemTime) -> Moment {
         let nanos = |span: Duration| i64::try_from(span.as_nanos()).unwrap_or(i64::MAX);
@@ -48,6 +71,14 @@ impl From<Moment> for SystemTime {
     fn from(Moment(nanos): Moment) -> SystemTime {
         let span = Duration::from_nanos(nanos.unsigned_abs());
         if nanos < 0 { UNIX_EPOCH - span } else { UNIX_EPOCH + span }
+    }
+}
+
+#[cfg(unix)]
+impl From<Moment> for rustix::fs::Timespec {
+    fn from(Moment(nanos): Moment) -> rustix::fs::Timespec {
+        let tv_nsec = nanos.rem_euclid(1_000_000_000) as _;
+        rustix::fs::Timespec { tv_sec: nanos.div_euclid(1_000_000_000), tv_nsec }
     }
 }
 
@@ -69,6 +100,142 @@ impl Attributes {
     pub fn at(path: &Path) -> Option<Attributes> {
         Attributes::of(&fs::symlink_metadata(path).ok()?)
     }
+}
+
+impl Inode {
+    /// Number that entries get which have none on the machine that they are from. JavaScript can hold it with any other.
+    pub const INVENTED: u64 = 1 << 52;
+
+    /// Converts metadata. A view is one disk, so the numbers on all disks but the `main` one get further high bits. git compares
+    /// only the low ones.
+    #[cfg(unix)]
+    pub fn of(about: &Metadata, main: u64) -> Inode {
+        use std::os::unix::fs::MetadataExt;
+        let mark = (about.dev() ^ main).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 44 << 32;
+        Inode { number: about.ino() ^ mark, links: about.nlink() as u32, blocks: about.blocks() }
+    }
+
+    /// Returns the facts of an entry with one name.
+    #[cfg(not(unix))]
+    pub fn of(about: &Metadata, _: u64) -> Inode {
+        Inode { number: 0, links: 1, blocks: about.len().div_ceil(512) }
+    }
+
+    /// Returns the facts for an entry that has no inode of its own, from its path and its length.
+    pub fn invented(path: &Path, len: u64) -> Inode {
+        use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(path.as_os_str());
+        Inode { number: Inode::INVENTED | hash >> 12, links: 1, blocks: len.div_ceil(512) }
+    }
+}
+
+/// Returns the identity of the entry that some metadata describe.
+#[cfg(unix)]
+pub fn identity_of(about: &Metadata) -> FileId {
+    use std::os::unix::fs::MetadataExt;
+    FileId { disk: about.dev(), number: about.ino() }
+}
+
+/// Returns the same identity for all entries: the metadata of this system have none.
+#[cfg(not(unix))]
+pub fn identity_of(_: &Metadata) -> FileId {
+    FileId { disk: 0, number: 0 }
+}
+
+/// True if an entry has permissions that [`Attributes`] lack. A folder inherits its bit for the group.
+#[cfg(unix)]
+pub fn has_special_mode(about: &Metadata) -> bool {
+    std::os::unix::fs::MetadataExt::mode(about) & if about.is_dir() { 0o5000 } else { 0o7000 } != 0
+}
+
+/// Returns false: this system has other permissions.
+#[cfg(not(unix))]
+pub fn has_special_mode(_: &Metadata) -> bool {
+    false
+}
+
+/// Returns the numbers of this process's user and group, unless the user is root, or the system has no such numbers.
+pub fn plain_account() -> Option<(u32, u32)> {
+    #[cfg(unix)]
+    {
+        let user = rustix::process::geteuid();
+        (!user.is_root()).then(|| (user.as_raw(), rustix::process::getegid().as_raw()))
+    }
+    #[cfg(not(unix))]
+    None
+}
+
+/// True if this process may write a file, or change the entries of a folder.
+pub fn is_writable(path: &Path) -> bool {
+    #[cfg(unix)]
+    return rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok();
+    #[cfg(not(unix))]
+    path.metadata().is_ok_and(|about| about.is_dir() || !about.permissions().readonly())
+}
+
+/// Sets the time of the last write to an entry, which may be a link.
+pub fn set_modified(path: &Path, time: Moment) -> io::Result<()> {
+    #[cfg(unix)]
+    {
+        use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, utimensat};
+        let times = Timestamps {
+            last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
+            last_modification: time.into(),
+        };
+        Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+    }
+    #[cfg(not(unix))]
+    File::options().write(true).open(path)?.set_modified(time.into())
+}
+
+/// Returns the ranges of a file with `len` bytes that are no holes. Moves its position.
+#[allow(unused_variables, clippy::single_range_in_vec_init, reason = "only Linux tells of holes")]
+pub fn data_ranges(file: &File, len: u64) -> Vec<Range<u64>> {
+    #[cfg(linux)]
+    {
+        use rustix::fs::{SeekFrom, seek};
+        let mut ranges: Vec<Range<u64>> = Vec::new();
+        loop {
+            let at = ranges.last().map_or(0, |last| last.end);
+            let next = seek(file, SeekFrom::Data(at))
+                .and_then(|start| Ok(start..seek(file, SeekFrom::Hole(start))?.min(len)));
+            match next {
+                Ok(range) if !range.is_empty() => ranges.push(range),
+                Ok(_) | Err(rustix::io::Errno::NXIO) => return ranges,
+                Err(_) => break,
+            }
+        }
+    }
+    if len == 0 { Vec::new() } else { vec![0..len] }
+}
+
+/// Takes a lock on all of a file or folder, unless another process is in its way. The lock lasts as long as the returned file.
+///
+/// # Errors
+/// Returns an error of the kind `WouldBlock` if another process is.
+pub fn take_lock(path: &Path, lock: Lock) -> io::Result<File> {
+    let file = open_without_links(path)?;
+    #[cfg(unix)]
+    if lock.is_of_range {
+        let file = if lock.is_exclusive { File::options().write(true).open(path)? } else { file };
+        return lock_range(&file, lock.is_exclusive).map(|()| file);
+    }
+    let take = if lock.is_exclusive { crate::file::try_lock } else { crate::file::try_lock_shared };
+    take(&file)?;
+    Ok(file)
+}
+
+/// Locks all bytes of an open file. A lock of the process would end with any other handle of the file.
+#[cfg(unix)]
+#[allow(unsafe_code, reason = "no crate in use has the locks of open files")]
+fn lock_range(file: &File, is_exclusive: bool) -> io::Result<()> {
+    // SAFETY: the structure consists of numbers, and the call only reads it.
+    let result = unsafe {
+        let mut range: libc::flock = std::mem::zeroed();
+        range.l_type = (if is_exclusive { libc::F_WRLCK } else { libc::F_RDLCK }) as _;
+        libc::fcntl(std::os::fd::AsRawFd::as_raw_fd(file), libc::F_OFD_SETLK, &raw const range)
+    };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 #[cfg(unix)]

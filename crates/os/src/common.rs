@@ -217,8 +217,6 @@ pub struct Rules {
     pub file_bytes: u64,
     /// Number of further processes and threads after which the system refuses more.
     pub threads: u64,
-    /// True if the files to which programs append are noted, where the system lets a thread listen to calls.
-    pub notes_appends: bool,
 }
 
 /// Resources that a tree of processes uses.

@@ -27,7 +27,9 @@ pub mod file {
     use tempfile::NamedTempFile;
 
     pub use crate::attributes::{
-        Attributes, Form, Moment, open_without_links, set_mode, set_mode_of, umask,
+        Attributes, Form, Inode, Lock, Moment, data_ranges, has_special_mode, identity_of,
+        is_writable, open_without_links, plain_account, set_mode, set_mode_of, set_modified,
+        take_lock, umask,
     };
     pub use crate::common::{AtOffset, FileId, Stamp};
     pub use crate::system::file::{
@@ -190,8 +192,8 @@ pub mod native {
 
     pub use crate::common::{Rules, Support, Usage};
     pub use crate::viewing::{
-        Found, Identity, Listed, Need, Obstacle, Original, Overlay, Presentation, TracedRoot, Tree,
-        Viewed,
+        Act, Deed, Found, Identity, Listed, MountedRoot, Need, Observer, Obstacle, Original,
+        Presentation, Source, TracedRoot, Tree, Witness,
     };
     pub use system::{
         Confined, Running, create_file, create_folder, dismiss, end_descendants,
@@ -200,9 +202,9 @@ pub mod native {
         suspend_descendants, usage, was_terminated, why_no_landlock,
     };
     pub use system::{
-        Mount, account_number, announce_leaving, appended_files, can_use_device, expect_leaving,
-        identity_on_disk, in_copy, is_leaving, is_opaque, is_removal, own_mounts, serve_view,
-        set_umask, socket_pair, terminate_descendants,
+        Server, account_number, announce_leaving, can_use_device, expect_leaving, hold_inode,
+        in_copy, is_leaving, mount_view, own_mounts, set_umask, socket_pair, split,
+        terminate_descendants,
     };
 }
 

@@ -9,8 +9,8 @@ use std::process::{Child, Command, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::{FileId, Rules, Support, Usage};
-use crate::viewing::{Obstacle, Overlay, Presentation, TracedRoot, Viewed};
+use crate::common::{Rules, Support, Usage};
+use crate::viewing::{MountedRoot, Observer, Obstacle, Presentation, TracedRoot, Tree, Witness};
 
 const REASON: &str = "only Linux can do that";
 
@@ -39,8 +39,24 @@ impl Confined {
     }
 
     /// Fails.
-    pub fn in_view(_: &Rules, _: Support, _: &Overlay, _: &[&File]) -> Result<Confined, String> {
+    pub fn in_view(
+        _: &Rules,
+        _: Support,
+        _: &MountedRoot,
+        _: &File,
+        _: Witness,
+    ) -> Result<Confined, String> {
         Err(REASON.to_owned())
+    }
+
+    /// Fails.
+    pub fn as_server(_: &Rules, _: Support) -> Result<Confined, String> {
+        Err(REASON.to_owned())
+    }
+
+    /// Cannot be called.
+    pub fn start_observed(&self, _: Command, _: &str, _: Observer) -> io::Result<Running> {
+        match self.0 {}
     }
 
     /// Fails.
@@ -210,19 +226,34 @@ pub fn list_unnoticed(_folder: &Path) -> Vec<PathBuf> {
     Vec::new()
 }
 
-/// Mount of a view. There is none.
+/// Server of a mounted view. There is none.
 #[derive(Debug)]
-pub struct Mount(Infallible);
+pub struct Server(Infallible);
 
-impl Mount {
+impl Server {
     /// Fails.
-    pub fn new(_: &Path) -> io::Result<(Mount, File)> {
+    pub fn start(_: File, _: Arc<dyn Tree>, _: PathBuf) -> io::Result<Server> {
         refused()
+    }
+
+    /// Cannot be called.
+    pub fn forget(&self, _: bool) -> io::Result<()> {
+        match self.0 {}
     }
 }
 
 /// Fails.
-pub fn serve_view(_: File, _: Arc<dyn Viewed>) -> io::Result<()> {
+pub fn hold_inode(_: &Path) -> io::Result<File> {
+    refused()
+}
+
+/// Fails.
+pub fn mount_view(_: &Path) -> io::Result<File> {
+    refused()
+}
+
+/// Fails.
+pub fn split() -> io::Result<bool> {
     refused()
 }
 
@@ -241,16 +272,6 @@ pub fn in_copy(_: impl FnOnce() -> bool) -> bool {
     false
 }
 
-/// Returns false.
-pub fn is_removal(_: &Metadata) -> bool {
-    false
-}
-
-/// Returns false.
-pub fn is_opaque(_: &Path) -> bool {
-    false
-}
-
 /// Returns zeros.
 pub fn account_number() -> (u32, u32) {
     (0, 0)
@@ -258,13 +279,3 @@ pub fn account_number() -> (u32, u32) {
 
 /// Does nothing.
 pub fn set_umask(_: u16) {}
-
-/// Returns zeros.
-pub fn identity_on_disk(_: &Metadata) -> FileId {
-    FileId { disk: 0, number: 0 }
-}
-
-/// Returns no files: there are no programs.
-pub fn appended_files() -> std::collections::BTreeMap<PathBuf, u64> {
-    std::collections::BTreeMap::new()
-}

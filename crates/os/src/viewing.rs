@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::attributes::{Attributes, Form};
+use crate::attributes::{Attributes, Form, Inode, Lock};
 
 /// Way in which a machine shows a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Presentation {
-    /// The view is mounted, which needs user namespaces, FUSE and an overlay.
+    /// The view is mounted, which needs user namespaces, FUSE, and a listener for calls.
     Mount,
     /// A tracer replaces the paths in the calls of programs.
     Tracer,
@@ -30,31 +30,15 @@ pub enum Obstacle {
     Processor,
 }
 
-/// Files of another machine, which a view shows. Each path is absolute, and leads through no link. All calls may block.
-pub trait Viewed: Send + Sync {
-    /// Returns the attributes of the entry at a path, if there is one.
-    fn look(&self, path: &Path) -> io::Result<Option<Attributes>>;
-    /// Returns the target of a link.
-    fn target(&self, link: &Path) -> io::Result<PathBuf>;
-    /// Returns the entries of a folder, always in the same order.
-    fn list(&self, folder: &Path) -> io::Result<Vec<(OsString, Form)>>;
-    /// Returns `len` bytes of a file from the offset `at` on, or fewer at its end.
-    fn read(&self, file: &Path, at: u64, len: u32) -> io::Result<Vec<u8>>;
-    /// Returns the hash of the content of a file, if that is known. It may fetch the file as a read does.
-    fn digest(&self, file: &Path) -> io::Result<Option<[u8; 32]>>;
-}
-
-/// Folders that make up the root folder of a program with a view (overlayfs). All paths are absolute.
+/// Root folder of a program with a mounted view. All paths are absolute.
 #[derive(Clone, Debug)]
-pub struct Overlay {
-    /// Mount that shows the files of the other machine.
-    pub lower: PathBuf,
-    /// Folder that gets all changes.
-    pub upper: PathBuf,
-    /// Empty folder on the same disk, for the system's own use.
-    pub spare: PathBuf,
-    /// Files of this machine that the root folder shows, each with its path there, where `upper` has an empty file.
+pub struct MountedRoot {
+    /// Mount that shows the view.
+    pub folder: PathBuf,
+    /// Files of this machine that the root folder shows, each with its path there, where the view has an empty file.
     pub shown: Vec<(PathBuf, PathBuf)>,
+    /// Numbers of the user and of the group that programs seem to have.
+    pub account: Option<(u32, u32)>,
 }
 
 /// Root folder of a traced program. All paths are absolute, and lead through no links.
@@ -68,22 +52,79 @@ pub struct TracedRoot {
     pub spare: PathBuf,
     /// Files of this machine that the root folder shows, each with its path there. The first one that has a path counts.
     pub shown: Vec<(PathBuf, PathBuf)>,
+    /// Numbers of the user and of the group that programs seem to have.
+    pub account: Option<(u32, u32)>,
 }
 
-/// Files of a traced program. They are put into a folder only when the kernel needs them. Each path is one that the program
-/// sees, and leads through no link. All calls may block.
+/// Files of a program with a view. They are put into a folder only when the kernel needs them. Each path is one that the
+/// program sees, and leads through no link. All calls may block.
+///
+/// After an error of the kind `StaleNetworkFileHandle`, the other machine has a newer entry, and the call must begin anew.
 pub trait Tree: Send + Sync + std::fmt::Debug {
-    /// Says what is at a path.
+    /// Says what is at a path, for one call of the program.
     fn look(&self, path: &Path) -> io::Result<Found>;
-    /// Puts what a call needs of a path into the folder. Returns true if that is a *stand-in*: a file that lacks its content.
-    fn provide(&self, path: &Path, need: Need) -> io::Result<bool>;
-    /// Removes the stand-in of the latest call, unless that has removed or emptied it.
-    fn settle(&self);
-    /// Returns the identity of an entry in the folder, if it is a copy of one of the other machine.
-    fn identify(&self, about: &Metadata) -> Option<Identity>;
-    /// Returns up to `most` entries of a folder from the position `at` on, unless its copy has them all.
-    fn entries(&self, folder: &Path, at: u64, most: usize) -> io::Result<Option<Vec<Listed>>>;
+    /// Works as [`Tree::look`] does, for an entry that the program has found before.
+    fn recall(&self, path: &Path) -> io::Result<Found>;
+    /// Puts what a call needs of a path into the folder.
+    fn provide(&self, path: &Path, need: Need) -> io::Result<()>;
+    /// Prepares a file for reading. Returns its source if it needs no copy, and provides it otherwise.
+    fn open(&self, file: &Path) -> io::Result<Option<Source>>;
+    /// Returns `len` bytes of a source from the offset `at` on, or fewer at its end.
+    fn read(&self, source: &Source, at: u64, len: u32) -> io::Result<Vec<u8>>;
+    /// Returns the identity that programs see of an entry on the disk.
+    fn identify(&self, about: &Metadata) -> Identity;
+    /// Returns up to `most` entries of a folder from the position `at` on.
+    fn entries(&self, folder: &Path, at: u64, most: usize) -> io::Result<Vec<Listed>>;
+    /// True if the other machine's entry at a path is the same for all programs that see this view.
+    fn is_steady(&self, path: &Path) -> bool;
+    /// True if such an entry lies below a path.
+    fn leads_to_steady(&self, path: &Path) -> bool;
+    /// Notes a deed. Returns false if the program must not go on with it.
+    fn witness(&self, deed: Deed) -> bool;
 }
+
+/// Version of a file of the other machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source {
+    /// Path of the file there.
+    pub path: PathBuf,
+    /// Its attributes there.
+    pub attributes: Attributes,
+}
+
+/// Action of a program whose result may depend on the machine, although it has a view.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Deed {
+    /// The program is about to lock the file at a path.
+    Lock(OsString, Lock),
+    /// The program is about to connect to this address of its own machine, which it has not opened itself.
+    Local(String),
+    /// The program is about to connect to another machine.
+    Remote,
+    /// The program makes the call with this name, which it cannot make here.
+    Refused(String),
+    /// This machine's disk has failed the program, for the reason with this number.
+    Failed(i32),
+}
+
+/// Function that works as [`Tree::witness`] does.
+pub type Witness = Arc<dyn Fn(Deed) -> bool + Send + Sync>;
+
+/// Use that a program without a view makes of a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Act {
+    /// The program asks for the entry, or reads it.
+    Look,
+    /// The program lists the folder.
+    List,
+    /// The program creates the entry, unless there is one.
+    Create,
+    /// The program changes, replaces or removes the entry.
+    Write,
+}
+
+/// Function that gets each use of an absolute path before it takes effect. The path may lead through links.
+pub type Observer = Box<dyn FnMut(&Path, Act) + Send>;
 
 /// Answer of a [`Tree`] about a path.
 #[derive(Clone, Debug)]
@@ -97,22 +138,22 @@ pub enum Found {
 }
 
 /// Entry of the other machine.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct Original {
-    /// Number of its inode, as programs see it.
-    pub number: u64,
+    /// Its inode, as programs see it.
+    pub inode: Inode,
     /// Its attributes there.
     pub attributes: Attributes,
     /// Target of a link.
     pub target: Option<PathBuf>,
 }
 
-/// Facts of the other machine about an entry that has been copied.
+/// Facts that take the place of those of an entry on the disk.
 #[derive(Clone, Copy, Debug)]
 pub struct Identity {
-    /// Number of its inode, as programs see it.
-    pub number: u64,
-    /// Its attributes, unless the program has changed them.
+    /// Its inode, as programs see it.
+    pub inode: Inode,
+    /// Its attributes on the other machine, unless the program has made it, or has changed them.
     pub attributes: Option<Attributes>,
 }
 
@@ -134,12 +175,39 @@ pub struct Listed {
 pub enum Need {
     /// The call reads the entry. A folder need not have anything in it.
     Read,
-    /// The call may change the entry, or create it.
+    /// The call may write into a file, or create it.
+    Write,
+    /// The same, and the call may read it, too.
     Change,
-    /// The same, and the call opens a file in order to append to it.
+    /// The call opens a file in order to append to it, or creates it.
     Append,
-    /// The call may create, remove or replace the entry, and needs no content.
-    Name,
+    /// The call empties a file, or creates it.
+    Overwrite,
+    /// The call changes the attributes of the entry, or gives it a further name.
+    Attributes,
+    /// The call makes an entry where there is none.
+    Create,
+    /// The call gives this name to another entry.
+    Replace,
+    /// The call removes the entry.
+    Remove,
     /// The call may move the entry, with all that is in it.
-    Whole,
+    Move,
+}
+
+impl Need {
+    /// Returns the need of a call that opens a file with the flags of open(2).
+    #[cfg(linux)]
+    pub(crate) fn of_opening(flags: i32) -> Need {
+        let has = |wanted: i32| flags & wanted == wanted;
+        match flags & libc::O_ACCMODE {
+            _ if has(libc::O_PATH) => Need::Read,
+            _ if has(libc::O_CREAT | libc::O_EXCL) => Need::Create,
+            _ if has(libc::O_TRUNC) => Need::Overwrite,
+            libc::O_RDONLY if !has(libc::O_CREAT) => Need::Read,
+            libc::O_WRONLY if has(libc::O_APPEND) => Need::Append,
+            libc::O_WRONLY => Need::Write,
+            _ => Need::Change,
+        }
+    }
 }

@@ -410,13 +410,6 @@ pub fn not_stored(home: &Path, error: &io::Error) -> Error {
     Error::new(format!("cannot keep the job in {}: {error}", home.display()), hint)
 }
 
-/// Returns a path for a message, as a word that the user can paste into a shell.
-pub fn shell_word(path: &Path) -> String {
-    let word = essaim_jobs::printable_line(&path.to_string_lossy());
-    let is_plain = |char: char| char.is_alphanumeric() || "/._-+,:@%".contains(char);
-    if word.chars().all(is_plain) { word } else { format!("'{}'", word.replace('\'', r"'\''")) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

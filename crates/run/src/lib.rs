@@ -61,10 +61,10 @@ pub use essaim_service::report::{Error, ErrorKind, Event};
 pub use essaim_view::homecoming::end_homecomings;
 pub use essaim_view::survey::Survey;
 
-pub use self::as_here::Trace;
+pub use self::as_here::{Drops, Trace};
 pub use self::delays::{Delays, preparation, summary};
 pub use self::exec::{
-    Exec, ExecFiles, Series, SeriesChanges, SeriesCommand, SeriesEnd, SeriesStep, StepOutput,
+    Exec, ExecFiles, Series, SeriesCommand, SeriesEnd, SeriesStep, StepOutput, replay,
 };
 pub use self::finished::Finished;
 pub use self::follow::{Ended, Orders, Reader};

@@ -173,7 +173,7 @@ fn step_reader(
     };
     let landing = Remembered::of(job).landing.ok_or_else(unknown)?;
     let landing: crate::exec::Landing = serde_json::from_value(landing).map_err(|_| unknown())?;
-    let open = |run| Trace::open(service.home().dir(), run, reporter.clone());
+    let open = |run| Trace::open(service.home().dir(), run);
     let trace = program.as_here().and_then(|job| job.run).map(open).transpose()?;
     Ok(Some(landing.reader(service.home().dir().to_owned(), trace, reporter.clone(), failure)))
 }

@@ -394,7 +394,8 @@ impl Service {
     ) -> Result<T, Error> {
         if let Some(host) = &self.host {
             let step = steps::Checked::new(work, order.step.clone())?;
-            let (end, draft) = step.run(host, order, self.cores, news).await?;
+            let (_attendance, is_attended) = tokio::sync::watch::channel(true);
+            let (end, draft) = step.run(host, order, self.cores, news, is_attended).await?;
             return Ok(blocking(|| (take(end), draft).0));
         }
         let gone = || Error::from(SubmitError::Gone);

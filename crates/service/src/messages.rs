@@ -181,6 +181,10 @@ pub struct StepOrder {
     pub awaited: Option<(BlobRef, PathBuf)>,
     /// Identifier under which the home has the journal of a step with `--as-here`.
     pub run: Option<BlobId>,
+    /// Record that the changes of such a step have been made.
+    pub receipt: Option<essaim_node::Receipt>,
+    /// True if this machine runs the step only if it is dropped.
+    pub is_for_others: bool,
     /// With a claim, a long step outlives a client that dies without a last word.
     pub claim: Option<Claim>,
 }

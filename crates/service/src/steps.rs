@@ -12,7 +12,7 @@ use essaim_node::{NewJob, NewStep, StepEnd, StepNews, SubmitError};
 use essaim_store::{Draft, Inputs, StoreError};
 use futures::future::{MaybeDone, maybe_done};
 use tokio::io::AsyncReadExt;
-use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
+use tokio::sync::{OwnedMutexGuard, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use super::blocking;
@@ -69,7 +69,8 @@ pub async fn answer(
     let folder = step.work.draft.folder();
     let mut guardian = identity.map(|identity| Guardian::new(identity, run, folder));
     let (to, news) = mpsc::channel(NEWS);
-    let end = pin!(maybe_done(step.run(host, order, cores, to)));
+    let (attendance, is_attended) = watch::channel(true);
+    let end = pin!(maybe_done(step.run(host, order, cores, to, is_attended)));
     let mut step = Running { end, news, began: None, appended: None };
     loop {
         let guardian = match (step.follow(&mut client).await, &mut guardian) {
@@ -77,6 +78,7 @@ pub async fn answer(
             (Turn::ClientDied, Some(guardian)) if step.is_long() => guardian,
             _ => return Ok(()),
         };
+        attendance.send_replace(false);
         let Some(arrival) = guardian.offer(&host.orphans, &host.node).await else { return Ok(()) };
         let heir = tokio::select! {
             heir = arrival => heir.ok(),
@@ -90,6 +92,7 @@ pub async fn answer(
             tell(&mut client, news).await;
         }
         sleep(SIBLINGS).await;
+        attendance.send_replace(true);
     }
     let Some(end) = step.end.take_output() else { return Ok(()) };
     let (end, _draft) =
@@ -147,7 +150,9 @@ impl<F: Future<Output = Result<(StepEnd, Draft), Error>>> Running<'_, F> {
     async fn expire(&mut self) {
         loop {
             tokio::select! {
-                Some(_) = self.news.recv() => {}
+                Some(news) = self.news.recv() => if matches!(news, StepNews::Held) {
+                    return sleep(STEP_KEPT).await;
+                },
                 () = &mut self.end => break,
             }
         }
@@ -216,9 +221,10 @@ impl Checked {
     pub(super) async fn run(
         self,
         host: &Arc<Host>,
-        StepOrder { name, group, awaited, run, .. }: StepOrder,
+        StepOrder { name, group, awaited, run, receipt, is_for_others, .. }: StepOrder,
         cores: u16,
         news: mpsc::Sender<StepNews>,
+        is_attended: watch::Receiver<bool>,
     ) -> Result<(StepEnd, Draft), Error> {
         let Checked { mut work, inputs, blobs, entry } = self;
         let mut closed = None;
@@ -227,7 +233,7 @@ impl Checked {
                 &work.description,
                 work.program.blob(),
                 work.draft.wrong_below(),
-                (cores, group),
+                (cores, group, is_for_others),
             )));
             let job = {
                 let jobs = Arc::clone(&host.open_jobs).lock_owned().await;
@@ -254,6 +260,9 @@ impl Checked {
                     blobs,
                     awaited,
                     run,
+                    receipt: receipt.clone(),
+                    is_for_others,
+                    is_attended: is_attended.clone(),
                     folder,
                     news: to,
                     end,

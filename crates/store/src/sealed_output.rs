@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use essaim_base::blob::Blob;
 use essaim_jobs::archive::{ArchiveEntry, ArchivePath, INDEX_BYTES, Index, malformed};
-use essaim_jobs::as_here::{CHANGED, CHANGES};
+use essaim_jobs::as_here::{CHANGED, EARLIER_CHANGES, TRANSACTION};
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::output::{MODES, SEEDED, STDERR, STDERR_BYTES, archive_range};
+use essaim_jobs::output::{MODES, SEEDED, STDERR, STDERR_BYTES, archive_range, to_tail};
 use essaim_jobs::step::ENDING;
 use essaim_jobs::tree::{ATTRIBUTES, Kind, Tree};
 use essaim_jobs::{FailureKind, FailureNote, NodeId, bounds, decode};
@@ -128,18 +128,39 @@ impl SealedOutput {
 
     /// Returns the [ending](ENDING) in the output of a native step.
     pub fn ending(&self) -> io::Result<Option<Blob>> {
-        Ok(entries(&self.bytes)?
-            .into_iter()
-            .find(|(path, _)| path.as_str() == ENDING)
-            .map(|(_, content)| content))
+        self.entry(ENDING)
     }
 
-    /// Returns the encoded changes in the output of a chunk with files on demand, if it has made any, and the changed files.
-    pub fn changes(&self) -> io::Result<Option<(Blob, Vec<Blob>)>> {
+    /// Returns the entry with a path in the archive of the output.
+    pub fn entry(&self, path: &str) -> io::Result<Option<Blob>> {
         let all = if self.failed { Vec::new() } else { entries(&self.bytes)? };
-        let list =
-            all.iter().find(|(path, _)| path.as_str() == CHANGES).map(|(_, list)| list.clone());
-        Ok(list.map(|list| (list, changed_among(all))))
+        Ok(all.into_iter().find(|(other, _)| other.as_str() == path).map(|(_, content)| content))
+    }
+
+    /// Returns the changed files in the output of a chunk with files on demand.
+    #[must_use]
+    pub fn changed(&self) -> Vec<Blob> {
+        changed(&self.bytes)
+    }
+
+    /// Returns the parts of the same output without its transaction and the changed files.
+    pub fn without_changes(&self) -> io::Result<Vec<Blob>> {
+        let printed = self.printed()?;
+        let mut rest = entries(&self.bytes)?;
+        rest.retain(|(path, _)| {
+            path.as_str() != TRANSACTION && !path.as_str().starts_with(CHANGED)
+        });
+        let index = Index(
+            rest.iter()
+                .map(|(path, content)| ArchiveEntry { path: path.clone(), len: content.len() })
+                .collect(),
+        );
+        let end = Blob::Memory([&index.to_end()[..], &to_tail(printed.len())].concat().into());
+        Ok([printed]
+            .into_iter()
+            .chain(rest.into_iter().map(|(_, content)| content))
+            .chain([end])
+            .collect())
     }
 }
 
@@ -150,11 +171,8 @@ pub(super) fn is_seeded(output: &Blob) -> bool {
 
 /// Returns the changed files in an output.
 pub(super) fn changed(output: &Blob) -> Vec<Blob> {
-    changed_among(entries(output).unwrap_or_default())
-}
-
-fn changed_among(entries: Vec<(ArchivePath, Blob)>) -> Vec<Blob> {
-    entries
+    entries(output)
+        .unwrap_or_default()
         .into_iter()
         .filter(|(path, _)| path.as_str().starts_with(CHANGED))
         .map(|(_, file)| file)
@@ -171,7 +189,7 @@ fn parts(output: &Blob) -> io::Result<(Written, Tree)> {
             written.stderr = String::from_utf8_lossy(&bytes).into_owned();
         } else if path.as_str() == ATTRIBUTES && tree.is_none() {
             tree = Some(Tree::read(content.len(), |at, len| content.read(at, len as usize))?);
-        } else if ![ENDING, CHANGES, MODES, SEEDED].contains(&path.as_str())
+        } else if ![ENDING, TRANSACTION, EARLIER_CHANGES, MODES, SEEDED].contains(&path.as_str())
             && !path.as_str().starts_with(CHANGED)
         {
             written.files.push((path.as_str().to_owned(), content));
@@ -209,8 +227,6 @@ fn archive(output: &Blob) -> io::Result<Option<Range<u64>>> {
 
 #[cfg(test)]
 mod tests {
-    use essaim_jobs::output::to_tail;
-
     use super::*;
 
     fn sealed(bytes: Vec<u8>) -> SealedOutput {

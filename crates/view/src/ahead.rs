@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 use essaim_jobs::{BlobId, BlobRef};
 use essaim_os::file::Attributes;
 
-use crate::journal::Log;
 use crate::locked;
+use crate::log::Log;
 use crate::wire::{RawPath, Use};
 
 /// Maximum number of the names in memory, and of the kinds of commands.

@@ -1,25 +1,20 @@
 //! Files in the folder `views` of a home, through which the author's command and its node work together. They may be two
 //! processes. Each file is a list of records, to which both append.
 
-use std::collections::{BTreeSet, HashSet};
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::marker::PhantomData;
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
-use essaim_jobs::{BlobId, JobId, encode};
-use essaim_os::file::AtOffset;
-use essaim_os::private;
-use serde::de::DeserializeOwned;
+use essaim_jobs::{BlobId, JobId};
 use serde::{Deserialize, Serialize};
 
+use crate::lessons::Lessons;
+use crate::log::{FOLDER, Log};
 use crate::scope::{Grant, Scope};
 use crate::wire::{RawPath, Setting, Variable};
 
-/// Name of the folder in a home.
-pub const FOLDER: &str = "views";
-/// Time after which a file in it is deleted if nothing has been added.
+/// Time after which a file in the folder is deleted if nothing has been added.
 const UNUSED: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// Extension of a journal.
 const RUN: &str = "run";
@@ -32,8 +27,8 @@ pub enum Record {
     /// First record, with the key under which similar runs share what they have needed.
     Begun(Box<Setting>, BlobId),
     Granted(Vec<Grant>),
-    /// A chunk has looked for a path that exists here, and has not got it, or not all that is in it.
-    Withheld(RawPath),
+    /// Record that nothing reads. It keeps the numbers of those behind it, which are stored.
+    Reserved(RawPath),
     /// The changes of a chunk are about to replace these files.
     Returned(Vec<RawPath>),
     /// The changes of the chunk with this number have been made.
@@ -42,14 +37,6 @@ pub enum Record {
     Secrets(Vec<Variable>),
     /// Variables of the command that mean something on this machine only.
     Local(Vec<Variable>),
-}
-
-/// File with records of the type `R`, and the position up to which they have been read.
-#[derive(Debug)]
-pub struct Log<R> {
-    path: PathBuf,
-    read: u64,
-    records: PhantomData<fn(R) -> R>,
 }
 
 /// Journal of a run.
@@ -71,58 +58,6 @@ impl Log<RawPath> {
     /// Returns the list of the files that the workers of a job have been given.
     pub fn given(home: &Path, job: JobId) -> Log<RawPath> {
         Log::named(home, &format!("{job}.given"))
-    }
-}
-
-impl<R: Serialize + DeserializeOwned> Log<R> {
-    pub(crate) fn named(home: &Path, name: &str) -> Log<R> {
-        Log { path: home.join(FOLDER).join(name), read: 0, records: PhantomData }
-    }
-
-    /// Appends records with one write, so that those of two processes do not mix.
-    pub fn append(&self, records: &[R]) -> io::Result<()> {
-        if records.is_empty() {
-            return Ok(());
-        }
-        let framed = |record| {
-            let bytes = encode(record);
-            [&(bytes.len() as u32).to_le_bytes()[..], &bytes].concat()
-        };
-        let bytes: Vec<u8> = records.iter().flat_map(framed).collect();
-        let open = || private::options().create(true).append(true).open(&self.path);
-        let mut file =
-            open().or_else(|_| private::new_folder(self.folder()).and_then(|()| open()))?;
-        file.write_all(&bytes)
-    }
-
-    /// Returns the records that were appended since the last call. A missing file has none.
-    pub fn news(&mut self) -> Vec<R> {
-        let read = || {
-            let file = File::open(&self.path)?;
-            let mut bytes = vec![0; file.metadata()?.len().saturating_sub(self.read) as usize];
-            file.read_exact_at(&mut bytes, self.read).map(|()| bytes)
-        };
-        let bytes = read().unwrap_or_default();
-        let mut rest = &bytes[..];
-        let mut records = Vec::new();
-        while let Some((len, behind)) = rest.split_first_chunk()
-            && let Some((record, behind)) =
-                behind.split_at_checked(u32::from_le_bytes(*len) as usize)
-        {
-            records.extend(postcard::from_bytes::<R>(record).ok());
-            rest = behind;
-        }
-        self.read += (bytes.len() - rest.len()) as u64;
-        records
-    }
-
-    /// Deletes the file. After an error, it is deleted when it is old.
-    pub fn remove(&self) {
-        let _ = fs::remove_file(&self.path);
-    }
-
-    pub(crate) fn folder(&self) -> &Path {
-        self.path.parent().unwrap_or(&self.path)
     }
 }
 
@@ -149,7 +84,8 @@ pub struct JournaledRun {
     /// Secret variables, and those that describe this machine. Only chunks on it get them.
     pub secrets: Vec<Variable>,
     pub local: Vec<Variable>,
-    pub withheld: BTreeSet<PathBuf>,
+    /// Lessons of the project, if the scope is to have them.
+    pub(crate) lessons: Option<Lessons>,
     pub returned: HashSet<PathBuf>,
     pub settled: HashSet<u32>,
 }
@@ -167,7 +103,7 @@ impl JournaledRun {
             kind,
             secrets: Vec::new(),
             local: Vec::new(),
-            withheld: BTreeSet::new(),
+            lessons: None,
             returned: HashSet::new(),
             settled: HashSet::new(),
         };
@@ -175,8 +111,24 @@ impl JournaledRun {
         Some(run)
     }
 
+    /// Adds what essaim has learned for the project to the scope, now and at each refresh.
+    #[must_use]
+    pub fn with_lessons(mut self, home: &Path) -> JournaledRun {
+        self.lessons = Some(Lessons::of(home, self.project()));
+        self.refresh();
+        self
+    }
+
+    /// Returns the project, or else the working folder.
+    pub fn project(&self) -> &Path {
+        self.scope.project().unwrap_or(&self.setting.folder)
+    }
+
     /// Reads the new records.
     pub fn refresh(&mut self) {
+        for grant in self.lessons.iter_mut().flat_map(Lessons::news) {
+            self.scope.add(grant);
+        }
         self.journal.news().into_iter().for_each(|record| self.note(record));
     }
 
@@ -189,11 +141,10 @@ impl JournaledRun {
 
     fn note(&mut self, record: Record) {
         match record {
-            Record::Begun(..) => {}
+            Record::Begun(..) | Record::Reserved(_) => {}
             Record::Granted(grants) => grants.into_iter().for_each(|grant| self.scope.add(grant)),
             Record::Secrets(secrets) => self.secrets = secrets,
             Record::Local(local) => self.local = local,
-            Record::Withheld(path) => _ = self.withheld.insert(path.into()),
             Record::Returned(paths) => self.returned.extend(paths.into_iter().map(PathBuf::from)),
             Record::Settled(chunk) => _ = self.settled.insert(chunk),
         }

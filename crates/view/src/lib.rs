@@ -6,9 +6,10 @@
 //! | the author's command | [`survey`] | finds out what a run may see, and begins its [`journal`] |
 //! | the author's node | [`source`] | answers the [questions](wire) of workers, as far as the [`scope`] allows |
 //! | the author's command | [`pack`] | packs all that a detached job may need; at a worker, the pack answers in the place of the source |
-//! | a worker's node | [`sight`] | asks, and remembers the answers for all chunks of the run |
-//! | a sandbox process | [`mirror`], [`changes`] | fills a folder for the tracer; lists what a chunk has changed |
-//! | the author's command | [`homecoming`] | checks these changes, and makes them |
+//! | a worker's node | [`sight`], [`window`] | asks, and remembers the answers: those about software for the run, and the others for one chunk |
+//! | a sandbox process | [`mirror`] | fills a folder for the mount or the tracer, and lists the [`changes`] of a chunk |
+//! | the author's node | [`homecoming`] | checks these changes, and makes them, or else has a [`reason`] to drop the chunk |
+//! | the author's node | [`lessons`] | serves what the dropped chunk then uses on this machine |
 //!
 //! The crate knows nothing of the network, of the cache of blobs, or of mounts. All functions block.
 
@@ -18,18 +19,24 @@ mod ahead;
 pub mod changes;
 pub mod homecoming;
 pub mod journal;
+mod known;
+pub mod lessons;
+pub mod log;
 pub mod mirror;
 pub mod pack;
 pub mod places;
+pub mod reason;
 pub mod relay;
 pub mod scope;
 pub mod secrets;
 mod seen;
 pub mod sight;
 pub mod source;
+pub mod spelling;
 pub mod survey;
 #[cfg(all(test, unix))]
 mod tests;
+pub mod window;
 pub mod wire;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

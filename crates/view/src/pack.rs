@@ -11,15 +11,16 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, bounds, decode, encode};
-use essaim_os::file::{AtOffset, Attributes, Form, open_without_links};
+use essaim_os::file::{AtOffset, Attributes, Form, Inode, open_without_links};
 use serde::{Deserialize, Serialize};
 
 use crate::journal::JournaledRun;
 use crate::scope::{Access, Judge};
 use crate::secrets::{START_BYTES, has_secret};
 use crate::sight::{Body, Link, Opened};
-use crate::source::{Source, entry_at};
-use crate::wire::{Answer, ENTRIES, Fact, Facts, FolderEntry, Question, RawPath, Refusal, Setting};
+use crate::wire::{
+    Answer, ENTRIES, Fact, Facts, FolderEntry, Question, RawPath, Refusal, Setting, Terms,
+};
 
 /// Maximum length of the index, in bytes.
 const INDEX_BYTES: u64 = 256 << 20;
@@ -33,13 +34,38 @@ struct Place {
     at: u64,
 }
 
+/// Entry of a pack.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Packed {
+    attributes: Attributes,
+    /// Target of a link.
+    target: Option<RawPath>,
+}
+
+impl Packed {
+    fn at(path: &Path, attributes: Attributes) -> Option<Packed> {
+        let target = if attributes.form == Form::Link {
+            Some((&fs::read_link(path).ok()?).into())
+        } else {
+            None
+        };
+        Some(Packed { attributes, target })
+    }
+
+    /// Returns the entry as a view shows it at a path.
+    fn shown(&self, path: &Path) -> FolderEntry {
+        let inode = Inode::invented(path, self.attributes.len);
+        FolderEntry { attributes: self.attributes, inode, target: self.target.clone() }
+    }
+}
+
 /// First part of a pack.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Index {
     setting: Setting,
     /// Entries by their paths. A folder that only leads to others has the length 0, and a withheld file has no place.
     #[serde(deserialize_with = "bounds::seq::<_, _, ENTRIES>")]
-    entries: Vec<(RawPath, FolderEntry, Option<Place>)>,
+    entries: Vec<(RawPath, Packed, Option<Place>)>,
 }
 
 /// Entries that are to be packed.
@@ -47,7 +73,7 @@ struct Index {
 pub struct Contents {
     setting: Setting,
     /// Each entry, with true if it is a file that the run may read.
-    entries: BTreeMap<PathBuf, (FolderEntry, bool)>,
+    entries: BTreeMap<PathBuf, (Packed, bool)>,
     /// Files and folders that are left out, because they look like secrets or cannot be read.
     pub withheld: Vec<PathBuf>,
 }
@@ -100,15 +126,14 @@ impl Contents {
             if !run.scope.is_in_project(&path) {
                 ways.push(path.clone());
             }
-            contents.entries.extend(entry_at(&path, found).map(|entry| (path, (entry, is_read))));
+            contents.entries.extend(Packed::at(&path, found).map(|entry| (path, (entry, is_read))));
             if contents.entries.len() > ENTRIES - bounds::DATA_FILES {
                 return Err(io::Error::other("there are more than a million files"));
             }
         }
         for folder in ways.iter().flat_map(|path| path.ancestors().skip(1)) {
             if let Some(found) = Attributes::at(folder).filter(|found| found.form == Form::Folder) {
-                let entry =
-                    FolderEntry { attributes: Attributes { len: 0, ..found }, target: None };
+                let entry = Packed { attributes: Attributes { len: 0, ..found }, target: None };
                 contents.entries.entry(folder.to_owned()).or_insert((entry, false));
             }
         }
@@ -199,11 +224,11 @@ impl Pack {
 
 impl Index {
     /// Returns the entries from a path on. Those below a folder follow it.
-    fn from(&self, path: &Path) -> &[(RawPath, FolderEntry, Option<Place>)] {
+    fn from(&self, path: &Path) -> &[(RawPath, Packed, Option<Place>)] {
         &self.entries[self.entries.partition_point(|(other, ..)| **other < *path)..]
     }
 
-    fn find(&self, path: &Path) -> Option<&(RawPath, FolderEntry, Option<Place>)> {
+    fn find(&self, path: &Path) -> Option<&(RawPath, Packed, Option<Place>)> {
         self.from(path).first().filter(|(other, ..)| **other == *path)
     }
 
@@ -211,27 +236,32 @@ impl Index {
         let below = self.from(folder).iter().take_while(|(path, ..)| path.starts_with(&**folder));
         let own = below.filter(|(path, ..)| path.parent() == Some(folder));
         let named =
-            own.filter_map(|(path, entry, _)| Some((path.file_name()?.into(), entry.clone())));
-        Fact::Listing { folder: folder.clone(), entries: named.collect(), is_whole: true }
+            own.filter_map(|(path, entry, _)| Some((path.file_name()?.into(), entry.shown(path))));
+        Fact::Listing { folder: folder.clone(), entries: named.collect() }
     }
 }
 
 impl Link for Pack {
-    fn here(&self) -> Option<Arc<Source>> {
-        None
-    }
-
     fn ask(&self, question: Question) -> Answer {
         let index = self.index()?;
         Ok(Facts(match question {
-            Question::Begin => vec![Fact::Setting(Box::new(index.setting.clone()))],
+            Question::Enter(None, _) => {
+                vec![
+                    Fact::Setting(Box::new(index.setting.clone())),
+                    Fact::Terms(Box::<Terms>::default()),
+                ]
+            }
             Question::Look(path) => {
-                let entry = index.find(&path).map(|(_, entry, _)| entry.clone());
+                let entry = index.find(&path).map(|(_, entry, _)| entry.shown(&path));
                 vec![Fact::Entry(path, entry)]
             }
             Question::List(folder) => vec![index.listing(&folder)],
             Question::Read(..) => return Err(Refusal::Withheld),
-            Question::Used(_) | Question::Run => Vec::new(),
+            Question::Enter(..)
+            | Question::Again(_)
+            | Question::Connect
+            | Question::Used(_)
+            | Question::Run => Vec::new(),
         }))
     }
 

@@ -31,8 +31,8 @@ pub const LOCAL: [&str; 3] = ["/dev", "/proc", "/sys"];
 /// Folders for temporary files.
 pub const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
 /// Beginnings of the names under which programs keep their own state there, from one run to the next.
-const SCRATCH: [&str; 4] =
-    ["pytest-of-", "torchinductor_", "node-compile-cache", "v8-compile-cache"];
+const SCRATCH: [&str; 5] =
+    ["pytest-of-", "torchinductor_", "node-compile-cache", "v8-compile-cache", "hsperfdata_"];
 /// First words of the names of the folders in `~/.cache` that their programs fill again.
 const REFILLED: [&str; 20] = [
     "R",
@@ -56,14 +56,17 @@ const REFILLED: [&str; 20] = [
     "torch",
     "uv",
 ];
-/// Folders in which programs look without need, as for the sockets of services.
-const PROBED: [&str; 4] = ["/run", "/var/run", "/var/cache", "/var/lock"];
-/// Folder in one of them that has the user's disks.
-pub const MEDIA: &str = "/run/media";
-/// Entries of the home folder that programs look for without need.
-const PROBED_AT_HOME: [&str; 10] = [
-    ".local/state",
-    ".cache",
+/// Places at which the C library looks for the services that know names, or that take messages for the system's log.
+pub const SERVICES: [&str; 6] = [
+    "/run/nscd",
+    "/run/systemd/journal",
+    "/run/systemd/resolve",
+    "/run/systemd/userdb",
+    "/var/lib/sss",
+    "/run/samba",
+];
+/// Entries of the home folder that programs look for without need, or fill again.
+const PROBED_AT_HOME: [&str; 9] = [
     ".npm",
     ".inputrc",
     ".terminfo",
@@ -72,13 +75,23 @@ const PROBED_AT_HOME: [&str; 10] = [
     ".nv",
     ".wget-hsts",
     ".lesshst",
+    ".java/fonts",
 ];
+/// Folders of the home folder in which people keep files of all kinds.
+const PERSONAL: [&str; 3] = ["Documents", "Downloads", "Desktop"];
+/// Beginning of the names of the files that are on their way to their places.
+pub const DRAFT: &str = ".essaim-draft-";
 /// Maximum number of links in a path, as in Linux.
 pub const LINKS: usize = 40;
 
 /// Returns the folders of the system. A run may read what every user can read there.
 pub fn system() -> impl Iterator<Item = &'static Path> {
     FIXED.into_iter().chain(SHARED).map(Path::new)
+}
+
+/// Returns those of them that have software, and no data.
+pub fn with_software() -> impl Iterator<Item = &'static Path> {
+    FIXED.into_iter().chain(["/opt"]).map(Path::new)
 }
 
 /// True if a path is in one of some folders.
@@ -96,47 +109,59 @@ pub fn is_hidden_in(path: &Path, home: &Path) -> bool {
     path.strip_prefix(home).is_ok_and(|inner| bytes_of_name(inner.as_os_str()).starts_with(b"."))
 }
 
-/// True if programs look for a path as a matter of routine, and do the same without it.
-pub fn is_idle_probe(path: &Path, home: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let is_temporary =
-        path.parent().is_some_and(|folder| TEMPORARY.map(Path::new).contains(&folder));
-    is_in(path, &PROBED) && !path.starts_with(MEDIA)
-        || is_in(path, &LOCAL)
-        || path.strip_prefix(home).is_ok_and(|inner| is_in(inner, &PROBED_AT_HOME))
-        // Such a file tells of a container.
-        || path.parent() == Some(Path::new("/")) && name.starts_with('.')
-        || is_temporary && (name.starts_with('.') || name.starts_with("hsperfdata_"))
-        || path.parent() == Some(home) && name.starts_with('.') && name.ends_with("_history")
+/// True if a folder has far more than the files of one project, as the home folder has.
+pub fn is_too_wide(folder: &Path, home: &Path) -> bool {
+    let is_above = |inner: &Path| inner.starts_with(folder);
+    is_above(home) || TEMPORARY.map(Path::new).into_iter().chain(system()).any(is_above)
 }
 
-/// True if programs write a path for their own later use only, as with a cache.
-pub fn is_routine_write(path: &Path, home: &Path) -> bool {
-    let is_cache = |name: &OsStr| {
-        name == "__pycache__" || name == ".uuid" || bytes_of_name(name).starts_with(b"hsperfdata_")
-    };
+/// True if a folder is served whole only if the user names it.
+pub fn is_wide(folder: &Path, home: &Path) -> bool {
+    is_too_wide(folder, home)
+        || folder == Path::new("/run")
+        || PERSONAL.iter().any(|name| folder == home.join(name))
+}
+
+/// True if programs look for a path as a matter of routine, and do the same without it. Unless it is served, it seems missing.
+pub fn is_idle_probe(path: &Path, home: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_scratch = |entry: &Path| {
         let name = entry.file_name().unwrap_or_default().to_string_lossy();
         SCRATCH.iter().any(|start| name.starts_with(start))
     };
-    // Each program has a folder of its own among the caches.
-    let is_among_caches = path.parent() == Some(&home.join(".cache"));
-    is_idle_probe(path, home) && !is_among_caches
-        || path.iter().any(is_cache)
-        || path.starts_with(home.join(".java/fonts"))
-        || temporary_entry(path).is_some_and(is_scratch)
-}
-
-/// True if a path is among the caches, in a place that a user may have chosen for data.
-pub fn may_have_data(path: &Path, home: &Path) -> bool {
-    let folder = path.strip_prefix(home.join(".cache")).ok().and_then(|inner| inner.iter().next());
     let is_refilled = |name: &OsStr| {
         let word = bytes_of_name(name).split(|byte| b"-_.".contains(byte)).next();
         REFILLED.iter().any(|known| Some(known.as_bytes()) == word)
     };
-    // The plugin for Snakemake names that folder in `TMPDIR`.
-    path.starts_with("/dev/shm") && !path.starts_with("/dev/shm/tmp")
-        || folder.is_some_and(|name| !is_refilled(name))
+    let is_at_home = |inner: &Path| {
+        is_in(inner, &PROBED_AT_HOME)
+            || inner
+                .strip_prefix(".cache")
+                .ok()
+                .and_then(|cache| cache.iter().next())
+                .is_some_and(is_refilled)
+    };
+    is_in(path, &SERVICES)
+        || is_in(path, &LOCAL)
+        || path.strip_prefix(home).is_ok_and(is_at_home)
+        // Such a file tells of a container.
+        || path.parent() == Some(Path::new("/")) && name.starts_with('.')
+        || path == Path::new("/run/.containerenv")
+        || temporary_entry(path).is_some_and(is_scratch)
+        || path.parent() == Some(home) && name.starts_with('.') && name.ends_with("_history")
+}
+
+/// True if programs write a path for their own later use only, as with a cache. Outside the run's own files, that stays on the host.
+pub fn is_routine_write(path: &Path, home: &Path) -> bool {
+    is_idle_probe(path, home)
+        || path.iter().any(|name| name == "__pycache__" || name == ".uuid")
+        || path.starts_with("/var/cache/fontconfig")
+        || [".cache", ".java"].iter().any(|name| path == home.join(name))
+}
+
+/// True for the name of a file that is on its way to its place.
+pub fn is_draft(name: &OsStr) -> bool {
+    bytes_of_name(name).starts_with(DRAFT.as_bytes())
 }
 
 /// Returns the entry of a folder for temporary files at or below which a path lies.

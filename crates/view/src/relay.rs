@@ -1,24 +1,25 @@
-//! Passes the calls of a sandbox process with a tracer to the view in its node. Each message follows its length in four
-//! bytes (little-endian). A call wakes two threads, so the process first gets all that the node knows already.
+//! Passes the calls of a sandbox process to the window of its chunk in its node. A call wakes two threads, so the process first
+//! gets all that the node knows already.
 
-use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
-use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::path::Path;
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use essaim_jobs::bounds::{self, PATH_BYTES};
 use essaim_jobs::{decode, encode};
 use essaim_os::file::{Attributes, Form};
-use essaim_os::native::Viewed;
+use essaim_os::native::Act;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::locked;
-use crate::sight::{AtHand, Window};
-use crate::wire::{ANSWER_BYTES, RawPath, Use};
+use crate::reason::{Reason, Text};
+use crate::sight::{Fault, Sight};
+use crate::window::{AtHand, Window};
+use crate::wire::{FolderEntry, Ground, Question, RawPath, Refusal, Use};
 
 /// Maximum number of bytes that one call reads.
 pub const PIECE_BYTES: u32 = 1 << 20;
@@ -27,126 +28,282 @@ const PATHS: usize = 128;
 
 #[derive(Serialize, Deserialize)]
 enum Call {
-    AtHand,
+    Begin,
     /// Names those entries at hand that have been used.
     Used(#[serde(deserialize_with = "bounds::seq::<_, _, PATHS>")] Vec<(RawPath, Use)>),
-    Look(RawPath),
-    Target(RawPath),
-    List(RawPath),
-    Read(RawPath, u64, u32),
-    Digest(RawPath),
+    Look(RawPath, Wish),
+    List(RawPath, Wish),
+    Read(RawPath, Attributes, u64, u32),
+    Digest(RawPath, Attributes),
+    Connect,
+    Observe(RawPath, Act),
 }
 
-fn send(mut to: &File, message: &[u8]) -> io::Result<()> {
-    // With one write, the other end wakes once.
-    to.write_all(&[&(message.len() as u32).to_le_bytes(), message].concat())
+/// Age that an answer may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Wish {
+    /// The chunk asks for the first time.
+    Any,
+    /// The chunk may be waiting for a change.
+    Recent,
+    /// The earlier answer is outdated.
+    New,
 }
 
-fn receive<T: DeserializeOwned>(from: &File, most: usize) -> io::Result<T> {
-    // No further message comes before this one is answered.
-    let mut from = BufReader::new(from);
-    let mut len = [0; 4];
-    from.read_exact(&mut len)?;
-    let mut message = vec![0; (u32::from_le_bytes(len) as usize).min(most)];
-    from.read_exact(&mut message)?;
-    decode(&message, most).map_err(io::Error::other)
+/// Reason why a call has no result.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Trouble {
+    /// The author would get the same error.
+    Denied,
+    /// The version that the call names is gone.
+    Changed(RawPath),
+    /// The chunk must stop.
+    Doubt(Reason),
 }
 
-/// Encodes the result of a call. An error is true if the run has no right.
-fn result<T: Serialize>(result: io::Result<T>) -> Vec<u8> {
-    encode(&result.map_err(|error| error.kind() == io::ErrorKind::PermissionDenied))
-}
-
-/// Answers the calls on a connection, until that ends or makes no sense.
-pub fn serve(connection: &File, files: &Window) -> io::Result<()> {
-    loop {
-        let named = |(name, form): (OsString, Form)| (RawPath::from(&name), form);
-        let answer = match receive(connection, 2 * PATHS * PATH_BYTES)? {
-            Call::AtHand => result(Ok(files.sight.at_hand())),
-            Call::Used(used) => {
-                files.sight.note(&used);
-                result(Ok(()))
-            }
-            Call::Look(path) => result(files.look(&path)),
-            Call::Target(link) => result(files.target(&link).map(|target| RawPath::from(&target))),
-            Call::List(folder) => {
-                result(files.list(&folder).map(|all| Vec::from_iter(all.into_iter().map(named))))
-            }
-            Call::Read(file, at, len) => {
-                result(files.read(&file, at, len.min(PIECE_BYTES)).map(Bytes::from))
-            }
-            Call::Digest(file) => result(files.digest(&file)),
-        };
-        send(connection, &answer)?;
+impl From<Trouble> for Reason {
+    fn from(trouble: Trouble) -> Reason {
+        match trouble {
+            Trouble::Denied => Reason::Host(Text::of("a file cannot be read")),
+            Trouble::Changed(path) => Reason::Changed(path),
+            Trouble::Doubt(reason) => reason,
+        }
     }
 }
 
-/// View at the other end of a connection.
-#[derive(Debug)]
-pub struct Relayed {
-    connection: Mutex<File>,
-    at_hand: HashMap<OsString, AtHand>,
-    /// Uses of those entries of which the node has not heard.
-    used: Mutex<Vec<(RawPath, Use)>>,
+impl From<io::Error> for Trouble {
+    fn from(error: io::Error) -> Trouble {
+        Trouble::Doubt(Reason::Host(Text::of(error)))
+    }
 }
 
-impl Relayed {
-    /// Begins to use a connection that the node serves.
-    pub fn open(connection: File) -> io::Result<Relayed> {
-        let connection = Mutex::new(connection);
-        let mut relayed = Relayed { connection, at_hand: HashMap::new(), used: Mutex::default() };
-        let all: Vec<AtHand> = relayed.call(&Call::AtHand)?;
-        relayed.at_hand = all.into_iter().map(|entry| (entry.path.0.clone(), entry)).collect();
-        Ok(relayed)
+/// Facts with which a chunk begins.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Beginning {
+    pub ground: Ground,
+    /// False if the facts about software are those of the process's previous chunk.
+    pub is_other_view: bool,
+    /// True if the author's node wants to hear of the paths that the chunk uses on its machine.
+    pub is_observed: bool,
+    pub(crate) at_hand: Vec<AtHand>,
+}
+
+/// Entry in the listing of a folder: its name, its type, and the number of its inode.
+pub(crate) type Name = (OsString, Form, u64);
+
+/// Connection on which each message follows its length in four bytes (little-endian), and is answered before the next one.
+#[derive(Debug)]
+pub struct Line(pub File);
+
+impl Line {
+    pub fn send(&self, message: &impl Serialize) -> io::Result<()> {
+        let mut framed = postcard::to_extend(message, vec![0; 4]).map_err(io::Error::other)?;
+        let len = u32::try_from(framed.len() - 4).map_err(io::Error::other)?;
+        framed[..4].copy_from_slice(&len.to_le_bytes());
+        // With one write, the other end wakes once.
+        (&self.0).write_all(&framed)
+    }
+
+    /// Waits for a message of at most `most` bytes.
+    pub fn receive<T: DeserializeOwned>(&self, most: usize) -> io::Result<T> {
+        let mut from = BufReader::new(&self.0);
+        let mut len = [0; 4];
+        from.read_exact(&mut len)?;
+        let mut message = vec![0; (u32::from_le_bytes(len) as usize).min(most)];
+        from.read_exact(&mut message)?;
+        decode(&message, most).map_err(io::Error::other)
+    }
+
+    /// Sends a message to a process that is trusted, and waits for its answer.
+    pub fn call<T: DeserializeOwned>(&self, message: &impl Serialize) -> io::Result<T> {
+        self.send(message).and_then(|()| self.receive(usize::MAX))
+    }
+}
+
+/// The node's end of the relay of one sandbox process.
+#[derive(Debug, Default)]
+pub struct Desk {
+    /// Window of the running chunk, or the reason why it has none.
+    window: Mutex<Option<Result<Arc<Window>, Refusal>>>,
+    /// Sight of which the process has the facts.
+    shown: Mutex<Weak<Sight>>,
+    /// First fault of the running chunk for which its machine may be to blame.
+    fault: Mutex<Option<String>>,
+}
+
+impl Desk {
+    /// Lets the next calls go to another window.
+    pub fn begin(&self, window: Result<Window, Refusal>) {
+        *locked(&self.window) = Some(window.map(Arc::new));
+        *locked(&self.fault) = None;
+    }
+
+    /// Gives up the files that the ended program of a chunk has read, and tells the author of them. Waits for the author.
+    pub fn close(&self) {
+        if let Some(Ok(window)) = locked(&self.window).take() {
+            window.close();
+        }
+    }
+
+    /// Returns the words for a fault of the ended chunk that another machine might not have.
+    pub fn fault(&self) -> Option<String> {
+        locked(&self.fault).take()
+    }
+
+    fn trouble(&self, fault: Fault) -> Trouble {
+        match fault {
+            Fault::Refused(_, Refusal::Denied) => Trouble::Denied,
+            Fault::Refused(path, Refusal::Changed) => Trouble::Changed((&path).into()),
+            Fault::Refused(path, Refusal::Withheld) => {
+                Trouble::Doubt(Reason::Missed((&path).into()))
+            }
+            Fault::Refused(_, Refusal::Dropped(reason)) => Trouble::Doubt(reason),
+            Fault::Refused(_, Refusal::Unreadable | Refusal::TooMany) => {
+                Trouble::Doubt(Reason::Host(Text::of(fault)))
+            }
+            Fault::Refused(_, Refusal::NoRun | Refusal::Later) | Fault::NotFetched(..) => {
+                Trouble::Doubt(Reason::Host(Text::of(
+                    locked(&self.fault).get_or_insert(fault.to_string()),
+                )))
+            }
+        }
+    }
+
+    /// Answers the calls on a connection, until that ends or makes no sense.
+    pub fn serve(&self, line: &Line) -> io::Result<()> {
+        loop {
+            let call = line.receive(2 * PATHS * PATH_BYTES)?;
+            let window = locked(&self.window).clone().unwrap_or(Err(Refusal::NoRun));
+            let answer = window
+                .map_err(|refusal| Fault::Refused("its files".into(), refusal))
+                .and_then(|window| self.answer(&window, call));
+            line.send(&answer.map_err(|fault| self.trouble(fault)))?;
+        }
+    }
+
+    /// Returns the encoded result of a call.
+    fn answer(&self, window: &Window, call: Call) -> Result<Bytes, Fault> {
+        let renew = |path: &Path, how, wish| match wish {
+            Wish::Any => Ok(()),
+            Wish::Recent => window.repeat(path, how),
+            Wish::New => window.correct(path),
+        };
+        let encoded = match call {
+            Call::Begin => {
+                let before =
+                    std::mem::replace(&mut *locked(&self.shown), Arc::downgrade(&window.sight));
+                let is_other_view = !std::ptr::eq(before.as_ptr(), Arc::as_ptr(&window.sight));
+                let ground = window.sight.ground.clone();
+                encode(&Beginning {
+                    ground,
+                    is_other_view,
+                    is_observed: window.is_observed,
+                    at_hand: window.at_hand(is_other_view),
+                })
+            }
+            Call::Used(used) => {
+                used.iter().for_each(|(path, how)| window.note(path, *how));
+                Vec::new()
+            }
+            Call::Look(path, wish) => {
+                encode(&renew(&path, Use::Look, wish).and_then(|()| window.entry(&path))?)
+            }
+            Call::List(folder, wish) => {
+                let all = renew(&folder, Use::List, wish).and_then(|()| window.listing(&folder))?;
+                encode(&Vec::from_iter(
+                    all.iter()
+                        .map(|(name, entry)| (name, entry.attributes.form, entry.inode.number)),
+                ))
+            }
+            Call::Read(file, attributes, at, len) => {
+                window.read(&file, attributes, at, len.min(PIECE_BYTES))?
+            }
+            Call::Digest(file, attributes) => encode(&window.digest(&file, attributes)?),
+            Call::Connect => {
+                window.ask("the network".as_ref(), Question::Connect).map(|()| Vec::new())?
+            }
+            Call::Observe(path, act) => {
+                window.link.observe(&path, act);
+                Vec::new()
+            }
+        };
+        Ok(encoded.into())
+    }
+}
+
+/// A sandbox process's end of its relay.
+#[derive(Debug)]
+pub struct Relay(Mutex<Line>);
+
+impl Relay {
+    pub fn new(connection: File) -> Relay {
+        Relay(Mutex::new(Line(connection)))
+    }
+
+    fn bytes(&self, call: &Call) -> Result<Bytes, Trouble> {
+        locked(&self.0).call(call)?
+    }
+
+    fn call<T: DeserializeOwned>(&self, call: &Call) -> Result<T, Trouble> {
+        Ok(decode(&self.bytes(call)?, usize::MAX).map_err(io::Error::other)?)
+    }
+
+    /// Begins the chunk that the node has sent last.
+    pub fn begin(&self) -> Result<Beginning, Trouble> {
+        self.call(&Call::Begin)
+    }
+
+    /// Tells of a use that a chunk makes of a path on its author's machine.
+    pub fn observe(&self, path: &Path, act: Act) {
+        if path.as_os_str().len() <= PATH_BYTES {
+            // Without the lesson, a later chunk is dropped, too.
+            let _ = self.bytes(&Call::Observe(path.into(), act));
+        }
     }
 
     /// Tells the node which entries were used without a call, so that the author goes on sending them ahead.
-    pub fn report_use(&self) -> io::Result<()> {
-        let used = std::mem::take(&mut *locked(&self.used));
+    pub(crate) fn report_use(&self, used: &[(RawPath, Use)]) -> Result<(), Trouble> {
         used.chunks(PATHS).try_for_each(|some| self.call(&Call::Used(some.to_vec())))
     }
 
-    /// Returns something of an entry at hand, and notes that use.
-    fn known<T>(&self, path: &Path, how: Use, get: impl Fn(&AtHand) -> Option<T>) -> Option<T> {
-        let found = get(self.at_hand.get(path.as_os_str())?)?;
-        locked(&self.used).push((path.into(), how));
-        Some(found)
-    }
-
-    fn call<T: DeserializeOwned>(&self, call: &Call) -> io::Result<T> {
-        let connection = locked(&self.connection);
-        send(&connection, &encode(call))?;
-        let kind = |is_refusal| {
-            if is_refusal { io::ErrorKind::PermissionDenied } else { io::ErrorKind::Other }
-        };
-        receive::<Result<T, bool>>(&connection, ANSWER_BYTES)?
-            .map_err(|is_refusal| kind(is_refusal).into())
-    }
-}
-
-impl Viewed for Relayed {
-    fn look(&self, path: &Path) -> io::Result<Option<Attributes>> {
-        let known = self.known(path, Use::Look, |entry| Some(entry.attributes));
-        known.map_or_else(|| self.call(&Call::Look(path.into())), Ok)
-    }
-
-    fn target(&self, link: &Path) -> io::Result<PathBuf> {
-        self.call::<RawPath>(&Call::Target(link.into())).map(Into::into)
-    }
-
-    fn list(&self, folder: &Path) -> io::Result<Vec<(OsString, Form)>> {
-        let all: Vec<(RawPath, Form)> = self.call(&Call::List(folder.into()))?;
-        Ok(all.into_iter().map(|(name, form)| (name.0, form)).collect())
-    }
-
-    fn read(&self, file: &Path, at: u64, len: u32) -> io::Result<Vec<u8>> {
-        self.call::<Bytes>(&Call::Read(file.into(), at, len)).map(Into::into)
-    }
-
-    fn digest(&self, file: &Path) -> io::Result<Option<[u8; 32]>> {
-        match self.known(file, Use::Read, |entry| entry.digest) {
-            None => self.call(&Call::Digest(file.into())),
-            known => Ok(known),
+    pub(crate) fn look(&self, path: &Path, wish: Wish) -> Result<Option<FolderEntry>, Trouble> {
+        if path.as_os_str().len() > PATH_BYTES {
+            return Err(io::Error::from(io::ErrorKind::InvalidFilename).into());
         }
+        self.call(&Call::Look(path.into(), wish))
+    }
+
+    /// Returns the attributes of the author's entry at a path, if the chunk can see one.
+    pub fn attributes(&self, path: &Path) -> Option<Attributes> {
+        Some(self.look(path, Wish::Any).ok()??.attributes)
+    }
+
+    pub(crate) fn list(&self, folder: &Path, wish: Wish) -> Result<Vec<Name>, Trouble> {
+        let all: Vec<(RawPath, Form, u64)> = self.call(&Call::List(folder.into(), wish))?;
+        Ok(all.into_iter().map(|(name, form, number)| (name.0, form, number)).collect())
+    }
+
+    pub(crate) fn read(
+        &self,
+        file: &Path,
+        attributes: Attributes,
+        at: u64,
+        len: u32,
+    ) -> Result<Vec<u8>, Trouble> {
+        self.bytes(&Call::Read(file.into(), attributes, at, len)).map(Into::into)
+    }
+
+    /// Lets the node fetch a version of a file, and returns its hash if that is known.
+    pub(crate) fn digest(
+        &self,
+        file: &Path,
+        attributes: Attributes,
+    ) -> Result<Option<[u8; 32]>, Trouble> {
+        self.call(&Call::Digest(file.into(), attributes))
+    }
+
+    /// Tells the author that the chunk is about to connect to another machine.
+    pub(crate) fn connect(&self) -> Result<(), Trouble> {
+        self.call(&Call::Connect)
     }
 }

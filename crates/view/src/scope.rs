@@ -28,6 +28,12 @@ pub enum Role {
     Secret,
     /// The run may read the path, which is no software. So no host keeps it afterwards.
     Private,
+    /// A link among the run's own files leads to the path. The run may read and change it.
+    Linked,
+    /// A command has changed the path on this machine. The same holds for it.
+    Written,
+    /// A command has listed the folder on this machine. The run sees the names and attributes in it.
+    Listed,
 }
 
 /// Path without links, and its role.
@@ -42,6 +48,8 @@ pub enum Access {
     Software,
     /// The run may read the entry, because every user can.
     System,
+    /// The run sees all entries of a folder, and reads only those to which it has a right of their own.
+    Listed,
     /// The run sees of a folder only the entries that lead to others.
     Passage,
     /// The run sees the attributes of the entry, and cannot read it.
@@ -51,9 +59,14 @@ pub enum Access {
 }
 
 impl Access {
-    /// True if the run may read a file, or all names in a folder.
+    /// True if the run may read a file, or the files in a folder.
     pub fn can_read(self) -> bool {
         matches!(self, Access::Own | Access::Software | Access::System)
+    }
+
+    /// True if the run may see all names in a folder.
+    pub fn can_list(self) -> bool {
+        self.can_read() || self == Access::Listed
     }
 }
 
@@ -69,6 +82,9 @@ pub struct Scope {
     /// Those among the paths of `software` that are private.
     private: HashSet<PathBuf>,
     secrets: HashSet<PathBuf>,
+    /// Paths that are linked or written.
+    written: HashSet<PathBuf>,
+    listed: HashSet<PathBuf>,
     /// Paths up to the first dot in the names of the named ones.
     stems: HashSet<PathBuf>,
     /// All paths to which a way must lead.
@@ -84,8 +100,10 @@ fn stem(path: &Path) -> Option<PathBuf> {
 impl Scope {
     /// Creates a scope with nothing but the system's files.
     pub fn new(home: PathBuf) -> Scope {
-        let ways = places::system().chain(places::TEMPORARY.map(Path::new));
-        let goals = ways.map(Path::to_owned).chain([home.clone(), places::MEDIA.into()]).collect();
+        let ways = places::system().chain(
+            places::TEMPORARY.into_iter().chain(["/var/run", "/run/systemd"]).map(Path::new),
+        );
+        let goals = ways.map(Path::to_owned).chain([home.join(".cache")]).collect();
         Scope { home, goals, ..Scope::default() }
     }
 
@@ -107,6 +125,8 @@ impl Scope {
                 self.software.insert(path);
             }
             Role::Secret => _ = self.secrets.insert(path),
+            Role::Linked | Role::Written => _ = self.written.insert(path),
+            Role::Listed => _ = self.listed.insert(path),
             Role::Passage => {}
         }
     }
@@ -119,6 +139,28 @@ impl Scope {
     /// Returns the folders in which the run gets the files beside a named one.
     pub fn folders_with_stems(&self) -> BTreeSet<&Path> {
         self.stems.iter().filter_map(|stem| stem.parent()).collect()
+    }
+
+    pub fn project(&self) -> Option<&Path> {
+        self.project.as_deref()
+    }
+
+    /// Returns the folders with software that is none of the system's, and is not private.
+    pub fn software(&self) -> impl Iterator<Item = &Path> {
+        self.software.difference(&self.private).map(PathBuf::as_path)
+    }
+
+    /// True if a path is a secret by its name, or lies in one.
+    pub fn is_secret(&self, path: &Path) -> bool {
+        path.file_name().is_some_and(is_secret_file) && !path.is_dir()
+            || path.iter().any(is_secret_folder)
+            || path.ancestors().any(|above| self.secrets.contains(above))
+    }
+
+    /// True if something at or below a path is guarded by its place, which it would lose or gain if the path were renamed.
+    pub fn guards_below(&self, path: &Path) -> bool {
+        let of_git = self.project.as_ref().map(|project| project.join(".git"));
+        of_git.iter().chain(&self.secrets).any(|guarded| guarded.starts_with(path))
     }
 
     /// True if a path is in the project.
@@ -134,6 +176,12 @@ impl Scope {
     /// True if a path is in a [private](Role::Private) one.
     pub fn is_private(&self, path: &Path) -> bool {
         path.ancestors().any(|above| self.private.contains(above))
+    }
+
+    /// True if only a lesson or a link lets the run have a path, and no word of the user's.
+    pub fn is_learned(&self, path: &Path) -> bool {
+        !self.is_in_project(path)
+            && (self.is_private(path) || path.ancestors().any(|above| self.written.contains(above)))
     }
 
     /// True if the option `--serve` names this very path.
@@ -166,6 +214,7 @@ impl Scope {
         let is_secret = self.secrets.contains(path) || has_secret_name && above != Access::System;
         let is_named = || {
             self.named.contains(path)
+                || self.written.contains(path)
                 || !starts_anew && stem(path).is_some_and(|stem| self.stems.contains(&stem))
         };
         let is_public =
@@ -181,6 +230,8 @@ impl Scope {
             Access::Software
         } else if is_system && is_public {
             Access::System
+        } else if form == Form::Folder && self.listed.contains(path) {
+            Access::Listed
         } else {
             self.without_right(path, form, above)
         }
@@ -189,7 +240,7 @@ impl Scope {
     fn without_right(&self, path: &Path, form: Form, above: Access) -> Access {
         if form != Form::File && self.leads_to_goal(path) {
             Access::Passage
-        } else if above.can_read() {
+        } else if above.can_list() {
             Access::Closed
         } else {
             Access::Hidden
@@ -218,7 +269,7 @@ impl Judge<'_> {
         let entry = self.entry(path).filter(|(found, _)| found.form == Form::Folder);
         let access = entry
             .map(|(_, access)| access)
-            .filter(|access| access.can_read() || *access == Access::Passage);
+            .filter(|access| access.can_list() || *access == Access::Passage);
         self.folders.insert(path.to_owned(), access);
         access
     }

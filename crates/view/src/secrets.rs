@@ -86,6 +86,8 @@ const TOKENS: [&str; 11] = [
 ];
 /// Number of the first bytes of a file by which a key is recognized.
 pub const START_BYTES: usize = 4_096;
+/// Maximum length of a file with settings that is searched for secrets, in bytes.
+pub const SETTINGS_BYTES: u64 = 1 << 20;
 /// Maximum length of a file that is opened only to see if it is a key, in bytes.
 const KEY_BYTES: u64 = 16 << 10;
 
@@ -131,6 +133,21 @@ fn has_password(text: &str) -> bool {
     let lower = text.to_ascii_lowercase();
     text.split("://").skip(1).any(has_login)
         || ["authorization:", "password="].iter().any(|mark| lower.contains(mark))
+}
+
+/// True if the text of a file with settings has a secret, as a variable could.
+pub fn has_secret_setting(text: &str) -> bool {
+    let is_secret = |line: &str| {
+        let (name, value) =
+            line.split_once('=').or_else(|| line.split_once(": ")).unwrap_or(("", line));
+        let name = name.split_whitespace().next_back().unwrap_or_default().trim_matches('"');
+        // That is the password in git's `sendemail.smtpPass`.
+        let name =
+            name.to_ascii_lowercase().replace("smtppass", "password").replace(['-', '.'], "_");
+        has_password(line)
+            || is_secret_variable(&name, value.trim_matches([' ', '\t', '"', '\'', ',']))
+    };
+    text.lines().any(is_secret)
 }
 
 /// True if a file that begins with `start` has a key or a password.

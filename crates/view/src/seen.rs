@@ -1,11 +1,14 @@
 //! Facts about the user's folders that a run has learnt without reading a file. Its result may depend on them, too.
 
 use std::collections::HashMap;
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::{BlobId, encode};
 use essaim_os::file::{Attributes, Form};
+
+use crate::places::is_draft;
 
 /// Maximum number of the paths that are noted.
 const PATHS: usize = 1 << 16;
@@ -36,11 +39,19 @@ fn found_at(path: &Path) -> Found {
     }
 }
 
-fn names_in(folder: &Path) -> BlobId {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    let mut names: Vec<_> = entries.map(|entry| entry.file_name().into_encoded_bytes()).collect();
+/// Returns a hash of the names in a folder, whatever their order is.
+pub(crate) fn hash_of_names(names: impl Iterator<Item = OsString>) -> BlobId {
+    let mut names: Vec<_> =
+        names.filter(|name| !is_draft(name)).map(OsString::into_encoded_bytes).collect();
     names.sort_unstable();
     BlobId::of(&encode(&names))
+}
+
+/// Returns the same hash for a folder of this machine.
+pub(crate) fn names_in(folder: &Path) -> BlobId {
+    hash_of_names(
+        fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.file_name()),
+    )
 }
 
 impl Seen {

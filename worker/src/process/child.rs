@@ -65,9 +65,8 @@ pub(super) enum Message {
     NeedsRestart,
     /// The sandbox process is ready, for a native program whose environment can grow.
     Serving(Folders),
-    /// The sandbox process has begun a view. An open file comes along: the device of its mount, or else a connection for
-    /// its calls.
-    Viewing { is_mounted: bool },
+    /// The chunks of the sandbox process have views. The connection for their calls comes along.
+    Viewing,
 }
 
 /// Folders of a sandbox process, as it reports them before it runs any program.

@@ -149,9 +149,7 @@ pub(super) fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
         process.jobs.insert(job, Arc::downgrade(&spec));
     }
     // A process for native programs gets its chunks one by one.
-    if let Some(setting) = chunks.first().and_then(|chunk| process.viewing.begin(&spec, chunk)) {
-        say(&Request::View(setting))?;
-    }
+    chunks.first().into_iter().for_each(|chunk| process.viewing.begin(&spec, chunk));
     let inputs = chunks.iter().flat_map(essaim_wasi::Chunk::inputs);
     let files: Vec<_> = inputs.filter_map(|input| Some(input.stretch()?.file.clone())).collect();
     send_with(to, &Request::Run { job, role, chunks }, &files)

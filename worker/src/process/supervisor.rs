@@ -108,7 +108,6 @@ impl Processes {
                 self.shared.wake_all();
             }
             Request::ForgetProgram { program } => self.shared.forget(program),
-            Request::View(_) => {}
         }
     }
 

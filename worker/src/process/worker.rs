@@ -207,9 +207,7 @@ fn receive(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> io::Re
                 }
             }
             Ok(Message::NeedsRestart) => process.needs_restart = true,
-            Ok(Message::Viewing { is_mounted }) => {
-                process.viewing.serve(process.node.get_mut().file(), is_mounted)?;
-            }
+            Ok(Message::Viewing) => process.viewing.serve(process.node.get_mut().file())?,
             Ok(Message::Broken(broken)) => return Err(io::Error::other(broken.message)),
             Ok(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "out of turn")),
             Err(error) if frame::is_timeout(&error) => {}

@@ -541,7 +541,7 @@ impl SwarmTask {
                 parts
                     .questions
                     .clone()
-                    .answer(stream, places, parts.upload.clone(), parts.packer.clone())
+                    .answer(peer.node, stream, places, parts.upload.clone(), parts.packer.clone())
                     .boxed()
             }
             (Kind::Place | Kind::Holders | Kind::Files, _) => return,

@@ -59,6 +59,7 @@ impl Questions {
     /// Answers the questions of a peer on a stream. Each answer takes one of the peer's places.
     pub async fn answer(
         self,
+        peer: NodeId,
         mut stream: Stream,
         places: PeerPlaces,
         upload: UploadLimit,
@@ -71,7 +72,7 @@ impl Questions {
             let answerer = Arc::clone(answerer);
             let packer = packer.clone();
             let framed = spawn_blocking(move || {
-                let answer = answerer(&question);
+                let answer = answerer(peer, &question);
                 let packed = packer.pack(&answer);
                 let sent = packed.as_deref().unwrap_or(&answer);
                 [&(answer.len() as u32).to_be_bytes()[..], &(sent.len() as u32).to_be_bytes(), sent]

@@ -1,19 +1,18 @@
 //! Step of this node's user: its handle, and the way of its output to a file.
 
 use std::ffi::OsString;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use essaim_base::blob::{Blob, PIECE};
+use essaim_base::blob::Blob;
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::{Preview, StepEntry};
 use essaim_jobs::{BlobId, BlobRef, Diagnostic, FailureNote, JobId};
-use essaim_os::file::copy_range;
 use essaim_store::Inputs;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::observing::diagnosis::standby::StandbyNotice;
 
@@ -35,12 +34,26 @@ pub struct NewStep {
     pub awaited: Option<(BlobRef, PathBuf)>,
     /// Identifier under which the home has the journal of a step with `--as-here`.
     pub run: Option<BlobId>,
+    /// Record that the changes of such a step have been made.
+    pub receipt: Option<Receipt>,
+    /// True if this machine runs the step only if it is dropped.
+    pub is_for_others: bool,
+    /// True while the step has a client. Its changes wait for one.
+    pub is_attended: watch::Receiver<bool>,
     /// Folder for the output.
     pub folder: PathBuf,
     /// Channel for news. They are dropped while it is full.
     pub news: mpsc::Sender<StepNews>,
     /// Channel for the end. The step is cancelled if it closes, and it is closed if the job takes no more steps.
     pub end: oneshot::Sender<StepEnd>,
+}
+
+/// Place that the output of a step gets together with its changes, without its files.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Receipt {
+    pub path: OsString,
+    /// File without which the changes are not made any more. A later command removes it before it looks for receipts.
+    pub token: OsString,
 }
 
 /// File with the output of a step.
@@ -56,6 +69,12 @@ pub struct OutputFile {
 pub enum StepNews {
     /// The run with this number has printed some bytes. Others may be missing before them.
     Printed(u32, Pieces),
+    /// The same for a run that may yet be dropped.
+    Tentative(u32, Pieces),
+    /// The step's run on another machine counts for nothing, for this reason, and the step runs here.
+    Dropped(Diagnostic),
+    /// The step's output has arrived, and its changes wait for a client.
+    Held,
     /// The step runs again, for this reason.
     Again(Diagnostic),
     /// The step gets only this many cores, because no machine has more.
@@ -112,13 +131,7 @@ pub enum StepEnd {
 /// # Errors
 /// Returns the system's error.
 pub fn save_output(output: &Blob, folder: &Path) -> io::Result<PathBuf> {
-    let mut file = NamedTempFile::new_in(folder)?;
-    let copied = match output {
-        Blob::File { file: from, offset, len } => copy_range(from, *offset, file.as_file(), *len),
-        Blob::Memory(_) => 0,
-    };
-    (copied..output.len())
-        .step_by(PIECE)
-        .try_for_each(|at| file.write_all(&output.read(at, PIECE)?))?;
+    let file = NamedTempFile::new_in(folder)?;
+    crate::views::copy(output, file.as_file())?;
     Ok(file.keep()?.1)
 }

@@ -12,6 +12,16 @@ use crate::questions::{MARK, Question};
 use crate::running::checkpoints::Shelf;
 use crate::views::Views;
 
+/// Waits for the event loop's answer to a command.
+fn ask<T>(
+    commands: &mpsc::WeakSender<Command>,
+    command: impl FnOnce(oneshot::Sender<T>) -> Command,
+) -> Option<T> {
+    let (reply, answer) = oneshot::channel();
+    commands.upgrade()?.blocking_send(command(reply)).ok()?;
+    answer.blocking_recv().ok()
+}
+
 /// Answers all questions of peers from now on.
 pub(super) fn begin(
     net: &net::Handle,
@@ -19,13 +29,14 @@ pub(super) fn begin(
     shelf: Arc<Shelf>,
     commands: mpsc::WeakSender<Command>,
 ) {
-    let of_host = move |question| {
-        let (reply, answer) = oneshot::channel();
-        commands.upgrade()?.blocking_send(Command::Asked(question, reply)).ok()?;
-        answer.blocking_recv().ok()
-    };
-    net.answer_questions(Arc::new(move |bytes| {
-        let Some(question) = bytes.strip_prefix(&[MARK]) else { return views.answer_peer(bytes) };
+    net.answer_questions(Arc::new(move |peer, bytes| {
+        let holds = |job, step| {
+            ask(&commands, |reply| Command::Holds(peer, job, step, reply)).unwrap_or(false)
+        };
+        let of_host = |question| ask(&commands, |reply| Command::Asked(question, reply));
+        let Some(question) = bytes.strip_prefix(&[MARK]) else {
+            return views.answer_peer(peer, bytes, holds);
+        };
         match decode(question, INQUIRY_BYTES) {
             Ok(Question::Checkpoint(job, chunk, question)) => shelf.answer(job, chunk, question),
             Ok(Question::Hello) => encode(&true),

@@ -69,6 +69,8 @@ pub enum Command {
     Timeline(oneshot::Sender<Timeline>),
     /// Asks for the runs of this node's user with `--as-here`.
     Views(oneshot::Sender<Arc<Views>>),
+    /// Asks if a peer has got a step, or else any chunk of a job.
+    Holds(NodeId, JobId, Option<essaim_jobs::ChunkIndex>, oneshot::Sender<bool>),
     /// Offers later jobs to the given peers alone.
     OnlyWith(HashSet<NodeId>),
     /// Ends a job on all its members, using a statement signed by the author. Reports the number of
@@ -141,6 +143,15 @@ impl EventLoop {
             }
             Command::Step(step) => self.steps.push(&mut self.ctx, *step),
             Command::ExpectHosts(hosts) => self.steps.expect_hosts(hosts),
+            Command::Holds(peer, job, step, reply) => {
+                answer(
+                    reply,
+                    self.ctx
+                        .jobs
+                        .get(&job)
+                        .is_some_and(|state| state.member.has_chunk_at(&peer, step)),
+                );
+            }
             Command::Views(reply) => answer(reply, Arc::clone(&self.ctx.node.views)),
             Command::Timeline(reply) => answer(reply, self.steps.timeline(&self.ctx)),
             Command::OnlyWith(peers) => self.announcer.only = Some(peers),

@@ -1,5 +1,6 @@
 //! Fetches an accepted output from its worker: into the stored outputs of its job, or into the folder of its step.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +17,13 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use super::committing::Commit;
 use super::context::{Context, TaskEvent};
 use crate::authoring::step::{OutputFile, save_output};
 use crate::job::JobState;
 use crate::running::source::{BlobError, BlobSource, Form, LARGE_BYTES};
 use crate::tuning::TUNING;
+use crate::views::Settled;
 
 /// Place to which an accepted output is fetched.
 pub(super) enum Destination {
@@ -31,17 +34,10 @@ pub(super) enum Destination {
 }
 
 /// Brings an output from its worker to a destination. The job hears of it if the worker sends none that can be used.
-pub(super) fn fetch(
-    ctx: &mut Context,
-    job: JobId,
-    chunk: ChunkIndex,
-    worker: NodeId,
-    leaf: Leaf,
-    cpu_micros: u32,
-    destination: Destination,
-) {
+pub(super) fn fetch(ctx: &mut Context, job: JobId, worker: NodeId, leaf: Leaf, arrival: Arrival) {
     let Some(JobState { author: Some(author), spec, .. }) = ctx.jobs.get_mut(&job) else { return };
-    let arrival = Arrival { job, chunk, worker, cpu_micros, destination };
+    let Arrival { chunk, cpu_micros, destination, commit } = arrival;
+    let arrival = Transit { job, chunk, worker, cpu_micros, destination, commit };
     let _chunk = crate::spans::chunk(None, chunk).entered();
     match leaf {
         Leaf::Inline(bytes) if Written::of(&Blob::Memory(bytes.clone())).is_err() => {
@@ -65,7 +61,7 @@ pub(super) fn fetch(
             let fetch = async move {
                 // The worker's own place comes first: while its outputs wait for one, they use no
                 // place of the others.
-                let _own = own.acquire_owned().await;
+                let own = own.acquire_owned().await;
                 let permit = all.acquire_owned().await.ok();
                 let slowest = TUNING.collected_within + Duration::from_secs(name.len / SLOWEST);
                 let missing = |reason: &str| Err(BlobError::Missing(reason.to_owned()));
@@ -75,6 +71,7 @@ pub(super) fn fetch(
                     () = given_up => missing("its machine is gone"),
                     () = sleep(slowest) => missing("it sends its output too slowly"),
                 };
+                let _own = arrival.commit.is_none().then_some(own);
                 match found {
                     Ok((bytes, file)) => arrival.put(bytes, Some(name), file, permit).await,
                     Err(error) => Some(arrival.refuse(error)),
@@ -85,16 +82,26 @@ pub(super) fn fetch(
     }
 }
 
+/// Output that is expected.
+pub(super) struct Arrival {
+    pub(super) chunk: ChunkIndex,
+    pub(super) cpu_micros: u32,
+    pub(super) destination: Destination,
+    /// Commit of its changes, if the chunk has a view of this machine.
+    pub(super) commit: Option<Commit>,
+}
+
 /// Output on its way.
-struct Arrival {
+struct Transit {
     job: JobId,
     chunk: ChunkIndex,
     worker: NodeId,
     cpu_micros: u32,
     destination: Destination,
+    commit: Option<Commit>,
 }
 
-impl Arrival {
+impl Transit {
     /// Returns the output, and its file if it has arrived in a step's folder.
     async fn download(
         &self,
@@ -124,7 +131,9 @@ impl Arrival {
 
     /// Stores bytes that have come with a receipt. They describe a failure if the chunk has `failed`.
     fn put_short(self, ctx: &Context, bytes: Bytes, failed: bool) {
-        if !self.store(Blob::Memory(bytes.clone()), failed, None) {
+        if self.commit.is_some() && !failed
+            || !self.store(Blob::Memory(bytes.clone()), failed, None)
+        {
             ctx.tasks.spawn_event(self.put(Blob::Memory(bytes), None, None, None));
         }
     }
@@ -134,20 +143,35 @@ impl Arrival {
         let Destination::Store { ref outputs, cacheable } = self.destination else {
             return false;
         };
-        let Arrival { chunk: ChunkIndex(chunk), worker, cpu_micros, .. } = *self;
+        let Transit { chunk: ChunkIndex(chunk), worker, cpu_micros, .. } = *self;
         outputs.put(Collected { chunk, worker, bytes, failed, cpu_micros, cacheable, permit });
         true
     }
 
     /// Stores an output, which may be in its `file` already.
     async fn put(
-        self,
-        bytes: Blob,
+        mut self,
+        mut bytes: Blob,
         name: Option<BlobRef>,
         file: Option<TempPath>,
-        permit: Option<OwnedSemaphorePermit>,
+        mut permit: Option<OwnedSemaphorePermit>,
     ) -> Option<TaskEvent> {
-        let Arrival { job, chunk, worker, destination: Destination::Folder(folder), .. } = self
+        if let Some(commit) = self.commit.take() {
+            permit.take_if(|_| commit.may_wait());
+            let Transit { job, chunk, worker, .. } = self;
+            match commit.settle(bytes).await {
+                Ok(Settled::Done(counted)) => bytes = counted,
+                Ok(Settled::Rejected(note)) => {
+                    return Some(TaskEvent::Rejected { job, chunk, worker, note });
+                }
+                Ok(Settled::Unwanted) => return None,
+                Err(error) if error.kind() == ErrorKind::InvalidData => {
+                    return Some(self.refuse(nonsense()));
+                }
+                Err(error) => return Some(self.refuse(BlobError::Disk(error))),
+            }
+        }
+        let Transit { job, chunk, worker, destination: Destination::Folder(folder), .. } = self
         else {
             self.store(bytes, false, permit);
             return None;
@@ -162,7 +186,7 @@ impl Arrival {
 
     /// Returns the event for an output that has not arrived.
     fn refuse(self, error: BlobError) -> TaskEvent {
-        let Arrival { job, chunk, worker, destination, .. } = self;
+        let Transit { job, chunk, worker, destination, .. } = self;
         match (error, destination) {
             (BlobError::Missing(reason) | BlobError::InputFile(reason), _) => {
                 TaskEvent::Uncollected { job, chunk, worker, reason }
@@ -188,8 +212,12 @@ async fn checked(output: Blob) -> Result<Blob, BlobError> {
     let check = move || Written::of(&output).map(|_| output);
     match spawn_blocking(check).await {
         Ok(Ok(output)) => Ok(output),
-        _ => Err(BlobError::Missing("it sends nonsense instead of files".to_owned())),
+        _ => Err(nonsense()),
     }
+}
+
+fn nonsense() -> BlobError {
+    BlobError::Missing("it sends nonsense instead of files".to_owned())
 }
 
 #[cfg(test)]

@@ -355,6 +355,9 @@ impl EventLoop {
                 self.steps.on_setback(&self.ctx, StepId { job, chunk }, worker, reason);
                 self.ctx.input(job, Input::Collected { chunk, worker, safe: false });
             }
+            TaskEvent::Rejected { job, chunk, worker, note } => {
+                self.ctx.input(job, Input::Rejected { chunk, worker, note });
+            }
             TaskEvent::Compared { job, chunk, is_equal } => {
                 self.ctx.input(job, Input::Compared { chunk, is_equal });
             }

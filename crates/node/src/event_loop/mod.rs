@@ -30,6 +30,7 @@ mod announcer;
 mod answering;
 mod closing;
 mod command;
+mod committing;
 mod context;
 mod cores;
 mod diagnoses;

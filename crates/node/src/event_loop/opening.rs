@@ -33,6 +33,7 @@ use crate::running::postponed::Postponed;
 use crate::running::prefetch::{Prefetch, PrefetchConfig};
 use crate::running::source::{BlobSource, Holders, near_bytes};
 use crate::spans;
+use crate::views::Recourse;
 use crate::wire::{AuthorLocation, VerifiedAnnouncement};
 
 /// Maximum number of queued requests to prefetch inputs for one job. The core's window of chunks is
@@ -194,10 +195,13 @@ impl EventLoop {
         });
         let (prefetch, checkpoints) =
             start_prefetch(&self.ctx, number, &manifest, watching, payer, pack);
-        let run = description.program.as_here().and_then(|as_here| as_here.run);
-        let run = run.filter(|_| author.is_some());
+        let live = description.program.as_here().filter(|as_here| as_here.is_live());
+        let run = author.as_ref().and(live).and_then(|as_here| as_here.run);
+        let recourse =
+            Recourse { can_run_here: will_run, may_repeat: description.options.retries > 0 };
         let mut state = JobState {
-            _served: run.map(|run| self.ctx.node.views.serve(run, job, None)),
+            served: run.map(|run| self.ctx.node.views.serve(run, job, None, recourse)),
+            recourse,
             number,
             program: program_of(&manifest),
             spec: fitted,
@@ -304,9 +308,9 @@ fn new_member(
     let mut tuning = Tuning { author_silence, longest_chunk, ..Tuning::of(supply) };
     if let Some(native) = description.program.native() {
         tuning.is_reproducible = false;
-        let is_live = native.as_here.as_ref().is_some_and(|job| !job.has_pack);
+        let is_live = native.as_here.as_ref().is_some_and(essaim_jobs::as_here::AsHere::is_live);
         tuning.are_runs_binding = is_live && author.is_some() && will_run;
-        tuning.duplicators *= u8::from(native.speculates && !tuning.are_runs_binding);
+        tuning.duplicators *= u8::from(native.speculates && !is_live);
     }
     let own_copies = Resume { results: copies, ..Resume::default() };
     let config = MemberConfig {

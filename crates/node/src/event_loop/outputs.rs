@@ -14,14 +14,16 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::accounts;
+use super::committing::Commit;
 use super::context::{Context, TaskEvent};
-use super::fetching::{Destination, fetch, is_promised};
+use super::fetching::{Arrival, Destination, fetch, is_promised};
 use crate::authoring::handover;
 use crate::failure::NodeFailure;
 use crate::job::JobState;
 use crate::running::prefetch::ticket;
 use crate::running::reports::Finished;
 use crate::running::source::BlobSource;
+use crate::views::receipts;
 
 /// Carries out an action that concerns the chunks or outputs of a job.
 pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {
@@ -48,7 +50,13 @@ pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {
             collect(ctx, job, chunk, worker, leaf, &run);
         }
         Output::Compare { chunk, digest } => compare(ctx, job, chunk, digest),
-        Output::Notice(notice) => on_notice(state, ctx.node.me, notice),
+        Output::Notice(notice) => {
+            if let (Notice::Sealed { chunk, .. }, Some(_)) = (&notice, &state.served) {
+                // Most chunks have none.
+                let _ = std::fs::remove_file(receipts::path(ctx.node.views.home(), job, *chunk));
+            }
+            on_notice(state, ctx.node.me, notice);
+        }
         Output::Send { .. } | Output::Gossip(_) | Output::Invite | Output::Ended { .. } => {
             unreachable!("the event loop handles these")
         }
@@ -160,7 +168,21 @@ fn collect(
     let engine = limited.unwrap_or(&run.engine);
     let cacheable = author.reusable.as_ref().is_some_and(|kind| kind.includes(engine));
     let destination = Destination::Store { outputs, cacheable };
-    fetch(ctx, job, chunk, worker, leaf, run.cpu_micros, destination);
+    let commit = ctx.node.views.audience(job, chunk).map(|audience| {
+        Commit::of_chunk(
+            &audience,
+            chunk,
+            worker == ctx.node.me,
+            receipts::path(ctx.node.views.home(), job, chunk),
+        )
+    });
+    fetch(
+        ctx,
+        job,
+        worker,
+        leaf,
+        Arrival { chunk, cpu_micros: run.cpu_micros, destination, commit },
+    );
 }
 
 /// Starts the thread that writes a job's outputs to disk. The thread runs until the job ends.

@@ -9,7 +9,7 @@ use essaim_base::blob::Blob;
 use essaim_jobs::{BlobRef, Manifest, MountKind, encode};
 use essaim_store::CachedBlob;
 use essaim_view::pack::Pack;
-use essaim_view::sight::View;
+use essaim_view::sight::Pass;
 use essaim_worker::native::{Host, has_authors_software, has_common_data};
 use essaim_worker::{
     Author, DataFile, Held, Input, Mode, PROGRAM_BYTES, ProgramId, ProgramSpec, Stretch,
@@ -142,7 +142,7 @@ pub fn unpacked(manifest: &Manifest, host: Option<&Host>, is_checked: bool) -> B
 pub fn packed_view(data: &[DataFile]) -> Held {
     let parts = data.iter().filter(|file| file.kind == MountKind::Pack);
     let parts = parts.filter_map(|part| part.file.clone().into_file()).collect();
-    Held(Some(Arc::new(View::new(Arc::new(Pack::new(parts))))))
+    Held(Some(Arc::new(Pass { view: Arc::default(), link: Arc::new(Pack::new(parts)) })))
 }
 
 fn has_software(manifest: &Manifest) -> bool {

@@ -1,5 +1,6 @@
 //! Way from the view of a native chunk to its author's node, and to this node's cache.
 
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -7,10 +8,10 @@ use bytes::Bytes;
 use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
 use essaim_jobs::{BlobId, BlobRef, ChunkIndex, JobId, decode, encode};
+use essaim_os::native::Act;
 use essaim_store::CachedBlob;
-use essaim_view::sight::{Body, Link, Opened, View};
-use essaim_view::source::Source;
-use essaim_view::wire::{ANSWER_BYTES, Answer, Fact, Inquiry, Question, Refusal, Subject};
+use essaim_view::sight::{Body, Link, Opened, Pass, View};
+use essaim_view::wire::{ANSWER_BYTES, Answer, Fact, Inquiry, Question, Refusal};
 use essaim_worker::native::Host;
 use essaim_worker::{Held, Input, Stretch};
 use tokio::runtime::Handle;
@@ -21,14 +22,17 @@ use super::source::BlobSource;
 use crate::tuning::TUNING;
 use crate::views::Views;
 
-/// Pause before a question is asked again.
+/// Longest pause before a question is asked again.
 const PAUSE: Duration = Duration::from_millis(200);
+/// First pause of that kind.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
 /// Number of the runs of one job whose views are kept.
 const RUNS: usize = 3;
 
 #[derive(Clone)]
 struct ViewLink {
-    subject: Subject,
+    job: JobId,
+    chunk: ChunkIndex,
     source: BlobSource,
     views: Arc<Views>,
     host: Option<Arc<Host>>,
@@ -45,7 +49,7 @@ pub struct JobViews {
     views: Arc<Views>,
     host: Option<Arc<Host>>,
     /// Views of the latest runs, the newest last. Steps of the same run share what they have learned.
-    latest: Mutex<Vec<(BlobId, Held)>>,
+    latest: Mutex<Vec<(BlobId, Arc<View>)>>,
 }
 
 impl JobViews {
@@ -60,9 +64,10 @@ impl JobViews {
         JobViews { job, run, source, views, host, latest: Mutex::default() }
     }
 
-    fn link(&self, subject: Subject) -> ViewLink {
+    fn link(&self, chunk: ChunkIndex) -> ViewLink {
         ViewLink {
-            subject,
+            job: self.job,
+            chunk,
             source: self.source.clone(),
             views: Arc::clone(&self.views),
             host: self.host.clone(),
@@ -71,7 +76,7 @@ impl JobViews {
     }
 
     async fn run_of(&self, step: ChunkIndex) -> Option<BlobId> {
-        let link = self.link(Subject::Step(self.job, step));
+        let link = self.link(step);
         let answer = if link.is_here() {
             link.ask(Question::Run)
         } else {
@@ -87,13 +92,12 @@ impl JobViews {
         let mut latest = self.latest.locked();
         let known =
             latest.iter().position(|(other, _)| *other == run).map(|at| latest.remove(at).1);
-        let new = || Held(Some(Arc::new(View::new(Arc::new(self.link(Subject::Run(run)))))));
-        let view = known.unwrap_or_else(new);
+        let view = known.unwrap_or_default();
         if latest.len() == RUNS {
             latest.remove(0);
         }
-        latest.push((run, view.clone()));
-        view
+        latest.push((run, Arc::clone(&view)));
+        Held(Some(Arc::new(Pass { view, link: Arc::new(self.link(chunk)) })))
     }
 }
 
@@ -121,30 +125,48 @@ impl ViewLink {
 
     /// Asks the author's node. With `patience`, tries again while it cannot be reached.
     async fn ask_author(self, question: Question, patience: Duration) -> Answer {
-        let inquiry = encode(&Inquiry { subject: self.subject, question });
+        let inquiry = encode(&Inquiry { job: self.job, chunk: self.chunk, question });
         let began = Instant::now();
+        let mut pause = FIRST_PAUSE;
         loop {
             let author = self.source.holders.borrow().author;
             if let Some(author) = author
                 && let Ok(answer) = self.source.net.ask_question(author, &inquiry).await
+                && let answer = decode(&answer, ANSWER_BYTES).map_err(|_| Refusal::NoRun)?
+                && answer != Err(Refusal::Later)
             {
-                return decode(&answer, ANSWER_BYTES).map_err(|_| Refusal::NoRun)?;
+                return answer;
             } else if began.elapsed() >= patience {
                 return Err(Refusal::NoRun);
             }
-            sleep(PAUSE).await;
+            sleep(pause).await;
+            pause = PAUSE.min(2 * pause);
+        }
+    }
+
+    fn ask_here(&self, question: &Question) -> Answer {
+        loop {
+            match self
+                .views
+                .audience(self.job, self.chunk)
+                .ok_or(Refusal::NoRun)?
+                .answer_own(self.chunk, question)
+            {
+                Err(Refusal::Later) => std::thread::sleep(FIRST_PAUSE),
+                answer => return answer,
+            }
         }
     }
 }
 
 impl Link for ViewLink {
-    fn here(&self) -> Option<Arc<Source>> {
-        if self.is_here() { self.views.source(self.subject) } else { None }
+    fn observe(&self, path: &Path, act: Act) {
+        self.views.audience(self.job, self.chunk).inspect(|audience| audience.observe(path, act));
     }
 
     fn ask(&self, question: Question) -> Answer {
         if self.is_here() {
-            return self.views.answer(&Inquiry { subject: self.subject, question });
+            return self.ask_here(&question);
         }
         // The author's machine may be asleep. The wait ends with the job.
         self.wait(self.clone().ask_author(question, Duration::MAX)).unwrap_or(Err(Refusal::NoRun))
@@ -152,7 +174,9 @@ impl Link for ViewLink {
 
     fn tell(&self, question: Question) {
         // The run may end with the chunk, and the author then takes no more questions.
-        self.wait(self.clone().ask_author(question, Duration::ZERO));
+        if !self.is_here() {
+            self.wait(self.clone().ask_author(question, Duration::ZERO));
+        }
     }
 
     fn cached(&self, name: BlobRef) -> Option<Opened> {

@@ -3,12 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::views::receipts;
 use essaim_base::blob::{Blob, HEAVY_BYTES};
 use essaim_jobs::{
     AuthorId, Keypair, Limits, Manifest, ManifestError, Mount, Signed, bounds, encode,
 };
 use essaim_net as net;
 use essaim_store::{CacheKey, Draft, Inputs, JobRow, SavedJob, StoreError};
+use essaim_view::homecoming::{Rejection, complete_interrupted, kept};
 use essaim_view::survey::are_alike;
 use essaim_worker::{DataFile, Input, Stretch};
 use futures::future::Either;
@@ -109,7 +111,25 @@ impl Node {
         if manifest.author.0 != author.public() {
             return Err(SubmitError::NotTheAuthor);
         }
+        if manifest.description.program.as_here().is_some_and(|job| job.is_live()) {
+            self.take_receipts(&saved)?;
+        }
         self.open(saved, author, true).await
+    }
+
+    /// Stores the outputs of the chunks whose changes were made just before the job was interrupted.
+    fn take_receipts(&self, saved: &SavedJob) -> Result<(), StoreError> {
+        complete_interrupted(self.home.dir()).map_err(|Rejection { cause, unsaved }| {
+            let reason = cause.reason().explain(Path::new("/")).message;
+            std::io::Error::other(format!(
+                "the changes of a chunk cannot be completed: {reason}{}",
+                kept(&unsaved)
+            ))
+        })?;
+        let mut taken = receipts::outputs(self.home.dir(), saved.id(), self.net.node())?;
+        let outputs = saved.outputs()?;
+        taken.retain(|output| outputs.get(output.chunk).is_none());
+        outputs.take(&taken)
     }
 
     async fn open(&self, saved: SavedJob, key: Keypair, again: bool) -> Result<Job, SubmitError> {

@@ -1,5 +1,6 @@
 //! The author's command in a run whose chunks get its files on demand (`--as-here`).
 
+mod drops;
 mod pack;
 pub mod secrets;
 mod trace;
@@ -21,6 +22,7 @@ use crate::options::RunOptions;
 use crate::output::complete_killed;
 use crate::software::Software;
 
+pub use self::drops::Drops;
 pub use self::pack::pack;
 pub use self::trace::Trace;
 

@@ -10,9 +10,9 @@ use essaim_view::journal::JournaledRun;
 use essaim_view::pack::Contents;
 use serde_json::json;
 
-use crate::files::shell_word;
-use crate::output::{listed, spelled};
 use crate::software::Software;
+use essaim_view::spelling::shell_word;
+use essaim_view::spelling::{listed, spelled};
 
 /// Adds all files that a run may change to a draft, except for those that travel as its `software`. Returns the data files
 /// that they have become. Blocks.

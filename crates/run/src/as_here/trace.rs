@@ -3,19 +3,17 @@
 use std::path::Path;
 
 use essaim_jobs::BlobId;
-use essaim_service::report::{Error, Reporter};
+use essaim_service::report::Error;
 use essaim_store::SealedOutput;
-use essaim_view::homecoming::Mark;
 use essaim_view::survey::Survey;
 
 use super::{begin, new_id};
 use crate::output::{Home, OutputError};
 
-/// Run of a step, or of several. When it is dropped, the user hears what they have lacked.
+/// Run of a step, or of several.
 #[derive(Debug)]
 pub struct Trace {
     home: Home,
-    reporter: Reporter,
     /// Number of the steps whose changes have been made.
     brought: u32,
     /// True if the run outlasts this process.
@@ -27,15 +25,15 @@ impl Trace {
     ///
     /// # Errors
     /// Returns an error if its journal cannot be written.
-    pub fn begin(folder: &Path, survey: &Survey, reporter: Reporter) -> Result<Trace, Error> {
+    pub fn begin(folder: &Path, survey: &Survey) -> Result<Trace, Error> {
         let id = new_id();
         let home = Home::new(folder, id, begin(folder, id, survey)?);
-        Ok(Trace { home, reporter, brought: 0, is_detached: false })
+        Ok(Trace { home, brought: 0, is_detached: false })
     }
 
     /// Opens the run of a detached job.
-    pub(crate) fn open(folder: &Path, id: BlobId, reporter: Reporter) -> Result<Trace, Error> {
-        Ok(Trace { home: Home::open(folder, id)?, reporter, brought: 0, is_detached: true })
+    pub(crate) fn open(folder: &Path, id: BlobId) -> Result<Trace, Error> {
+        Ok(Trace { home: Home::open(folder, id)?, brought: 0, is_detached: true })
     }
 
     /// Continues the run `id` of a command that has died, instead of this one.
@@ -50,22 +48,10 @@ impl Trace {
         self.home.id
     }
 
-    /// Makes the changes in the output of a step, all or none. Blocks.
-    ///
-    /// # Errors
-    /// Returns an error if a file may not be changed, cannot be written, or has changed here meanwhile.
-    pub fn bring(&mut self, output: &SealedOutput) -> Result<(), Error> {
-        self.bring_with(output, None).map_err(OutputError::of_step)
-    }
-
-    /// Works as [`Trace::bring`] does, and makes a `mark` together with the changes.
-    pub(crate) fn bring_with(
-        &mut self,
-        output: &SealedOutput,
-        mark: Option<Mark>,
-    ) -> Result<(), OutputError> {
+    /// Makes the changes in the output of a detached step, all or none. The node has made those of any other. Blocks.
+    pub(crate) fn bring(&mut self, output: &SealedOutput) -> Result<(), OutputError> {
         self.brought += 1;
-        self.home.bring(self.brought, output, mark)
+        if self.is_detached { self.home.bring(self.brought, output) } else { Ok(()) }
     }
 
     /// Passes over a step without an output, so that the later ones have the same numbers for every command.
@@ -77,16 +63,10 @@ impl Trace {
     pub(crate) fn name<'a>(&mut self, words: impl Iterator<Item = &'a str>) -> Result<(), Error> {
         self.home.name(words)
     }
-
-    /// Tells the user what the steps have lacked since the last time.
-    pub(crate) fn report(&mut self) {
-        self.home.report_withheld(&self.reporter);
-    }
 }
 
 impl Drop for Trace {
     fn drop(&mut self) {
-        self.report();
         if !self.is_detached {
             self.home.forget();
         }

@@ -75,7 +75,7 @@ impl Landing {
         trace: Option<&mut Trace>,
     ) -> Result<(), OutputError> {
         let missing = match trace {
-            Some(trace) => trace.bring_with(output, None).map(|()| self.named.missing())?,
+            Some(trace) => trace.bring(output).map(|()| self.named.missing())?,
             None => self.save_declared(home, output)?,
         };
         let Some(missing) = missing.filter(|_| status == 0) else { return Ok(()) };

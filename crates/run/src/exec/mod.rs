@@ -28,8 +28,7 @@ use essaim_store::{Draft, SealedOutput};
 use essaim_view::survey::Survey;
 
 use self::streams::Streams;
-use crate::as_here::Trace;
-use crate::as_here::secrets;
+use crate::as_here::{Drops, Trace, secrets};
 use crate::data::Data;
 use crate::failures::remedy;
 use crate::files::not_stored;
@@ -43,7 +42,7 @@ use crate::{as_here, native, resources, variables};
 
 pub use self::files::ExecFiles;
 pub(crate) use self::landing::Landing;
-pub use self::series::{Series, SeriesChanges, SeriesCommand, SeriesEnd, SeriesStep};
+pub use self::series::{Series, SeriesCommand, SeriesEnd, SeriesStep, replay};
 
 /// Number of the reports that no machine takes a step after which its user is told. They are two seconds apart.
 const PATIENCE: u32 = 3;
@@ -253,7 +252,7 @@ impl Exec {
         let began = SystemTime::now();
         let (work, has_read) = self.job(&service.home(), stdin)?;
         let survey = self.survey()?;
-        let begin = |survey| Trace::begin(service.home().dir(), survey, self.reporter.clone());
+        let begin = |survey| Trace::begin(service.home().dir(), survey);
         let mut trace = survey.as_ref().map(begin).transpose()?;
         let step = self.step();
         let folder = std::env::current_dir().unwrap_or_default();
@@ -283,10 +282,18 @@ impl Exec {
         drop(reservation);
         let mut streams = Streams::new(&self.reporter)?;
         let mut waited = 0;
+        let mut drops = Drops::default();
         let end = loop {
             match running.next().await.ok_or_else(gone)? {
                 StepUpdate::News(StepNews::Printed(run, pieces)) => {
                     streams.add(run, &pieces).map_err(OutputError::of_step)?;
+                }
+                StepUpdate::News(StepNews::Tentative(run, pieces)) => {
+                    streams.add_tentative(run, pieces).map_err(OutputError::of_step)?;
+                }
+                StepUpdate::News(StepNews::Dropped(reason)) => {
+                    streams.begin_again();
+                    drops.add(reason);
                 }
                 StepUpdate::News(StepNews::Again(Diagnostic { message, .. })) => {
                     let message = format!("step {} runs again: {message}", self.landing.name);
@@ -305,7 +312,7 @@ impl Exec {
                 StepUpdate::News(StepNews::Appended(job, chunk)) => {
                     *self.pushed.locked() = Some(Pushed { home: home.clone(), job, chunk, began });
                 }
-                StepUpdate::News(StepNews::Made(_) | StepNews::Begun) => {}
+                StepUpdate::News(StepNews::Made(_) | StepNews::Begun | StepNews::Held) => {}
                 StepUpdate::News(StepNews::TakenUp(run)) => {
                     if let Some((trace, run)) = trace.as_mut().zip(run) {
                         trace.take_up(service.home().dir(), run)?;
@@ -346,6 +353,7 @@ impl Exec {
                     .map_err(|error| unreadable(&error).of_step())?;
                 let status =
                     streams.finish(&output).map_err(|error| self.error(error.of_step()))?;
+                drops.report(&self.reporter);
                 if status != 0 {
                     report_secrets(&machine);
                 }

@@ -1,30 +1,26 @@
 //! Many steps of one process that run as here, as the jobs of `essaim parallel` do.
 //!
-//! Steps that run at the same time share a run, so that a worker learns each fact about the files once. A step begins a
-//! new run if no other one is running, or if it names a file that is newer than the present run.
+//! Steps that run at the same time share a run, so that a worker learns each fact about the software once.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
-use std::time::{Duration, SystemTime};
 
 use essaim_jobs::bounds::ARG_BYTES;
 use essaim_jobs::native::SLOT;
 use essaim_jobs::step::Step;
 use essaim_jobs::{Diagnostic, FailureNote};
-use essaim_node::{StepEnd, StepNews};
-use essaim_os::file::{Attributes, Moment};
+use essaim_node::{Receipt, StepEnd, StepNews};
 use essaim_service::report::{Error, Reporter, Writer};
 use essaim_service::{Service, StepOrder, StepUpdate};
 use essaim_store::SealedOutput;
-use essaim_view::homecoming::Mark;
 use essaim_view::survey::Survey;
 
 use super::streams::Streams;
 use super::{DETACHED_NAME_BYTES, Exec, ExecFiles, PATIENCE};
 use crate::as_here::secrets::{self, Secrets};
-use crate::as_here::{self, Trace};
+use crate::as_here::{self, Drops, Trace};
 use crate::files::not_stored;
 use crate::handle::Run;
 use crate::options::RunOptions;
@@ -32,8 +28,6 @@ use crate::output::{OutputError, unreadable};
 
 /// Maximum number of the steps of a run. Its journal grows with each.
 const STEPS_PER_RUN: u32 = 1_000;
-/// Time by which the clock of a disk may lag.
-const LAG: Duration = Duration::from_millis(20);
 
 /// Steps that differ only in their arguments and their input.
 #[derive(Debug)]
@@ -44,13 +38,13 @@ pub struct Series {
     /// True once a step has failed.
     has_failed: Cell<bool>,
     latest: RefCell<Weak<RefCell<Shared>>>,
+    drops: RefCell<Drops>,
 }
 
 /// Run of several steps.
 #[derive(Debug)]
 struct Shared {
     trace: Trace,
-    began: Moment,
     steps: u32,
 }
 
@@ -67,8 +61,8 @@ pub struct SeriesStep<'a> {
     pub streams: [Writer; 2],
     /// True if they get the streams while the step runs.
     pub is_live: bool,
-    /// True if the step needs a run of its own, as after a failure.
-    pub is_alone: bool,
+    /// Record that the step has made its changes.
+    pub receipt: Option<Receipt>,
     /// True if the step gives up once it has waited for a machine.
     pub is_impatient: bool,
 }
@@ -85,40 +79,23 @@ pub struct SeriesCommand {
 /// End of a step of a series.
 #[derive(Debug)]
 pub enum SeriesEnd {
-    /// The command has ended on a machine with a status. Its streams have got all its output.
-    Exited(String, u8, SeriesChanges),
-    /// The step has failed, and has changed nothing. If the note blames no limit, another attempt may succeed.
+    /// The command has ended on a machine with a status. Its changes are made, and its streams have got all its output.
+    Exited(String, u8),
+    /// The step has failed.
     Failed(Option<String>, FailureNote, Error),
     /// No machine has run the step.
     Unplaced(Error),
 }
 
-/// Changes of a step of a series that are not made yet.
-#[derive(Debug)]
-pub struct SeriesChanges {
-    shared: Rc<RefCell<Shared>>,
-    output: SealedOutput,
-}
-
-impl SeriesChanges {
-    /// True if the step has changed nothing.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.output.changes().is_ok_and(|changes| changes.is_none())
-    }
-
-    /// Makes all changes or none. If and only if they are made, the first of the paths in `renamed` gets the second as its
-    /// name. If this process is killed meanwhile, [`complete_killed`](crate::complete_killed) does the rest. Blocks.
-    ///
-    /// # Errors
-    /// Returns an error if a file may not be changed, cannot be written, or has changed here meanwhile.
-    pub fn make(self, renamed: Option<[PathBuf; 2]>) -> Result<(), Error> {
-        let mark = renamed.map(|[from, to]| Mark::Renamed((&from).into(), (&to).into()));
-        let trace = &mut self.shared.borrow_mut().trace;
-        let made = trace.bring_with(&self.output, mark);
-        trace.report();
-        made.map_err(OutputError::of_step)
-    }
+/// Writes the streams of a step to two writers from the file of its receipt, and returns its exit status. Blocks.
+///
+/// # Errors
+/// Returns an error if the file cannot be read, or a stream cannot be written.
+pub fn replay(receipt: &std::path::Path, [out, errors]: [Writer; 2]) -> Result<u8, Error> {
+    let output = SealedOutput::of_step(receipt).map_err(|error| unreadable(&error).of_step())?;
+    Streams::to(out, io::stdout().is_terminal(), errors)
+        .finish(&output)
+        .map_err(OutputError::of_step)
 }
 
 impl Series {
@@ -145,7 +122,7 @@ impl Series {
             DETACHED_NAME_BYTES,
         );
         let survey = as_here::survey(words, &exec.options)?;
-        let survey = Survey { is_elsewhere: true, ..survey };
+        let survey = Survey { is_elsewhere: exec.options.detach, ..survey };
         let secrets = Secrets::beside(&exec.options.env);
         Ok(Series {
             exec,
@@ -153,7 +130,13 @@ impl Series {
             secrets,
             has_failed: Cell::new(false),
             latest: RefCell::default(),
+            drops: RefCell::default(),
         })
+    }
+
+    /// Says how many steps have run here instead, if any.
+    pub fn report_drops(&self) {
+        self.drops.take().report(&self.exec.reporter);
     }
 
     /// Returns the run of a step, which has its paths.
@@ -162,29 +145,16 @@ impl Series {
         service: &Service,
         step: &SeriesStep<'_>,
     ) -> Result<Rc<RefCell<Shared>>, Error> {
-        let fits = |shared: &Rc<RefCell<Shared>>| {
-            let Shared { began, steps, .. } = *shared.borrow();
-            let is_newer = |path: &PathBuf| {
-                let about = path.metadata().ok();
-                about
-                    .and_then(|about| Attributes::of(&about))
-                    .is_some_and(|file| file.changed >= began)
-            };
-            !step.is_alone && steps < STEPS_PER_RUN && !step.values.iter().any(is_newer)
-        };
-        let latest = self.latest.borrow().upgrade().filter(fits);
+        let latest =
+            self.latest.borrow().upgrade().filter(|shared| shared.borrow().steps < STEPS_PER_RUN);
         let shared = match latest {
             Some(shared) => shared,
-            None => {
-                let began = (SystemTime::now() - LAG).into();
-                let trace =
-                    Trace::begin(service.home().dir(), &self.survey, self.exec.reporter.clone())?;
-                Rc::new(RefCell::new(Shared { trace, began, steps: 0 }))
-            }
+            None => Rc::new(RefCell::new(Shared {
+                trace: Trace::begin(service.home().dir(), &self.survey)?,
+                steps: 0,
+            })),
         };
-        if !step.is_alone {
-            self.latest.replace(Rc::downgrade(&shared));
-        }
+        self.latest.replace(Rc::downgrade(&shared));
         let values = step.values.iter().filter_map(|value| value.to_str());
         let script = step.arguments.last().map(String::as_str);
         shared.borrow_mut().steps += 1;
@@ -247,6 +217,8 @@ impl Series {
             name: step.name,
             step: Step { argv: step.arguments, ..Step::default() },
             run: Some(run),
+            receipt: step.receipt,
+            is_for_others: true,
             ..StepOrder::default()
         };
         let gone = || {
@@ -265,6 +237,13 @@ impl Series {
             match running.next().await {
                 Some(StepUpdate::News(StepNews::Printed(run, pieces))) if step.is_live => {
                     streams.add(run, &pieces).map_err(OutputError::of_step)?;
+                }
+                Some(StepUpdate::News(StepNews::Tentative(run, pieces))) if step.is_live => {
+                    streams.add_tentative(run, pieces).map_err(OutputError::of_step)?;
+                }
+                Some(StepUpdate::News(StepNews::Dropped(reason))) => {
+                    streams.begin_again();
+                    self.drops.borrow_mut().add(reason);
                 }
                 Some(StepUpdate::News(StepNews::Waiting { reasons, .. })) => {
                     waited += 1;
@@ -301,6 +280,6 @@ impl Series {
         if status != 0 {
             report_secrets();
         }
-        Ok(SeriesEnd::Exited(machine, status, SeriesChanges { shared, output }))
+        Ok(SeriesEnd::Exited(machine, status))
     }
 }

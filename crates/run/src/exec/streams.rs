@@ -28,13 +28,28 @@ struct Stream {
     run: Option<u32>,
     printed: blake3::Hasher,
     has_gap: bool,
+    /// Bytes that a run has printed which may be dropped.
+    tentative: Vec<u8>,
+    /// Those of a dropped run, and the number of them that the next one has repeated so far. They are not shown again.
+    shown: (Vec<u8>, usize),
 }
 
 impl Write for Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match &mut self.filter {
-            Some(filter) => self.to.write_all(filter.filter(bytes).as_bytes())?,
-            None => self.to.write_all(bytes)?,
+        let (shown, repeated) = &mut self.shown;
+        let same = shown[*repeated..].iter().zip(bytes).take_while(|(old, new)| old == new).count();
+        *repeated += same;
+        let mut line = Vec::new();
+        if same < bytes.len() && *repeated < shown.len() {
+            // The line that differs is shown whole.
+            shown.truncate(*repeated);
+            line = shown.rsplit(|byte| *byte == b'\n').next().unwrap_or_default().to_vec();
+        }
+        for new in [&line, &bytes[same..]] {
+            match &mut self.filter {
+                Some(filter) => self.to.write_all(filter.filter(new).as_bytes())?,
+                None => self.to.write_all(new)?,
+            }
         }
         Ok(bytes.len())
     }
@@ -51,7 +66,15 @@ impl Stream {
     fn new(to: Writer, is_terminal: bool) -> Stream {
         let filter = is_terminal.then(TerminalFilter::default);
         let printed = blake3::Hasher::new();
-        Stream { to, filter, run: None, printed, has_gap: false }
+        Stream {
+            to,
+            filter,
+            run: None,
+            printed,
+            has_gap: false,
+            tentative: Vec::new(),
+            shown: Default::default(),
+        }
     }
 
     /// Prints a piece if it continues what was printed.
@@ -108,6 +131,31 @@ impl Streams {
             }
         }
         Ok(())
+    }
+
+    /// Works as [`Streams::add`] does, for a run that may be dropped. Only a terminal gets its standard output: a file or a pipe
+    /// must get that of one run.
+    pub fn add_tentative(&mut self, run: u32, mut pieces: Pieces) -> Result<(), OutputError> {
+        pieces.0.retain(|piece| piece.stream != STDOUT || self.out.filter.is_some());
+        for piece in pieces.0 {
+            let pieces = Pieces(vec![piece]);
+            self.add(run, &pieces)?;
+            let Piece { stream, bytes, .. } = &pieces.0[0];
+            let stream = if *stream == STDOUT { &mut self.out } else { &mut self.errors };
+            if !stream.has_gap {
+                stream.tentative.extend_from_slice(bytes);
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the next run take the place of one that has been dropped.
+    pub fn begin_again(&mut self) {
+        for stream in [&mut self.out, &mut self.errors] {
+            stream.shown = (std::mem::take(&mut stream.tentative), 0);
+            (stream.run, stream.has_gap) = (None, false);
+            stream.printed.reset();
+        }
     }
 
     /// Prints the rest of both streams from the output of a step, and returns its exit status.

@@ -10,6 +10,7 @@ use essaim_service::report::{Error, Reporter};
 use serde_json::{Value, json};
 
 use super::summary::{LostPeer, Summary};
+use crate::as_here::Drops;
 use crate::combine::failed_at;
 use crate::failures::OTHERS_RUN;
 
@@ -28,6 +29,7 @@ pub struct NoticeLog {
     shown: Vec<String>,
     /// Number of errors that were not shown, because equal or too many errors had been shown.
     hidden: u64,
+    drops: Drops,
 }
 
 /// Number of a chunk in the whole run, and a description of its input.
@@ -69,6 +71,7 @@ impl NoticeLog {
             me,
             shown: Vec::new(),
             hidden: 0,
+            drops: Drops::default(),
         }
     }
 
@@ -76,6 +79,7 @@ impl NoticeLog {
     pub fn record(&mut self, mut labels: Option<&mut ChunkLabels>, notice: Notice) {
         match notice {
             Notice::Sealed { .. } => {}
+            Notice::Dropped { note, .. } => self.drops.add(note.diagnostic()),
             Notice::Failed { chunk, worker, note, retried: false }
                 if note.kind == FailureKind::Disagreement =>
             {
@@ -185,8 +189,9 @@ impl NoticeLog {
         self.reporter.report(message, "retry", fields);
     }
 
-    /// Reports how many errors were not shown, if any.
+    /// Reports how many errors were not shown, and how many chunks were dropped, if any.
     pub fn report_hidden(&self) {
+        self.drops.report(&self.reporter);
         if self.hidden > 0 {
             let what = match self.shown.len() {
                 1 => "the same error came",

@@ -6,7 +6,7 @@ use essaim_jobs::JobId;
 use essaim_service::report::format::size;
 use essaim_store::{Home, cached_bytes};
 
-use crate::files::shell_word;
+use essaim_view::spelling::shell_word;
 
 /// Size of the saved outputs from which on the summary mentions them, in bytes.
 const LARGE_BYTES: u64 = 64 << 20;

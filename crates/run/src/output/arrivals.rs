@@ -25,7 +25,7 @@ use super::home::Home;
 use super::job_log::JobLog;
 use super::live::Logs;
 use super::loose::Loose;
-use crate::files::shell_word;
+use essaim_view::spelling::shell_word;
 
 /// Thread that handles the outputs as they arrive. Dropping the sender ends it. The sender waits
 /// until the thread has handled all earlier segments; `None` only waits.
@@ -239,9 +239,7 @@ impl Arrivals {
         sealed: &SealedOutput,
     ) -> Result<(), OutputError> {
         if let Some(home) = &self.home {
-            let mut home = home.locked();
-            home.report_withheld(&self.reporter);
-            return home.bring(labels.number(chunk), sealed, None);
+            return home.locked().bring(labels.number(chunk), sealed);
         } else if sealed.failed {
             return Ok(());
         }

@@ -11,11 +11,12 @@ use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
 use essaim_jobs::tree::{Kind, Tree};
 use essaim_jobs::{Diagnostic, JobId};
+use essaim_node::Returned;
 use essaim_os::file::{Attributes, Form, Moment, umask};
 use essaim_service::report::Reporter;
 use essaim_store::SealedOutput;
 use essaim_store::checkpoints::{ChunkCheckpoints, chunks_with_checkpoints, remains_of};
-use essaim_view::changes::{Change, Changes, Left, Time};
+use essaim_view::changes::{Arrival, Extents, Manner, New, Time};
 use essaim_view::homecoming::Homecoming;
 use essaim_view::places::Trail;
 use essaim_view::scope::{Role, Scope};
@@ -23,7 +24,7 @@ use essaim_worker::native::saved_in;
 use essaim_worker::{Handle, Input, Stretch};
 use serde_json::json;
 
-use super::home::{Home, copy};
+use super::home::Home;
 use super::{Contents, OutputError, not_written, rejection, unreadable};
 
 /// Folder in which a command has begun, as a place for such files.
@@ -41,7 +42,7 @@ pub struct Loose {
 
 /// Entries for this machine by their paths, each with the entry that it may replace, and with its content.
 #[derive(Default)]
-struct Entries(BTreeMap<PathBuf, (Option<Attributes>, Left, Option<Blob>)>);
+struct Entries(BTreeMap<PathBuf, (Option<Attributes>, New, Option<Blob>)>);
 
 fn real(path: &Path) -> PathBuf {
     let absolute = std::path::absolute(Path::new(".").join(path)).unwrap_or_default();
@@ -55,28 +56,35 @@ impl Entries {
             path.ancestors().skip(1).take_while(|folder| folder.symlink_metadata().is_err())
         });
         for folder in folders.map(Path::to_owned).collect::<Vec<_>>() {
-            let left = Left::Folder { mode: mode_of(&folder), time: Time::Ago(0) };
+            let left = New::Folder { mode: mode_of(&folder), time: Time::Ago(0) };
             self.0.entry(folder).or_insert((None, left, None));
         }
         self
     }
 
     /// Returns the entries as changes, and the contents of their files.
-    fn into_changes(self) -> (Changes, Vec<Blob>) {
-        let mut changes = Changes::default();
-        let mut files = Vec::new();
-        for (path, (before, left, content)) in self.0 {
-            changes.changes.push(Change { path: (&path).into(), before, after: Some(left) });
-            files.extend(content);
+    fn into_changes(self) -> Returned {
+        let mut returned = Returned::default();
+        let changes = &mut returned.transaction.changes;
+        for (path, (before, entry, content)) in self.0 {
+            let is_kept = matches!(entry, New::Folder { .. })
+                && before.is_some_and(|found| found.form == Form::Folder);
+            if !is_kept {
+                changes.departures.extend(before.map(|found| ((&path).into(), found)));
+                changes.arrivals.push(Arrival {
+                    path: (&path).into(),
+                    entry,
+                    manner: Manner::Agrees,
+                });
+                returned.files.extend(content.filter(|content| !content.is_empty()));
+            }
         }
-        (changes, files)
+        returned
     }
 
     /// Calls a function with the entries on their way to their places.
     fn on_their_way<T>(self, home: &Path, act: impl FnOnce(&Homecoming<'_>) -> T) -> T {
-        let (changes, files) = &self.into_changes();
-        let write = &|index: usize, to: &_| copy(&files[index], to);
-        act(&Homecoming { home, changes, write, marks: Vec::new() })
+        self.into_changes().on_its_way(home, Vec::new(), &|| true, act)
     }
 }
 
@@ -156,11 +164,16 @@ impl Loose {
             let (left, content) = match (&entry.kind, files.get(entry.path.as_str())) {
                 (Kind::File(_, may_run), Some(&content)) => {
                     let mode = mode_of(&path, if *may_run { 0o777 } else { 0o666 });
-                    (Left::File { mode, time }, Some(content.clone()))
+                    (
+                        New::File { content: Extents::whole(content.len()), mode, time },
+                        Some(content.clone()),
+                    )
                 }
-                (Kind::Link(target), _) => (Left::Link(target.as_str().into()), None),
+                (Kind::Link(target), _) => {
+                    (New::Link { target: target.as_str().into(), time }, None)
+                }
                 (Kind::Folder, _) if !path.is_dir() => {
-                    (Left::Folder { mode: mode_of(&path, 0o777), time }, None)
+                    (New::Folder { mode: mode_of(&path, 0o777), time }, None)
                 }
                 _ => continue,
             };
@@ -220,10 +233,7 @@ impl Loose {
         let saved = match self.checkpoint(job, chunk, began.into()) {
             Ok(None) => return true,
             Ok(Some(entries)) => match &self.run {
-                Some(run) => {
-                    let (changes, files) = entries.into_changes();
-                    run.locked().bring_checkpoint(changes, &files)
-                }
+                Some(run) => run.locked().bring_checkpoint(entries.into_changes()),
                 None => entries.on_their_way(&self.home, bring),
             },
             Err(error) => Err(unreadable(&error)),
@@ -253,10 +263,10 @@ impl Loose {
             let (left, content) = match form {
                 Form::File => {
                     let content = Blob::File { file: Arc::clone(&file), offset: saved.at, len };
-                    (Left::File { mode, time }, Some(content))
+                    (New::File { content: Extents::whole(len), mode, time }, Some(content))
                 }
-                Form::Folder => (Left::Folder { mode, time }, None),
-                Form::Link => (Left::Link(saved.target.unwrap_or_default()), None),
+                Form::Folder => (New::Folder { mode, time }, None),
+                Form::Link => (New::Link { target: saved.target.unwrap_or_default(), time }, None),
             };
             let names = saved.path.components().filter(|part| *part != Component::CurDir);
             let path = self.folder.join(names.collect::<PathBuf>());

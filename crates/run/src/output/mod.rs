@@ -15,7 +15,6 @@ mod loose;
 mod rejection;
 mod remarks;
 mod sink;
-mod spelling;
 mod stderr_summary;
 mod table;
 
@@ -58,7 +57,6 @@ pub use self::files::{ChunkFiles, Contents, check_folder, check_place, is_common
 pub use self::fold::{fold_failure, not_folded, note_of};
 pub use self::folder::result_names;
 pub use self::live::Logs;
-pub(crate) use self::spelling::{listed, spelled};
 
 /// Reason why the output of a job is incomplete.
 #[derive(Debug)]
@@ -332,7 +330,6 @@ pub fn write_outputs(
     let divider = to.divider.clone();
     let remarks = to.files.remarks.clone();
     let logs = if to.is_live { to.logs.clone() } else { None };
-    let home = to.home.clone();
     let (target, arrivals) = to.open()?;
     let is_plain = options.is_printed()
         && !options.csv
@@ -388,7 +385,6 @@ pub fn write_outputs(
     let join = |thread: JoinHandle<_>| thread.join().unwrap_or(Err(OutputError::JobEnded));
     let handled = thread.map_or(Ok(()), join);
     remarks.report(&reporter);
-    home.iter().for_each(|home| home.locked().report_withheld(&reporter));
     match handled {
         // The end of the job matters more than one wrong output.
         Err(OutputError::Failed(_)) if written.is_err() => written,

@@ -3,44 +3,36 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::printable_line;
+use essaim_jobs::{Diagnostic, printable_line};
 use essaim_service::report::Error;
-use essaim_view::homecoming::{Cause, Rejection};
-use essaim_view::places::is_fixed;
+use essaim_view::homecoming::{Cause, Rejection, kept};
+use essaim_view::reason::Reason;
+use essaim_view::spelling::{listed, spelled};
 
 use super::OutputError;
-use super::spelling::{listed, spelled};
-use crate::files::shell_word;
+
+/// Folder with the files of rejected changes.
+type Unsaved = io::Result<Option<PathBuf>>;
 
 /// Returns the error for a chunk with a view, whose command has begun in `folder`.
-pub(super) fn of_view(rejection: &Rejection, folder: &Path) -> OutputError {
-    let names = |paths: &[PathBuf]| names(paths, folder);
-    let (message, hint) = match &rejection.cause {
-        Cause::Refused(paths) => (
-            format!("the program has changed what cannot come home: {}", names(paths)),
-            match paths.first().and_then(|path| to_serve(path)) {
-                Some(path) => {
-                    format!("let it write into your project, or add `--serve {}`", shell_word(path))
-                }
-                None => "let it write elsewhere, or run this command without essaim".to_owned(),
-            },
-        ),
-        Cause::Conflict(paths) => (
-            format!(
-                "{} changed here, or by another chunk, while a chunk changed it, too",
-                names(paths)
-            ),
-            "keep the version that you want, and let only one command change a file".to_owned(),
-        ),
-        Cause::NotWritten(path, error) => return of_disk(rejection, path, error),
-    };
-    unmade(rejection, &message, &hint)
+pub(super) fn of_view(Rejection { cause, unsaved }: &Rejection, folder: &Path) -> OutputError {
+    match cause {
+        Cause::NotWritten(path, error) => of_disk(unsaved, path, error),
+        Cause::Broken(cause, _) => {
+            let Diagnostic { message, hint } = cause.reason().explain(folder);
+            OutputError::Refused(Error::new(
+                format!("only a part of its changes was made: {message}{}", kept(unsaved)),
+                hint,
+            ))
+        }
+        cause => of_doubt(&cause.reason(), unsaved, folder),
+    }
 }
 
-/// Returns the narrowest path with which `--serve` allows a change at `path`, if there is one.
-fn to_serve(path: &Path) -> Option<&Path> {
-    let has_folder = |entry: &&Path| entry.parent().is_some_and(Path::exists);
-    path.ancestors().find(has_folder).filter(|_| !is_fixed(path))
+/// Returns the same for a chunk for which its worker cannot vouch.
+pub(super) fn of_doubt(reason: &Reason, unsaved: &Unsaved, folder: &Path) -> OutputError {
+    let Diagnostic { message, hint } = reason.explain(folder);
+    unmade(unsaved, &message, &hint)
 }
 
 /// Returns the error for files that no option names, and that were to be saved in `folder`.
@@ -48,7 +40,7 @@ pub(super) fn of_rest(rejection: &Rejection, folder: &Path) -> OutputError {
     let (paths, obstacle) = match &rejection.cause {
         Cause::Refused(paths) => (paths, "outside what it may change"),
         Cause::Conflict(paths) => (paths, "where other files are"),
-        Cause::NotWritten(path, error) => return of_disk(rejection, path, error),
+        _ => return of_view(rejection, folder),
     };
     let message = format!(
         "the program has written files that no option names, {obstacle}: {}",
@@ -56,7 +48,7 @@ pub(super) fn of_rest(rejection: &Rejection, folder: &Path) -> OutputError {
     );
     let hint = "name them with --return, or with --out for a step; --results DIR saves those of each \
                 chunk apart, and --discard throws them away";
-    unmade(rejection, &message, hint)
+    unmade(&rejection.unsaved, &message, hint)
 }
 
 /// Returns the error for the changes of a killed command that cannot be completed.
@@ -66,11 +58,12 @@ pub(crate) fn of_killed(rejection: &Rejection) -> Error {
             format!("{} has changed since", names(paths, Path::new("/")))
         }
         Cause::NotWritten(path, error) => format!("cannot write {}: {error}", path.display()),
+        cause => cause.reason().explain(Path::new("/")).message,
     };
     let message = format!(
         "a command was killed while its changes came home, and they cannot be completed: {}{}",
         printable_line(&reason),
-        place(rejection)
+        kept(&rejection.unsaved)
     );
     Error::new(message, "check these files, and then run this command again")
 }
@@ -79,30 +72,21 @@ fn names(paths: &[PathBuf], folder: &Path) -> String {
     listed(paths.iter().map(|path| spelled(path, folder)))
 }
 
-/// Returns the line that says where the files of rejected changes are.
-fn place(rejection: &Rejection) -> String {
-    match &rejection.unsaved {
-        Ok(None) => String::new(),
-        Ok(Some(folder)) => format!("\n  what it has written is kept in {}", shell_word(folder)),
-        Err(error) => format!("\n  what it has written cannot be kept: {error}"),
-    }
-}
-
-fn unmade(rejection: &Rejection, message: &str, hint: &str) -> OutputError {
-    let message = format!("{message}; none of its changes was made{}", place(rejection));
+fn unmade(unsaved: &Unsaved, message: &str, hint: &str) -> OutputError {
+    let message = format!("{message}; none of its changes was made{}", kept(unsaved));
     let error = Error::new(message, hint);
     // A job whose error is a refusal stays on the disk, with its outputs.
-    if rejection.unsaved.is_ok() { OutputError::Failed(error) } else { OutputError::Refused(error) }
+    if unsaved.is_ok() { OutputError::Failed(error) } else { OutputError::Refused(error) }
 }
 
-fn of_disk(rejection: &Rejection, path: &Path, error: &io::Error) -> OutputError {
+fn of_disk(unsaved: &Unsaved, path: &Path, error: &io::Error) -> OutputError {
     let path = printable_line(&path.to_string_lossy());
     if essaim_store::is_full(error) {
         return OutputError::Full(format!(
             "cannot write {path}: the disk is full{}",
-            place(rejection)
+            kept(unsaved)
         ));
     }
-    let message = format!("cannot write {path}: {error}{}", place(rejection));
+    let message = format!("cannot write {path}: {error}{}", kept(unsaved));
     OutputError::Refused(Error::new(message, "check this path and its folder"))
 }

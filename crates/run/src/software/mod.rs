@@ -25,8 +25,8 @@ use self::item::{Item, places};
 use self::libraries::Libraries;
 use self::listing::{SoftwareSource, is_environment};
 use self::packing::Record;
-use crate::files::shell_word;
 use crate::options::RunOptions;
+use essaim_view::spelling::shell_word;
 
 pub use self::names::names;
 pub use self::packing::Layer;

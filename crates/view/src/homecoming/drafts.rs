@@ -13,18 +13,17 @@ use essaim_os::private;
 use tempfile::Builder;
 
 use super::Cause;
-use super::plan::Plan;
-use crate::journal::FOLDER;
+use super::actions::Plan;
+use crate::log::FOLDER;
+use crate::places::DRAFT;
 
 /// Folder with the notes, in that of the journals.
 const NOTES: &str = "drafts";
-/// Beginning of the name of a draft. The name of its note follows.
-const START: &str = ".essaim-";
 /// Maximum time for which the changes of one command wait for those of others.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Note on the drafts of one list of changes. It has their folders, each before a zero byte. A further zero byte and the
-/// plan may follow. Dropping a note removes it with the drafts that are left.
+/// plan may follow, and then a byte for each action that has begun. Dropping a note removes it with the drafts that are left.
 #[derive(Debug)]
 pub(super) struct Note {
     path: PathBuf,
@@ -32,8 +31,10 @@ pub(super) struct Note {
     file: File,
     folders: HashSet<PathBuf>,
     drafts: Vec<PathBuf>,
-    /// Plan that a killed command has left.
-    plan: Option<Plan>,
+    /// Number of the places for parked entries.
+    parkings: usize,
+    /// Plan that is not complete, with the number of the actions that have begun.
+    plan: Option<(Plan, usize)>,
 }
 
 impl Note {
@@ -43,7 +44,14 @@ impl Note {
         let (file, path) = Builder::new().prefix("").tempfile_in(notes)?.keep()?;
         // Some disks have no locks, and no note counts as abandoned there.
         let _ = try_lock(&file);
-        Ok(Note { path, file, folders: HashSet::new(), drafts: Vec::new(), plan: None })
+        Ok(Note {
+            path,
+            file,
+            folders: HashSet::new(),
+            drafts: Vec::new(),
+            parkings: 0,
+            plan: None,
+        })
     }
 
     /// Returns the notes of the commands that have ended without removing them.
@@ -52,7 +60,7 @@ impl Note {
     }
 
     fn take_over(path: PathBuf) -> Option<Note> {
-        let file = File::open(&path).ok()?;
+        let file = File::options().append(true).open(&path).ok()?;
         // A note gets its lock before its first folder.
         if file.metadata().ok()?.len() == 0 || try_lock(&file).is_err() {
             return None;
@@ -69,8 +77,8 @@ impl Note {
         let all = folders.flat_map(|name| entries(name_of_bytes(name).as_ref()));
         let drafts = all.filter(is_draft).collect();
         // A part of a plan is none.
-        let plan = postcard::from_bytes(plan).ok();
-        Some(Note { path, file, folders: HashSet::new(), drafts, plan })
+        let plan = postcard::take_from_bytes(plan).ok().map(|(plan, begun)| (plan, begun.len()));
+        Some(Note { path, file, folders: HashSet::new(), drafts, parkings: 0, plan })
     }
 
     /// Returns the path for a further draft in a folder.
@@ -83,27 +91,45 @@ impl Note {
         Ok(draft)
     }
 
+    /// Returns the path for a further parked entry in a folder. That is the user's, and does not go with the drafts.
+    pub(super) fn parking_in(&mut self, folder: &Path) -> PathBuf {
+        self.parkings += 1;
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        folder.join(format!("{DRAFT}parked-{name}-{}", self.parkings))
+    }
+
     /// Adds the plan. From then on, its changes are made even if this process is killed.
-    pub(super) fn commit(&mut self, plan: &Plan) -> io::Result<()> {
+    pub(super) fn commit(&mut self, plan: Plan) -> io::Result<()> {
         let gap: &[u8] = if self.folders.is_empty() { b"\0\0" } else { b"\0" };
-        self.file.write_all(&[gap, &encode(plan)].concat())
-    }
-
-    pub(super) fn plan(&self) -> Option<&Plan> {
-        self.plan.as_ref()
-    }
-
-    /// Carries out the plan of a killed command, if it has left one. After an error, the note stays on the disk.
-    pub(super) fn complete(&mut self, home: &Path) -> Result<(), Cause> {
-        self.plan().map_or(Ok(()), |plan| plan.carry_out(home))?;
-        self.give_up();
+        self.file.write_all(&[gap, &encode(&plan)].concat())?;
+        self.plan = Some((plan, 0));
         Ok(())
     }
 
-    /// Leaves the note as a killed command does.
-    #[cfg(all(test, unix))]
-    pub(super) fn abandon(mut self, plan: Plan) {
-        self.plan = Some(plan);
+    pub(super) fn plan(&self) -> Option<&Plan> {
+        self.plan.as_ref().map(|(plan, _)| plan)
+    }
+
+    /// Carries out the plan, if there is one. It `is_fresh` unless a killed process has left it. `goes_on` is asked before each
+    /// action. After an error, the note stays on the disk.
+    pub(super) fn complete(
+        &mut self,
+        home: &Path,
+        is_fresh: bool,
+        mut goes_on: impl FnMut() -> bool,
+    ) -> Result<(), Cause> {
+        if let Some((plan, begun)) = &self.plan {
+            let begin = || {
+                if goes_on() {
+                    (&self.file).write_all(&[0])
+                } else {
+                    Err(io::ErrorKind::Interrupted.into())
+                }
+            };
+            plan.carry_out(home, (!is_fresh).then_some(*begun), begin)?;
+        }
+        self.give_up();
+        Ok(())
     }
 
     /// Lets the note of a killed command go, with its drafts.
@@ -125,7 +151,7 @@ impl Drop for Note {
 }
 
 fn prefix_of(note: &Path) -> String {
-    format!("{START}{}-", note.file_name().unwrap_or_default().to_string_lossy())
+    format!("{DRAFT}{}-", note.file_name().unwrap_or_default().to_string_lossy())
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
@@ -135,6 +161,7 @@ fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 /// Waits until no other command of a home makes changes. The turn ends when the file is dropped.
 pub(super) fn wait_for_turn(home: &Path) -> io::Result<File> {
     let path = home.join(FOLDER).join("turn");
+    private::new_folder(&home.join(FOLDER))?;
     let lock = private::options().create(true).truncate(false).open(path)?;
     let began = Instant::now();
     // The other command may have been stopped, and some disks have no locks.

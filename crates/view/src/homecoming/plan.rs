@@ -1,348 +1,414 @@
-//! Actions that turn drafts into the changes of a chunk: a redo log. Each action notices if it has been done, so a plan can
-//! be carried out again from its beginning. No action replaces or removes what the user has changed since the plan was made.
+//! Choice of the actions for the changes of a chunk, by the author's files as they are now.
+//!
+//! Files are first edited at their old paths. The entries that move, or are in the way, are then parked. The arrivals follow, and
+//! removals come last, so that a plan which cannot be completed has lost nothing.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
-use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use essaim_jobs::BlobId;
-use essaim_os::file::{Attributes, Form, Moment, rename, set_mode, sync};
-use serde::{Deserialize, Serialize};
+use essaim_os::file::{Attributes, FileId, Form, Moment, free_bytes, identity_of, is_writable};
 
-use super::unsaved::Unsaved;
-use super::{Cause, Staged, at, is_real_folder, moment};
-use crate::changes::{Change, Left, are_equal};
-use crate::journal::{Journal, Record};
+use super::actions::Action;
+use super::checks::{Caches, is_version, will_be_empty};
+use super::drafts::Note;
+use super::layout::Layout;
+use super::{Cause, at, is_real_folder, moment, present};
+use crate::changes::{Arrival, Edit, Manner, New, Time};
 use crate::wire::RawPath;
 
-/// Record that the changes of a chunk have been made.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Mark {
-    /// The journal of a run gets the number of the chunk.
-    Settled(BlobId, u32),
-    /// A file of the command's own gets a new name.
-    Renamed(RawPath, RawPath),
+/// Drafts of the edits and of the arrivals of a layout, in their orders.
+pub(super) struct Drafts {
+    pub(super) edits: Vec<Option<RawPath>>,
+    pub(super) arrivals: Vec<Option<RawPath>>,
 }
 
-/// Actions in their order, and the marks that follow them.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Plan {
-    actions: Vec<(RawPath, Action)>,
-    marks: Vec<Mark>,
+type Actions = Vec<(RawPath, Action)>;
+
+pub(super) struct Planner<'a> {
+    layout: &'a Layout<'a>,
+    caches: Caches<'a>,
+    note: &'a mut Note,
+    now: SystemTime,
+    conflicts: Vec<PathBuf>,
+    /// Entries that depart, as they are now.
+    leaving: HashMap<&'a Path, Attributes>,
+    /// Places of the entries that are parked, by their old paths.
+    parked: HashMap<&'a Path, PathBuf>,
+    /// Files whose attributes the plan changes.
+    edited: HashSet<FileId>,
+    /// Folders that take new entries.
+    writable: HashSet<PathBuf>,
+    /// Bytes by which the files that are written in place grow.
+    growth: u64,
+    finishes: Actions,
 }
 
-/// Action at one path.
-#[derive(Debug, Serialize, Deserialize)]
-enum Action {
-    /// Appends a draft to a file of the length `len`, or to a new one. The file stays the same one, because programs here
-    /// may have it open.
-    Append { draft: RawPath, len: Option<u64> },
-    /// Gives a draft its name, in the place of the entry `found`.
-    Put { draft: RawPath, found: Option<Attributes> },
-    /// Removes the entry `found`.
-    Remove { found: Attributes },
-    /// Creates a folder.
-    Create,
-    /// Sets the time of a folder, and perhaps its mode.
-    Finish { time: Moment, mode: Option<u16> },
-}
-
-/// Returns the attributes of the entry at a path, unless the way to it has a link.
-fn present(path: &Path) -> Option<Attributes> {
-    Attributes::at(path).filter(|_| path.parent().is_some_and(is_real_folder))
-}
-
-/// True if an entry is still the one that was `found`. Its time of the last change moves when another of its names goes.
-fn is_still(found: Attributes, now: Attributes) -> bool {
-    found.form == now.form
-        && (now.form == Form::Folder || now == Attributes { changed: now.changed, ..found })
-}
-
-/// True if a path is in one of the caches that Python and its tools keep in a project.
-fn is_in_cache(path: &Path) -> bool {
-    let caches = ["__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"];
-    path.iter().any(|name| caches.iter().any(|cache| name == *cache))
-}
-
-impl Staged<'_> {
-    /// True if the place, which has the entry `now`, is as the chunk has found it, or has what the chunk has left.
-    fn fits(&self, now: Option<Attributes>) -> bool {
-        let Change { path, before, after } = self.change;
-        let Some(now) = now else {
-            let is_free =
-                path.symlink_metadata().is_err() || !path.parent().is_some_and(is_real_folder);
-            return is_free && (before.is_none() || after.is_none());
-        };
-        let are_folders =
-            now.form == Form::Folder && before.is_some_and(|old| old.form == now.form);
-        match (after, &self.draft) {
-            // Others may have appended, too.
-            (Some(Left::Tail { .. }), _) => now.form == Form::File,
-            _ if *before == Some(now) || are_folders => true,
-            (Some(Left::Folder { .. }), _) => now.form == Form::Folder,
-            // The last writer wins, as among processes here.
-            (Some(Left::File { .. }), _) if is_in_cache(path) => now.form == Form::File,
-            (Some(Left::Link(target)), _) => {
-                fs::read_link(&**path).is_ok_and(|old| old == **target)
-            }
-            (Some(Left::File { .. }), Some(draft)) => {
-                now.form == Form::File && are_equal(draft, path).unwrap_or(false)
-            }
-            _ => false,
+/// True if two files have the same bytes.
+fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
+    let [one, other] = [File::open(one)?, File::open(other)?];
+    if one.metadata()?.len() != other.metadata()?.len() {
+        return Ok(false);
+    }
+    let piece = |file: &File| {
+        let mut piece = Vec::new();
+        file.take(1 << 20).read_to_end(&mut piece).map(|_| piece)
+    };
+    loop {
+        let next = piece(&one)?;
+        if next != piece(&other)? {
+            return Ok(false);
+        } else if next.is_empty() {
+            return Ok(true);
         }
     }
 }
 
-/// Returns the paths at which changes cannot be made as their chunk has made them. `found` has the present entries.
-fn conflicts(staged: &[Staged<'_>], found: &[Option<Attributes>]) -> Vec<PathBuf> {
-    let forms: BTreeMap<&Path, Option<Form>> = staged
-        .iter()
-        .map(|Staged { change, .. }| (&*change.path, change.after.as_ref().map(Left::form)))
-        .collect();
-    let will_be_folder = |path: &Path| match forms.get(path) {
-        Some(form) => *form == Some(Form::Folder),
-        None => is_real_folder(path),
-    };
-    let will_be_empty = |folder: &Path| {
-        let is_removed = |entry: fs::DirEntry| forms.get(&*entry.path()) == Some(&None);
-        fs::read_dir(folder).is_ok_and(|entries| entries.flatten().all(is_removed))
-    };
-    let is_sound = |one: &Staged<'_>, now: Option<Attributes>| {
-        let path = &*one.change.path;
-        let loses_folder = now.is_some_and(|now| now.form == Form::Folder) && !will_be_folder(path);
-        one.fits(now)
-            && (one.change.after.is_none() || path.parent().is_some_and(will_be_folder))
-            && (!loses_folder || will_be_empty(path))
-    };
-    let others = staged.iter().zip(found).filter(|(one, now)| !is_sound(one, **now));
-    others.map(|(one, _)| one.change.path.to_path_buf()).collect()
+fn identity(path: &Path) -> Option<FileId> {
+    path.symlink_metadata().ok().map(|about| identity_of(&about))
 }
 
-impl Plan {
-    pub(super) fn of_marks(marks: Vec<Mark>) -> Plan {
-        Plan { actions: Vec::new(), marks }
+impl<'a> Planner<'a> {
+    pub(super) fn new(
+        layout: &'a Layout<'a>,
+        caches: Caches<'a>,
+        note: &'a mut Note,
+        now: SystemTime,
+    ) -> Planner<'a> {
+        Planner {
+            layout,
+            caches,
+            note,
+            now,
+            conflicts: Vec::new(),
+            leaving: HashMap::new(),
+            parked: HashMap::new(),
+            edited: HashSet::new(),
+            writable: HashSet::new(),
+            growth: 0,
+            finishes: Vec::new(),
+        }
     }
 
-    /// Plans changes, which are in the order of their paths. Appends come first, as only they can fill the disk. Removals come
-    /// last, unless they make room for an entry of another form.
+    /// Returns the actions for some drafts.
     ///
     /// # Errors
-    /// Returns an error if a place has changed here, too.
-    pub(super) fn of(
-        staged: &[Staged<'_>],
-        now: SystemTime,
-        marks: Vec<Mark>,
-    ) -> Result<Plan, Cause> {
-        let found: Vec<_> = staged.iter().map(|one| present(&one.change.path)).collect();
-        let conflicts = conflicts(staged, &found);
-        if !conflicts.is_empty() {
-            return Err(Cause::Conflict(conflicts));
+    /// Returns an error if a place has changed here, too, or if an action would fail.
+    pub(super) fn plan(mut self, drafts: Drafts) -> Result<Actions, Cause> {
+        let layout = self.layout;
+        let mut actions = Vec::new();
+        self.check_departures()?;
+        for ((edit, _), draft) in layout.edits.iter().zip(drafts.edits) {
+            self.edit(edit, draft, &mut actions)?;
         }
-        let mut appends = Vec::new();
-        let mut clearings = Vec::new();
-        let mut creations = Vec::new();
-        let mut removals = Vec::new();
-        let mut finishes = Vec::new();
-        let mut cleared = HashSet::new();
-        for (Staged { change, draft }, mut found) in staged.iter().zip(found) {
-            let Change { path, before, after } = change;
-            let with = |action| (path.clone(), action);
-            let is_folder = |form| form == Form::Folder;
-            let is_in_the_way = |old: &mut Attributes| match after {
-                Some(left) => is_folder(left.form()) != is_folder(old.form),
-                None => path.parent().is_some_and(|folder| cleared.contains(folder)),
-            };
-            if let Some(found) = found.take_if(is_in_the_way) {
-                cleared.insert(&**path);
-                clearings.push(with(Action::Remove { found }));
-            }
-            match (after, draft.as_ref().map(RawPath::from), found) {
-                (None, _, Some(found)) => removals.push(with(Action::Remove { found })),
-                (Some(Left::Folder { mode, time }), ..) => {
-                    if found.is_none() {
-                        creations.push(with(Action::Create));
-                    }
-                    let is_set = found.is_none() || before.is_none_or(|old| old.mode != *mode);
-                    let time = moment(*time, now).into();
-                    finishes.push(with(Action::Finish { time, mode: is_set.then_some(*mode) }));
-                }
-                (Some(Left::Tail { .. }), Some(draft), Some(found)) => {
-                    appends.push(with(Action::Append { draft, len: Some(found.len) }));
-                }
-                (Some(Left::Tail { .. }), Some(draft), None) => {
-                    creations.push(with(Action::Append { draft, len: None }));
-                }
-                (Some(left), Some(draft), found) => {
-                    if let Left::File { mode, .. } = left
-                        && mode & 0o400 == 0
-                    {
-                        sync(&draft).and_then(|()| set_mode(&draft, *mode)).map_err(at(path))?;
-                    }
-                    creations.push(with(Action::Put { draft, found }));
-                }
-                _ => {}
+        self.park(&mut actions)?;
+        let (twins, others): (Vec<_>, Vec<_>) = layout
+            .arrivals
+            .iter()
+            .zip(drafts.arrivals)
+            .partition(|((new, _), _)| matches!(new.entry, New::Twin(_)));
+        for ((arrival, _), draft) in others.into_iter().chain(twins) {
+            self.arrive(arrival, draft, &mut actions)?;
+        }
+        for (old, _) in
+            layout.departures.iter().rev().filter(|(old, _)| !layout.moved.contains_key(old))
+        {
+            if let Some(found) = self.leaving.get(old).copied() {
+                actions.push((
+                    (&self.later(old)).into(),
+                    Action::Remove { found: self.unless_edited(old, found) },
+                ));
             }
         }
-        // A file may have moved, so its new copy must outlast a loss of power.
-        if !removals.is_empty() || !clearings.is_empty() {
-            for Staged { change, draft } in staged {
-                let is_readable =
-                    matches!(change.after, Some(Left::File { mode, .. }) if mode & 0o400 != 0);
-                if let Some(draft) = draft
-                    && (is_readable || matches!(change.after, Some(Left::Tail { .. })))
-                {
-                    sync(draft).map_err(at(&change.path))?;
-                }
-            }
-        }
-        let actions = appends
-            .into_iter()
-            .chain(clearings.into_iter().rev())
-            .chain(creations)
-            .chain(removals.into_iter().rev())
-            .chain(finishes.into_iter().rev());
-        Ok(Plan { actions: actions.collect(), marks })
+        self.finishes.sort_by(|(one, _), (other, _)| Path::cmp(other, one));
+        actions.append(&mut self.finishes);
+        if self.conflicts.is_empty() { Ok(actions) } else { Err(Cause::Conflict(self.conflicts)) }
     }
 
-    /// Does all that is still to be done. `home` has the journals.
-    pub(super) fn carry_out(&self, home: &Path) -> Result<(), Cause> {
-        for (path, action) in &self.actions {
-            if !action.take(path).map_err(at(path))? {
-                return Err(Cause::Conflict(vec![path.to_path_buf()]));
-            }
+    fn moment(&self, time: Time) -> Moment {
+        moment(time, self.now).into()
+    }
+
+    fn unless_edited(&self, old: &Path, found: Attributes) -> Option<Attributes> {
+        (self.edited.is_empty() || identity(old).is_none_or(|id| !self.edited.contains(&id)))
+            .then_some(found)
+    }
+
+    /// Returns the path that an old entry has once all others have arrived.
+    fn later(&self, old: &Path) -> PathBuf {
+        let place = |above: &Path| {
+            let place = self
+                .layout
+                .moved
+                .get(above)
+                .copied()
+                .or(self.parked.get(above).map(PathBuf::as_path))?;
+            Some(place.iter().chain(old.strip_prefix(above).ok()?).collect())
+        };
+        old.ancestors().find_map(place).unwrap_or_else(|| old.to_owned())
+    }
+
+    /// Checks that this process may write an existing file or folder.
+    fn check_writable(&mut self, path: &Path) -> Result<(), Cause> {
+        if !self.writable.contains(path) && !is_writable(path) {
+            return Err(at(path)(io::ErrorKind::PermissionDenied.into()));
         }
-        for mark in &self.marks {
-            match mark {
-                Mark::Settled(run, chunk) => {
-                    let journal = Journal::of_run(home, *run);
-                    journal.append(&[Record::Settled(*chunk)]).map_err(at(home))?;
-                }
-                Mark::Renamed(from, to) if from.exists() => rename(from, to).map_err(at(to))?,
-                Mark::Renamed(..) => {}
+        self.writable.insert(path.to_owned());
+        Ok(())
+    }
+
+    fn check_departures(&mut self) -> Result<(), Cause> {
+        for &(old, found) in &self.layout.departures {
+            let now = present(old);
+            let is_moved = self.layout.moved.contains_key(old);
+            let is_as_found = is_version(Some(found), now)
+                && (found.form != Form::Folder || is_moved || will_be_empty(self.layout, old));
+            let is_alike = now.map_or(!is_moved, |now| now.form == found.form);
+            if !(is_as_found || is_alike && self.caches.contain(old)) {
+                self.conflicts.push(old.to_owned());
+            } else if let Some((now, folder)) = now.zip(old.parent()) {
+                self.check_writable(folder)?;
+                self.leaving.insert(old, now);
             }
         }
         Ok(())
     }
 
-    /// Takes the first actions, as a command does that is killed then. Returns false if there are not as many.
-    #[cfg(all(test, unix))]
-    pub(super) fn begin(&self, count: usize) -> bool {
-        let mut first = self.actions.iter().take(count);
-        assert!(first.all(|(path, action)| action.take(path).is_ok_and(|is_done| is_done)));
-        count <= self.actions.len()
+    /// Returns the action that writes a draft into the file `found` at an old path.
+    fn write(
+        &mut self,
+        old: &Path,
+        found: Attributes,
+        draft: RawPath,
+        is_appended: bool,
+    ) -> Result<Action, Cause> {
+        // A program that is running cannot be written either.
+        File::options().write(true).open(old).map_err(at(old))?;
+        let about = draft.metadata().map_err(at(old))?;
+        self.growth += essaim_os::file::bytes_on_disk(&draft, &about)
+            .saturating_sub(if is_appended { 0 } else { found.len });
+        if free_bytes(old.parent().unwrap_or(old)).is_ok_and(|free| free < self.growth) {
+            return Err(at(old)(io::ErrorKind::StorageFull.into()));
+        }
+        self.edited.extend(identity(old));
+        Ok(if is_appended {
+            Action::Append { draft, len: Some(found.len) }
+        } else {
+            Action::Write { draft, found: Some(found) }
+        })
     }
 
-    /// Copies the files that have not got their names to a folder of unsaved ones, and returns that.
-    pub(super) fn set_aside(&self, home: &Path) -> io::Result<Option<PathBuf>> {
-        let mut unsaved = Unsaved::new(home);
-        for (path, action) in &self.actions {
-            if let Action::Append { draft, .. } | Action::Put { draft, .. } = action
-                && Attributes::at(draft).is_some_and(|found| found.form == Form::File)
+    fn edit(
+        &mut self,
+        edit: &Edit,
+        draft: Option<RawPath>,
+        actions: &mut Actions,
+    ) -> Result<(), Cause> {
+        let Edit { path, is_folder, is_appended, mode, time, .. } = edit;
+        let form = if *is_folder { Form::Folder } else { Form::File };
+        let Some(found) =
+            present(path).filter(|now| now.form == form && (draft.is_none() || !is_folder))
+        else {
+            if !(*is_folder && mode.is_none() || self.caches.contain(path)) {
+                self.conflicts.push(path.to_path_buf());
+            }
+            return Ok(());
+        };
+        // The time of an append is that of the latest one.
+        let time = time.filter(|time| !is_appended || matches!(time, Time::Set(_)));
+        let finish = Action::Finish { time: time.map(|time| self.moment(time)), mode: *mode };
+        if *is_folder {
+            self.finishes.push(((&self.later(path)).into(), finish));
+            return Ok(());
+        }
+        self.edited.extend(identity(path));
+        if let Some(draft) = draft {
+            actions.push((path.clone(), self.write(path, found, draft, *is_appended)?));
+        }
+        actions.push((path.clone(), finish));
+        Ok(())
+    }
+
+    fn form_of(&self, arrival: &Arrival) -> Form {
+        match &arrival.entry {
+            New::File { .. } | New::Twin(_) => Form::File,
+            New::Folder { .. } => Form::Folder,
+            New::Link { .. } => Form::Link,
+            New::Moved(old) => self.layout.departure(old).map_or(Form::File, |found| found.form),
+        }
+    }
+
+    /// Returns the folder that stays where it is, and is nearest to a path.
+    fn fixed_folder(&self, path: &'a Path) -> Result<&'a Path, Cause> {
+        self.layout
+            .fixed_folders(path)
+            .find(|folder| is_real_folder(folder))
+            .ok_or_else(|| Cause::Conflict(vec![path.to_owned()]))
+    }
+
+    /// Parks the entries that move, and those that depart from where another one arrives. A file gives way to another one at once.
+    fn park(&mut self, actions: &mut Actions) -> Result<(), Cause> {
+        let layout = self.layout;
+        let is_in_the_way = |(arrival, _): &(&Arrival, _)| {
+            let old = layout.slot(&arrival.path)?;
+            let is_replaced =
+                self.form_of(arrival) != Form::Folder && arrival.manner != Manner::Appends;
+            self.leaving
+                .get(&*old)
+                .filter(|found| found.form == Form::Folder || !is_replaced)
+                .map(|_| old)
+        };
+        let in_the_way: HashSet<PathBuf> =
+            layout.arrivals.iter().filter_map(is_in_the_way).collect();
+        for &(old, _) in layout.departures.iter().rev() {
+            if !self.leaving.contains_key(old)
+                || !layout.moved.contains_key(old) && !in_the_way.contains(old)
             {
-                fs::copy(&**draft, unsaved.place(path, matches!(action, Action::Append { .. }))?)?;
+                continue;
             }
-        }
-        Ok(unsaved.keep())
-    }
-}
-
-impl Action {
-    /// True if an entry is still the one for which the action was planned.
-    fn has_found(&self, now: Attributes) -> bool {
-        match self {
-            Action::Append { len, .. } => *len == Some(now.len),
-            Action::Put { found, .. } => *found == Some(now),
-            _ => false,
-        }
-    }
-
-    /// Takes the action, unless that has been done. Returns false if something is in its way.
-    fn take(&self, path: &Path) -> io::Result<bool> {
-        let has_folder = path.parent().is_some_and(is_real_folder);
-        let now = Attributes::at(path).filter(|_| has_folder);
-        match self {
-            Action::Remove { found } => {
-                let removed = match now.filter(|now| is_still(*found, *now)) {
-                    Some(now) if now.form == Form::Folder => fs::remove_dir(path),
-                    Some(_) => fs::remove_file(path),
-                    None => Ok(()),
-                };
-                match removed {
-                    // The folder has got further entries.
-                    Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {}
-                    removed => removed?,
-                }
-            }
-            _ if !has_folder => return Ok(false),
-            // Unless the entry is new, the user has removed the draft.
-            Action::Append { draft, .. } | Action::Put { draft, .. }
-                if draft.symlink_metadata().is_err() =>
+            let folder = self.fixed_folder(old)?;
+            self.check_writable(folder)?;
+            let destination =
+                layout.moved.get(old).map(|new| self.fixed_folder(new)).transpose()?;
+            let disks = [Some(old), Some(folder), destination]
+                .map(|path| path.and_then(identity).map(|id| id.disk));
+            if disks.iter().flatten().any(|disk| Some(*disk) != disks[1]) {
+                return Err(at(old)(io::ErrorKind::CrossesDevices.into()));
+            } else if self.leaving[old].form == Form::Folder
+                && layout.moved.get(old).is_some_and(|new| new.parent() != Some(folder))
             {
-                return Ok(now.is_some_and(|now| !self.has_found(now)));
+                // A folder has an entry for its parent.
+                self.check_writable(old)?;
             }
-            Action::Append { draft, len } => {
-                if now.is_some_and(|now| now.form != Form::File) {
-                    return Ok(false);
-                }
-                append(draft, path, *len)?;
-                fs::remove_file(&**draft)?;
-            }
-            Action::Put { draft, found } => {
-                if now.is_some_and(|now| !found.is_some_and(|found| is_still(found, now))) {
-                    return Ok(false);
-                }
-                rename(draft, path)?;
-            }
-            Action::Create => match now {
-                Some(now) => return Ok(now.form == Form::Folder),
-                None => fs::create_dir(path)?,
-            },
-            Action::Finish { time, mode } => {
-                if now.is_some_and(|now| now.form == Form::Folder) {
-                    // The folder may be another user's.
-                    let _ = File::open(path).and_then(|folder| folder.set_modified((*time).into()));
-                    let _ = mode.map(|mode| set_mode(path, mode));
-                }
-            }
+            let parking = self.note.parking_in(folder);
+            actions.push((old.into(), Action::Park((&parking).into())));
+            self.parked.insert(old, parking);
         }
-        Ok(true)
+        Ok(())
     }
-}
 
-/// Appends a draft to a file that had `len` bytes, or creates that. Skips what a killed command has appended of it.
-fn append(draft: &Path, path: &Path, len: Option<u64>) -> io::Result<()> {
-    let mut from = File::open(draft)?;
-    let is_new = len.is_none() || path.symlink_metadata().is_err();
-    let to = essaim_os::private::options().append(true).create(true).open(path)?;
-    if is_new {
-        // Some disks have no permissions.
-        let _ = to.set_permissions(from.metadata()?.permissions());
+    /// True if the folder of a new path is one in the end. Checks that an existing one takes new entries.
+    fn has_folder(&mut self, new: &Path) -> Result<bool, Cause> {
+        let Some(folder) = new.parent() else { return Ok(false) };
+        let old = self
+            .layout
+            .former(folder)
+            .filter(|old| self.writable.contains(old) || is_real_folder(old));
+        old.iter().try_for_each(|old| self.check_writable(old))?;
+        Ok(match self.layout.arrival(folder) {
+            Some(arrival) => self.form_of(arrival) == Form::Folder,
+            None => old.is_some_and(|old| old.is_dir()),
+        })
     }
-    let end = to.metadata()?.len();
-    from.seek(SeekFrom::Start(appended(draft, path, len.unwrap_or(0), end)?))?;
-    // With few writes, the lines of another program rarely come in between.
-    let mut buffered = BufWriter::with_capacity(1 << 20, &to);
-    let appended = io::copy(&mut from, &mut buffered).and_then(|_| buffered.flush());
-    drop(buffered);
-    appended.inspect_err(|_| _ = to.set_len(end))
-}
 
-/// Returns the number of the bytes of a draft that a file has between the offsets `len` and `end`.
-fn appended(draft: &Path, path: &Path, len: u64, end: u64) -> io::Result<u64> {
-    let count = end.saturating_sub(len).min(draft.metadata()?.len());
-    if count == 0 {
-        return Ok(0);
+    fn arrive(
+        &mut self,
+        arrival: &'a Arrival,
+        draft: Option<RawPath>,
+        actions: &mut Actions,
+    ) -> Result<(), Cause> {
+        let Arrival { path, entry, manner } = arrival;
+        let slot = self
+            .layout
+            .slot(path)
+            .filter(|old| !self.parked.contains_key(&**old) && old.symlink_metadata().is_ok());
+        // A file that departs is replaced, and need not be removed.
+        let replaced = slot.as_ref().and_then(|old| self.leaving.remove(&**old));
+        let occupant =
+            slot.as_deref().filter(|_| replaced.is_none()).map(|old| (old, present(old)));
+        let draft = match entry {
+            New::Moved(old) => self.parked.get(&**old).map(Into::into),
+            New::Twin(_) => {
+                Some((&self.note.draft_in(self.fixed_folder(path)?).map_err(at(path))?).into())
+            }
+            _ => draft,
+        };
+        let put = |draft: RawPath, found| match entry {
+            New::Twin(of) => Action::Link { of: of.clone(), draft },
+            _ => Action::Put { draft, found },
+        };
+        let is_cached = occupant.is_some() && self.caches.contain(path);
+        let action = match (entry, draft, occupant) {
+            _ if !self.has_folder(path)? => None,
+            (New::Twin(of), ..) if !self.will_be_file(of) => None,
+            (New::Folder { mode, time }, _, None) => {
+                self.finishes.push((
+                    path.clone(),
+                    Action::Finish { time: Some(self.moment(*time)), mode: Some(*mode) },
+                ));
+                Some(Action::Create)
+            }
+            (New::Folder { .. }, _, Some((_, Some(found)))) if found.form == Form::Folder => {
+                return Ok(());
+            }
+            (New::File { time, .. }, Some(draft), None)
+                if *manner == Manner::Appends && replaced.is_none() =>
+            {
+                if matches!(time, Time::Set(_)) {
+                    self.finishes.push((
+                        path.clone(),
+                        Action::Finish { time: Some(self.moment(*time)), mode: None },
+                    ));
+                }
+                Some(Action::Append { draft, len: None })
+            }
+            (_, Some(draft), None) => Some(put(
+                draft,
+                replaced.zip(slot.as_ref()).and_then(|(found, old)| self.unless_edited(old, found)),
+            )),
+            (_, Some(draft), Some((old, Some(found))))
+                if found.form != Form::Folder && self.form_of(arrival) != Form::Folder =>
+            {
+                match (manner, entry) {
+                    (Manner::Overwrites | Manner::Appends, New::File { time, .. })
+                        if found.form == Form::File =>
+                    {
+                        let is_touch = *manner == Manner::Overwrites
+                            || draft.metadata().is_ok_and(|about| about.len() == 0);
+                        self.finishes.extend(is_touch.then(|| {
+                            (
+                                path.clone(),
+                                Action::Finish {
+                                    time: Some(moment(*time, self.now).into()),
+                                    mode: None,
+                                },
+                            )
+                        }));
+                        Some(self.write(old, found, draft, *manner == Manner::Appends)?)
+                    }
+                    _ if *manner == Manner::Replaces || is_cached => Some(put(draft, Some(found))),
+                    (Manner::Agrees, New::File { .. })
+                        if found.form == Form::File && are_equal(&draft, old).unwrap_or(false) =>
+                    {
+                        Some(put(draft, Some(found)))
+                    }
+                    (Manner::Agrees, New::Link { target, .. })
+                        if fs::read_link(old).is_ok_and(|other| other == **target) =>
+                    {
+                        return Ok(());
+                    }
+                    _ => None,
+                }
+            }
+            _ => None,
+        };
+        match action {
+            Some(action) => actions.push((path.clone(), action)),
+            None => self.conflicts.push(path.to_path_buf()),
+        }
+        Ok(())
     }
-    let mut file = File::open(path)?;
-    file.seek(SeekFrom::Start(len))?;
-    let added = BufReader::new(file.take(count)).bytes();
-    for (added, own) in added.zip(BufReader::new(File::open(draft)?).bytes()) {
-        if added? != own? {
-            // Another program has appended.
-            return Ok(0);
+
+    fn will_be_file(&self, new: &Path) -> bool {
+        match self.layout.arrival(new) {
+            Some(arrival) => self.form_of(arrival) == Form::File,
+            None => self
+                .layout
+                .former(new)
+                .and_then(|old| present(&old))
+                .is_some_and(|found| found.form == Form::File),
         }
     }
-    Ok(count)
 }

@@ -7,8 +7,8 @@ use std::path::Path;
 use essaim_jobs::BlobId;
 use essaim_os::file::Attributes;
 
-use crate::changes::Changes;
-use crate::journal::Log;
+use crate::changes::{Changes, Manner};
+use crate::log::Log;
 use crate::wire::RawPath;
 
 /// List of such files for one run, each with the attributes that it has got.
@@ -25,8 +25,7 @@ impl Rescued {
 
     /// Adds the entries that some changes have just left.
     pub fn add(&self, made: &Changes) -> io::Result<()> {
-        let paths = made.changes.iter().map(|change| &change.path);
-        let left = paths.filter_map(|path| Some((path.clone(), Attributes::at(path)?)));
+        let left = made.paths().filter_map(|path| Some((path.into(), Attributes::at(path)?)));
         self.log.append(&Vec::from_iter(left))
     }
 
@@ -36,9 +35,17 @@ impl Rescued {
         if self.known.is_empty() {
             return;
         }
-        for change in &mut changes.changes {
-            let is_rescued = |now: &Attributes| self.known.contains(&(change.path.clone(), *now));
-            change.before = Attributes::at(&change.path).filter(is_rescued).or(change.before);
+        let rescued = |path: &RawPath| {
+            Attributes::at(path).filter(|now| self.known.contains(&(path.clone(), *now)))
+        };
+        changes.premises.retain(|(path, _)| rescued(path).is_none());
+        for (path, found) in &mut changes.departures {
+            *found = rescued(path).unwrap_or(*found);
+        }
+        for arrival in
+            changes.arrivals.iter_mut().filter(|arrival| rescued(&arrival.path).is_some())
+        {
+            arrival.manner = Manner::Replaces;
         }
     }
 }

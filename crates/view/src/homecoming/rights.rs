@@ -1,69 +1,145 @@
 //! Changes that a run may make.
 
-use std::collections::HashSet;
+use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use essaim_os::file::{Attributes, Form};
 
-use super::{Cause, is_real_folder};
-use crate::changes::{Change, Changes, Left};
+use super::layout::Layout;
+use super::{Cause, present};
+use crate::changes::{Arrival, Changes, Edit, New, Time};
 use crate::places::{self, Trail};
 use crate::scope::{Access, Judge, Scope};
 
-/// Returns the changes that are to be made, each with the index of its content. Leaves out those that lose nothing, such as
-/// writes to caches.
+/// Returns the changes that are to be made. Leaves out those that lose nothing, such as writes to caches.
 ///
 /// # Errors
 /// Returns the paths of all other changes.
-pub(super) fn allowed<'a>(
-    scope: &Scope,
-    changes: &'a Changes,
-) -> Result<Vec<(&'a Change, Option<usize>)>, Cause> {
+pub(super) fn allowed<'a>(scope: &Scope, changes: &'a Changes) -> Result<Layout<'a>, Cause> {
     let judge = Judge::new(scope);
-    let vacated = changes.vacated();
-    let mut refused: Vec<PathBuf> = changes.unsent.iter().map(|path| path.to_path_buf()).collect();
-    let mut allowed = Vec::new();
-    let mut seen = HashSet::new();
-    for (change, index) in changes.with_indices() {
-        let is_moved = matches!(
-            change.after,
-            Some(Left::File { time, .. }) if vacated.may_be_in(&change.path, time, &scope.home)
-        );
-        if seen.insert(&*change.path) && is_allowed(&judge, change) {
-            allowed.push((change, index));
-        } else if is_moved || !is_needless(change, &scope.home) {
-            refused.push(change.path.to_path_buf());
-        }
+    if let Some(odd) =
+        changes.paths().find(|path| !places::is_plain(path) || path.parent().is_none())
+    {
+        return Err(Cause::Refused(vec![odd.to_owned()]));
     }
-    if refused.is_empty() { Ok(allowed) } else { Err(Cause::Refused(refused)) }
+    let is_needless = |path: &Path| {
+        places::is_routine_write(path, &scope.home) && !judge.may_change(path, Form::Folder)
+    };
+    let mut layout = Layout::of(changes, is_needless);
+    if !layout.is_consistent() {
+        return Err(Cause::Refused(changes.paths().take(1).map(Path::to_owned).collect()));
+    }
+    // Each entry that a chunk makes or removes changes the time of its folder.
+    layout.edits.retain(|(edit, _)| !is_touch(edit) || judge.may_change(&edit.path, Form::Folder));
+    let edited = layout
+        .edits
+        .iter()
+        .filter(|(edit, _)| !may_edit(&judge, edit))
+        .map(|(edit, _)| &*edit.path);
+    let departed = layout
+        .departures
+        .iter()
+        .filter(|(path, found)| !may_replace(&judge, path, found.form))
+        .map(|(path, _)| *path);
+    let arrived = layout
+        .arrivals
+        .iter()
+        .filter(|(new, _)| !may_arrive(&judge, &layout, new))
+        .map(|(new, _)| &*new.path);
+    let refused: Vec<PathBuf> = arrived.chain(edited).chain(departed).map(Path::to_owned).collect();
+    if refused.is_empty() { Ok(layout) } else { Err(Cause::Refused(refused)) }
 }
 
-/// True if a run may make a change.
-fn is_allowed(judge: &Judge<'_>, Change { path, before, after }: &Change) -> bool {
-    if !places::is_plain(path) {
-        return false;
-    }
-    let home = &judge.scope.home;
-    let present = Attributes::at(path).map(|found| found.form);
-    let is_new = before.is_none() && present.is_none();
-    let mut forms = [before.map(|before| before.form), after.as_ref().map(Left::form), present]
+fn is_touch(edit: &Edit) -> bool {
+    edit.is_folder
+        && edit.content.is_none()
+        && edit.mode.is_none()
+        && matches!(edit.time, Some(Time::Ago(_)))
+}
+
+fn may_edit(judge: &Judge<'_>, edit: &Edit) -> bool {
+    may_replace(judge, &edit.path, if edit.is_folder { Form::Folder } else { Form::File })
+}
+
+/// True if a run may change an entry of some form at a path, and also the one that is there now.
+fn may_replace(judge: &Judge<'_>, path: &Path, form: Form) -> bool {
+    [form]
         .into_iter()
-        .flatten();
+        .chain(Attributes::at(path).map(|now| now.form))
+        .all(|form| judge.may_change(path, form))
+}
+
+fn may_arrive(
+    judge: &Judge<'_>,
+    layout: &Layout<'_>,
+    Arrival { path, entry, .. }: &Arrival,
+) -> bool {
+    let scope = judge.scope;
     // A new entry of `/tmp` belongs to the chunk that has made it.
-    let temporary = places::temporary_entry(path)
-        .filter(|entry| entry.symlink_metadata().is_err() && !places::is_routine_write(path, home));
-    match after {
+    let temporary = places::temporary_entry(path).filter(|entry| entry.symlink_metadata().is_err());
+    let (form, is_harmless) = match entry {
+        New::File { .. } => (Form::File, true),
+        New::Folder { .. } => (Form::Folder, true),
         // The user's next command could read or write a secret through it.
-        Some(Left::Link(target)) if !leads_to_served(judge, path, target, temporary) => false,
-        Some(_) if is_new && temporary.is_some() => true,
-        Some(Left::File { .. } | Left::Tail { .. }) if is_new => judge.may_create(path),
-        Some(Left::Folder { .. })
-            if present.is_none() && judge.supposed(path, Form::Folder) == Access::Passage =>
-        {
-            !places::is_hidden_in(path, home) && !places::is_fixed(path)
+        New::Link { target, .. } => (
+            Form::Link,
+            !scope.guards_below(path) && leads_to_served(judge, path, target, temporary),
+        ),
+        New::Moved(old) => match layout.departure(old).map(|found| found.form) {
+            Some(Form::File) => (Form::File, true),
+            Some(Form::Folder) => {
+                let keeps_links = old.parent() == path.parent() || !has_climbing_link(old, 0);
+                (Form::Folder, !scope.guards_below(old) && !scope.guards_below(path) && keeps_links)
+            }
+            _ => return false,
+        },
+        New::Twin(of) => {
+            let is_new = layout
+                .arrival(of)
+                .is_some_and(|first| matches!(first.entry, New::File { .. } | New::Moved(_)));
+            let may_have =
+                || layout.former(of).is_some_and(|old| judge.may_change(&old, Form::File));
+            (
+                Form::File,
+                places::is_plain(of) && (is_new || layout.arrival(of).is_none() && may_have()),
+            )
         }
-        _ => forms.all(|form| judge.may_change(path, form)),
-    }
+    };
+    let occupant = layout.slot(path).and_then(|old| Some((present(&old)?.form, old)));
+    is_harmless
+        && match occupant {
+            // Others may have made the same folder.
+            Some((Form::Folder, _))
+                if matches!(entry, New::Folder { .. })
+                    && judge.supposed(path, form) == Access::Passage =>
+            {
+                true
+            }
+            Some((other, old)) => judge.may_change(&old, other) && judge.may_change(path, form),
+            None if temporary.is_some() => true,
+            None if form == Form::File => judge.may_create(path),
+            None if matches!(entry, New::Folder { .. })
+                && judge.supposed(path, form) == Access::Passage =>
+            {
+                !places::is_fixed(path)
+            }
+            None => judge.may_change(path, form),
+        }
+}
+
+/// True if a folder, which lies `depth` below one that is moved, has a link whose target would become another place.
+fn has_climbing_link(folder: &Path, depth: usize) -> bool {
+    let climbs = |entry: fs::DirEntry| match fs::read_link(entry.path()) {
+        Ok(target) => {
+            target.is_relative()
+                && target.components().filter(|part| *part == Component::ParentDir).count() > depth
+        }
+        Err(_) => {
+            entry.file_type().is_ok_and(|kind| kind.is_dir())
+                && has_climbing_link(&entry.path(), depth + 1)
+        }
+    };
+    fs::read_dir(folder).into_iter().flatten().flatten().any(climbs)
 }
 
 /// True if a link leads to what the run can read, or into a folder that the chunk has `made`.
@@ -79,18 +155,4 @@ fn leads_to_served(judge: &Judge<'_>, link: &Path, target: &Path, made: Option<&
         || made.is_some_and(|made| end.starts_with(made))
         || end == Path::new("/dev/null");
     names.all(|part| part != Component::ParentDir) && !target.as_os_str().is_empty() && is_served
-}
-
-/// True if nothing is lost without a change.
-fn is_needless(Change { path, after, .. }: &Change, home: &Path) -> bool {
-    match after {
-        // Programs prepare folders for their settings. Each file in one is a change of its own.
-        Some(Left::Folder { .. }) => {
-            is_real_folder(path)
-                || places::is_hidden_in(path, home)
-                || places::is_fixed(path)
-                || places::is_routine_write(path, home)
-        }
-        _ => places::is_routine_write(path, home),
-    }
 }

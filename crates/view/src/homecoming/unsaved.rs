@@ -1,51 +1,103 @@
-//! Folder in a home with the files of a chunk whose changes were rejected. Only the user deletes it.
+//! Folder in a home with the files of a chunk whose changes were rejected, and beside it a script that makes these changes after all.
+//! Only the user deletes them.
 
 use std::fs;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
+use essaim_os::file::bytes_of_name;
 use essaim_os::private;
 use tempfile::TempDir;
+
+use crate::spelling::shell_word;
 
 /// Name of the folder in a home that has all such folders.
 const FOLDER: &str = "unsaved";
 /// Ending of the name of a file that has only the bytes which a chunk has appended.
 const TAIL: &str = "appended";
 
-/// Such a folder, which is created for its first file. It is removed unless it is kept.
+/// Returns the path of the script for such a folder.
+pub fn script_of(folder: &Path) -> PathBuf {
+    folder.with_extension("sh")
+}
+
+/// Returns the lines of a message that say where the files of rejected changes are, and how to apply them.
+pub fn kept(unsaved: &io::Result<Option<PathBuf>>) -> String {
+    match unsaved {
+        Ok(None) => String::new(),
+        Ok(Some(folder)) => {
+            format!(
+                "\n  what it has written is kept in {}\n  `sh {}` applies it",
+                shell_word(folder),
+                shell_word(&script_of(folder))
+            )
+        }
+        Err(error) => format!("\n  what it has written cannot be kept: {error}"),
+    }
+}
+
+/// Such a folder, which is created when it is first needed. It is removed unless it is kept.
 pub(super) struct Unsaved {
     parent: PathBuf,
     folder: Option<TempDir>,
+    script: Vec<u8>,
 }
 
 impl Unsaved {
     pub(super) fn new(home: &Path) -> Unsaved {
-        Unsaved { parent: home.join(FOLDER), folder: None }
+        Unsaved { parent: home.join(FOLDER), folder: None, script: Vec::new() }
     }
 
-    /// Returns the place for the file that belongs at a path, or for its tail, and creates the folders above it. A worker
-    /// has chosen the path.
-    pub(super) fn place(&mut self, path: &Path, is_tail: bool) -> io::Result<PathBuf> {
-        let folder = match &mut self.folder {
-            Some(folder) => folder,
-            None => {
+    pub(super) fn folder(&mut self) -> io::Result<&Path> {
+        Ok(match &mut self.folder {
+            Some(folder) => folder.path(),
+            none => {
                 private::new_folder(&self.parent)?;
-                self.folder.insert(private::temporary_folder(&self.parent, "")?)
+                none.insert(private::temporary_folder(&self.parent, "")?).path()
             }
-        };
-        let mut place = folder.path().to_owned();
+        })
+    }
+
+    /// Adds a line to the script. Each `{}` in it stands for one of the `paths`, which a worker has chosen.
+    pub(super) fn add_line(&mut self, line: &str, paths: &[&Path]) {
+        let mut paths = paths.iter();
+        for part in line.split("{}") {
+            self.script.extend(part.as_bytes());
+            if let Some(path) = paths.next() {
+                let pieces =
+                    Vec::from_iter(bytes_of_name(path.as_os_str()).split(|byte| *byte == b'\''));
+                self.script.extend([&b"'"[..], &pieces.join(&br"'\''"[..]), b"'"].concat());
+            }
+        }
+        self.script.push(b'\n');
+    }
+
+    /// Returns the place for the content of the file at a path, or for its tail, and creates the folders above it.
+    pub(super) fn add_file(&mut self, path: &Path, is_tail: bool) -> io::Result<PathBuf> {
+        let folder = std::path::absolute(self.folder()?)?;
+        let mut place = folder.clone();
         place.extend(path.components().filter(|part| matches!(part, Component::Normal(_))));
-        if place == folder.path() {
+        if place == folder {
             return Err(io::ErrorKind::InvalidFilename.into());
         } else if is_tail && path.symlink_metadata().is_ok() {
             place.add_extension(TAIL);
         }
+        // An old path may be a new one, too.
+        while place.exists() {
+            place.add_extension("new");
+        }
         place.parent().map_or(Ok(()), fs::create_dir_all)?;
+        self.add_line(if is_tail { "cat -- {} >>{}" } else { "cp -- {} {}" }, &[&place, path]);
         Ok(place)
     }
 
-    /// Returns the path of the folder, if it has any files.
-    pub(super) fn keep(self) -> Option<PathBuf> {
-        self.folder.map(TempDir::keep)
+    /// Returns the path of the folder, if there are any changes.
+    pub(super) fn keep(mut self) -> io::Result<Option<PathBuf>> {
+        if self.script.is_empty() {
+            return Ok(None);
+        }
+        let script = script_of(self.folder()?);
+        fs::write(script, [b"set -e\n", &self.script[..]].concat())?;
+        Ok(self.folder.map(TempDir::keep))
     }
 }

@@ -1,107 +1,266 @@
-//! Entries of the author's machine, as a mirror knows them during one view.
+//! Entries of the author's machine, as a mirror knows them. Those of the software hold for a view, and the others for one chunk.
 
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
-use essaim_os::file::{AtOffset, Attributes, Form};
-use essaim_os::native::{Original, Viewed};
+use essaim_jobs::BlobId;
+use essaim_os::file::{AtOffset, Attributes, Form, Inode};
+use essaim_os::native::{Original, Source};
 
-use crate::changes::names;
+use super::{Result, names};
+use crate::changes::Premise;
 use crate::places::below;
+use crate::relay::{Name, Relay, Wish};
+use crate::seen::hash_of_names;
+use crate::window::{AtHand, RENEWAL};
+use crate::wire::{FolderEntry, Ground, RawPath, Use};
 
-type Listing = Arc<[(OsString, Form)]>;
-
-/// Answers of a view, which never change, and the entries that this machine has prepared in their place.
-#[derive(Default)]
-pub(super) struct Originals {
-    files: Option<Arc<dyn Viewed>>,
-    /// Folder with the prepared entries, and their paths.
-    prepared: PathBuf,
-    prepared_paths: HashSet<PathBuf>,
-    entries: HashMap<OsString, Option<Arc<Original>>>,
-    listings: HashMap<PathBuf, Listing>,
+/// Answer, with the time at which it has come, and the first one that the chunk has got.
+struct Answer<T, F> {
+    latest: T,
+    at: Instant,
+    first: F,
 }
 
-/// Returns the number of the inode that programs see at a path. It is larger than those of a disk, and JavaScript can hold it.
-pub(super) fn number_of(path: &Path) -> u64 {
-    let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(path.as_os_str());
-    1 << 52 | hash >> 12
+#[derive(Default)]
+struct Answers {
+    at_hand: HashMap<OsString, AtHand>,
+    entries: HashMap<OsString, Answer<Option<Arc<Original>>, Option<Attributes>>>,
+    listings: HashMap<PathBuf, Answer<Arc<[Name]>, BlobId>>,
+    /// First path and attributes with which each number of an inode has come.
+    numbers: HashMap<u64, (PathBuf, Attributes)>,
+}
+
+/// Folder with the entries that this machine shows in the place of the author's, and their paths.
+#[derive(Debug, Default)]
+pub struct Prepared {
+    pub folder: PathBuf,
+    pub paths: HashSet<PathBuf>,
+}
+
+/// Answers of a view.
+pub(super) struct Originals {
+    relay: Arc<Relay>,
+    pub(super) ground: Ground,
+    prepared: Prepared,
+    steady: Answers,
+    own: Answers,
+    /// Uses of the entries at hand of which the node has not heard.
+    used: Vec<(RawPath, Use)>,
 }
 
 impl Originals {
-    pub(super) fn new(files: Arc<dyn Viewed>, prepared: PathBuf, paths: Vec<PathBuf>) -> Originals {
-        let prepared_paths = paths.into_iter().collect();
-        Originals { files: Some(files), prepared, prepared_paths, ..Originals::default() }
+    pub(super) fn new(relay: Arc<Relay>, ground: Ground, prepared: Prepared) -> Originals {
+        Originals {
+            relay,
+            ground,
+            prepared,
+            steady: Answers::default(),
+            own: Answers::default(),
+            used: Vec::new(),
+        }
     }
 
-    fn files(&self) -> io::Result<&dyn Viewed> {
-        self.files.as_deref().ok_or(io::ErrorKind::NotConnected.into())
+    /// Begins a chunk, with the entries that the node knows already.
+    pub(super) fn begin(&mut self, at_hand: Vec<AtHand>) {
+        self.own = Answers::default();
+        for entry in at_hand {
+            self.answers(&entry.path).at_hand.insert(entry.path.0.clone(), entry);
+        }
+    }
+
+    /// Tells the node which entries were used without a call, so that the author goes on sending them ahead.
+    pub(super) fn report_use(&mut self) -> Result<()> {
+        self.relay.report_use(&std::mem::take(&mut self.used))
     }
 
     pub(super) fn is_prepared(&self, path: &Path) -> bool {
-        self.prepared_paths.contains(path)
+        self.prepared.paths.contains(path)
+    }
+
+    pub(super) fn is_steady(&self, path: &Path) -> bool {
+        self.ground.is_steady(path) || self.is_prepared(path)
+    }
+
+    fn answers(&mut self, path: &Path) -> &mut Answers {
+        if self.is_steady(path) { &mut self.steady } else { &mut self.own }
     }
 
     fn prepared_place(&self, path: &Path) -> Option<PathBuf> {
-        self.is_prepared(path).then(|| below(&self.prepared, path))
+        self.is_prepared(path).then(|| below(&self.prepared.folder, path))
     }
 
-    pub(super) fn entry(&mut self, path: &Path) -> io::Result<Option<Arc<Original>>> {
-        if let Some(known) = self.entries.get(path.as_os_str()) {
-            return Ok(known.clone());
+    /// Returns the entry at a path as the chunk has last got it.
+    pub(super) fn entry(&mut self, path: &Path) -> Result<Option<Arc<Original>>> {
+        match self
+            .steady
+            .entries
+            .get(path.as_os_str())
+            .or_else(|| self.own.entries.get(path.as_os_str()))
+        {
+            Some(known) => Ok(known.latest.clone()),
+            None => self.ask(path, Wish::Any),
         }
-        let prepared = self.prepared_place(path);
-        let found = match &prepared {
-            Some(place) => Attributes::at(place),
-            None => self.files()?.look(path)?,
+    }
+
+    /// Works as [`Originals::entry`] does, for a chunk that may be waiting for a change. A folder stays as it is.
+    pub(super) fn recent_entry(&mut self, path: &Path) -> Result<Option<Arc<Original>>> {
+        let is_old = |known: &Answer<Option<Arc<Original>>, _>| {
+            known.latest.as_ref().is_none_or(|entry| entry.attributes.form != Form::Folder)
+                && known.at.elapsed() >= RENEWAL
         };
-        let target = match (found.map(|found| found.form), prepared) {
-            (Some(Form::Link), Some(place)) => Some(fs::read_link(place)?),
-            (Some(Form::Link), None) => Some(self.files()?.target(path)?),
-            _ => None,
+        if self.own.entries.get(path.as_os_str()).is_some_and(is_old) {
+            self.ask(path, Wish::Recent)
+        } else {
+            self.entry(path)
+        }
+    }
+
+    pub(super) fn ask(&mut self, path: &Path, wish: Wish) -> Result<Option<Arc<Original>>> {
+        let at_hand =
+            self.answers(path).at_hand.get(path.as_os_str()).map(|known| known.entry.clone());
+        let found = match (self.prepared_place(path), at_hand) {
+            (Some(place), _) => Attributes::at(&place).map(|attributes| {
+                let target = fs::read_link(place).ok().map(|target| (&target).into());
+                FolderEntry { attributes, inode: Inode::invented(path, attributes.len), target }
+            }),
+            (None, Some(entry)) if wish == Wish::Any => {
+                self.used.push((path.into(), Use::Look));
+                entry
+            }
+            _ => self.relay.look(path, wish)?,
         };
-        let entry = found
-            .map(|attributes| Arc::new(Original { number: number_of(path), attributes, target }));
-        self.entries.insert(path.into(), entry.clone());
-        Ok(entry)
+        let latest = found.map(|FolderEntry { attributes, inode, target }| {
+            Arc::new(Original {
+                inode: self.distinct(path, attributes, inode),
+                attributes,
+                target: target.map(Into::into),
+            })
+        });
+        let entries = &mut self.answers(path).entries;
+        let first = entries
+            .get(path.as_os_str())
+            .map_or(latest.as_ref().map(|entry| entry.attributes), |known| known.first);
+        entries.insert(path.into(), Answer { latest: latest.clone(), at: Instant::now(), first });
+        Ok(latest)
     }
 
-    /// Returns the entries of a folder, in the author's order.
-    pub(super) fn listing(&mut self, folder: &Path) -> io::Result<Listing> {
-        if let Some(known) = self.listings.get(folder) {
-            return Ok(Arc::clone(known));
+    /// Returns an inode that has its number alone. The author's disk gives the number of a removed file to a new one.
+    fn distinct(&mut self, path: &Path, attributes: Attributes, inode: Inode) -> Inode {
+        let is_same = |(first, then): &(PathBuf, Attributes)| {
+            first == path || *then == attributes && then.form != Form::Folder
+        };
+        let known = [&self.steady, &self.own].map(|answers| answers.numbers.get(&inode.number));
+        if inode.number > 1 && known.into_iter().flatten().all(is_same) {
+            self.answers(path)
+                .numbers
+                .entry(inode.number)
+                .or_insert_with(|| (path.to_owned(), attributes));
+            return inode;
         }
-        let prepared = self.prepared_place(folder);
-        let is_authors = prepared.is_none()
-            || self.files()?.look(folder)?.is_some_and(|found| found.form == Form::Folder);
-        let mut all = if is_authors { self.files()?.list(folder)? } else { Vec::new() };
-        if prepared.is_some() || folder.parent().is_none() {
-            let place = below(&self.prepared, folder);
-            all.retain(|(name, _)| !self.is_prepared(&folder.join(name)));
-            let with_form =
-                |name: OsString| Attributes::at(&place.join(&name)).map(|found| (name, found.form));
-            all.extend(names(&place)?.into_iter().filter_map(with_form));
-        }
-        Ok(Arc::clone(self.listings.entry(folder.to_owned()).or_insert(all.into())))
+        Inode { number: Inode::invented(path, 0).number, ..inode }
     }
 
-    /// Returns the hash of the content of a file, if that is known.
-    pub(super) fn digest(&self, file: &Path) -> io::Result<Option<[u8; 32]>> {
-        if self.is_prepared(file) { Ok(None) } else { self.files()?.digest(file) }
+    /// Returns the entries of a folder, in the author's order. If it `may_be_awaited`, an old listing is renewed.
+    pub(super) fn listing(&mut self, folder: &Path, may_be_awaited: bool) -> Result<Arc<[Name]>> {
+        let may_age = may_be_awaited && !self.is_steady(folder);
+        let wish = match self.answers(folder).listings.get(folder) {
+            Some(known) if may_age && known.at.elapsed() >= RENEWAL => Wish::Recent,
+            Some(known) => return Ok(Arc::clone(&known.latest)),
+            None => Wish::Any,
+        };
+        let is_prepared = self.is_prepared(folder);
+        let is_authors = !is_prepared
+            || self
+                .relay
+                .look(folder, Wish::Any)?
+                .is_some_and(|found| found.attributes.form == Form::Folder);
+        let mut all = if is_authors { self.relay.list(folder, wish)? } else { Vec::new() };
+        if is_prepared || folder.parent().is_none() {
+            let place = below(&self.prepared.folder, folder);
+            all.retain(|(name, ..)| !self.is_prepared(&folder.join(name)));
+            for name in names(&place)? {
+                let number = Inode::invented(&folder.join(&name), 0).number;
+                all.extend(
+                    Attributes::at(&place.join(&name)).map(|found| (name, found.form, number)),
+                );
+            }
+        }
+        let answers = self.answers(folder);
+        if wish == Wish::Recent {
+            // The chunk must find the entries that it sees in the listing.
+            for path in all.iter().map(|(name, ..)| folder.join(name).into_os_string()) {
+                answers.at_hand.remove(&path);
+            }
+        }
+        let of_names = || hash_of_names(all.iter().map(|(name, ..)| name.clone()));
+        let first = answers.listings.get(folder).map_or_else(of_names, |known| known.first);
+        let latest: Arc<[Name]> = all.into();
+        answers.listings.insert(
+            folder.to_owned(),
+            Answer { latest: Arc::clone(&latest), at: Instant::now(), first },
+        );
+        Ok(latest)
+    }
+
+    /// Returns all that the chunk has first been told of the paths that are not steady.
+    pub(super) fn premises(&self) -> impl Iterator<Item = (&Path, Premise)> {
+        let entries = self
+            .own
+            .entries
+            .iter()
+            .map(|(path, known)| (Path::new(path), Premise::Entry(known.first)));
+        entries.chain(
+            self.own.listings.iter().map(|(path, known)| (&**path, Premise::Names(known.first))),
+        )
+    }
+
+    /// Returns the hash of the content of a file, if that is known. Unless it is at hand, the node fetches the file.
+    pub(super) fn digest(
+        &mut self,
+        Source { path, attributes }: &Source,
+    ) -> Result<Option<[u8; 32]>> {
+        if self.is_prepared(path) || attributes.len == 0 {
+            return Ok(None);
+        }
+        let is_of_version = |known: &&AtHand| {
+            known.entry.as_ref().is_some_and(|entry| entry.attributes == *attributes)
+        };
+        match self
+            .answers(path)
+            .at_hand
+            .get(path.as_os_str())
+            .filter(is_of_version)
+            .and_then(|known| known.digest)
+        {
+            None => self.relay.digest(path, *attributes),
+            known => {
+                self.used.push((path.into(), Use::Read));
+                Ok(known)
+            }
+        }
     }
 
     /// Returns `len` bytes of a file from the offset `at` on, or fewer at its end.
-    pub(super) fn read(&self, file: &Path, at: u64, len: u32) -> io::Result<Vec<u8>> {
-        let Some(place) = self.prepared_place(file) else {
-            return self.files()?.read(file, at, len);
+    pub(super) fn read(
+        &self,
+        Source { path, attributes }: &Source,
+        at: u64,
+        len: u32,
+    ) -> Result<Vec<u8>> {
+        let Some(place) = self.prepared_place(path) else {
+            return if at < attributes.len {
+                self.relay.read(path, *attributes, at, len)
+            } else {
+                Ok(Vec::new())
+            };
         };
-        let file = File::open(place)?;
-        let mut bytes = vec![0; file.metadata()?.len().saturating_sub(at).min(len.into()) as usize];
-        file.read_exact_at(&mut bytes, at).map(|()| bytes)
+        let mut bytes = vec![0; attributes.len.saturating_sub(at).min(len.into()) as usize];
+        File::open(place)?.read_exact_at(&mut bytes, at)?;
+        Ok(bytes)
     }
 }

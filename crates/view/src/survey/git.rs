@@ -4,10 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::Survey;
-use crate::secrets::is_secret_variable;
-
-/// Maximum length of a file with settings, in bytes.
-const SETTINGS_BYTES: u64 = 1 << 20;
+use crate::secrets::{SETTINGS_BYTES, has_secret_setting};
 
 /// Returns those of the files that a run may read.
 pub(super) fn needed(survey: &Survey, home: &Path, project: Option<&Path>) -> Vec<PathBuf> {
@@ -24,13 +21,7 @@ fn text_of(file: &Path) -> Option<String> {
 
 /// True if a file with settings exists, and has no secret.
 fn is_harmless(file: &Path) -> bool {
-    let is_secret = |line: &str| {
-        let (name, value) = line.split_once('=').unwrap_or(("", line));
-        // That is the password in `sendemail.smtpPass`.
-        let name = name.trim().to_ascii_lowercase().replace("smtppass", "password");
-        is_secret_variable(&name, value.trim().trim_matches('"'))
-    };
-    text_of(file).is_some_and(|text| !text.lines().any(is_secret))
+    text_of(file).is_some_and(|text| !has_secret_setting(&text))
 }
 
 /// Returns the repository of a project that is a linked work tree (gitrepository-layout(5)).

@@ -14,7 +14,7 @@ use essaim_os::file::umask;
 use essaim_os::place::{self, Kind};
 
 use crate::journal::{self, Journal, JournaledRun, Record};
-use crate::places::{self, Trail};
+use crate::places::{self, Trail, is_too_wide};
 use crate::scope::{Grant, Role};
 use crate::secrets::is_secret_file;
 use crate::wire::{RawPath, Setting};
@@ -56,13 +56,6 @@ fn grants(path: &Path, role: Role) -> Vec<Grant> {
     passed.chain([((&end).into(), role)]).collect()
 }
 
-/// True if a folder has far more than the files of one project, as the home folder has.
-fn is_too_wide(folder: &Path, home: &Path) -> bool {
-    let is_above = |inner: &Path| inner.starts_with(folder);
-    is_above(home)
-        || places::TEMPORARY.map(Path::new).into_iter().chain(places::system()).any(is_above)
-}
-
 impl Survey {
     /// Describes a command that runs in the working folder of this process, with its variables.
     pub fn of_this_process(words: Vec<String>, served: Vec<PathBuf>) -> io::Result<Survey> {
@@ -82,7 +75,7 @@ impl Survey {
 
     /// Returns the git work tree around the working folder, or else the nearest folder with a mark, or else the working folder.
     /// None of them may be too wide.
-    fn project(&self, home: &Path) -> Option<&Path> {
+    pub fn project(&self, home: &Path) -> Option<&Path> {
         let folders = self.folder.ancestors().take_while(|folder| !is_too_wide(folder, home));
         let nearest_with = |names: &[&str]| {
             folders.clone().find(|folder| names.iter().any(|name| folder.join(name).exists()))
@@ -90,11 +83,17 @@ impl Survey {
         nearest_with(&[".git"]).or_else(|| nearest_with(&MARKS)).or(folders.clone().next())
     }
 
+    /// Returns the user's home folder, as it is typed and without links.
+    pub fn home(&self) -> (PathBuf, PathBuf) {
+        let typed = self.variable("HOME").map(PathBuf::from).filter(|home| home.is_absolute());
+        let typed = typed.or_else(env::home_dir).unwrap_or("/nonexistent".into());
+        let real = Trail::of(&typed).map_or(typed.clone(), |trail| trail.end);
+        (typed, real)
+    }
+
     /// Begins the journal of the run `id` in the home folder `of_essaim`.
     pub fn begin(&self, of_essaim: &Path, id: BlobId) -> io::Result<JournaledRun> {
-        let typed_home = self.variable("HOME").map(PathBuf::from).filter(|home| home.is_absolute());
-        let typed_home = typed_home.or_else(env::home_dir).unwrap_or("/nonexistent".into());
-        let home = Trail::of(&typed_home).map_or(typed_home.clone(), |trail| trail.end);
+        let (typed_home, home) = self.home();
         let project = self.project(&home);
         let mut all = grants(&typed_home, Role::Passage);
         all.extend(grants(&self.folder, Role::Passage));

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use super::words::with_variables;
-use super::{Survey, grants, is_too_wide};
-use crate::places::{self, Trail};
+use super::{Survey, grants};
+use crate::places::{self, Trail, is_too_wide};
 use crate::scope::{Grant, Role};
 
 /// Names of the folders for commands in a prefix.
@@ -103,7 +103,7 @@ pub(super) fn of(survey: &Survey, home: &Path) -> Vec<Grant> {
             .filter(|folder| folder.exists())
             .flat_map(|folder| grants(folder, Role::Software)),
     );
-    // A program's lookup then reaches its own settings, and the user hears of these instead of their folder.
+    // A program's lookup then reaches its own settings, which are learned instead of their folder.
     all.extend(
         [".config", ".local/share"]
             .iter()

@@ -6,7 +6,6 @@ use std::ops::Range;
 use std::path::Path;
 use std::process::ExitStatus;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +13,7 @@ use essaim_os::channel::ToParent;
 use essaim_os::file::AtOffset;
 use essaim_os::native::{send_file, was_terminated};
 use essaim_os::process::{describe_end, shell_status};
-use essaim_wasi::{Chunk, ChunkError, Collector, Output, ProgramSpec, Tail};
+use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec, Tail};
 
 use super::host::NativeMachine;
 use super::watch::Streams;
@@ -31,27 +30,36 @@ const KILLED: i32 = 137;
 /// Time in which SIGTERM reaches this process, if it has ended a program and is meant for all.
 const SIGNALS: Duration = Duration::from_millis(200);
 
-/// Result of [`memory_kills`] at the beginning of the running chunk.
-static EARLIER_KILLS: AtomicU64 = AtomicU64::new(0);
+/// Number of the processes that this machine's kernel has killed for lack of memory.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub(super) struct Kills(u64);
 
-/// Returns the number of the processes that this machine's kernel has killed for lack of memory.
-fn memory_kills() -> u64 {
-    let counts = std::fs::read_to_string("/proc/vmstat").unwrap_or_default();
-    counts.lines().find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok()).unwrap_or(0)
+impl Kills {
+    pub(super) fn now() -> Kills {
+        let counts = std::fs::read_to_string("/proc/vmstat").unwrap_or_default();
+        Kills(
+            counts
+                .lines()
+                .find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok())
+                .unwrap_or(0),
+        )
+    }
+
+    /// True if a program that has begun at this number may have got its status for lack of memory.
+    pub(super) fn explain(self, status: ExitStatus) -> bool {
+        shell_status(status) == Some(KILLED) && Kills::now() > self
+    }
 }
 
-/// Forgets what the system has done before a chunk begins.
-pub(super) fn begin(chunk: &Chunk) {
+/// Forgets the signals that have come before a chunk begins.
+pub(super) fn begin() {
     was_terminated(Duration::ZERO);
-    if chunk.step.is_some() {
-        EARLIER_KILLS.store(memory_kills(), Ordering::Relaxed);
-    }
 }
 
 /// True if all processes of the worker have got SIGTERM during a chunk, as from Slurm. The program may then have ended
 /// early, with any status.
-pub(super) fn is_void(result: &Result<Output, Failure>) -> bool {
-    let status = result.as_ref().err().and_then(|failure| failure.note().exit_status());
+pub(super) fn is_void(failure: Option<&Failure>) -> bool {
+    let status = failure.and_then(|failure| failure.note().exit_status());
     was_terminated(if status == Some(TERMINATED) { SIGNALS } else { Duration::ZERO })
 }
 
@@ -108,11 +116,12 @@ pub(super) fn of_step(
     job: &ProgramSpec,
     host: &NativeMachine,
     status: ExitStatus,
+    kills: Kills,
     streams: &mut Streams,
 ) -> Result<Option<u8>, Failure> {
     let code = match shell_status(status) {
         Some(TERMINATED) if was_terminated(SIGNALS) => return Err(terminated()),
-        Some(KILLED) if memory_kills() > EARLIER_KILLS.load(Ordering::Relaxed) => return Ok(None),
+        _ if kills.explain(status) => return Ok(None),
         Some(code) => code,
         None => return Ok(None),
     };

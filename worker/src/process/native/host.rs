@@ -126,6 +126,11 @@ pub(in crate::process) enum Standing {
 }
 
 impl Standing {
+    /// True if the chunks of a job need no view here.
+    fn has_real_files(self, job: &AsHere) -> bool {
+        self == Standing::Owner && job.is_live()
+    }
+
     /// Returns the standing whose number a sandbox process has among its arguments.
     pub(in crate::process) fn of_number(number: u64) -> Standing {
         [Standing::Login, Standing::Owner]
@@ -234,8 +239,7 @@ impl NativeMachine {
         place.allowance.read.extend(resolver().filter(|_| place.allowance.has_network));
         if let Some(job) = &native.as_here {
             place.kept = None;
-            place.presentation =
-                self.view.ok().filter(|_| standing != Standing::Owner || job.has_pack);
+            place.presentation = if standing.has_real_files(job) { None } else { self.view.ok() };
         }
         let has_namespaces = place.presentation == Some(Presentation::Mount);
         place.support = if is_confined {
@@ -470,8 +474,7 @@ impl Host {
             Ok(place) => place.for_job(native, standing),
             Err(reason) => return Some(reason.clone()),
         };
-        let in_view =
-            native.as_here.as_ref().filter(|job| standing != Standing::Owner || job.has_pack);
+        let in_view = native.as_here.as_ref().filter(|job| !standing.has_real_files(job));
         let of_view = |job| self.lack_of_view().or_else(|| place.lack_of_software(job, variables));
         if let Some(lack) = place.lack_of_confinement().or_else(|| in_view.and_then(of_view)) {
             return Some(lack);

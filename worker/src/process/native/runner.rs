@@ -25,7 +25,7 @@ use essaim_wasi::{
 
 use super::checkpoint::Saver;
 use super::command::{Commands, has_value_argument, user_name, with_slot};
-use super::ending::{self, Delivery, add_bytes, is_void};
+use super::ending::{self, Delivery, Kills, add_bytes, is_void};
 use super::host::{Order, Standing};
 use super::scratch::{self, Scratch};
 use super::site::Site;
@@ -137,7 +137,7 @@ impl Runner {
         chunk: &Chunk,
     ) -> io::Result<Option<Result<Output, Failure>>> {
         let file = chunk.file.as_deref().map(archive_path);
-        ending::begin(chunk);
+        ending::begin();
         let result = self.run(job, chunk, file.as_deref());
         if result.is_err() {
             system::end_descendants();
@@ -154,7 +154,7 @@ impl Runner {
             frame::write(&*self.node, &Message::Reports(vec![report]))?;
         }
         // Another attempt here would lack the checkpoint that this one has saved.
-        let is_void = is_void(&result) && job.program.checkpoint().is_empty();
+        let is_void = is_void(result.as_ref().err()) && job.program.checkpoint().is_empty();
         self.server.take_if(|_| is_void);
         let mut is_clean = true;
         if self.server.is_none() {
@@ -225,6 +225,7 @@ impl Runner {
         let folder = self.scratch.folder.join(start);
         let saver = Saver::begin(&job, chunk, &folder, &self.commands.temporary, &to_node)?;
         let began = watch::cpu();
+        let kills = chunk.step.as_ref().map(|_| Kills::now());
         let serves = self.commands.native.origin == Origin::Environment;
         let command = self.commands.of(&job, &chunk.share);
         let mut command = command.ok_or_else(|| self.not_started(&ErrorKind::NotFound.into()))?;
@@ -283,6 +284,7 @@ impl Runner {
             memory_bytes,
             threads: watch::THREADS,
             written_bytes: &|| scratch::size(own),
+            is_stopped: &|| false,
             disk_bytes,
             serves,
             asked,
@@ -306,8 +308,10 @@ impl Runner {
         let heavy_bytes = if chunk.step.is_some() { NEAR_BYTES } else { bounds::HEAVY_BYTES };
         let delivery = &Delivery { node: &self.node, ticket, heavy_bytes };
         let is_written = |path: &String| self.scratch.folder.join(archive_path(path)).exists();
-        if let Some(step) = chunk.step.as_ref().filter(|_| !serves)
-            && let Some(code) = ending::of_step(&job, &self.commands.host, status, &mut streams)?
+        if !serves
+            && let Some((step, kills)) = chunk.step.as_ref().zip(kills)
+            && let Some(code) =
+                ending::of_step(&job, &self.commands.host, status, kills, &mut streams)?
         {
             // The author's side reports a missing output, after all that the step has printed.
             let job = job.to_mut();

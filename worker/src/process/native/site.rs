@@ -64,7 +64,6 @@ impl Site {
             file_bytes: host.disk_bytes,
             // The watch ends a chunk earlier, with a better message.
             threads: 4 * THREADS,
-            notes_appends: false,
         };
         system::keep(&rules.folder, support)?;
         let temporary = rules.temporary.clone();

@@ -47,6 +47,8 @@ pub(super) struct Watch<'a> {
     pub(super) threads: u64,
     /// Function that returns the size of the chunk's files, in bytes.
     pub(super) written_bytes: &'a dyn Fn() -> u64,
+    /// Function that says if the chunk must stop. Nothing that it prints or saves from then on is passed on.
+    pub(super) is_stopped: &'a dyn Fn() -> bool,
     /// Maximum size of the chunk's files, in bytes.
     pub(super) disk_bytes: u64,
     /// True if the program serves many chunks.
@@ -166,6 +168,9 @@ impl Watch<'_> {
             let stderr_len = pass(&mut program.stderr, |pipe| pipe.read(&mut piece), false);
             streams.write_stderr(&piece[..stderr_len]);
             self.logs.write(STDERR, &piece[..stderr_len]);
+            if (self.is_stopped)() {
+                return Err(Failure::Stopped);
+            }
             let announced = head.first_chunk().copied().map(u64::from_le_bytes);
             if !fits || announced > Some(self.limits.output_bytes) {
                 let bytes = self.limits.output_bytes;

@@ -35,6 +35,8 @@ pub enum TaskEvent {
     StillFetching { job: JobId, author: NodeId, payer: AuthorId, bytes: u64 },
     /// The output of a chunk could not be fetched from the worker that ran it.
     Uncollected { job: JobId, chunk: ChunkIndex, worker: NodeId, reason: String },
+    /// The output of a chunk stands for a failure.
+    Rejected { job: JobId, chunk: ChunkIndex, worker: NodeId, note: essaim_jobs::FailureNote },
     /// Outputs were written to this node's disk, or the write failed.
     Stored { job: JobId, stored: Stored },
     /// A stored output was compared with a later run of this node.
@@ -69,6 +71,7 @@ impl TaskEvent {
             TaskEvent::Fetched { announcement, .. } => Some(announcement.location().job),
             TaskEvent::StillFetching { job, .. }
             | TaskEvent::Uncollected { job, .. }
+            | TaskEvent::Rejected { job, .. }
             | TaskEvent::Stored { job, .. }
             | TaskEvent::Compared { job, .. }
             | TaskEvent::Copied { job, .. }

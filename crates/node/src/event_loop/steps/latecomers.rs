@@ -18,6 +18,10 @@ pub(super) struct Latecomers {
 }
 
 impl Latecomers {
+    pub(super) fn is_any_starting(&self) -> bool {
+        self.hosts.iter().any(|starting| !starting().is_empty())
+    }
+
     /// Describes each machine that is still joining a job. Returns none once any peer takes its steps.
     pub(super) fn of(&self, ctx: &Context, job: &JobId) -> Vec<String> {
         let Some(state) = ctx.jobs.get(job) else { return Vec::new() };

@@ -24,8 +24,9 @@ use tracing::debug;
 use self::latecomers::Latecomers;
 use self::open_job::OpenJob;
 use self::runs::{GoingRun, Runs};
+use super::committing::Commit;
 use super::context::Context;
-use super::fetching::{Destination, fetch};
+use super::fetching::{Arrival, Destination, fetch};
 use crate::authoring::job_handle::Progress;
 use crate::authoring::step::{NewStep, OutputFile, StartingHosts, StepEnd, StepNews};
 use crate::observing::diagnosis::{Cause, Finding};
@@ -75,7 +76,9 @@ struct Step {
     /// Input that was awaited, and that this node serves since it has arrived.
     lent: Option<BlobId>,
     /// Right of workers to ask about the step's files.
-    _served: Option<Served>,
+    served: Option<Served>,
+    /// True once a run on another machine has been dropped.
+    is_dropped: bool,
 }
 
 impl Steps {
@@ -99,6 +102,7 @@ impl Steps {
         let job = self.jobs.entry(id.job).or_insert(OpenJob::new(now));
         job.steps += 1;
         job.used = now;
+        job.is_for_others = order.is_for_others;
         job.tally.count += 1;
         state.prefetch.entries.add_own(id.chunk, order.entry.clone());
         if state.member.is_placed() {
@@ -111,7 +115,8 @@ impl Steps {
         if state.checkpoints.is_some() {
             let _ = order.news.try_send(StepNews::Appended(id.job, id.chunk.0));
         }
-        let _served = order.run.map(|run| ctx.node.views.serve(run, id.job, Some(id.chunk)));
+        let served =
+            order.run.map(|run| ctx.node.views.serve(run, id.job, Some(id.chunk), state.recourse));
         let step = Step {
             order,
             runs: 0,
@@ -119,7 +124,8 @@ impl Steps {
             cpu: Duration::ZERO,
             output: None,
             lent: None,
-            _served,
+            served,
+            is_dropped: false,
         };
         self.steps.insert(id, step);
         self.pushed += 1;
@@ -132,7 +138,12 @@ impl Steps {
 
     fn seatings(&self, ctx: &Context) -> Seatings {
         let used = self.jobs.iter().filter(|(_, job)| job.steps > 0);
-        used.filter_map(|(id, _)| Some((*id, ctx.jobs.get(id)?.member.seating()))).collect()
+        let seating = |(id, job): (&JobId, &OpenJob)| {
+            let mut seating = ctx.jobs.get(id)?.member.seating();
+            seating.seats.entry(ctx.node.me).and_modify(|own| own.is_leaving = job.is_for_others);
+            Some((*id, seating))
+        };
+        used.filter_map(seating).collect()
     }
 
     /// Places the steps for which members have room, and follows the runs. Returns true if the jobs may have new actions.
@@ -217,7 +228,11 @@ impl Steps {
             && !pieces.0.is_empty()
             && is_placed(ctx, &id.job)
         {
-            let _ = step.order.news.try_send(StepNews::Printed(run.number, pieces));
+            let can_run_here =
+                ctx.jobs.get(&id.job).is_some_and(|state| state.recourse.can_run_here);
+            let may_be_dropped = step.served.is_some() && from != ctx.node.me && can_run_here;
+            let news = if may_be_dropped { StepNews::Tentative } else { StepNews::Printed };
+            let _ = step.order.news.try_send(news(run.number, pieces));
         }
     }
 
@@ -267,11 +282,20 @@ impl Steps {
                 run.shown.bytes_out = name.len;
             }
         }
-        if worker == ctx.node.me {
+        if worker == ctx.node.me && !step.is_dropped {
             self.latecomers.on_run_here(ctx, &step.order);
         }
         let destination = Destination::Folder(step.order.folder.clone());
-        fetch(ctx, job, chunk, worker, leaf, report.cpu_micros, destination);
+        let commit = step.served.as_ref().map(|Served(audience)| {
+            Commit::of_step(audience, chunk, worker == ctx.node.me, &step.order)
+        });
+        fetch(
+            ctx,
+            job,
+            worker,
+            leaf,
+            Arrival { chunk, cpu_micros: report.cpu_micros, destination, commit },
+        );
     }
 
     /// Takes the file with the output of a step, or the reason why this node cannot keep it.
@@ -312,6 +336,14 @@ impl Steps {
             }
             Notice::Failed { chunk, worker, note, .. } => {
                 self.on_setback(ctx, id(chunk), *worker, note.diagnostic());
+            }
+            Notice::Dropped { chunk, worker, note } => {
+                self.on_setback(ctx, id(chunk), *worker, note.diagnostic());
+                if let Some(step) = self.steps.get_mut(&id(chunk)) {
+                    step.is_dropped = true;
+                    step.setback = None;
+                    let _ = step.order.news.try_send(StepNews::Dropped(note.diagnostic()));
+                }
             }
             Notice::Banned { peer } => self.on_banned(ctx, job, peer),
             Notice::Disagreement { .. } | Notice::Outvoted { .. } | Notice::Lost { .. } => {}
@@ -518,8 +550,12 @@ impl Steps {
     fn tell_waiting(&mut self, ctx: &Context, seatings: &Seatings) {
         for (id, seating) in seatings {
             let Some((job, state)) = self.jobs.get_mut(id).zip(ctx.jobs.get(id)) else { continue };
-            let Some(mut news) = job.waiting(ctx, state, seating) else { continue };
-            for (_, step) in self.of(*id) {
+            let Some(mut news) =
+                job.waiting(ctx, state, seating, self.latecomers.is_any_starting())
+            else {
+                continue;
+            };
+            for (_, step) in self.of(*id).filter(|(_, step)| !step.is_dropped) {
                 let _ = step.order.news.try_send(news.clone());
                 if let StepNews::Waiting { is_first, .. } = &mut news {
                     *is_first = false;

@@ -22,6 +22,8 @@ pub(super) struct OpenJob {
     /// Number of the unfinished steps.
     pub(super) steps: u32,
     pub(super) tally: StepsTally,
+    /// True if this machine runs only the steps that are dropped.
+    pub(super) is_for_others: bool,
     /// Time at which the job last had a step.
     pub(super) used: Duration,
     opened: Duration,
@@ -34,7 +36,15 @@ pub(super) struct OpenJob {
 impl OpenJob {
     pub(super) fn new(now: Duration) -> OpenJob {
         let tally = StepsTally::default();
-        OpenJob { steps: 0, tally, opened: now, used: now, seated: now, told: now }
+        OpenJob {
+            steps: 0,
+            tally,
+            is_for_others: false,
+            opened: now,
+            used: now,
+            seated: now,
+            told: now,
+        }
     }
 
     /// True if a connected peer may still become a member that takes steps.
@@ -63,6 +73,7 @@ impl OpenJob {
         ctx: &Context,
         state: &JobState,
         seating: &Seating,
+        is_host_starting: bool,
     ) -> Option<StepNews> {
         let now = ctx.node.now();
         if seating.takers().next().is_some() {
@@ -73,7 +84,14 @@ impl OpenJob {
         }
         self.told = now;
         let notices = state.author.iter().flat_map(|author| author.evidence.notices()).collect();
-        let is_refused = is_refused(ctx, state, &notices, now - self.seated);
+        let is_refused =
+            is_refused(
+                ctx,
+                state,
+                &notices,
+                now - self.seated,
+                ctx.node.cpus > 0 && !self.is_for_others,
+            ) || self.is_for_others && !is_host_starting && ctx.peers.connected().is_empty();
         let labelled = |(node, notice)| (ctx.node.net.names().label(&node), notice);
         let reasons = notices.into_iter().map(labelled).collect();
         Some(StepNews::Waiting { reasons, is_first: true, is_refused })
@@ -86,6 +104,7 @@ fn is_refused(
     state: &JobState,
     notices: &BTreeMap<NodeId, StandbyNotice>,
     waited: Duration,
+    may_run_here: bool,
 ) -> bool {
     let refuses =
         |notice: &StandbyNotice| matches!(notice.cause, Cause::Refuses | Cause::ProgramRefused);
@@ -94,7 +113,7 @@ fn is_refused(
         .view()
         .members
         .into_iter()
-        .filter(|member| member.alive && (member.node != ctx.node.me || ctx.node.cpus > 0));
+        .filter(|member| member.alive && (member.node != ctx.node.me || may_run_here));
     let has_answered = |node: NodeId| notices.contains_key(&node);
     !notices.is_empty()
         && notices.values().all(refuses)

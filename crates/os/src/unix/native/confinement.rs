@@ -17,16 +17,17 @@ use rustix::process::{self as system, DumpableBehavior, Resource, Signal};
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
 
 use super::super::confine::{limit, newest_landlock, replacement_of_root};
+use super::deputy::Deputy;
 use super::deputy::cards::Granted;
-use super::deputy::{Deputy, appends};
+use super::deputy::witness::Listener;
 use super::devices::give_up_root_with;
 use super::landlock_calls::restrict;
-use super::tracer::Tracer;
+use super::tracer::{Tracer, observer};
 use super::view::{self, DEVICES};
-use super::{Running, filter, keeper, namespaces, path_of, refusals, root, tree};
+use super::{Running, deeds, filter, keeper, namespaces, path_of, refusals, root, tree};
 use crate::common::{Rules, Support};
 use crate::confine::is_root;
-use crate::viewing::{Overlay, TracedRoot};
+use crate::viewing::{MountedRoot, Observer, TracedRoot, Witness};
 
 /// Devices of terminals.
 const TERMINALS: [&str; 3] = ["/dev/ptmx", "/dev/pts", "/dev/tty"];
@@ -38,6 +39,18 @@ pub struct Confined {
     landlock: Option<(Rights, OwnedFd)>,
     granted: Granted,
     tracer: Option<Tracer>,
+}
+
+/// Part that a confined process has in a view.
+enum Part {
+    /// The process has no view.
+    Nothing,
+    /// The process traces its programs.
+    Tracer,
+    /// The process answers for a mount, and starts no programs.
+    Server,
+    /// The root folder of the process is a mount. The file is its folder in a `/proc` that can be written.
+    Viewer { witness: Witness, account: Option<(u32, u32)>, own: File },
 }
 
 impl Confined {
@@ -62,7 +75,7 @@ impl Confined {
                 support.has_namespaces && rules.has_own_root && root::enter(rules, &mounted);
             Ok((Rights::of(rules, support, has_own_root), mounted))
         };
-        confine(rules, support, false, isolate)
+        confine(rules, support, Part::Nothing, isolate)
             .map_err(|error| format!("cannot confine it: {error}"))
     }
 
@@ -71,40 +84,56 @@ impl Confined {
     /// # Errors
     /// Returns a description of what the system refused.
     pub fn with_tracer(rules: &Rules, support: Support) -> Result<Confined, String> {
+        Confined::beside_mirror(rules, support, Part::Tracer)
+    }
+
+    /// Confines a process that answers for a mount to the folders of its chunks.
+    ///
+    /// # Errors
+    /// Returns a description of what the system refused.
+    pub fn as_server(rules: &Rules, support: Support) -> Result<Confined, String> {
+        Confined::beside_mirror(rules, Support { has_deputy: false, ..support }, Part::Server)
+    }
+
+    fn beside_mirror(rules: &Rules, support: Support, part: Part) -> Result<Confined, String> {
+        let makes_sockets = matches!(part, Part::Server);
         let isolate = || {
-            if support.has_namespaces {
+            if support.has_namespaces && rules.is_confined {
                 namespaces::seal_others(rules)?;
             }
-            Ok((Rights::of(rules, support, false), Vec::new()))
+            Ok((Rights { makes_sockets, ..Rights::of(rules, support, false) }, Vec::new()))
         };
-        confine(rules, support, true, isolate)
+        confine(rules, support, part, isolate)
             .map_err(|error| format!("cannot make its view: {error}"))
     }
 
     /// Works as [`Confined::new`] does, in a root folder that shows a view. Beside that, this process can read only
-    /// the open `folders`.
+    /// the open `folder`. The `witness` gets the deeds of its programs.
     ///
     /// # Errors
     /// Returns a description of what the system refused.
     pub fn in_view(
         rules: &Rules,
         support: Support,
-        overlay: &Overlay,
-        folders: &[&File],
+        root: &MountedRoot,
+        folder: &File,
+        witness: Witness,
     ) -> Result<Confined, String> {
+        let own = File::open("/proc/self").map_err(|error| error.to_string())?;
         let isolate = || {
-            view::enter(overlay, rules)?;
+            view::enter(root, rules)?;
             let rights = Rights {
                 version: version_of(support),
-                read: folders.iter().map(|folder| path_of(*folder).into()).collect(),
+                read: vec![path_of(folder).into()],
                 listed: Vec::new(),
                 own: ["/", "/dev/shm"].map(PathBuf::from),
                 allowed: Vec::new(),
                 has_own_root: false,
+                makes_sockets: false,
             };
             Ok((rights, vec!["/dev/shm".into()]))
         };
-        confine(rules, support, false, isolate)
+        confine(rules, support, Part::Viewer { witness, account: root.account, own }, isolate)
             .map_err(|error| format!("cannot make its view: {error}"))
     }
 
@@ -125,6 +154,17 @@ impl Confined {
     ) -> io::Result<Running> {
         let tracer = self.tracer.as_ref().ok_or(io::ErrorKind::Unsupported)?;
         self.start_by(|command| tracer.run(command, root), command, name, devices)
+    }
+
+    /// Works as [`Confined::start`] does, in a process that is [not confined](Confined::not_at_all). The `observer` gets the
+    /// paths that the program uses, as far as the system lets this process see them.
+    pub fn start_observed(
+        &self,
+        command: Command,
+        name: &str,
+        observer: Observer,
+    ) -> io::Result<Running> {
+        self.start_by(|command| observer::run(command, observer), command, name, &[])
     }
 
     /// Kills all processes of the latest program. Afterwards, nothing uses its files.
@@ -182,7 +222,7 @@ fn keep_files_from_programs() {
 fn confine(
     rules: &Rules,
     support: Support,
-    has_tracer: bool,
+    part: Part,
     isolate: impl FnOnce() -> io::Result<(Rights, Vec<PathBuf>)>,
 ) -> Result<Confined, Box<dyn Error>> {
     keep_files_from_programs();
@@ -205,11 +245,18 @@ fn confine(
     }
     let (rights, mounted) = isolate()?;
     let granted = Granted::default();
+    let has_tracer = matches!(part, Part::Tracer);
+    let has_view = !matches!(part, Part::Nothing);
+    let refused = if has_view && support.has_deputy {
+        deeds::refused_calls(rules)?
+    } else {
+        filter::Calls::new()
+    };
     let guards = |rights: Rights| {
         let deputy = support.has_deputy.then(|| rights.deputy(rules, mounted, granted.clone()));
         let deputy = deputy.transpose()?.map(|mut deputy| {
             deputy.memory.take_if(|_| has_tracer);
-            deputy
+            Deputy { refused: refused.clone(), ..deputy }
         });
         Ok::<_, Box<dyn Error>>((rights.with(&rules.devices)?, deputy, rights))
     };
@@ -218,6 +265,11 @@ fn confine(
     if is_root() {
         return Err("it stays root".into());
     }
+    let mut listener = None;
+    if let Part::Viewer { witness, account, own } = part {
+        account.map_or(Ok(()), |account| view::impersonate(&own, account))?;
+        listener = Some(Listener::new(witness));
+    }
     let none = CapabilitySet::empty();
     set_capabilities(None, CapabilitySets { effective: none, permitted: none, inheritable: none })?;
     // A change of the user cancels the signal at the parent's death.
@@ -225,21 +277,20 @@ fn confine(
     system::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     let start_tracer = |of_deputy| has_tracer.then(|| Tracer::start(of_deputy)).transpose();
     let Some((landlock, deputy, rights)) = guards else {
-        if rules.notes_appends {
-            appends::listen()?;
-        }
+        listener.map_or(Ok(()), Listener::start)?;
         return Ok(Confined { landlock: None, granted, tracer: start_tracer(Default::default())? });
     };
     rustix::thread::set_no_new_privs(true)?;
     let owns_files = !support.has_namespaces && other.is_none();
     let started =
         |deputy: Deputy| Ok::<_, Box<dyn Error>>((deputy.calls(owns_files)?, deputy.start()?));
-    let deputy = deputy.map(started).transpose()?;
+    let deputy =
+        deputy.map(|deputy| started(Deputy { witness: listener.take(), ..deputy })).transpose()?;
     restrict(landlock.as_raw_fd())?;
     // The tracer is within Landlock, and needs some of the calls that are refused next.
-    let tracer =
-        start_tracer(deputy.iter().flat_map(|(calls, _)| calls.keys().copied()).collect())?;
-    refusals::refuse(rules, owns_files, deputy.is_some())?;
+    let tracer = start_tracer(deputy.as_ref().map(|(calls, _)| calls.clone()).unwrap_or_default())?;
+    refusals::refuse(rules, owns_files, deputy.is_some(), &refused)?;
+    listener.map_or(Ok(()), Listener::start)?;
     if let Some((calls, deputy)) = deputy {
         deputy.send(filter::listen(calls, has_tracer)?)?;
     }
@@ -259,6 +310,8 @@ struct Rights {
     allowed: Vec<PathBuf>,
     /// True if programs may add links wherever no mount is read-only.
     has_own_root: bool,
+    /// True if the process may make sockets in its own folders.
+    makes_sockets: bool,
 }
 
 impl Rights {
@@ -282,14 +335,17 @@ impl Rights {
             own: [rules.work.clone(), rules.temporary.clone()],
             allowed,
             has_own_root,
+            makes_sockets: false,
         }
     }
 
     /// Returns Landlock's rules for these rights, and for some devices.
     fn with(&self, devices: &[PathBuf]) -> Result<OwnedFd, Box<dyn Error>> {
-        let Rights { version, ref read, ref listed, ref own, ref allowed, has_own_root } = *self;
+        let Rights { version, ref read, ref listed, ref own, ref allowed, has_own_root, .. } =
+            *self;
         // Only the deputy makes sockets. Nor can a folder with one move in, since it would gain a right.
-        let own_rights = AccessFs::from_all(version) & !AccessFs::MakeSock;
+        let mut own_rights = AccessFs::from_all(version);
+        own_rights.set(AccessFs::MakeSock, self.makes_sockets);
         let others =
             allowed.iter().chain(devices).map(PathBuf::as_path).chain(DEVICES.map(Path::new));
         let mut all = Ruleset::default().handle_access(AccessFs::from_all(version))?;
@@ -331,7 +387,8 @@ impl Rights {
             moves,
             has_gpu: rules.has_gpu,
             granted,
-            notes_appends: rules.notes_appends,
+            refused: filter::Calls::new(),
+            witness: None,
             sockets,
             made_sockets: Default::default(),
             secret: Default::default(),

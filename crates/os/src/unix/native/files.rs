@@ -8,10 +8,10 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Dir, Mode, OFlags};
+use rustix::io::Errno;
 
 use super::super::channel::{ToParent, send};
 use super::super::confine::replacement_of_root;
-use crate::common::FileId;
 use crate::confine::is_root;
 use crate::file::name_of_bytes;
 use crate::private::{can_create_in, is_own_folder, user_name};
@@ -114,6 +114,12 @@ pub fn path_of(file: &impl AsRawFd) -> String {
     format!("/proc/self/fd/{}", file.as_raw_fd())
 }
 
+/// Opens an entry of any kind only to keep its inode, which no other one can get meanwhile.
+pub fn hold_inode(path: &Path) -> io::Result<File> {
+    Ok(rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?
+        .into())
+}
+
 /// Returns the paths in a folder. Its time of access stays, by which Python's calls notice what machine code has listed.
 pub fn list_unnoticed(folder: &Path) -> Vec<PathBuf> {
     let open =
@@ -128,6 +134,15 @@ pub fn list_unnoticed(folder: &Path) -> Vec<PathBuf> {
     entries.map(|entry| folder.join(name_of_bytes(entry.file_name().to_bytes()))).collect()
 }
 
+/// Returns the number by which a program hears of an error of a [`Tree`](crate::viewing::Tree).
+pub(super) fn errno(error: io::Error) -> Errno {
+    Errno::from_io_error(&error).unwrap_or(match error.kind() {
+        io::ErrorKind::PermissionDenied => Errno::ACCESS,
+        io::ErrorKind::StaleNetworkFileHandle => Errno::STALE,
+        _ => Errno::IO,
+    })
+}
+
 /// True if some users may not read a file.
 pub fn is_private(about: &Metadata) -> bool {
     about.mode() & 0o044 != 0o044
@@ -139,11 +154,6 @@ pub fn stamp(about: &Metadata) -> [i128; 5] {
     let written = time(about.mtime(), about.mtime_nsec());
     let changed = time(about.ctime(), about.ctime_nsec());
     [about.ino().into(), about.len().into(), about.mode().into(), written, changed]
-}
-
-/// Returns the identity of the entry that some metadata describe.
-pub fn identity_on_disk(about: &Metadata) -> FileId {
-    FileId { disk: about.dev(), number: about.ino() }
 }
 
 /// Removes a folder, even if a program has withdrawn the rights to folders in it.

@@ -13,7 +13,9 @@ use seccompiler::{
 
 /// Lowest number of the calls of x32, which x86-64 has as a second set.
 const X32: u32 = 0x4000_0000;
-/// Sixth argument by which the tracer passes a call on to the deputy. None of the deputy's calls has so many.
+/// Number of a call that not every C library names.
+pub(super) const FCHMODAT2: i64 = 452;
+/// Sixth argument by which the tracer passes a call on to the deputy. None of the calls that they share has so many.
 pub(super) const TRANSLATED: u64 = 0x6573_7361_696d_0001;
 /// Position of that argument in `seccomp_data`.
 const SIXTH_AT: u32 = 56;

@@ -46,6 +46,17 @@ pub fn in_copy(function: impl FnOnce() -> bool) -> bool {
     result
 }
 
+/// Copies this process, which must have one thread only. Returns true in the copy, which adopts the orphans among its
+/// descendants, and ends with this process.
+pub fn split() -> io::Result<bool> {
+    if tree::fork()?.is_some() {
+        return Ok(false);
+    }
+    system::set_parent_process_death_signal(Some(Signal::KILL))?;
+    system::set_child_subreaper(Some(getpid()))?;
+    Ok(true)
+}
+
 /// Calls a function in a copy of this process, and returns its result.
 fn in_child(function: impl FnOnce() -> bool) -> bool {
     match tree::fork() {

@@ -15,11 +15,16 @@ extern "C" fn note(_: libc::c_int) {
     HAS_COME.store(true, Ordering::Relaxed);
 }
 
-/// Gives the notice to the child of a keeper, and to the copy of it that may be running a chunk.
+/// Number of the generations of a keeper's descendants among which one watches the chunk. A mount has its server, the child of
+/// that, and its copy.
+const GENERATIONS: usize = 3;
+
+/// Gives the notice to the process below a keeper that is running a chunk.
 pub fn announce_leaving(keeper: u32) {
-    for child in children(keeper) {
-        signal(child, NOTICE);
-        children(child).into_iter().for_each(|copy| signal(copy, NOTICE));
+    let mut generation = vec![keeper];
+    for _ in 0..GENERATIONS {
+        generation = generation.into_iter().flat_map(children).collect();
+        generation.iter().for_each(|process| signal(*process, NOTICE));
     }
 }
 

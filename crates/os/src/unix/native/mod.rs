@@ -1,6 +1,7 @@
 //! Native programs on Linux.
 
 mod confinement;
+mod deeds;
 mod deputy;
 mod devices;
 mod files;
@@ -18,15 +19,13 @@ mod tree;
 mod view;
 
 pub use confinement::Confined;
-pub use deputy::appends::appended_files;
 pub use devices::can_use_device;
 pub use files::{
-    create_file, create_folder, hand_over, identity_on_disk, is_private, list_unnoticed,
-    open_scratch, path_of, remove_all, scratch_path, send_file, set_umask, share_new_files,
-    socket_pair, stamp,
+    create_file, create_folder, hand_over, hold_inode, is_private, list_unnoticed, open_scratch,
+    path_of, remove_all, scratch_path, send_file, set_umask, share_new_files, socket_pair, stamp,
 };
-pub use fuse::serve_view;
-pub use keeper::{dismiss, in_copy, keep, support, was_terminated};
+pub use fuse::Server;
+pub use keeper::{dismiss, in_copy, keep, split, support, was_terminated};
 pub use landlock_calls::why_no_landlock;
 pub use leaving::{announce_leaving, expect_leaving, is_leaving};
 pub use running::Running;
@@ -34,4 +33,4 @@ pub use tree::{
     end_descendants, files_being_written, reaped_cpu, suspend_descendants, terminate_descendants,
     usage,
 };
-pub use view::{Mount, account_number, is_opaque, is_removal, own_mounts};
+pub use view::{account_number, mount_view, own_mounts};

@@ -62,7 +62,7 @@ pub(super) fn isolate(rules: &Rules) -> io::Result<Vec<PathBuf>> {
     Ok(folders)
 }
 
-/// Gives this process mounts of its own, in which only the folders of a traced program can be changed.
+/// Gives this process mounts of its own, in which only the folders of a mirror can be changed.
 pub(super) fn seal_others(rules: &Rules) -> io::Result<()> {
     separate()?;
     let own = [&rules.work, &rules.temporary];
@@ -80,17 +80,12 @@ fn lay_over(beneath: &Path, rules: &Rules) -> io::Result<()> {
     let [upper, work] = ["changed", "overlay"].map(|name| rules.folder.join(name));
     [&upper, &work].into_iter().try_for_each(fs::create_dir)?;
     hand_over(&upper)?;
-    mount_overlay(&rules.work, [beneath, &upper, &work], "")
-}
-
-/// Mounts an overlay of a lower folder, an upper one, and one for the system's own use. `more` are further options.
-pub(super) fn mount_overlay(at: &Path, folders: [&Path; 3], more: &str) -> io::Result<()> {
-    let [lower, upper, work] = folders.map(|path| {
+    let [lower, upper, work] = [beneath, &upper, &work].map(|path| {
         path.to_string_lossy().replace('\\', r"\\").replace(',', r"\,").replace(':', r"\:")
     });
     let options =
-        CString::new(format!("lowerdir={lower},upperdir={upper},workdir={work},userxattr{more}"))?;
-    Ok(mount("overlay", at, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options)?)
+        CString::new(format!("lowerdir={lower},upperdir={upper},workdir={work},userxattr"))?;
+    Ok(mount("overlay", &rules.work, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options)?)
 }
 
 /// Makes all mounts read-only, except at the paths `writable`.

@@ -46,11 +46,12 @@ const MISSING: &[i64] = &[
 ];
 
 /// Refuses system calls. `owns_files` is true if nothing else keeps a program from changing the
-/// permissions of its user's files. Without a deputy, its calls are refused, too.
+/// permissions of its user's files. Without a deputy, its calls are refused, too. It refuses the calls `of_deputy` itself.
 pub(super) fn refuse(
     rules: &Rules,
     owns_files: bool,
     has_deputy: bool,
+    of_deputy: &Calls,
 ) -> Result<(), seccompiler::Error> {
     let when = |argument, operator, value| SeccompRule::new(vec![is(argument, operator, value)?]);
     let families = [libc::AF_INET, libc::AF_INET6, libc::AF_NETLINK];
@@ -79,10 +80,23 @@ pub(super) fn refuse(
     let missing = MISSING.iter().copied().chain((!rules.has_gpu).then_some(libc::SYS_memfd_create));
     let mut filters = vec![(refused, libc::EPERM)];
     if !rules.is_login {
-        filters.push((always(missing), libc::ENOSYS));
+        filters.push((always(missing.filter(|call| !of_deputy.contains_key(call))), libc::ENOSYS));
     }
     if !rules.has_network {
-        let rules = families.iter().map(|family| when(0, Eq, *family)).collect::<Result<_, _>>()?;
+        let mut rules = vec![when(0, Eq, libc::AF_INET6)?, when(0, Eq, libc::AF_NETLINK)?];
+        let inet = || is(0, Eq, libc::AF_INET);
+        if of_deputy.contains_key(&libc::SYS_socket) {
+            for other in (0..=0xf).filter(|kind| *kind != libc::SOCK_STREAM) {
+                rules.push(SeccompRule::new(vec![inet()?, is(1, MaskedEq(0xf), other)?])?);
+            }
+            rules.push(SeccompRule::new(vec![
+                inet()?,
+                is(1, Eq, libc::SOCK_STREAM)?,
+                is(2, Eq, 0)?,
+            ])?);
+        } else {
+            rules.push(SeccompRule::new(vec![inet()?])?);
+        }
         filters.push((BTreeMap::from([(libc::SYS_socket, rules)]), libc::ENETDOWN));
     }
     filters.into_iter().try_for_each(|(calls, error)| {

@@ -56,6 +56,13 @@ fn walk(root: u32, mut visit: impl FnMut(u32)) {
     }
 }
 
+/// Returns the descendants of this process.
+pub(super) fn descendants() -> Vec<u32> {
+    let mut all = Vec::new();
+    walk(std::process::id(), |pid| all.push(pid));
+    all
+}
+
 pub(super) fn signal(pid: u32, signal: Signal) {
     // The process may have ended.
     let _ = Pid::from_raw(pid.cast_signed()).map(|pid| kill_process(pid, signal));
@@ -110,9 +117,7 @@ pub fn end_descendants() {
         }
         // Stopped processes keep their places, so that the others cannot multiply for ever.
         suspend_descendants(me, true);
-        let mut all = Vec::new();
-        walk(me, |pid| all.push(pid));
-        all.into_iter().for_each(|pid| signal(pid, Signal::KILL));
+        descendants().into_iter().for_each(|pid| signal(pid, Signal::KILL));
         std::thread::sleep(Duration::from_micros(500));
     }
 }

@@ -1,22 +1,24 @@
-//! Root folder that shows the files of another machine: a read-only FUSE mount under an overlay, which takes the changes.
-//! The devices, the processes and the hardware in it are those of this machine.
+//! Root folder that shows the files of another machine: a FUSE mount. The devices, the processes and the hardware in it are
+//! those of this machine.
 
 use std::ffi::CString;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
+use std::io::Write;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileTypeExt, MetadataExt, chroot, symlink};
+use std::os::unix::fs::{chroot, symlink};
 use std::path::{Path, PathBuf};
 use std::{env, io};
 
-use rustix::mount::{
-    MountFlags, UnmountFlags, mount, mount_bind, mount_bind_recursive, mount_move, unmount,
-};
-use rustix::process::{getegid, geteuid};
+use rustix::fs::{Mode, OFlags, openat};
+use rustix::mount::{MountFlags, mount, mount_bind, mount_bind_recursive, mount_move};
+use rustix::process::{DumpableBehavior, getegid, geteuid, set_dumpable_behavior};
+use rustix::thread::UnshareFlags;
 
 use super::super::confine::replacement_of_root;
-use super::namespaces::{mount_overlay, separate, set_read_only};
+use super::filter::{self, Calls};
+use super::namespaces::{separate, set_read_only, unshare};
 use crate::common::Rules;
-use crate::viewing::Overlay;
+use crate::viewing::MountedRoot;
 
 /// Devices that every program may use.
 pub(super) const DEVICES: [&str; 5] =
@@ -29,31 +31,18 @@ const LINKS: [(&str, &str); 4] = [
     ("stderr", "/proc/self/fd/2"),
 ];
 
-/// FUSE mount, which ends when it is dropped.
-#[derive(Debug)]
-pub struct Mount(PathBuf);
-
-impl Mount {
-    /// Mounts a view at an existing folder. Returns the device for [`serve_view`](super::serve_view), until which each
-    /// access waits. The process must have [mounts of its own](own_mounts).
-    pub fn new(at: &Path) -> io::Result<(Mount, File)> {
-        let device = File::options().read(true).write(true).open("/dev/fuse")?;
-        let number = device.as_raw_fd();
-        let user = geteuid().as_raw();
-        let group = getegid().as_raw();
-        let options =
-            format!("fd={number},rootmode=40000,user_id={user},group_id={group},allow_other");
-        let flags = MountFlags::RDONLY | MountFlags::NOSUID | MountFlags::NODEV;
-        mount("essaim", at, "fuse", flags, &*CString::new(options)?)?;
-        Ok((Mount(at.to_owned()), device))
-    }
-}
-
-impl Drop for Mount {
-    fn drop(&mut self) {
-        // At the latest, the mount ends with this process.
-        let _ = unmount(&self.0, UnmountFlags::DETACH);
-    }
+/// Mounts a view at an existing folder. Returns the device for a [`Server`](super::Server), until whose start each access waits.
+/// The process must have [mounts of its own](own_mounts).
+pub fn mount_view(at: &Path) -> io::Result<File> {
+    let device = File::options().read(true).write(true).open("/dev/fuse")?;
+    let number = device.as_raw_fd();
+    let user = geteuid().as_raw();
+    let group = getegid().as_raw();
+    let options = format!(
+        "fd={number},rootmode=40000,user_id={user},group_id={group},allow_other,default_permissions"
+    );
+    mount("essaim", at, "fuse", MountFlags::NOSUID | MountFlags::NODEV, &*CString::new(options)?)?;
+    Ok(device)
 }
 
 /// Gives the child of a keeper mounts of its own, and a `/proc` with its own processes.
@@ -65,17 +54,9 @@ pub fn own_mounts() -> io::Result<()> {
 
 /// True if this process, which may mount, can make a view in an empty folder. It is of no other use afterwards.
 pub(super) fn is_possible(folder: &Path) -> bool {
-    let attempt = || {
-        separate()?;
-        let [lower, upper, spare, root] = ["l", "u", "s", "r"].map(|name| folder.join(name));
-        [&lower, &upper, &spare, &root].into_iter().try_for_each(fs::create_dir)?;
-        // No overlay can keep its changes on another one, on NFS, or on a disk without extended attributes.
-        rustix::fs::setxattr(&spare, "user.essaim", b"", rustix::fs::XattrFlags::empty())?;
-        mount_overlay(&root, [&lower, &upper, &spare], ",volatile")?;
-        fs::write(root.join("trial"), "")?;
-        Mount::new(&lower).map(drop)
-    };
-    attempt().is_ok()
+    // Under WSL2, another listener may be the only one.
+    separate().and_then(|()| mount_view(folder)).is_ok()
+        && filter::listen(Calls::new(), false).is_ok()
 }
 
 /// Returns the numbers of the user and of the group as which programs run.
@@ -84,32 +65,35 @@ pub fn account_number() -> (u32, u32) {
     (user.as_raw(), group.as_raw())
 }
 
-/// True if an entry of an upper folder stands for the removal of the lower one (whiteout).
-pub fn is_removal(about: &Metadata) -> bool {
-    about.file_type().is_char_device() && about.rdev() == 0
+/// Lets this process, which has one thread and is not root's, seem to have the numbers of an `account`, unless the system
+/// forbids that. `own` is its folder in a `/proc` that can be written.
+pub(super) fn impersonate(own: &File, account: (u32, u32)) -> io::Result<()> {
+    let real = (geteuid().as_raw(), getegid().as_raw());
+    set_dumpable_behavior(DumpableBehavior::Dumpable)?;
+    if account == real || unshare(UnshareFlags::NEWUSER).is_err() {
+        return Ok(());
+    }
+    let write = |name: &str, text: &str| {
+        File::from(openat(own, name, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())?)
+            .write_all(text.as_bytes())
+    };
+    write("setgroups", "deny")?;
+    write("uid_map", &format!("{} {} 1", account.0, real.0))?;
+    write("gid_map", &format!("{} {} 1", account.1, real.1))
 }
 
-/// True if a folder among the changes has replaced the lower one, instead of adding to it.
-pub fn is_opaque(folder: &Path) -> bool {
-    let mut value = [0];
-    rustix::fs::lgetxattr(folder, "user.overlay.opaque", &mut value).is_ok() && value == *b"y"
-}
-
-/// Makes an overlay the root folder of this process. It is mounted at the working folder of `rules`. Their folder
-/// for temporary files becomes `/dev/shm`.
-pub(super) fn enter(overlay: &Overlay, rules: &Rules) -> io::Result<()> {
-    let root = &rules.work;
+/// Makes a view the root folder of this process. The folder for temporary files in `rules` becomes `/dev/shm`.
+pub(super) fn enter(view: &MountedRoot, rules: &Rules) -> io::Result<()> {
+    let root = &view.folder;
     let inside = |path: &Path| root.join(path.strip_prefix("/").unwrap_or(path));
     let [dev, proc, sys] = ["dev", "proc", "sys"].map(|name| root.join(name));
     separate()?;
-    // Without this option, the end of the mount would wait until the whole disk is written.
-    mount_overlay(root, [&overlay.lower, &overlay.upper, &overlay.spare], ",volatile")?;
     if rules.is_confined {
         show_devices(root, &rules.devices)?;
     } else {
         mount_bind_recursive("/dev", &dev)?;
     }
-    for (file, path) in &overlay.shown {
+    for (file, path) in &view.shown {
         mount_bind_recursive(file, inside(path))?;
         set_read_only(&inside(path), true, libc::AT_RECURSIVE)?;
     }

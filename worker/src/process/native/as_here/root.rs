@@ -9,7 +9,7 @@ use essaim_jobs::as_here::AsHere;
 use essaim_os::file::{Attributes, Form};
 use essaim_os::native::{Rules, account_number};
 use essaim_view::places::{LOCAL, below, is_in};
-use essaim_view::wire::Setting;
+use essaim_view::wire::{Ground, Setting};
 
 use super::super::host::has_authors_software;
 
@@ -114,7 +114,7 @@ impl ThisMachine {
     pub(super) fn prepare(
         &self,
         upper: &Path,
-        setting: &Setting,
+        ground: &Ground,
         look: &dyn Fn(&Path) -> Option<Attributes>,
     ) -> io::Result<Prepared> {
         let mut prepared = Prepared::default();
@@ -123,7 +123,7 @@ impl ThisMachine {
         }
         match self {
             ThisMachine::Bare { resolution, driver } => {
-                prepared.add_accounts(upper, setting)?;
+                prepared.add_accounts(upper, ground)?;
                 for (path, text) in RESOLUTION.into_iter().zip(resolution) {
                     fs::write(prepared.place(upper, Path::new(path)), text)?;
                 }
@@ -132,7 +132,7 @@ impl ThisMachine {
             ThisMachine::Installed(system) => {
                 let share = |path: &Path| match system.is_beside_pack {
                     true => share_of_pack(look(path)),
-                    false => share_of_project(setting, path),
+                    false => share_of_project(&ground.setting, path),
                 };
                 prepared.add_system(upper, system, &share)?;
             }
@@ -162,13 +162,21 @@ fn share_of_project(setting: &Setting, path: &Path) -> Share {
 }
 
 impl Prepared {
-    fn add_accounts(&mut self, upper: &Path, setting: &Setting) -> io::Result<()> {
-        let (user, group) = account_number();
+    /// Gives the author's name to the author's numbers, and to those of this process, which a program may see instead.
+    fn add_accounts(&mut self, upper: &Path, Ground { setting, terms }: &Ground) -> io::Result<()> {
+        let mut numbers = Vec::from_iter(terms.account.into_iter().chain([account_number()]));
+        numbers.dedup();
         let name = setting.user.0.to_string_lossy();
+        let of_group =
+            if terms.group.0.is_empty() { name.clone() } else { terms.group.0.to_string_lossy() };
         let home = setting.home.display();
-        let accounts =
-            format!("{name}:x:{user}:{group}::{home}:/bin/sh\nroot:x:0:0::/root:/bin/sh\n");
-        let groups = format!("{name}:x:{group}:\nroot:x:0:\n");
+        let accounts = numbers
+            .iter()
+            .map(|(user, group)| format!("{name}:x:{user}:{group}::{home}:/bin/sh\n"));
+        let accounts = accounts.collect::<String>() + "root:x:0:0::/root:/bin/sh\n";
+        let groups =
+            numbers.iter().map(|(_, group)| format!("{of_group}:x:{group}:\n")).collect::<String>()
+                + "root:x:0:\n";
         let files = [
             ("/etc/passwd", accounts),
             ("/etc/group", groups),

@@ -1,65 +1,44 @@
 //! Place in which the chunks of a sandbox process find their author's files: the real ones, a mount, or the mirror of a tracer.
 
-use std::cell::RefCell;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-use essaim_os::channel::ToParent;
-use essaim_os::file::{AtOffset, Attributes};
 use essaim_os::native::{
-    self as system, Confined, Mount, Need, Overlay, Presentation, Rules, Running, TracedRoot, Tree,
-    Viewed, path_of, send_file,
+    self as system, Confined, MountedRoot, Need, Presentation, Rules, Running, TracedRoot, Tree,
+    path_of,
 };
-use essaim_view::changes::Search;
-use essaim_view::mirror::Mirror;
 use essaim_view::places::{LOCAL, below};
-use essaim_view::relay::Relayed;
-use essaim_view::wire::Setting;
+use essaim_view::reason::Reason;
+use essaim_view::relay::{Line, Relay};
 use essaim_wasi::ProgramSpec;
 
-use super::super::scratch;
 use super::super::site::Site;
-use super::root::{Prepared, ThisMachine};
-use crate::process::child::Message;
-use crate::process::frame;
+use super::backstage::{Alarm, Backstage, Crew, Intercom, MEMORY, Scene};
+use super::root::ThisMachine;
 
-/// Folder of a view that stands for the chunk's folder for temporary files.
-const MEMORY: &str = "/dev/shm";
+/// Name of the mount point in the folder of a sandbox process.
+const MOUNT: &str = "view";
 
 /// State that the chunks of a sandbox process share.
 pub(super) enum Stage {
     /// This is the author's machine.
-    Real(Confined),
-    /// Each chunk runs in a copy of this process, which lays an overlay over the mount, and confines itself.
-    Mounted(ThisMachine, Option<Mount>),
+    Real(Confined, Arc<Relay>),
+    /// Each chunk runs in a copy of this process, which confines itself to the mount.
+    Mounted(Arc<Intercom>, Alarm),
     /// This process is confined, and traces its chunks.
-    Traced(Box<Traced>),
-}
-
-pub(super) struct Traced {
-    machine: ThisMachine,
-    confined: Confined,
-    mirror: Arc<Mirror>,
-    /// Way to the view that the next chunk is the first to see.
-    next: RefCell<Option<File>>,
-    files: RefCell<Option<Arc<Relayed>>>,
-    root: RefCell<TracedRoot>,
+    Traced(Confined, Box<Backstage>, Alarm),
 }
 
 /// Files of one chunk.
 pub(super) enum Room<'a> {
-    Real(&'a Confined),
-    /// The root folder of this process is an overlay. The open folders are outside it.
-    Overlay {
-        confined: Box<Confined>,
-        lower: File,
-        files: File,
-        prepared: Vec<PathBuf>,
-    },
-    Traced(&'a Traced),
+    /// The relay is there if the chunk is observed.
+    Real(&'a Confined, Option<Arc<Relay>>),
+    /// The root folder of this process is the mount. The file is the folder of the mirror and its neighbours, which is outside it.
+    Mounted(Box<Confined>, File),
+    Traced(&'a Confined, TracedRoot),
 }
 
 /// Returns the devices of the owner's choice that a view has.
@@ -73,157 +52,140 @@ fn allowed_devices(rules: &Rules) -> impl Iterator<Item = &PathBuf> {
 }
 
 impl Stage {
-    /// Sets a new process up. A mount is made for each view.
-    pub(super) fn new(site: &Site) -> io::Result<Stage> {
+    /// Sets a new process up, which has a `connection` to its node's desk. For a mount, the process splits, and the one that
+    /// answers for the mount gets `None` when the other one has ended.
+    pub(super) fn new(site: &Site, connection: File) -> io::Result<Option<Stage>> {
         let Site { rules, commands, .. } = site;
-        let machine = || ThisMachine::new(rules, commands.native.as_here.as_ref());
-        match commands.host.presentation {
-            None => Confined::not_at_all().map(Stage::Real).map_err(io::Error::other),
-            Some(Presentation::Mount) => {
-                system::own_mounts().map(|()| Stage::Mounted(machine(), None))
-            }
-            Some(Presentation::Tracer) => {
-                Traced::new(site, machine()).map(|traced| Stage::Traced(traced.into()))
-            }
+        let Some(presentation) = commands.host.presentation else {
+            let confined = Confined::not_at_all().map_err(io::Error::other)?;
+            return Ok(Some(Stage::Real(confined, Arc::new(Relay::new(connection)))));
+        };
+        let support = commands.host.support;
+        let alarm = Alarm::new(rules)?;
+        let machine = ThisMachine::new(rules, commands.native.as_here.as_ref());
+        let read = machine.shown().chain(["/proc", "/sys"].map(PathBuf::from)).collect();
+        let rules =
+            Rules { read, write: allowed_devices(rules).cloned().collect(), ..rules.clone() };
+        if presentation == Presentation::Tracer {
+            let confined = Confined::with_tracer(&rules, support).map_err(io::Error::other)?;
+            let backstage = Backstage::new(&rules, machine, connection, alarm.clone())?;
+            return Ok(Some(Stage::Traced(confined, backstage.into(), alarm)));
         }
+        system::own_mounts()?;
+        let mount = rules.folder.join(MOUNT);
+        fs::create_dir(&mount)?;
+        let device = system::mount_view(&mount)?;
+        let (front, back) = system::socket_pair()?;
+        if system::split()? {
+            return Ok(Some(Stage::Mounted(Arc::new(Intercom(Line(front).into())), alarm)));
+        }
+        drop(front);
+        let _confined = Confined::as_server(&rules, support).map_err(io::Error::other)?;
+        Backstage::new(&rules, machine, connection, alarm)?
+            .serve(device, &Line(back))
+            .map(|()| None)
     }
 
     pub(super) fn is_mounted(&self) -> bool {
         matches!(self, Stage::Mounted(..))
     }
 
-    /// Ends the present view. If there `is_next`, gives the node the file through which it answers for that.
-    pub(super) fn begin_view(
-        &mut self,
-        site: &Site,
-        is_next: bool,
-        node: &ToParent,
-    ) -> io::Result<()> {
-        if let Stage::Mounted(_, mount) = self {
-            *mount = None;
+    /// Returns the way to the work behind the view, if there is one.
+    pub(super) fn crew(&self) -> Option<&dyn Crew> {
+        match self {
+            Stage::Real(..) => None,
+            Stage::Mounted(intercom, _) => Some(&**intercom),
+            Stage::Traced(_, backstage, _) => Some(&**backstage),
         }
-        let file = match self {
-            Stage::Mounted(_, mount) if is_next => {
-                let lower = site.rules.folder.join("view");
-                fs::create_dir_all(&lower)?;
-                let (new, device) = Mount::new(&lower)?;
-                *mount = Some(new);
-                device
+    }
+
+    /// True if the running chunk must stop, as nobody could vouch for it.
+    pub(super) fn is_alarmed(&self) -> bool {
+        matches!(self, Stage::Mounted(_, alarm) | Stage::Traced(_, _, alarm) if alarm.is_raised())
+    }
+
+    /// Begins the chunk that the node has sent last.
+    pub(super) fn begin(&self) -> Result<Scene, Reason> {
+        match self {
+            Stage::Real(_, relay) => {
+                let beginning = relay.begin()?;
+                Ok(Scene {
+                    ground: beginning.ground,
+                    shown: Vec::new(),
+                    is_other_view: false,
+                    is_observed: beginning.is_observed,
+                })
             }
-            Stage::Traced(traced) if is_next => {
-                let (ours, theirs) = system::socket_pair()?;
-                traced.next.replace(Some(ours));
-                theirs
-            }
-            _ => return Ok(()),
-        };
-        send_file(node, &frame::frame(&Message::Viewing { is_mounted: self.is_mounted() })?, &file)
+            Stage::Mounted(intercom, _) => intercom.begin(),
+            Stage::Traced(_, backstage, _) => backstage.begin(),
+        }
     }
 
     /// Prepares the files of a chunk of a job, which gets some `devices`. With a mount, this process is then confined to them.
     pub(super) fn enter(
         &self,
         site: &Site,
-        setting: &Setting,
+        scene: &Scene,
         job: &ProgramSpec,
-        is_step: bool,
         devices: &[PathBuf],
     ) -> io::Result<Room<'_>> {
         let Site { rules, commands, .. } = site;
-        let machine = match self {
-            Stage::Real(confined) => return Ok(Room::Real(confined)),
-            Stage::Traced(traced) => {
-                return traced.enter(rules, setting, job).map(|()| Room::Traced(traced));
-            }
-            Stage::Mounted(machine, _) => machine,
-        };
-        let lower = rules.folder.join("view");
-        let [files, upper, temporary, spare] =
-            ["own/files", "own/files/upper", "own/files/shm", "own/spare"]
-                .map(|name| rules.folder.join(name));
-        [&upper, &temporary, &spare].into_iter().try_for_each(fs::create_dir_all)?;
-        let Prepared { paths, shown } =
-            machine.prepare(&upper, setting, &|path| Attributes::at(&below(&lower, path)))?;
-        system::hand_over(&files)?;
-        let devices = devices.iter().chain(allowed_devices(rules)).cloned().collect();
-        let rules = Rules { temporary, devices, notes_appends: is_step, ..rules.clone() };
-        let overlay = Overlay { lower: lower.clone(), upper, spare, shown };
-        let lower = File::open(lower)?;
-        let files = File::open(files)?;
-        let confined =
-            Confined::in_view(&rules, commands.host.support, &overlay, &[&lower, &files]);
-        Ok(Room::Overlay {
-            confined: confined.map_err(io::Error::other)?.into(),
-            lower,
-            files,
-            prepared: paths,
-        })
-    }
-
-    /// Removes what a chunk has left, unless it has run in a copy of this process. After an error, this one is of no further use.
-    pub(super) fn clean(&self, site: &Site) -> io::Result<()> {
+        let account = scene.ground.terms.account;
+        let folder = &scene.ground.setting.folder;
         match self {
-            Stage::Traced(traced) => {
-                traced.confined.end_program();
-                traced.mirror.restore()?;
-                scratch::empty(&traced.root.borrow().spare)?;
-                scratch::empty(&site.rules.temporary)
+            Stage::Real(confined, relay) => {
+                Ok(Room::Real(confined, scene.is_observed.then(|| Arc::clone(relay))))
             }
-            Stage::Real(_) | Stage::Mounted(..) => Ok(()),
+            Stage::Mounted(intercom, _) => {
+                let devices = devices.iter().chain(allowed_devices(rules)).cloned().collect();
+                let root = MountedRoot {
+                    folder: rules.folder.join(MOUNT),
+                    shown: scene.shown.clone(),
+                    account,
+                };
+                let work = File::open(&rules.work)?;
+                let intercom = Arc::clone(intercom);
+                let witness = Arc::new(move |deed| intercom.witness(deed));
+                let confined = Confined::in_view(
+                    &Rules { devices, ..rules.clone() },
+                    commands.host.support,
+                    &root,
+                    &work,
+                    witness,
+                );
+                Ok(Room::Mounted(confined.map_err(io::Error::other)?.into(), work))
+            }
+            Stage::Traced(confined, backstage, _) => {
+                // The saver of checkpoints uses the mirror's folder itself.
+                job.program
+                    .checkpoint()
+                    .iter()
+                    .try_for_each(|path| backstage.mirror.provide_all(&folder.join(path)))?;
+                backstage.mirror.provide(folder, Need::Read)?;
+                let local = LOCAL.map(|path| (path.into(), path.into()));
+                let memory = (rules.temporary.clone(), MEMORY.into());
+                let root = TracedRoot {
+                    tree: Arc::clone(&backstage.mirror) as _,
+                    folder: backstage.root.clone(),
+                    spare: backstage.spare.clone(),
+                    shown: [memory].into_iter().chain(local).chain(scene.shown.clone()).collect(),
+                    account,
+                };
+                Ok(Room::Traced(confined, root))
+            }
         }
-    }
-}
-
-impl Traced {
-    fn new(site: &Site, machine: ThisMachine) -> io::Result<Traced> {
-        let Site { rules, commands, .. } = site;
-        let read = machine.shown().chain(["/proc", "/sys"].map(PathBuf::from)).collect();
-        let rules =
-            Rules { read, write: allowed_devices(rules).cloned().collect(), ..rules.clone() };
-        let confined =
-            Confined::with_tracer(&rules, commands.host.support).map_err(io::Error::other)?;
-        let [folder, spare, prepared] =
-            ["root", "spare", "prepared"].map(|name| rules.work.join(name));
-        [&folder, &spare, &prepared].into_iter().try_for_each(fs::create_dir)?;
-        let mirror = Arc::new(Mirror::new(folder.clone()));
-        let root = TracedRoot { tree: Arc::clone(&mirror) as _, folder, spare, shown: Vec::new() };
-        Ok(Traced {
-            machine,
-            confined,
-            mirror,
-            next: RefCell::default(),
-            files: RefCell::default(),
-            root: root.into(),
-        })
-    }
-
-    fn enter(&self, rules: &Rules, setting: &Setting, job: &ProgramSpec) -> io::Result<()> {
-        if let Some(connection) = self.next.take() {
-            let files = Arc::new(Relayed::open(connection)?);
-            self.files.replace(Some(Arc::clone(&files)));
-            let folder = rules.work.join("prepared");
-            scratch::empty(&folder)?;
-            let Prepared { paths, shown } =
-                self.machine.prepare(&folder, setting, &|path| files.look(path).ok()?)?;
-            let local = LOCAL.map(|path| (path.into(), path.into()));
-            let memory = (rules.temporary.clone(), MEMORY.into());
-            self.root.borrow_mut().shown = [memory].into_iter().chain(local).chain(shown).collect();
-            self.mirror.show(files, folder, paths);
-        }
-        // The saver of checkpoints uses the mirror's folder itself.
-        for path in job.program.checkpoint() {
-            self.mirror.provide_all(&setting.folder.join(path))?;
-        }
-        self.mirror.provide(&setting.folder, Need::Read).map(drop)
     }
 }
 
 impl Room<'_> {
+    pub(super) fn is_real(&self) -> bool {
+        matches!(self, Room::Real(..))
+    }
+
     pub(super) fn confined(&self) -> &Confined {
         match self {
-            Room::Real(confined) => confined,
-            Room::Overlay { confined, .. } => confined,
-            Room::Traced(traced) => &traced.confined,
+            Room::Real(confined, _) | Room::Traced(confined, _) => confined,
+            Room::Mounted(confined, _) => confined,
         }
     }
 
@@ -234,8 +196,16 @@ impl Room<'_> {
         devices: &[PathBuf],
     ) -> io::Result<Running> {
         match self {
-            Room::Traced(traced) => {
-                traced.confined.start_traced(command, name, devices, traced.root.borrow().clone())
+            Room::Traced(confined, root) => {
+                confined.start_traced(command, name, devices, root.clone())
+            }
+            Room::Real(confined, Some(relay)) => {
+                let relay = Arc::clone(relay);
+                confined.start_observed(
+                    command,
+                    name,
+                    Box::new(move |path, act| relay.observe(path, act)),
+                )
             }
             _ => self.confined().start(command, name, devices),
         }
@@ -243,66 +213,19 @@ impl Room<'_> {
 
     /// Returns the path at which this process finds a file of the author's.
     pub(super) fn place(&self, path: &Path) -> PathBuf {
-        if let Room::Traced(traced) = self {
-            below(&traced.root.borrow().folder, path)
-        } else {
-            path.to_owned()
+        if let Room::Traced(_, root) = self { below(&root.folder, path) } else { path.to_owned() }
+    }
+
+    /// Returns the path at which this process finds a file of the mirror.
+    pub(super) fn reach(&self, site: &Site, file: &Path) -> PathBuf {
+        match (self, file.strip_prefix(&site.rules.work)) {
+            (Room::Mounted(_, work), Ok(inner)) => Path::new(&path_of(work)).join(inner),
+            _ => file.to_owned(),
         }
     }
 
     /// Returns the chunk's own folder for temporary files.
     pub(super) fn temporary<'a>(&self, site: &'a Site) -> &'a Path {
-        if matches!(self, Room::Overlay { .. }) { Path::new(MEMORY) } else { &site.rules.temporary }
-    }
-
-    /// Returns the space that the chunk has taken on the disk of its sandbox, in bytes.
-    pub(super) fn written_bytes(&self, site: &Site) -> u64 {
-        match self {
-            Room::Real(_) => 0,
-            Room::Overlay { files, .. } => scratch::size(path_of(files).as_ref()),
-            Room::Traced(traced) => scratch::size(&site.rules.folder.join("own"))
-                .saturating_sub(traced.mirror.copied_bytes()),
-        }
-    }
-
-    /// Finds all changes of the program in a view, also among its temporary files.
-    pub(super) fn search(&self, site: &Site, search: &mut Search<'_>) -> io::Result<()> {
-        match self {
-            Room::Real(_) => return Ok(()),
-            Room::Overlay { lower, files, prepared, .. } => {
-                let files = PathBuf::from(path_of(files));
-                search.in_overlay(&files.join("upper"), path_of(lower).as_ref(), prepared)?;
-                search.add_new(Path::new(MEMORY), &files.join("shm"))?;
-            }
-            Room::Traced(traced) => {
-                traced.files.borrow().iter().try_for_each(|files| files.report_use())?;
-                traced.mirror.search(search)?;
-                search.add_new(Path::new(MEMORY), &site.rules.temporary)?;
-            }
-        }
-        search.add_moved()
-    }
-
-    /// Replaces each changed file to which the program has only appended by its new bytes.
-    pub(super) fn find_tails(&self, search: &mut Search<'_>) {
-        match self {
-            Room::Real(_) => {}
-            Room::Overlay { lower, .. } => {
-                let appended = system::appended_files();
-                let read = |path: &Path, at, len| {
-                    let mut bytes = vec![0; len as usize];
-                    File::open(below(path_of(lower).as_ref(), path))?
-                        .read_exact_at(&mut bytes, at)
-                        .map(|()| bytes)
-                };
-                search.find_tails(|path| appended.get(path).copied(), read);
-            }
-            Room::Traced(Traced { mirror, .. }) => {
-                search.find_tails(
-                    |path| mirror.appended(path),
-                    |path, at, len| mirror.read_original(path, at, len),
-                );
-            }
-        }
+        if matches!(self, Room::Mounted(..)) { Path::new(MEMORY) } else { &site.rules.temporary }
     }
 }

@@ -6,14 +6,12 @@ use std::io;
 use rustix::io::Errno;
 use seccompiler::{SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompRule};
 
-use super::super::filter::Calls;
+use super::super::filter::{Calls, FCHMODAT2};
 use super::call::{Call, checked};
 use super::{Deputy, path_of};
 
 /// Maximum length of the value of an extended attribute, in bytes.
 const VALUE_BYTES: u64 = 64 << 10;
-/// Number of the call `fchmodat2`.
-const FCHMODAT2: i64 = 452;
 
 /// Way in which a call names its file.
 #[derive(Clone, Copy)]

@@ -5,13 +5,13 @@
 //! program gains nothing by changing them meanwhile. It passes a call back to the kernel only if
 //! Landlock guards this call anyway, or if the call can do no harm.
 
-pub(super) mod appends;
 mod attributes;
 mod call;
 pub(super) mod cards;
 mod datagrams;
 mod names;
 mod sockets;
+pub(super) mod witness;
 
 use std::hash::RandomState;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -25,7 +25,7 @@ use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_op
 use call::{Answer, Call};
 
 use super::filter::{self, Calls};
-use super::path_of;
+use super::{deeds, path_of};
 
 pub(super) use attributes::calls as attribute_calls;
 
@@ -43,8 +43,10 @@ pub(super) struct Deputy {
     /// seeming success in naming their threads in `/proc`, without which CUDA does not start.
     pub(super) has_gpu: bool,
     pub(super) granted: cards::Granted,
-    /// True if the deputy notes [appends].
-    pub(super) notes_appends: bool,
+    /// Calls that the deputy refuses in the place of a filter, because programs have a view.
+    pub(super) refused: Calls,
+    /// Receiver of the deeds of programs, unless they have no view, or a tracer.
+    pub(super) witness: Option<witness::Listener>,
     /// Landlock's rules that allow new sockets only where programs may write.
     pub(super) sockets: OwnedFd,
     pub(super) made_sockets: sockets::Made,
@@ -116,8 +118,11 @@ impl Deputy {
         calls.extend(filter::always(sockets::CALLS));
         calls.extend(if self.has_gpu { datagrams::calls()? } else { Calls::new() });
         calls.extend(if owns_files { attribute_calls()? } else { Calls::new() });
-        if self.notes_appends {
-            appends::add_calls(&mut calls)?;
+        if self.witness.is_some() {
+            calls.extend(deeds::calls()?);
+        }
+        for (number, rules) in &self.refused {
+            calls.entry(*number).or_default().extend(rules.iter().cloned());
         }
         Ok(calls)
     }
@@ -129,16 +134,19 @@ impl Deputy {
     }
 
     fn serve(self: &Arc<Deputy>, call: Call) {
-        if sockets::CALLS.contains(&call.number) {
+        if let Some((name, error)) = deeds::refusal(call.number, call.args) {
+            self.witness.iter().for_each(|witness| witness.on_refusal(name));
+            call.answer(Answer::Done(Err(io::Error::from_raw_os_error(error))));
+            return;
+        } else if self.witness.as_ref().is_some_and(|witness| witness.stops(&call)) {
+            return;
+        } else if sockets::CALLS.contains(&call.number) {
             return self.serve_apart(&call, sockets::make);
         } else if call.number == libc::SYS_sendmsg && datagrams::is_concerned(&call) {
             return self.serve_apart(&call, datagrams::send);
         } else if call.number == libc::SYS_socket {
             call.answer(Answer::Done(datagrams::create(&call)));
             return;
-        }
-        if self.notes_appends {
-            appends::note(&call);
         }
         let mut unanswered = self.unanswered.lock().unwrap_or_else(PoisonError::into_inner);
         let described = names::describe(&call);

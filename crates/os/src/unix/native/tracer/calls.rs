@@ -1,19 +1,15 @@
 //! All calls that name a path, with the meaning of their arguments, and the filters that stop or refuse them.
 
-use std::collections::BTreeSet;
+use seccompiler::{BpfProgram, SeccompAction, SeccompCmpOp, SeccompRule};
 
-use seccompiler::{
-    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompRule,
-};
-
-use super::super::filter::{self, always, is};
+use super::super::deeds;
+use super::super::filter::{self, Calls, FCHMODAT2, always, is};
+use crate::viewing::Need::{self, Attributes, Create, Move, Read, Remove, Replace, Write};
 use Follow::{Always, IfFlag, Never, Slash, UnlessFlag};
-use Use::{Change, Create, Disk, Move, Read, Remove, Replace};
 
 /// Lowest number of the calls that this table does not know. They seem to be missing, as on an older kernel.
 const UNKNOWN: u32 = 463;
-/// Numbers of calls that not every C library names.
-const FCHMODAT2: i64 = 452;
+/// Number of a call that not every C library names.
 const RENAMEAT: i64 = if cfg!(target_arch = "x86_64") { 264 } else { 38 };
 
 /// Condition under which a call follows a link at the end of its path.
@@ -29,27 +25,6 @@ pub(super) enum Follow {
     IfFlag(usize, i32),
 }
 
-/// Use that a call makes of an entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Use {
-    /// The call asks only for facts of the entry's disk, or for extended attributes, which the author's entries lack.
-    Disk,
-    Read,
-    /// The call changes an entry that exists.
-    Change,
-    /// The call writes a file, which need not exist.
-    Write,
-    /// The call appends to such a file.
-    Append,
-    /// The call makes an entry where there is none.
-    Create,
-    /// The call makes an entry, and discards what was there.
-    Replace,
-    Remove,
-    /// The call gives the entry another name.
-    Move,
-}
-
 /// Path among the arguments of a call.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Named {
@@ -63,7 +38,11 @@ pub(super) struct Named {
 /// Form of a call. The further arguments of each come right behind its path.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Form {
-    Path(Named, Use),
+    Path(Named, Need),
+    /// The call asks only for facts of the entry's disk, or for extended attributes, which the author's entries lack.
+    Disk(Named),
+    /// The call sets an extended attribute of a path, or else of the open file that is its first argument.
+    SetAttribute(Option<Named>),
     Link(Named, Named),
     /// True if flags follow.
     Rename(Named, Named, bool),
@@ -73,13 +52,13 @@ pub(super) enum Form {
     Statx(Named),
     Access(Named),
     ReadLink(Named),
-    /// The first argument is an open file, of which the call changes attributes.
-    ChangeOpen,
+    /// The first argument is an open file, which the call changes.
+    ChangeOpen(Need),
     StatOpen,
     List,
     WorkingFolder,
     /// The argument with this index is the address of a socket, and its length follows.
-    Address(usize, Use),
+    Address(usize, Need),
     /// The second argument is a message, which may have an address.
     Message,
     /// The second argument is a list of messages.
@@ -117,22 +96,25 @@ const FORMS: &[(i64, Form)] = &[
         libc::SYS_inotify_add_watch,
         Form::Path(path(1, UnlessFlag(2, libc::IN_DONT_FOLLOW as i32)), Read),
     ),
-    (libc::SYS_statfs, Form::Path(path(0, Always), Disk)),
-    (libc::SYS_getxattr, Form::Path(path(0, Always), Disk)),
-    (libc::SYS_lgetxattr, Form::Path(path(0, Slash), Disk)),
-    (libc::SYS_listxattr, Form::Path(path(0, Always), Disk)),
-    (libc::SYS_llistxattr, Form::Path(path(0, Slash), Disk)),
-    (libc::SYS_setxattr, Form::Path(path(0, Always), Change)),
-    (libc::SYS_lsetxattr, Form::Path(path(0, Slash), Change)),
-    (libc::SYS_removexattr, Form::Path(path(0, Always), Change)),
-    (libc::SYS_lremovexattr, Form::Path(path(0, Slash), Change)),
-    (libc::SYS_truncate, Form::Path(path(0, Always), Change)),
-    (libc::SYS_fchmodat, Form::Path(path_at(1, Always), Change)),
-    (FCHMODAT2, Form::Path(path_at(1, flags_at(3)), Change)),
-    (libc::SYS_fchownat, Form::Path(path_at(1, flags_at(4)), Change)),
-    (libc::SYS_utimensat, Form::Path(path_at(1, flags_at(3)), Change)),
-    (libc::SYS_fchmod, Form::ChangeOpen),
-    (libc::SYS_fsetxattr, Form::ChangeOpen),
+    (libc::SYS_statfs, Form::Disk(path(0, Always))),
+    (libc::SYS_getxattr, Form::Disk(path(0, Always))),
+    (libc::SYS_lgetxattr, Form::Disk(path(0, Slash))),
+    (libc::SYS_listxattr, Form::Disk(path(0, Always))),
+    (libc::SYS_llistxattr, Form::Disk(path(0, Slash))),
+    (libc::SYS_setxattr, Form::SetAttribute(Some(path(0, Always)))),
+    (libc::SYS_lsetxattr, Form::SetAttribute(Some(path(0, Slash)))),
+    (libc::SYS_removexattr, Form::Path(path(0, Always), Attributes)),
+    (libc::SYS_lremovexattr, Form::Path(path(0, Slash), Attributes)),
+    (libc::SYS_truncate, Form::Path(path(0, Always), Write)),
+    (libc::SYS_fchmodat, Form::Path(path_at(1, Always), Attributes)),
+    (FCHMODAT2, Form::Path(path_at(1, flags_at(3)), Attributes)),
+    (libc::SYS_fchownat, Form::Path(path_at(1, flags_at(4)), Attributes)),
+    (libc::SYS_utimensat, Form::Path(path_at(1, flags_at(3)), Attributes)),
+    (libc::SYS_fchmod, Form::ChangeOpen(Attributes)),
+    (libc::SYS_fchown, Form::ChangeOpen(Attributes)),
+    (libc::SYS_ftruncate, Form::ChangeOpen(Write)),
+    (libc::SYS_fallocate, Form::ChangeOpen(Write)),
+    (libc::SYS_fsetxattr, Form::SetAttribute(None)),
     (libc::SYS_mkdirat, Form::Path(path_at(1, Never), Create)),
     (libc::SYS_mknodat, Form::Path(path_at(1, Never), Create)),
     (libc::SYS_symlinkat, Form::Path(path_at(2, Never), Create)),
@@ -156,17 +138,17 @@ const FORMS: &[(i64, Form)] = &[
 #[cfg(target_arch = "x86_64")]
 const OLDER_FORMS: &[(i64, Form)] = &[
     (libc::SYS_open, Form::Open(path(0, UnlessFlag(1, libc::O_NOFOLLOW)))),
-    (libc::SYS_creat, Form::Path(path(0, Always), Replace)),
+    (libc::SYS_creat, Form::Path(path(0, Always), Need::Overwrite)),
     (libc::SYS_stat, Form::Stat(path(0, Always))),
     (libc::SYS_lstat, Form::Stat(path(0, Slash))),
     (libc::SYS_access, Form::Access(path(0, Always))),
     (libc::SYS_readlink, Form::ReadLink(path(0, Slash))),
-    (libc::SYS_chmod, Form::Path(path(0, Always), Change)),
-    (libc::SYS_chown, Form::Path(path(0, Always), Change)),
-    (libc::SYS_lchown, Form::Path(path(0, Slash), Change)),
-    (libc::SYS_utime, Form::Path(path(0, Always), Change)),
-    (libc::SYS_utimes, Form::Path(path(0, Always), Change)),
-    (libc::SYS_futimesat, Form::Path(path_at(1, Always), Change)),
+    (libc::SYS_chmod, Form::Path(path(0, Always), Attributes)),
+    (libc::SYS_chown, Form::Path(path(0, Always), Attributes)),
+    (libc::SYS_lchown, Form::Path(path(0, Slash), Attributes)),
+    (libc::SYS_utime, Form::Path(path(0, Always), Attributes)),
+    (libc::SYS_utimes, Form::Path(path(0, Always), Attributes)),
+    (libc::SYS_futimesat, Form::Path(path_at(1, Always), Attributes)),
     (libc::SYS_mkdir, Form::Path(path(0, Never), Create)),
     (libc::SYS_mknod, Form::Path(path(0, Never), Create)),
     (libc::SYS_symlink, Form::Path(path(1, Never), Create)),
@@ -190,12 +172,6 @@ const MISSING: &[i64] = &[
     libc::SYS_quotactl,
     libc::SYS_swapon,
     libc::SYS_swapoff,
-    libc::SYS_chroot,
-    libc::SYS_pivot_root,
-    libc::SYS_mount,
-    libc::SYS_umount2,
-    libc::SYS_open_tree,
-    libc::SYS_move_mount,
     libc::SYS_fsconfig,
     libc::SYS_fspick,
     libc::SYS_mount_setattr,
@@ -205,23 +181,44 @@ const MISSING: &[i64] = &[
     libc::SYS_getdents,
 ];
 
+/// Calls that a traced program cannot make, and for which it has no other way.
+const IMPOSSIBLE: [(i64, &str); 7] = [
+    (libc::SYS_ptrace, "ptrace"),
+    (libc::SYS_chroot, "chroot"),
+    (libc::SYS_pivot_root, "pivot_root"),
+    (libc::SYS_mount, "mount"),
+    (libc::SYS_umount2, "umount"),
+    (libc::SYS_open_tree, "open_tree"),
+    (libc::SYS_move_mount, "move_mount"),
+];
+
+/// Returns the name of a call that a traced program cannot make.
+pub(super) fn impossible(number: i64) -> Option<&'static str> {
+    IMPOSSIBLE.iter().find(|(other, _)| *other == number).map(|(_, name)| *name)
+}
+
 pub(super) fn form_of(number: i64) -> Option<Form> {
     FORMS.iter().chain(OLDER_FORMS).find(|(other, _)| *other == number).map(|(_, form)| *form)
 }
 
-/// Returns the uses that a call of the form [`Form::Rename`] with some flags makes of its two paths.
-pub(super) fn uses_of_rename(flags: u32) -> [Use; 2] {
-    [Move, if flags & libc::RENAME_EXCHANGE == 0 { Replace } else { Move }]
+/// Returns the needs of a call of the form [`Form::Rename`] with some flags at its two paths.
+pub(super) fn needs_of_rename(flags: u32) -> [Need; 2] {
+    match flags {
+        libc::RENAME_EXCHANGE => [Move, Move],
+        libc::RENAME_NOREPLACE => [Move, Create],
+        _ => [Move, Replace],
+    }
 }
 
 /// Returns the filter that refuses calls, and the one that stops them. That also stops the calls `of_deputy`.
-pub(super) fn filters(of_deputy: &BTreeSet<i64>) -> Result<[BpfProgram; 2], seccompiler::Error> {
+pub(super) fn filters(of_deputy: &Calls) -> Result<[BpfProgram; 2], seccompiler::Error> {
     let missing = always(MISSING.iter().copied());
     let missing = filter::compile(missing, SeccompAction::Errno(libc::ENOSYS as u32))?;
     let known = FORMS.iter().chain(OLDER_FORMS).map(|(number, _)| *number);
-    let mut stopped = always(known.chain(of_deputy.iter().copied()));
-    let has_address = SeccompCondition::new(4, SeccompCmpArgLen::Qword, SeccompCmpOp::Ne, 0)?;
-    stopped.insert(libc::SYS_sendto, vec![SeccompRule::new(vec![has_address])?]);
+    let impossible = IMPOSSIBLE.map(|(number, _)| number);
+    let mut stopped = of_deputy.clone();
+    stopped.extend(always(known.chain(impossible).chain(super::call::OF_ACCOUNT)));
+    stopped.extend(deeds::calls()?);
     let hides_memory = is(0, SeccompCmpOp::Eq, libc::PR_SET_DUMPABLE)?;
     stopped.insert(libc::SYS_prctl, vec![SeccompRule::new(vec![hides_memory])?]);
     Ok([filter::below(UNKNOWN, &missing), filter::compile(stopped, SeccompAction::Trace(0))?])

@@ -9,10 +9,10 @@ mod buffer;
 mod call;
 mod calls;
 mod loading;
+pub(super) mod observer;
 mod session;
 mod tracee;
 
-use std::collections::BTreeSet;
 use std::io::{self, PipeWriter, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
@@ -45,11 +45,42 @@ pub(super) struct Tracer {
 /// Program that is being started.
 struct Order {
     root: TracedRoot,
-    /// Connection on which its first process sends its number, and then waits until it is traced.
-    greeting: UnixStream,
+    greeting: Greeting,
     end: Arc<Mutex<Option<End>>>,
     /// Pipe that is closed once `end` is set.
     notice: PipeWriter,
+}
+
+/// Connection on which the first process of a program sends its number, and then waits until it is traced.
+struct Greeting(UnixStream);
+
+impl Greeting {
+    /// Lets the process of a command greet, and then apply some filters.
+    #[allow(unsafe_code, reason = "the child has to wait for its tracer")]
+    fn of(command: &mut Command, filters: Vec<BpfProgram>) -> io::Result<Greeting> {
+        let (greeting, mut tracer) = UnixStream::pair()?;
+        let of_tracer = greeting.as_raw_fd();
+        // SAFETY: between fork and exec, the closure only makes system calls. It closes the child's copy of a file.
+        unsafe {
+            command.pre_exec(move || {
+                libc::close(of_tracer);
+                system::set_dumpable_behavior(DumpableBehavior::Dumpable)?;
+                tracer.write_all(&system::getpid().as_raw_pid().to_ne_bytes())?;
+                tracer.read_exact(&mut [0])?;
+                filters.iter().try_for_each(|one| filter::apply(one))
+            });
+        }
+        Ok(Greeting(greeting))
+    }
+
+    /// Waits for the process, and lets it go on once `seize` has succeeded.
+    fn answer(mut self, seize: impl FnOnce(Tracee) -> io::Result<()>) -> io::Result<Tracee> {
+        let mut number = [0; 4];
+        self.0.read_exact(&mut number)?;
+        let first = Tracee(i32::from_ne_bytes(number));
+        seize(first)?;
+        self.0.write_all(&[0]).map(|()| first)
+    }
 }
 
 /// Returns the reason why no tracer can run programs that lie in the folder `scratch`. Confines the calling process, which
@@ -68,7 +99,8 @@ pub(super) fn obstacle(scratch: &Path) -> Option<Obstacle> {
         };
         let tracee = Tracee(child.as_raw_pid());
         let shared = [0];
-        let traced = tracee.seize().and_then(|()| tracee.read(shared.as_ptr() as u64, &mut [0]));
+        let traced =
+            tracee.seize(true).and_then(|()| tracee.read(shared.as_ptr() as u64, &mut [0]));
         system::kill_process(child, Signal::KILL)?;
         system::waitpid(Some(child), WaitOptions::empty())?;
         traced?;
@@ -82,7 +114,7 @@ pub(super) fn obstacle(scratch: &Path) -> Option<Obstacle> {
 
 impl Tracer {
     /// Starts the tracer with the rights that the calling thread has now. The deputy gets the calls `of_deputy` from it.
-    pub(super) fn start(of_deputy: BTreeSet<i64>) -> io::Result<Tracer> {
+    pub(super) fn start(of_deputy: Calls) -> io::Result<Tracer> {
         let filters = calls::filters(&of_deputy).map_err(io::Error::other)?;
         // The first process of a program is a copy of this one, and so has this memory at the same address.
         let memory = Vec::<u8>::with_capacity(buffer::BYTES as usize);
@@ -98,26 +130,13 @@ impl Tracer {
     }
 
     /// Starts a program that sees `root`. The working folder of the command is a path in there, without links.
-    #[allow(unsafe_code, reason = "the child has to wait for its tracer")]
     pub(super) fn run(&self, mut command: Command, root: TracedRoot) -> io::Result<Running> {
         let folder = command.get_current_dir().unwrap_or(Path::new("/")).to_owned();
         root.tree.provide(&folder, Need::Read)?;
         command.current_dir(root.place_in_tree(&folder));
-        let (greeting, mut tracer) = UnixStream::pair()?;
+        let greeting = Greeting::of(&mut command, self.filters.to_vec())?;
         let (ended, notice) = io::pipe()?;
         let end = Arc::default();
-        let filters = self.filters.clone();
-        let of_tracer = greeting.as_raw_fd();
-        // SAFETY: between fork and exec, the closure only makes system calls. It closes the child's copy of a file.
-        unsafe {
-            command.pre_exec(move || {
-                libc::close(of_tracer);
-                system::set_dumpable_behavior(DumpableBehavior::Dumpable)?;
-                tracer.write_all(&system::getpid().as_raw_pid().to_ne_bytes())?;
-                tracer.read_exact(&mut [0])?;
-                filters.iter().try_for_each(|one| filter::apply(one))
-            });
-        }
         let order = Order { root, greeting, end: Arc::clone(&end), notice };
         self.orders.send(Some(order)).map_err(|_| io::Error::other("its tracer has ended"))?;
         Running::traced(command, end, ended)
@@ -132,13 +151,9 @@ impl Tracer {
 
 impl Order {
     /// Traces the program until its last process has ended. `buffer` is the address of the [buffer] in its first process.
-    fn follow(self, buffer: u64, of_deputy: &BTreeSet<i64>) -> io::Result<()> {
-        let Order { root, mut greeting, end, notice } = self;
-        let mut number = [0; 4];
-        greeting.read_exact(&mut number)?;
-        let first = Tracee(i32::from_ne_bytes(number));
-        first.seize()?;
-        greeting.write_all(&[0])?;
+    fn follow(self, buffer: u64, of_deputy: &Calls) -> io::Result<()> {
+        let Order { root, greeting, end, notice } = self;
+        let first = greeting.answer(|first| Ok(first.seize(true)?))?;
         let mut notice = Some(notice);
         Session::new(&root, first, buffer, of_deputy).run(|now| {
             *end.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(now);

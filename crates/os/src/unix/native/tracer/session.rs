@@ -1,15 +1,16 @@
 //! All processes of one traced program, from its start to the end of the last one.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::ExitStatus;
 use std::rc::Rc;
 
 use rustix::io::{Errno, Result};
-use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
+use rustix::process::Signal;
 
-use super::super::filter::TRANSLATED;
+use super::super::deeds::Deeds;
+use super::super::filter::{Calls, TRANSLATED};
 use super::super::running::End;
 use super::super::tree::signal;
 use super::buffer::Ranges;
@@ -43,8 +44,8 @@ const RESTART: Errno = Errno::from_raw_os_error(512);
 
 pub(super) struct Session<'a> {
     root: &'a TracedRoot,
-    /// Numbers of the calls that the deputy has to see behind the tracer.
-    of_deputy: &'a BTreeSet<i64>,
+    /// Calls that the deputy has to see behind the tracer.
+    of_deputy: &'a Calls,
     first: Tracee,
     /// True once the first process has become the program.
     has_begun: bool,
@@ -52,8 +53,7 @@ pub(super) struct Session<'a> {
     passed: HashMap<Tracee, Passed>,
     ranges: Ranges,
     addresses: Addresses,
-    /// Thread whose call has a stand-in. The events of the others wait for its next one.
-    exclusive: Option<Tracee>,
+    deeds: Deeds,
     waiting: VecDeque<(Tracee, Event)>,
 }
 
@@ -63,7 +63,7 @@ impl<'a> Session<'a> {
         root: &'a TracedRoot,
         first: Tracee,
         buffer: u64,
-        of_deputy: &'a BTreeSet<i64>,
+        of_deputy: &'a Calls,
     ) -> Session<'a> {
         let image = Rc::new(Image { program: "/".into(), buffer });
         Session {
@@ -75,7 +75,7 @@ impl<'a> Session<'a> {
             passed: HashMap::new(),
             ranges: Ranges::default(),
             addresses: Addresses::default(),
-            exclusive: None,
+            deeds: Deeds::default(),
             waiting: VecDeque::new(),
         }
     }
@@ -96,28 +96,15 @@ impl<'a> Session<'a> {
             // A request fails if its thread has just been killed, and the end of that comes next.
             let _ = self.handle(tracee, event);
         }
-        self.root.tree.settle();
         tell(End { status: status.unwrap_or(ExitStatus::from_raw(libc::SIGKILL)), is_alone: true });
     }
 
     /// Returns the next event to handle, unless all processes have ended.
     fn next(&mut self) -> Option<(Tracee, Event)> {
-        if !self.has_begun {
-            // The standard library waits for a child that could not become its program.
-            let any = WaitIdOptions::EXITED | WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT;
-            waitid(WaitId::All, any).ok()?.filter(|next| !next.exited())?;
+        if !self.has_begun && !tracee::goes_on() {
+            return None;
         }
-        let Some(exclusive) = self.exclusive.take() else {
-            return self.waiting.pop_front().or_else(tracee::next_event);
-        };
-        loop {
-            let (tracee, event) = tracee::next_event()?;
-            if tracee == exclusive {
-                self.root.tree.settle();
-                return Some((tracee, event));
-            }
-            self.waiting.push_back((tracee, event));
-        }
+        self.waiting.pop_front().or_else(tracee::next_event)
     }
 
     fn handle(&mut self, tracee: Tracee, event: Event) -> Result<()> {
@@ -186,14 +173,14 @@ impl<'a> Session<'a> {
             tracee,
             arguments: given,
             taken: Vec::new(),
-            has_stand_in: false,
+            deeds: &self.deeds,
         };
         let outcome = call.serve(number);
-        let Call { mut arguments, taken, has_stand_in, .. } = call;
+        let Call { mut arguments, taken, .. } = call;
         let result = match outcome {
             Ok(Outcome::Passed(sequel)) => {
                 let mut held = None;
-                if self.of_deputy.contains(&number) {
+                if self.of_deputy.contains_key(&number) {
                     arguments[5] = TRANSLATED;
                     // Only this call may wait for long.
                     if number != libc::SYS_connect {
@@ -207,7 +194,6 @@ impl<'a> Session<'a> {
                 let number =
                     if matches!(sequel, Sequel::Seek(_)) { libc::SYS_lseek } else { number };
                 self.passed.insert(tracee, Passed { arguments: given, taken, sequel, held });
-                self.exclusive = has_stand_in.then_some(tracee);
                 registers.set_arguments(arguments);
                 return tracee
                     .replace_call(registers, number)
@@ -217,9 +203,6 @@ impl<'a> Session<'a> {
             Err(error) => Err(error),
         };
         self.ranges.free(&taken);
-        if has_stand_in {
-            self.root.tree.settle();
-        }
         registers.set_result(result);
         tracee.replace_call(registers, -1)?;
         tracee.resume(0)

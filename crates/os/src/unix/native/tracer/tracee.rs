@@ -5,6 +5,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use rustix::io::{Errno, Result};
+use rustix::process::{WaitId, WaitIdOptions, waitid};
 
 const IS_X86: bool = cfg!(target_arch = "x86_64");
 /// Number of the general registers, and the indices of some among them (`user_regs_struct`).
@@ -132,6 +133,13 @@ pub(super) fn wait(of: i32, flags: i32) -> Result<Option<(Tracee, Event)>> {
     Ok((thread != 0).then_some((Tracee(thread as i32), event)))
 }
 
+/// Waits for the next event of a process that has not become its program yet, and leaves it for [`next_event`]. Returns false if
+/// the process ends instead, because the standard library waits for that.
+pub(super) fn goes_on() -> bool {
+    let any = WaitIdOptions::EXITED | WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT;
+    waitid(WaitId::All, any).is_ok_and(|next| next.is_some_and(|next| !next.exited()))
+}
+
 /// Waits for an event of any thread. Calls come in bursts, and waking an idle core takes longer than serving one. So the tracer
 /// stays awake for a moment, unless another thread needs its core.
 pub(super) fn next_event() -> Option<(Tracee, Event)> {
@@ -155,15 +163,15 @@ impl Tracee {
             .map(drop)
     }
 
-    /// Begins to trace a process, and all that it starts. They end with the calling thread.
-    pub(super) fn seize(self) -> Result<()> {
+    /// Begins to trace a process, and all that it starts. If they `depend` on the calling thread, they end with it.
+    pub(super) fn seize(self, depend: bool) -> Result<()> {
         let options = libc::PTRACE_O_TRACESECCOMP
             | libc::PTRACE_O_TRACESYSGOOD
             | libc::PTRACE_O_TRACEFORK
             | libc::PTRACE_O_TRACEVFORK
             | libc::PTRACE_O_TRACECLONE
             | libc::PTRACE_O_TRACEEXEC
-            | libc::PTRACE_O_EXITKILL;
+            | if depend { libc::PTRACE_O_EXITKILL } else { 0 };
         self.request(libc::PTRACE_SEIZE as u32, 0, options as usize)
     }
 
@@ -174,7 +182,12 @@ impl Tracee {
 
     /// Lets the thread go on until a call begins or ends.
     pub(super) fn resume_to_call(self) -> Result<()> {
-        self.request(libc::PTRACE_SYSCALL as u32, 0, 0)
+        self.signal_and_resume_to_call(0)
+    }
+
+    /// Works as [`Tracee::resume_to_call`] does, with a signal unless that is 0.
+    pub(super) fn signal_and_resume_to_call(self, signal: i32) -> Result<()> {
+        self.request(libc::PTRACE_SYSCALL as u32, 0, signal as usize)
     }
 
     /// Leaves a suspended thread so, until a signal resumes it.

@@ -9,8 +9,8 @@ use rustix::fs::{Access, AtFlags, CWD, Stat, Statx, StatxFlags, accessat, statat
 use rustix::io::{Errno, Result};
 
 use super::super::calls::{Follow, Named};
-use super::paths::{Entry, Resolved, errno};
-use super::{Call, Outcome, Sequel};
+use super::paths::{Entry, Resolved};
+use super::{Call, Outcome, Sequel, errno};
 use crate::attributes::{Attributes, Form, Moment};
 use crate::viewing::{Identity, Listed};
 
@@ -51,33 +51,32 @@ fn parts_of(Moment(nanos): Moment) -> (i64, u32) {
     (nanos.div_euclid(1_000_000_000), nanos.rem_euclid(1_000_000_000) as u32)
 }
 
-fn correct_stat(stat: &mut Stat, Identity { number, attributes }: Identity) {
-    stat.st_ino = number;
-    // For a folder, this number says that its subfolders are not counted.
-    if stat.st_mode & libc::S_IFMT == libc::S_IFDIR {
-        stat.st_nlink = 1;
-    }
+#[allow(
+    clippy::useless_conversion,
+    reason = "the processors differ in the type of a count of links"
+)]
+fn correct_stat(stat: &mut Stat, Identity { inode, attributes }: Identity) {
+    stat.st_ino = inode.number;
+    stat.st_nlink = inode.links.into();
+    stat.st_blocks = inode.blocks as _;
     let Some(attributes) = attributes else { return };
     let modified = parts_of(attributes.modified);
     let changed = parts_of(attributes.changed);
     stat.st_mode = mode_of(attributes);
     stat.st_size = attributes.len as _;
-    stat.st_blocks = attributes.len.div_ceil(512) as _;
     (stat.st_atime, stat.st_atime_nsec) = (modified.0, modified.1.into());
     (stat.st_mtime, stat.st_mtime_nsec) = (modified.0, modified.1.into());
     (stat.st_ctime, stat.st_ctime_nsec) = (changed.0, changed.1.into());
 }
 
-fn correct_statx(stat: &mut Statx, Identity { number, attributes }: Identity) {
-    stat.stx_ino = number;
-    if u32::from(stat.stx_mode) & libc::S_IFMT == libc::S_IFDIR {
-        stat.stx_nlink = 1;
-    }
+fn correct_statx(stat: &mut Statx, Identity { inode, attributes }: Identity) {
+    stat.stx_ino = inode.number;
+    stat.stx_nlink = inode.links;
+    stat.stx_blocks = inode.blocks;
     let Some(attributes) = attributes else { return };
     stat.stx_mask &= !StatxFlags::BTIME.bits();
     stat.stx_mode = mode_of(attributes) as u16;
     stat.stx_size = attributes.len;
-    stat.stx_blocks = attributes.len.div_ceil(512);
     (stat.stx_mtime.tv_sec, stat.stx_mtime.tv_nsec) = parts_of(attributes.modified);
     (stat.stx_ctime.tv_sec, stat.stx_ctime.tv_nsec) = parts_of(attributes.changed);
     stat.stx_atime = stat.stx_mtime;
@@ -123,7 +122,7 @@ impl Call<'_> {
                 place: self.root.folder.clone(),
                 flags: AtFlags::empty(),
                 identity: Some(Identity {
-                    number: original.number,
+                    inode: original.inode,
                     attributes: Some(original.attributes),
                 }),
             }),
@@ -133,7 +132,8 @@ impl Call<'_> {
 
     fn local_subject(&self, place: PathBuf, about: &fs::Metadata) -> Subject {
         let flags = if about.is_symlink() { AtFlags::SYMLINK_NOFOLLOW } else { AtFlags::empty() };
-        Subject { place, flags, identity: self.root.tree.identify(about) }
+        let is_entry = Attributes::of(about).is_some();
+        Subject { place, flags, identity: is_entry.then(|| self.root.tree.identify(about)) }
     }
 
     fn open_subject(&self, file: i32) -> Result<Subject> {
@@ -146,6 +146,7 @@ impl Call<'_> {
     fn answer_stat(&self, Subject { place, flags, identity }: Subject, to: u64) -> Result<Outcome> {
         let mut stat = statat(CWD, place, flags)?;
         identity.into_iter().for_each(|identity| correct_stat(&mut stat, identity));
+        (stat.st_uid, stat.st_gid) = self.seeming_owner((stat.st_uid, stat.st_gid));
         self.tracee.write(to, bytes_of(&stat)).map(|()| Outcome::Answered(0))
     }
 
@@ -166,6 +167,7 @@ impl Call<'_> {
         let Subject { place, flags, identity } = self.subject(named)?;
         let mut stat = statx(CWD, place, flags, StatxFlags::from_bits_truncate(wanted as u32))?;
         identity.into_iter().for_each(|identity| correct_statx(&mut stat, identity));
+        (stat.stx_uid, stat.stx_gid) = self.seeming_owner((stat.stx_uid, stat.stx_gid));
         self.tracee.write(to, bytes_of(&stat)).map(|()| Outcome::Answered(0))
     }
 
@@ -220,7 +222,7 @@ impl Call<'_> {
         self.tracee.write(to, &text).map(|()| Outcome::Answered(text.len() as u64))
     }
 
-    /// Answers `getdents64`, unless the folder on the disk has all entries. The open folder keeps the position.
+    /// Answers `getdents64`, unless the folder is one of this machine. The open folder keeps the position.
     pub(super) fn list(&mut self, file: i32) -> Result<Outcome> {
         let [_, to, most, ..] = self.arguments;
         let most = (most as u32 as usize).min(LISTING_BYTES);
@@ -230,7 +232,7 @@ impl Call<'_> {
             self.root.tree.entries(folder, at, (most / LEAST_BYTES).max(1)).map_err(errno)
         };
         let folder = self.path_of_open(file)?.filter(is_in_tree);
-        let Some(entries) = folder.as_deref().map(entries).transpose()?.flatten() else {
+        let Some(entries) = folder.as_deref().map(entries).transpose()? else {
             return Ok(Outcome::Passed(Sequel::Nothing));
         };
         let mut bytes = Vec::new();

@@ -1,5 +1,6 @@
 //! Call that the filter has stopped. Its paths are replaced by places, or the tracer [answers] it.
 
+mod account;
 mod answers;
 mod paths;
 mod programs;
@@ -13,13 +14,16 @@ use std::rc::Rc;
 
 use rustix::io::{Errno, Result};
 
-use self::paths::{Entry, Resolved, errno};
+use self::paths::{Entry, Resolved};
+use super::super::deeds::{self, Attempt, Deeds};
+use super::super::files::errno;
 use super::buffer::Ranges;
-use super::calls::{Follow, Form, Named, Use, form_of, uses_of_rename};
+use super::calls::{Follow, Form, Named, form_of, impossible, needs_of_rename};
 use super::loading::{Image, Start};
 use super::tracee::Tracee;
-use crate::viewing::{Need, TracedRoot};
+use crate::viewing::{Deed, Need, TracedRoot};
 
+pub(super) use self::account::OF_ACCOUNT;
 pub(super) use self::sockets::Addresses;
 
 /// Call that waits for the tracer.
@@ -34,8 +38,7 @@ pub(super) struct Call<'a> {
     pub(super) arguments: [u64; 6],
     /// Starts of the ranges of the buffer that they need.
     pub(super) taken: Vec<u64>,
-    /// True if the tree has a stand-in for this call, which no other call may meet.
-    pub(super) has_stand_in: bool,
+    pub(super) deeds: &'a Deeds,
 }
 
 /// Fate of a call.
@@ -64,6 +67,39 @@ const PASSED: Result<Outcome> = Ok(Outcome::Passed(Sequel::Nothing));
 impl Call<'_> {
     /// Decides on the call with a number.
     pub(super) fn serve(&mut self, number: i64) -> Result<Outcome> {
+        if self.deed(number).is_some_and(|deed| !self.root.tree.witness(deed)) {
+            return Err(Errno::IO);
+        } else if let Some(answer) = self.of_account(number) {
+            return answer.map(Outcome::Answered);
+        }
+        let arguments = self.arguments;
+        loop {
+            match self.translate_call(number) {
+                // The tree does not say so for ever.
+                Err(Errno::STALE) => self.arguments = arguments,
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Returns the deed that the call with a number is, if it is one.
+    fn deed(&self, number: i64) -> Option<Deed> {
+        let refused = || Some(deeds::refusal(number, self.arguments)?.0);
+        if let Some(name) = impossible(number).or_else(refused) {
+            return Some(Deed::Refused(name.to_owned()));
+        }
+        let read = &|address, len| {
+            let mut bytes = vec![0; len];
+            self.tracee.read(address, &mut bytes).ok().map(|()| bytes)
+        };
+        let thread = self.tracee.0.cast_unsigned();
+        Some(match self.deeds.of(&Attempt { thread, number, arguments: self.arguments, read })? {
+            Deed::Lock(place, lock) => Deed::Lock(self.root.seen_as(place.into()).into(), lock),
+            deed => deed,
+        })
+    }
+
+    fn translate_call(&mut self, number: i64) -> Result<Outcome> {
         let Some(form) = form_of(number) else {
             // A program that hides its memory from other processes could name no path any more.
             return if number == libc::SYS_prctl { Ok(Outcome::Answered(0)) } else { PASSED };
@@ -71,19 +107,21 @@ impl Call<'_> {
         let [file, second, ..] = self.arguments;
         let file = file as i32;
         match form {
-            Form::Path(named, how) => self.translate(named, how).and(PASSED),
+            Form::Path(named, need) => self.translate(named, need).and(PASSED),
+            Form::Disk(named) => self.translate_to_disk(named).and(PASSED),
+            Form::SetAttribute(named) => self.set_attribute(named).and(PASSED),
             Form::Link(old, new) => {
-                self.translate(old, Use::Change)?;
-                self.translate(new, Use::Create).and(PASSED)
+                self.translate(old, Need::Attributes)?;
+                self.translate(new, Need::Create).and(PASSED)
             }
             Form::Rename(old, new, has_flags) => {
                 let flags = if has_flags { self.arguments[new.at + 1] as u32 } else { 0 };
-                let [of_old, of_new] = uses_of_rename(flags);
+                let [of_old, of_new] = needs_of_rename(flags);
                 self.translate(old, of_old)?;
                 self.translate(new, of_new).and(PASSED)
             }
             Form::Open(named) => self.open(named).and(PASSED),
-            Form::ChangeOpen => self.provide(&self.resolve_open(file)?, Use::Change).and(PASSED),
+            Form::ChangeOpen(need) => self.provide(&self.resolve_open(file)?, need).and(PASSED),
             Form::Exec(named) => Ok(Outcome::Passed(Sequel::Start(self.exec(named)?.into()))),
             Form::Stat(named) => self.stat(named),
             Form::StatOpen => self.stat_open(file, second),
@@ -92,7 +130,7 @@ impl Call<'_> {
             Form::ReadLink(named) => self.read_link(named),
             Form::List => self.list(file),
             Form::WorkingFolder => self.working_folder(),
-            Form::Address(at, how) => self.translate_address(at, how).and(PASSED),
+            Form::Address(at, need) => self.translate_address(at, need).and(PASSED),
             Form::Message => self.translate_message().and(PASSED),
             Form::Messages => self.check_messages().and(PASSED),
             Form::OwnAddress => self.own_address().map(Outcome::Passed),
@@ -126,74 +164,81 @@ impl Call<'_> {
     }
 
     /// Replaces a path among the arguments by its place, which is then ready for the call.
-    fn translate(&mut self, named: Named, how: Use) -> Result<()> {
+    fn translate(&mut self, named: Named, need: Need) -> Result<()> {
         let given = self.given(named)?;
         let folder = self.folder_of(named);
-        if given.is_empty() && how == Use::Change && named.has_folder {
+        if given.is_empty() && need == Need::Attributes && named.has_folder {
             // The kernel decides if the call may go without a path.
-            return self.provide(&self.resolve_open(folder)?, how).map(drop);
+            return self.provide(&self.resolve_open(folder)?, need).map(drop);
         }
         let resolved = self.resolve(folder, &given, named.follows)?;
-        let place = self.provide(&resolved, how)?;
+        let place = self.provide(&resolved, need)?;
         self.arguments[named.at] = self.put_text(&place)?;
         Ok(())
     }
 
-    fn open(&mut self, named: Named) -> Result<()> {
-        let flags = self.arguments[named.at + 1] as i32;
-        let has = |wanted: i32| flags & wanted == wanted;
-        let writes = flags & libc::O_ACCMODE != libc::O_RDONLY;
-        let how = if has(libc::O_PATH) {
-            Use::Read
-        } else if has(libc::O_CREAT | libc::O_EXCL) {
-            Use::Create
-        } else if has(libc::O_TRUNC) {
-            Use::Replace
-        } else if writes && has(libc::O_APPEND) {
-            Use::Append
-        } else if writes || has(libc::O_CREAT) {
-            Use::Write
-        } else {
-            Use::Read
+    /// Replaces a path among the arguments by some place on the disk of its entry.
+    fn translate_to_disk(&mut self, named: Named) -> Result<()> {
+        let resolved = self.resolve(self.folder_of(named), &self.given(named)?, named.follows)?;
+        let place = match resolved.entry {
+            Entry::Missing => return Err(Errno::NOENT),
+            Entry::Original(_) => self.root.folder.clone(),
+            Entry::Local(_) => self.root.place(&resolved.path),
         };
-        let follows = if how == Use::Create { Follow::Never } else { named.follows };
+        self.arguments[named.at] = self.put_text(place.as_os_str().as_bytes())?;
+        Ok(())
+    }
+
+    /// Prepares a call that sets an extended attribute. Those of users would not come home.
+    fn set_attribute(&mut self, named: Option<Named>) -> Result<()> {
+        if self.tracee.path(self.arguments[1])?.starts_with(b"user.") {
+            self.root.tree.witness(Deed::Refused("setxattr".to_owned()));
+            return Err(Errno::IO);
+        }
+        match named {
+            Some(named) => self.translate(named, Need::Attributes),
+            None => self
+                .provide(&self.resolve_open(self.arguments[0] as i32)?, Need::Attributes)
+                .map(drop),
+        }
+    }
+
+    fn open(&mut self, named: Named) -> Result<()> {
+        let need = Need::of_opening(self.arguments[named.at + 1] as i32);
+        let follows = if need == Need::Create { Follow::Never } else { named.follows };
         let resolved = self.resolve(
             self.folder_of(named),
             &self.tracee.path(self.arguments[named.at])?,
             follows,
         )?;
-        let place = if how == Use::Read && resolved.is_list_of_mappings() {
-            self.copy_mappings(&resolved)?
-        } else {
-            self.provide(&resolved, how)?
+        let creates = self.arguments[named.at + 1] as i32 & libc::O_CREAT != 0;
+        let place = match resolved.entry {
+            Entry::Missing if !creates => return Err(Errno::NOENT),
+            _ if need == Need::Read && resolved.is_list_of_mappings() => {
+                self.copy_mappings(&resolved)?
+            }
+            _ => self.provide(&resolved, need)?,
         };
         self.arguments[named.at] = self.put_text(&place)?;
         Ok(())
     }
 
-    /// Makes an entry ready for a use, and returns the path for the kernel.
-    fn provide(&mut self, resolved: &Resolved, how: Use) -> Result<Vec<u8>> {
+    /// Makes an entry ready for a call, and returns the path for the kernel.
+    fn provide(&mut self, resolved: &Resolved, need: Need) -> Result<Vec<u8>> {
         let Resolved { path, entry, ending } = resolved;
         let is_missing = matches!(entry, Entry::Missing);
-        let need = match how {
-            Use::Create if !is_missing => return Err(Errno::EXIST),
-            Use::Disk | Use::Read | Use::Change | Use::Remove | Use::Move if is_missing => {
+        match need {
+            Need::Create if !is_missing => return Err(Errno::EXIST),
+            Need::Read | Need::Attributes | Need::Remove | Need::Move if is_missing => {
                 return Err(Errno::NOENT);
             }
-            Use::Disk if matches!(entry, Entry::Original(_)) => {
-                return Ok(self.root.folder.as_os_str().as_bytes().to_vec());
-            }
-            Use::Disk | Use::Read => Need::Read,
-            Use::Change | Use::Write => Need::Change,
-            Use::Append => Need::Append,
-            Use::Create | Use::Replace | Use::Remove => Need::Name,
-            Use::Move => Need::Whole,
-        };
+            _ => {}
+        }
         let place = match self.root.shown_place(path) {
             Some(place) if need == Need::Read || self.root.is_writable(path) => place,
             Some(_) => return Err(Errno::ROFS),
             None => {
-                self.has_stand_in |= self.root.tree.provide(path, need).map_err(errno)?;
+                self.root.tree.provide(path, need).map_err(errno)?;
                 self.root.place_in_tree(path)
             }
         };

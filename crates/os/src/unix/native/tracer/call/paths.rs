@@ -3,7 +3,6 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, Metadata};
-use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -11,6 +10,7 @@ use std::sync::Arc;
 
 use rustix::io::{Errno, Result};
 
+use super::super::super::files::errno;
 use super::super::calls::Follow;
 use super::super::tracee::Tracee;
 use super::Call;
@@ -40,11 +40,6 @@ pub(super) struct Resolved {
     pub(super) entry: Entry,
     /// Last bytes of the given path that matter to the kernel, if it ends in a slash or a dot.
     pub(super) ending: &'static str,
-}
-
-pub(super) fn errno(error: io::Error) -> Errno {
-    let is_refusal = error.kind() == io::ErrorKind::PermissionDenied;
-    Errno::from_io_error(&error).unwrap_or(if is_refusal { Errno::ACCESS } else { Errno::IO })
 }
 
 /// Returns the rest of a path that is `folder` or lies in it. The rest is empty, or begins with a slash.

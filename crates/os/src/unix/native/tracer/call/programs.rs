@@ -9,11 +9,12 @@ use std::path::PathBuf;
 use rustix::fs::{Access, access};
 use rustix::io::{Errno, Result};
 
-use super::super::calls::{Follow, Named, Use};
+use super::super::calls::{Follow, Named};
 use super::super::loading::{Executable, Loaded, Start};
-use super::Call;
-use super::paths::{Entry, Resolved, errno};
+use super::paths::{Entry, Resolved};
+use super::{Call, errno};
 use crate::attributes::Form;
+use crate::viewing::{Deed, Need};
 
 /// Number of the first bytes of a script that the kernel reads.
 const HEAD_BYTES: u64 = 256;
@@ -50,7 +51,7 @@ impl Call<'_> {
             Some(Form::Link) => return Err(Errno::LOOP),
             _ => return Err(Errno::ACCESS),
         }
-        self.provide(&resolved, Use::Read)?;
+        self.provide(&resolved, Need::Read)?;
         let mut place = self.root.place(&resolved.path);
         access(&place, Access::EXEC_OK)?;
         if resolved.process().is_some() {
@@ -102,7 +103,13 @@ impl Call<'_> {
         if scripts > 0 {
             self.replace_first_argument(named.at + 1, &words)?;
         }
-        let executable = Executable::read(&program.file)?;
+        let executable = Executable::read(&program.file).inspect_err(|_| {
+            if program.head.starts_with(b"\x7fELF") {
+                self.root
+                    .tree
+                    .witness(Deed::Refused("execve with another kind of program".to_owned()));
+            }
+        })?;
         let mut started = program.place.clone();
         let mut loaded = None;
         if let Some(loader) = executable.loader(&program.file)? {

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use rustix::io::{Errno, Result};
 
-use super::super::calls::{Follow, Use};
+use super::super::calls::Follow;
 use super::super::tracee::Tracee;
-use super::paths::errno;
-use super::{Call, Sequel};
+use super::{Call, Sequel, errno};
+use crate::viewing::Need;
 
 /// Beginning of the address of a local socket.
 const LOCAL: [u8; 2] = (libc::AF_UNIX as libc::sa_family_t).to_ne_bytes();
@@ -88,15 +88,15 @@ impl Addresses {
 
 impl Call<'_> {
     /// Writes the address for a path into the buffer. Returns the pointer to it, and its length.
-    fn put_address(&mut self, given: Vec<u8>, how: Use) -> Result<[u64; 2]> {
+    fn put_address(&mut self, given: Vec<u8>, need: Need) -> Result<[u64; 2]> {
         let is_too_long = |path: &[u8]| address_of(path).len() > ADDRESS_BYTES;
         // A program answers a datagram at the address that the kernel has told it.
         let mut real = given.clone();
         if !self.addresses.given.contains_key(&given) {
-            let follows = if how == Use::Create { Follow::Never } else { Follow::Always };
+            let follows = if need == Need::Create { Follow::Never } else { Follow::Always };
             let resolved = self.resolve(libc::AT_FDCWD, &given, follows)?;
             let in_use = |error| if error == Errno::EXIST { Errno::ADDRINUSE } else { error };
-            real = self.provide(&resolved, how).map_err(in_use)?;
+            real = self.provide(&resolved, need).map_err(in_use)?;
         }
         if is_too_long(&real) {
             real = self.addresses.shortened(OsStr::from_bytes(&real).as_ref(), &self.root.spare)?;
@@ -105,18 +105,18 @@ impl Call<'_> {
             return Err(Errno::NAMETOOLONG);
         }
         let address = address_of(&real);
-        if how == Use::Create && real != given && self.addresses.given.len() < SOCKETS {
+        if need == Need::Create && real != given && self.addresses.given.len() < SOCKETS {
             self.addresses.given.insert(real, given);
         }
         Ok([self.put(&address)?, address.len() as u64])
     }
 
     /// Translates the address that is the argument with the index `at`.
-    pub(super) fn translate_address(&mut self, at: usize, how: Use) -> Result<()> {
+    pub(super) fn translate_address(&mut self, at: usize, need: Need) -> Result<()> {
         if let Some(given) =
             path_at(self.tracee, self.arguments[at], self.arguments[at + 1] as u32)?
         {
-            let real = self.put_address(given, how)?;
+            let real = self.put_address(given, need)?;
             self.arguments[at..at + 2].copy_from_slice(&real);
         }
         Ok(())
@@ -125,7 +125,7 @@ impl Call<'_> {
     /// Translates the address of the message of `sendmsg`.
     pub(super) fn translate_message(&mut self) -> Result<()> {
         if let (mut header, Some(given)) = header_at(self.tracee, self.arguments[1])? {
-            let real = self.put_address(given, Use::Read)?.map(u64::to_ne_bytes).concat();
+            let real = self.put_address(given, Need::Read)?.map(u64::to_ne_bytes).concat();
             header[..real.len()].copy_from_slice(&real);
             self.arguments[1] = self.put(&header)?;
         }

@@ -21,3 +21,10 @@ pub fn listed(mut paths: impl Iterator<Item = String>) -> String {
     let named: Vec<String> = paths.by_ref().take(NAMED).collect();
     named.join(", ") + if paths.next().is_some() { " and more" } else { "" }
 }
+
+/// Returns a path for a message, as a word that the user can paste into a shell.
+pub fn shell_word(path: &Path) -> String {
+    let word = printable_line(&path.to_string_lossy());
+    let is_plain = |char: char| char.is_alphanumeric() || "/._-+,:@%".contains(char);
+    if word.chars().all(is_plain) { word } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}

@@ -1,0 +1,146 @@
+//! Chunks of one job, or one step, that ask for the files of a run: who may ask, and what each chunk has done so far.
+
+use std::collections::{HashMap, HashSet};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use essaim_base::locking::Locking;
+use essaim_jobs::{ChunkIndex, ChunkSet, JobId, NodeId};
+use essaim_os::native::Act;
+use essaim_view::reason::Reason;
+use essaim_view::source::Source;
+use essaim_view::wire::{Answer, Fact, Facts, Question, Refusal};
+
+use super::habits::Habits;
+use super::{ServedRun, Views};
+
+/// Facts about a job that decide what becomes of a chunk for which essaim cannot vouch.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Recourse {
+    /// True if this machine runs the job's chunks.
+    pub can_run_here: bool,
+    /// True if the user lets a chunk run again, whatever it has done.
+    pub may_repeat: bool,
+}
+
+/// State of the chunks.
+#[derive(Debug, Default)]
+pub(super) struct Fates {
+    /// Peers that are known to have got one.
+    holders: HashSet<NodeId>,
+    /// Times at which the latest runs on other machines have begun.
+    pub(super) began: HashMap<ChunkIndex, Instant>,
+    /// Chunks that have connected to another machine.
+    pub(super) connected: ChunkSet,
+    /// Chunks whose outputs are on their way, each with the number of these.
+    pub(super) arriving: HashMap<ChunkIndex, u32>,
+    pub(super) committed: ChunkSet,
+}
+
+/// Chunks of a job, or one step.
+#[derive(Debug)]
+pub struct Audience {
+    pub(super) views: Arc<Views>,
+    pub(super) run: Arc<ServedRun>,
+    pub(super) job: JobId,
+    pub(super) step: Option<ChunkIndex>,
+    pub(super) recourse: Recourse,
+    pub(super) fates: Mutex<Fates>,
+}
+
+impl Audience {
+    /// Returns the source of the run's files. Blocks.
+    pub(super) fn source(&self) -> Result<Arc<Source>, Refusal> {
+        self.views.source_of(&self.run).ok_or(Refusal::NoRun)
+    }
+
+    pub(super) fn with_habits<T>(&self, source: &Source, act: impl FnOnce(&mut Habits) -> T) -> T {
+        let command = source.command();
+        act(self.views.habits.locked().entry(command).or_default())
+    }
+
+    /// True if a peer may ask. `holds` says if it has got one of the chunks.
+    pub(super) fn admits(&self, peer: NodeId, holds: impl FnOnce() -> bool) -> bool {
+        let is_known = self.fates.locked().holders.contains(&peer);
+        if !is_known && holds() {
+            self.fates.locked().holders.insert(peer);
+            return true;
+        }
+        is_known
+    }
+
+    /// Checks that a further run of a chunk may begin.
+    fn may_begin(&self, chunk: ChunkIndex) -> Result<(), Refusal> {
+        let fates = self.fates.locked();
+        if fates.committed.contains(chunk) {
+            Err(Refusal::NoRun)
+        } else if fates.arriving.contains_key(&chunk) {
+            Err(Refusal::Later)
+        } else if fates.connected.contains(chunk) && !self.recourse.may_repeat {
+            Err(Refusal::Dropped(Reason::Repeated))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Answers a question of a chunk on this machine. Blocks.
+    pub fn answer_own(&self, chunk: ChunkIndex, question: &Question) -> Answer {
+        match question {
+            Question::Run => return Ok(Facts(vec![Fact::Run(self.run.id)])),
+            Question::Enter(..) => self.may_begin(chunk)?,
+            _ => return Ok(Facts::default()),
+        }
+        let source = self.source()?;
+        let is_observed = self
+            .with_habits(&source, |habits| habits.on_beginning((self.job, chunk)))
+            || source.takes_lesson();
+        Ok(Facts(
+            source
+                .for_this_machine()
+                .into_iter()
+                .chain(is_observed.then_some(Fact::Observed))
+                .collect(),
+        ))
+    }
+
+    /// Learns from a use that a chunk on this machine makes of a path. Blocks.
+    pub fn observe(&self, path: &Path, act: Act) {
+        self.source().iter().for_each(|source| source.learn(path, act));
+    }
+
+    /// Answers a question of a chunk on another machine. Blocks.
+    pub(super) fn answer_peer(&self, chunk: ChunkIndex, question: &Question) -> Answer {
+        if *question == Question::Run {
+            return Ok(Facts(vec![Fact::Run(self.run.id)]));
+        }
+        let source = self.source()?;
+        match question {
+            Question::Connect => self.fates.locked().connected.add(chunk),
+            Question::Enter(..) => {
+                self.may_begin(chunk)?;
+                if self.recourse.can_run_here {
+                    let obstacle = self.with_habits(&source, |habits| habits.obstacle());
+                    let lesson = || source.takes_lesson().then_some(Reason::Learning);
+                    obstacle
+                        .or_else(lesson)
+                        .map_or(Ok(()), |reason| Err(Refusal::Dropped(reason)))?;
+                }
+                self.fates.locked().began.insert(chunk, Instant::now());
+            }
+            _ => {}
+        }
+        let may_be_learned = || {
+            let (Question::Look(path) | Question::List(path) | Question::Read(path, _)) = question
+            else {
+                return false;
+            };
+            self.with_habits(&source, |habits| habits.is_learning())
+                && source.may_learn(&Reason::Missed(path.clone()))
+        };
+        match source.answer(question) {
+            Err(Refusal::Withheld) if may_be_learned() => Err(Refusal::Later),
+            answer => answer,
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Runs of this node's user with `--as-here`. Workers ask about their files, and the node settles their outputs.
+
+mod audience;
+mod habits;
+pub mod receipts;
+mod returned;
+mod settling;
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use essaim_base::blob::Blob;
+use essaim_base::locking::Locking;
+use essaim_jobs::{BlobId, BlobRef, ChunkIndex, JobId, NodeId, decode, encode};
+use essaim_store::Blobs;
+use essaim_view::source::{Lender, Memory, Source};
+use essaim_view::wire::{ANSWER_BYTES, Answer, INQUIRY_BYTES, Inquiry, Refusal};
+
+use self::habits::Habits;
+
+pub use self::audience::{Audience, Recourse};
+pub use self::returned::Returned;
+pub(crate) use self::returned::copy;
+pub use self::settling::{Settled, Settling};
+
+/// Job, and one of its chunks if that is a step.
+type Key = (JobId, Option<ChunkIndex>);
+
+/// Runs of this node's user that have not ended.
+#[derive(Debug)]
+pub struct Views {
+    home: PathBuf,
+    blobs: Arc<Blobs>,
+    memory: Arc<Memory>,
+    audiences: Mutex<HashMap<Key, Arc<Audience>>>,
+    /// Each run, with the number of its audiences.
+    runs: Mutex<HashMap<BlobId, (Arc<ServedRun>, usize)>>,
+    /// Habits of the commands, by their [keys](Source::command).
+    habits: Mutex<HashMap<BlobId, Habits>>,
+}
+
+#[derive(Debug)]
+struct ServedRun {
+    id: BlobId,
+    /// First job of the run.
+    job: JobId,
+    /// True if the run consists of steps, each of which sees the files as they are at its start.
+    has_steps: bool,
+    can_run_here: bool,
+    /// Source of the run's files, once a worker has asked, unless its journal is lost.
+    source: OnceLock<Option<Arc<Source>>>,
+}
+
+/// Proof that workers may ask about a run. Dropping it ends that.
+#[derive(Debug)]
+pub struct Served(pub Arc<Audience>);
+
+impl Drop for Served {
+    fn drop(&mut self) {
+        let Audience { views, run, job, step, .. } = &*self.0;
+        views.audiences.locked().remove(&(*job, *step));
+        if let Some(Some(source)) = run.source.get() {
+            let is_gone = |(other, chunk): &(JobId, ChunkIndex)| {
+                other == job && step.is_none_or(|step| step == *chunk)
+            };
+            self.0.with_habits(source, |habits| habits.forget(is_gone));
+        }
+        let mut runs = views.runs.locked();
+        runs.entry(run.id).and_modify(|(_, count)| *count -= 1);
+        runs.retain(|_, (_, count)| *count > 0);
+        if runs.is_empty() {
+            views.blobs.stop_lending();
+        }
+    }
+}
+
+impl Audience {
+    fn is_served(&self) -> bool {
+        self.views.audiences.locked().contains_key(&(self.job, self.step))
+    }
+}
+
+struct Shelf(Arc<Blobs>);
+
+impl Lender for Shelf {
+    fn name(&self, file: &Arc<File>, len: u64) -> io::Result<BlobRef> {
+        self.0.hashes().for_steps().name(&Blob::File { file: Arc::clone(file), offset: 0, len })
+    }
+
+    fn lend(&self, name: BlobRef, file: Arc<File>) {
+        self.0.lend(name, file);
+    }
+}
+
+impl Views {
+    pub fn new(home: PathBuf, blobs: Arc<Blobs>) -> Arc<Views> {
+        let memory = Arc::default();
+        Arc::new(Views {
+            home,
+            blobs,
+            memory,
+            audiences: Mutex::default(),
+            runs: Mutex::default(),
+            habits: Mutex::default(),
+        })
+    }
+
+    /// Lets workers ask about the run `id`, to which a job belongs, or one of its steps.
+    pub fn serve(
+        self: &Arc<Views>,
+        id: BlobId,
+        job: JobId,
+        step: Option<ChunkIndex>,
+        recourse: Recourse,
+    ) -> Served {
+        let Recourse { can_run_here, .. } = recourse;
+        let new = || {
+            (
+                Arc::new(ServedRun {
+                    id,
+                    job,
+                    has_steps: step.is_some(),
+                    can_run_here,
+                    source: OnceLock::new(),
+                }),
+                0,
+            )
+        };
+        let mut runs = self.runs.locked();
+        let (run, count) = runs.entry(id).or_insert_with(new);
+        *count += 1;
+        let audience = Audience {
+            views: Arc::clone(self),
+            run: Arc::clone(run),
+            job,
+            step,
+            recourse,
+            fates: Mutex::default(),
+        };
+        Served(Arc::clone(
+            self.audiences.locked().entry((job, step)).insert_entry(Arc::new(audience)).get(),
+        ))
+    }
+
+    /// Returns the home folder of the node.
+    pub fn home(&self) -> &std::path::Path {
+        &self.home
+    }
+
+    /// Returns the audience to which a chunk belongs.
+    pub fn audience(&self, job: JobId, chunk: ChunkIndex) -> Option<Arc<Audience>> {
+        let all = self.audiences.locked();
+        all.get(&(job, Some(chunk))).or_else(|| all.get(&(job, None))).cloned()
+    }
+
+    /// Returns the source of the files of the run `id`. Blocks.
+    pub fn source(&self, id: BlobId) -> Option<Arc<Source>> {
+        let run = Arc::clone(&self.runs.locked().get(&id)?.0);
+        self.source_of(&run)
+    }
+
+    fn source_of(&self, run: &ServedRun) -> Option<Arc<Source>> {
+        let shelf = || Arc::new(Shelf(Arc::clone(&self.blobs)));
+        let open = || {
+            let source = Source::open(
+                &self.home,
+                run.id,
+                run.job,
+                run.can_run_here,
+                Arc::clone(&self.memory),
+                shelf(),
+            )?;
+            Some(Arc::new(if run.has_steps { source } else { source.keeping_versions(run.id) }))
+        };
+        run.source.get_or_init(open).clone()
+    }
+
+    /// Answers the encoded question of a peer. `holds` says if that has got a step, or else any chunk of a job. Blocks.
+    pub fn answer_peer(
+        &self,
+        peer: NodeId,
+        inquiry: &[u8],
+        holds: impl FnOnce(JobId, Option<ChunkIndex>) -> bool,
+    ) -> Vec<u8> {
+        let answer = || {
+            let Inquiry { job, chunk, question } =
+                decode(inquiry, INQUIRY_BYTES).map_err(|_| Refusal::NoRun)?;
+            let audience = self.audience(job, chunk).ok_or(Refusal::NoRun)?;
+            // The news that the peer has taken a chunk from another one may be on its way.
+            if audience.admits(peer, || holds(job, audience.step)) {
+                audience.answer_peer(chunk, &question)
+            } else {
+                Err(Refusal::Later)
+            }
+        };
+        let answer = encode(&answer());
+        if answer.len() <= ANSWER_BYTES { answer } else { encode(&Answer::Err(Refusal::TooMany)) }
+    }
+}

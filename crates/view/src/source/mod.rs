@@ -1,0 +1,350 @@
+//! Source of a run's files on the author's node. A worker asks by path, and may be hostile.
+
+mod reply;
+
+use std::collections::{HashMap, HashSet};
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf, absolute};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::SystemTime;
+
+use essaim_jobs::{BlobId, BlobRef, Diagnostic, JobId, bounds, encode};
+use essaim_os::file::{Attributes, Form, Moment, identity_of, plain_account};
+use essaim_os::native::Act;
+
+use self::reply::{Reply, is_installed};
+pub use crate::ahead::Memory;
+use crate::homecoming::{Cause, Homecoming};
+use crate::journal::{JournaledRun, Record};
+use crate::lessons::{self, ForeignLinks};
+use crate::log::Log;
+use crate::places::Trail;
+use crate::reason::Reason;
+use crate::scope::{Access, Judge};
+use crate::secrets::START_BYTES;
+use crate::seen::Seen;
+use crate::wire::{
+    Answer, ENTRIES, Fact, Facts, Ground, Question, RawPath, Refusal, Terms, Uses, VARIABLES,
+};
+use crate::{locked, places};
+
+/// Store through which a node gives long files to its peers.
+pub trait Lender: Send + Sync {
+    /// Returns the name of the content of a file with `len` bytes.
+    fn name(&self, file: &Arc<File>, len: u64) -> io::Result<BlobRef>;
+    /// Serves a file as the blob `name` for a while, unless it changes.
+    fn lend(&self, name: BlobRef, file: Arc<File>);
+}
+
+/// Source of the files of one run.
+pub struct Source {
+    /// Home folder of the node.
+    home: PathBuf,
+    run: RwLock<JournaledRun>,
+    /// Number of the disk of the working folder.
+    disk: u64,
+    /// Present [era](Terms::era).
+    era: AtomicU64,
+    /// True if this machine can run the chunks that are dropped.
+    can_run_here: bool,
+    /// Attributes with which each file was first given.
+    given: Mutex<HashMap<PathBuf, Attributes>>,
+    given_log: Log<RawPath>,
+    /// Copy of `given` on the disk, if the run is to get the same files after an interruption.
+    versions: Option<Log<Version>>,
+    seen: Mutex<Seen>,
+    /// Links of workers, and the temporary entries that observed commands have made.
+    learning: Mutex<(ForeignLinks, HashSet<PathBuf>)>,
+    memory: Arc<Memory>,
+    lender: Arc<dyn Lender>,
+}
+
+impl std::fmt::Debug for Source {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Source")
+    }
+}
+
+/// File or link, with the attributes with which a run has got it.
+type Version = (RawPath, Attributes);
+
+fn versions(home: &Path, run: BlobId) -> Log<Version> {
+    Log::named(home, &format!("{run}.versions"))
+}
+
+/// Lets the run `id` count as having got its script, which is the first text file among the `words` of its command. Nothing
+/// notes what a chunk reads on the author's machine.
+///
+/// # Errors
+/// Returns an error if the home cannot be written.
+pub fn note_script(home: &Path, id: BlobId, words: &[String]) -> io::Result<()> {
+    let is_text = |path: &&String| {
+        let mut head = Vec::new();
+        let read = |file: File| file.take(START_BYTES as u64).read_to_end(&mut head);
+        Path::new(path).is_file() && File::open(path).and_then(read).is_ok() && !head.contains(&0)
+    };
+    let trail = words.iter().find(is_text).and_then(|word| Trail::of(&absolute(word).ok()?));
+    let paths = trail.into_iter().flat_map(|trail| trail.passed.into_iter().chain([trail.end]));
+    let version = |path: PathBuf| Some(((&path).into(), Attributes::at(&path)?));
+    let is_file_or_link = |(_, found): &Version| found.form != Form::Folder;
+    versions(home, id).append(&Vec::from_iter(paths.filter_map(version).filter(is_file_or_link)))
+}
+
+/// Returns a file that a job of the run `id` has got, and that has changed since, other than by the job's own chunks.
+/// Further chunks would get another version.
+pub fn first_edit(home: &Path, id: BlobId) -> Option<PathBuf> {
+    let returned = JournaledRun::open(home, id)?.returned;
+    // A missing file has no other version, and a chunk may have removed it.
+    let is_edited = |(path, then): &Version| {
+        !returned.contains(&**path) && Attributes::at(path).is_some_and(|now| now != *then)
+    };
+    versions(home, id).news().into_iter().find(is_edited).map(|(path, _)| path.into())
+}
+
+/// Returns the name of a group, if this machine's list has it.
+fn name_of_group(number: u32) -> Option<String> {
+    let groups = fs::read_to_string("/etc/group").ok()?;
+    let number = number.to_string();
+    let line = groups.lines().find(|line| line.split(':').nth(2) == Some(&number))?;
+    line.split(':').next().filter(|name| name.len() <= bounds::NAME_BYTES).map(str::to_owned)
+}
+
+impl Source {
+    /// Opens the source of the run `id`, to which a job belongs. Returns `None` if the run has no journal.
+    pub fn open(
+        home: &Path,
+        id: BlobId,
+        job: JobId,
+        can_run_here: bool,
+        memory: Arc<Memory>,
+        lender: Arc<dyn Lender>,
+    ) -> Option<Source> {
+        let run = JournaledRun::open(home, id)?.with_lessons(home);
+        Some(Source {
+            home: home.to_owned(),
+            disk: run.setting.folder.metadata().map_or(0, |about| identity_of(&about).disk),
+            run: RwLock::new(run),
+            era: Moment::from(SystemTime::now()).0.cast_unsigned().into(),
+            can_run_here,
+            given: Mutex::default(),
+            given_log: Log::given(home, job),
+            versions: None,
+            seen: Mutex::default(),
+            learning: Mutex::new((ForeignLinks::of(home), HashSet::new())),
+            memory,
+            lender,
+        })
+    }
+
+    /// Lets the versions of the files that the run `id` gets outlast this process, for [`first_edit`].
+    #[must_use]
+    pub fn keeping_versions(self, id: BlobId) -> Source {
+        let mut log = versions(&self.home, id);
+        let given = log.news().into_iter().map(|(path, then)| (path.into(), then)).collect();
+        Source { given: Mutex::new(given), versions: Some(log), ..self }
+    }
+
+    /// Answers a question of a worker.
+    pub fn answer(&self, question: &Question) -> Answer {
+        if matches!(question, Question::Enter(..)) {
+            self.run_mut().refresh();
+        }
+        self.reply(|reply| {
+            let again = |reply: &mut Reply<'_>, Uses(all): &Uses| {
+                all.iter().for_each(|(path, how)| reply.add_unasked(path, *how));
+            };
+            match question {
+                Question::Enter(era, uses) => {
+                    if *era != Some(self.era.load(Ordering::Relaxed)) {
+                        reply.add_ground();
+                        reply.add_ahead();
+                    }
+                    again(reply, uses);
+                }
+                Question::Again(uses) => again(reply, uses),
+                Question::Look(path) => reply.look(path)?,
+                Question::List(folder) => reply.list(folder, ENTRIES)?,
+                Question::Read(file, attributes) => {
+                    reply.read(file, *attributes)?;
+                    reply.add_neighbours(file, *attributes);
+                }
+                Question::Used(trace) => reply.remember(&trace.0),
+                // The node answers these itself.
+                Question::Run | Question::Connect => {}
+            }
+            Ok(Facts(std::mem::take(&mut reply.facts)))
+        })
+    }
+
+    fn ground(&self, run: &JournaledRun) -> Ground {
+        let judge = Judge::new(&run.scope);
+        let is_steady = |folder: &&Path| {
+            judge.supposed(folder, Form::Folder) != Access::Own || is_installed(folder)
+        };
+        let steady = run
+            .scope
+            .software()
+            .filter(is_steady)
+            .chain(places::with_software().map(|folder| -> &Path { folder }));
+        let account = plain_account();
+        let terms = Terms {
+            era: self.era.load(Ordering::Relaxed),
+            steady: steady.take(VARIABLES).map(Into::into).collect(),
+            account,
+            group: (&account.and_then(|(_, group)| name_of_group(group)).unwrap_or_default())
+                .into(),
+            can_run_here: self.can_run_here,
+        };
+        Ground { setting: run.setting.clone(), terms }
+    }
+
+    /// Returns the facts for a chunk on this machine. That gets all variables, and needs nothing ahead.
+    pub fn for_this_machine(&self) -> Vec<Fact> {
+        let run = self.run();
+        let mut setting = run.setting.clone();
+        let room = VARIABLES.saturating_sub(setting.variables.len());
+        setting.variables.extend(run.secrets.iter().chain(&run.local).take(room).cloned());
+        vec![Fact::Setting(Box::new(setting)), Fact::Terms(Box::default())]
+    }
+
+    /// Returns a key that the runs of one command in one project share.
+    pub fn command(&self) -> BlobId {
+        let run = self.run();
+        BlobId::of(&encode(&(run.kind, &run.setting.own)))
+    }
+
+    /// Returns the words for a reason.
+    pub fn explain(&self, reason: &Reason) -> Diagnostic {
+        reason.explain(&self.run().setting.folder)
+    }
+
+    /// Makes the changes of a chunk. Blocks.
+    ///
+    /// # Errors
+    /// Returns the reason why they are not made.
+    pub fn commit(&self, homecoming: &Homecoming<'_>) -> Result<(), Cause> {
+        self.run_mut().refresh();
+        let run = self.run();
+        let made = homecoming.in_run(&run);
+        let ground = self.ground(&run);
+        let is_software = |path: &&Path| {
+            ground.is_steady(path) && !places::is_routine_write(path, &run.scope.home)
+        };
+        if homecoming.changes.paths().any(|path| is_software(&path)) {
+            self.era.fetch_add(1, Ordering::Relaxed);
+        }
+        made
+    }
+
+    /// Lets the project have a path that a command has used on this machine. Blocks.
+    pub fn learn(&self, path: &Path, act: Act) {
+        let grants = |run: &JournaledRun| {
+            let (foreign, made) = &mut *locked(&self.learning);
+            lessons::of_use(&run.scope, foreign, made, path, act)
+        };
+        if grants(&self.run()).is_empty() {
+            return;
+        }
+        // Another command may have learned the same.
+        let mut run = self.run_mut();
+        run.refresh();
+        run.lessons.iter().for_each(|lessons| lessons.add(grants(&run)));
+        run.refresh();
+    }
+
+    /// True if a run on this machine can show essaim how to avoid a reason.
+    pub fn may_learn(&self, reason: &Reason) -> bool {
+        let scope = &self.run().scope;
+        match reason {
+            Reason::Missed(path) | Reason::Wrote(path) => {
+                let is_plain_entry =
+                    Attributes::at(path).is_some() || path.symlink_metadata().is_err();
+                is_plain_entry && !scope.is_secret(path) && !scope.is_in_project(path)
+            }
+            Reason::Learning => true,
+            _ => false,
+        }
+    }
+
+    /// True if a further chunk could be dropped for the same reason, after all that essaim has learned. Blocks.
+    pub fn is_lasting(&self, reason: &Reason) -> bool {
+        self.run_mut().refresh();
+        let run = self.run();
+        let mut reply = Reply::new(self, &run);
+        match reason {
+            Reason::Missed(path) => match Attributes::at(path).map(|found| found.form) {
+                Some(Form::File) => reply.open(path).is_err(),
+                Some(Form::Folder) if places::is_wide(path, &run.scope.home) => true,
+                _ => reply.add_entry(path).is_err(),
+            },
+            Reason::Wrote(path) => !Judge::new(&run.scope).may_change(path, Form::File),
+            Reason::Learning => false,
+            _ => true,
+        }
+    }
+
+    /// Lets the next chunk of the command run on this machine, so that essaim learns. Blocks.
+    pub fn want_lesson(&self) {
+        let run = self.run();
+        run.lessons.iter().for_each(|lessons| lessons.set_wanted(run.kind, true));
+    }
+
+    /// True once after [`Source::want_lesson`], in any run of the command. Blocks.
+    pub fn takes_lesson(&self) -> bool {
+        let mut run = self.run_mut();
+        run.refresh();
+        let wanted = run.lessons.as_ref().filter(|lessons| lessons.is_wanted(run.kind));
+        wanted.inspect(|lessons| lessons.set_wanted(run.kind, false)).is_some()
+    }
+
+    /// Counts the names that the user's folders have now as known to the run. Other steps have saved their outputs there. Blocks.
+    pub fn accept_names(&self) {
+        locked(&self.seen).accept_names();
+    }
+
+    /// Returns a path that may not be any more as the run has seen it. Blocks.
+    pub fn first_change(&self) -> Option<PathBuf> {
+        let given = locked(&self.given).clone();
+        let read = given.into_iter().find(|(path, then)| Attributes::at(path) != Some(*then));
+        read.map(|(path, _)| path).or_else(|| locked(&self.seen).first_change().cloned())
+    }
+
+    fn run(&self) -> RwLockReadGuard<'_, JournaledRun> {
+        self.run.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn run_mut(&self) -> RwLockWriteGuard<'_, JournaledRun> {
+        self.run.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Works on a question. After a refusal, tries again with the latest news of the author's command, and the latest lessons.
+    fn reply<T>(&self, work: impl Fn(&mut Reply<'_>) -> Result<T, Refusal>) -> Result<T, Refusal> {
+        let attempt = || {
+            let run = self.run();
+            let mut reply = Reply::new(self, &run);
+            let result = work(&mut reply);
+            let Reply { given, links, .. } = reply;
+            if self.versions.as_ref().is_some_and(|log| log.append(&given).is_err()) {
+                given.iter().for_each(|(path, _)| _ = locked(&self.given).remove(&**path));
+                return Err(Refusal::Unreadable);
+            }
+            let files = given.into_iter().filter(|(_, found)| found.form == Form::File);
+            // On a full disk, only `essaim explain` lacks something.
+            let _ = self.given_log.append(&files.map(|(path, _)| path).collect::<Vec<_>>());
+            let of_link =
+                |link: &PathBuf| lessons::of_link(&run.scope, &mut locked(&self.learning).0, link);
+            let grants = Vec::from_iter(links.iter().flat_map(of_link));
+            drop(run);
+            if !grants.is_empty() {
+                self.run_mut().add(Record::Granted(grants)).map_err(|_| Refusal::Unreadable)?;
+            }
+            result
+        };
+        attempt().or_else(|_| {
+            self.run_mut().refresh();
+            attempt()
+        })
+    }
+}
