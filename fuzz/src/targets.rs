@@ -27,7 +27,7 @@ use essaim_net::{Advert, decoders};
 use essaim_node::wire::{ANNOUNCEMENT_BYTES, Announcement, Bundle, Collected, Direct};
 use essaim_service::control::FirstLine;
 use essaim_store::{SealedOutput, Written};
-use essaim_view::changes::Changes;
+use essaim_view::changes::{TRANSACTION_BYTES, Transaction, earlier};
 use essaim_view::places::is_plain;
 use essaim_view::wire::{ANSWER_BYTES, Answer, INQUIRY_BYTES, Inquiry, Question};
 use essaim_worker::{Engine, EngineConfig};
@@ -175,7 +175,8 @@ fn view_answer(bytes: &[u8]) {
 
 /// Fuzzes the decoder of the changes that a chunk has made to its view.
 fn view_changes(bytes: &[u8]) {
-    wire::<Changes>(bytes, archive::INDEX_BYTES);
+    wire::<Transaction>(bytes, TRANSACTION_BYTES);
+    let _ = decode::<earlier::List>(bytes, archive::INDEX_BYTES).map(|list| list.convert(0..));
 }
 
 /// Fuzzes the decoders of the questions about checkpoints and hosts, and of a host's logs.

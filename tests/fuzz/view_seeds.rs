@@ -1,10 +1,14 @@
 //! Valid messages about files on demand.
 
-use essaim_jobs::{BlobRef, ChunkIndex, JobId, encode};
-use essaim_os::file::{Attributes, Form, Moment};
-use essaim_view::changes::{Change, Changes, Left, Time};
+use essaim_jobs::{BlobRef, ChunkIndex, FailureKind, FailureNote, JobId, encode};
+use essaim_os::file::{Attributes, Form, Inode, Lock, Moment};
+use essaim_view::changes::{
+    Arrival, Changes, Edit, Extents, Manner, New, Premise, Time, Transaction,
+};
+use essaim_view::reason::{Reason, Text};
 use essaim_view::wire::{
-    Answer, Content, Fact, Facts, FolderEntry, Inquiry, Question, Refusal, Setting, Subject, Use,
+    Answer, Content, Fact, Facts, FolderEntry, Inquiry, Question, Refusal, Setting, Terms, Use,
+    Uses,
 };
 
 const FILE: Attributes = Attributes {
@@ -16,22 +20,27 @@ const FILE: Attributes = Attributes {
 };
 
 pub fn inquiries() -> Vec<Vec<u8>> {
-    let subject = Subject::Step(JobId([1; 32]), ChunkIndex(300));
+    let uses = Uses(vec![("/usr".into(), Use::List), ("/etc/a".into(), Use::Read)]);
     let questions = [
-        Question::Begin,
+        Question::Enter(Some(7), uses.clone()),
+        Question::Again(uses.clone()),
+        Question::Connect,
         Question::Run,
         Question::Look("/usr/bin/env".into()),
         Question::Look("/a/./b/../c//d".into()),
         Question::List("/".into()),
         Question::Read("/work/a".into(), FILE),
-        Question::Used(vec![("/usr".into(), Use::List), ("/etc/a".into(), Use::Read)]),
+        Question::Used(uses),
     ];
-    questions.map(|question| encode(&Inquiry { subject, question })).into()
+    questions
+        .map(|question| encode(&Inquiry { job: JobId([1; 32]), chunk: ChunkIndex(300), question }))
+        .into()
 }
 
 pub fn answers() -> Vec<Vec<u8>> {
     let link = FolderEntry {
         attributes: Attributes { form: Form::Link, ..FILE },
+        inode: Inode { number: 1 << 40, links: 2, blocks: 8 },
         target: Some("../b".into()),
     };
     let setting = Setting {
@@ -41,31 +50,62 @@ pub fn answers() -> Vec<Vec<u8>> {
     };
     let facts = [
         vec![Fact::Setting(Box::new(setting)), Fact::Entry("/a".into(), None)],
-        vec![Fact::Listing {
-            folder: "/work".into(),
-            entries: vec![("a".into(), link)],
-            is_whole: true,
-        }],
+        vec![
+            Fact::Terms(Box::new(Terms {
+                steady: vec!["/usr".into()],
+                account: Some((1_000, 100)),
+                ..Terms::default()
+            })),
+            Fact::Observed,
+        ],
+        vec![Fact::Listing { folder: "/work".into(), entries: vec![("a".into(), link)] }],
         vec![Fact::Content("/work/a".into(), FILE, Content::Inline("abc".into()))],
         vec![Fact::Content("/work/a".into(), FILE, Content::Blob(BlobRef::of(b"abc")))],
         vec![Fact::Software("/usr/bin/env".into()), Fact::Run(BlobRef::of(b"run").id)],
     ];
-    let answers =
-        facts.into_iter().map(|facts| Answer::Ok(Facts(facts))).chain([Err(Refusal::Changed)]);
+    let answers = facts
+        .into_iter()
+        .map(|facts| Answer::Ok(Facts(facts)))
+        .chain([Err(Refusal::Changed), Err(Refusal::Dropped(Reason::Repeated))]);
     answers.map(|answer| encode(&answer)).collect()
 }
 
 pub fn changes() -> Vec<Vec<u8>> {
-    let all = [
-        None,
-        Some(Left::File { mode: 0o600, time: Time::Ago(9) }),
-        Some(Left::Folder { mode: 0o755, time: Time::Set(Moment(7)) }),
-        Some(Left::Link("b".into())),
-        Some(Left::Tail { mode: 0o644 }),
+    let content = Extents { len: 9, data: vec![0..2, 4..5] };
+    let entries = [
+        New::File { content: content.clone(), mode: 0o600, time: Time::Ago(9) },
+        New::Folder { mode: 0o755, time: Time::Set(Moment(7)) },
+        New::Link { target: "b".into(), time: Time::Ago(0) },
+        New::Moved("/work/b".into()),
+        New::Twin("/work/c".into()),
     ];
-    let change = |after| Change { path: "/work/a".into(), before: Some(FILE), after };
-    all.map(|after| {
-        encode(&Changes { changes: vec![change(after)], unsent: vec!["/etc/a".into()] })
-    })
-    .into()
+    let changes = Changes {
+        edits: vec![Edit {
+            path: "/work/c".into(),
+            is_folder: false,
+            content: Some(content),
+            is_appended: true,
+            mode: Some(0o644),
+            time: None,
+        }],
+        departures: vec![("/work/b".into(), FILE)],
+        arrivals: entries
+            .map(|entry| Arrival { path: "/work/a".into(), entry, manner: Manner::Replaces })
+            .into(),
+        premises: vec![
+            ("/work/d".into(), Premise::Entry(None)),
+            ("/work".into(), Premise::Names(BlobRef::of(b"d").id)),
+        ],
+        locks: vec![("/work/lock".into(), Lock { is_of_range: true, is_exclusive: true })],
+    };
+    let failure = FailureNote::new(FailureKind::Exit, "it has failed", "");
+    let all = [
+        Transaction { changes, doubt: None, failure: Some(failure), is_long: true },
+        Transaction { doubt: Some(Reason::Missed("/data".into())), ..Transaction::default() },
+        Transaction {
+            doubt: Some(Reason::Local(Text::of("127.0.0.1:80"))),
+            ..Transaction::default()
+        },
+    ];
+    all.map(|transaction| encode(&transaction)).into()
 }

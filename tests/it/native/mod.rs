@@ -14,6 +14,7 @@ mod homecoming;
 mod hosts;
 mod imitations;
 mod jobs;
+mod judge;
 mod large;
 mod libraries;
 mod logs;

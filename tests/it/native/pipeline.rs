@@ -73,6 +73,16 @@ impl Pipeline {
         command
     }
 
+    /// Returns `essaim parallel` for the [host](super::hosts) of `-S`. This machine runs only the jobs that are dropped.
+    pub fn parallel(&self) -> Command {
+        let mut command = with_path(
+            self.world.at(&self.home(), "parallel"),
+            self.world.dir.path().join("client/bin"),
+        );
+        command.current_dir(self.path("")).args(["-S", "3/host"]);
+        command
+    }
+
     pub fn exec(&self, words: &[&str]) -> Command {
         let mut command = self.command("exec");
         command.args(["--env", &format!("SIGNS={}", self.signs.display())]).args(words);

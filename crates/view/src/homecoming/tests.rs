@@ -6,30 +6,28 @@ use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
 
-use essaim_os::file::Attributes;
 use tempfile::TempDir;
 
 use super::{Cause, Homecoming, Mark, complete_interrupted, rights};
-use crate::changes::{Change, Changes, Left, Time};
 use crate::scope::{Role, Scope};
+use crate::tests::returning::{Deed, changes_in};
 use crate::tests::state;
 
-const FILE: Option<Left> = Some(Left::File { mode: 0o644, time: Time::Ago(0) });
-const FOLDER: Option<Left> = Some(Left::Folder { mode: 0o755, time: Time::Ago(0) });
-const TAIL: Option<Left> = Some(Left::Tail { mode: 0o644 });
 /// Changes of every kind. Each file gets the text `new`.
-const CHANGES: [(&str, Option<Left>); 11] = [
-    ("edited", FILE),
-    ("file", FOLDER),
-    ("file/inner", FILE),
-    ("folder", FILE),
-    ("folder/inner", None),
-    ("log", TAIL),
-    ("moved", None),
-    ("new", FOLDER),
-    ("new/log", TAIL),
-    ("new/moved", FILE),
-    ("twin", None),
+const CHANGES: [(&str, Deed<'_>); 13] = [
+    ("edited", Deed::Edit),
+    ("file", Deed::Folder),
+    ("file/inner", Deed::File),
+    ("folder", Deed::File),
+    ("folder/inner", Deed::Remove),
+    ("log", Deed::Append),
+    ("new", Deed::Folder),
+    ("new/log", Deed::Append),
+    ("new/moved", Deed::Move("moved")),
+    ("new/twin", Deed::Twin("new/moved")),
+    ("renamed", Deed::Move("tree")),
+    ("replaced", Deed::File),
+    ("twin", Deed::Remove),
 ];
 
 /// Project with a home folder beside it.
@@ -45,25 +43,31 @@ impl Desk {
         let folder = tempfile::tempdir().unwrap();
         let [work, home] =
             ["work", "home"].map(|name| folder.path().canonicalize().unwrap().join(name));
-        fs::create_dir_all(work.join("folder")).unwrap();
-        for name in ["edited", "file", "folder/inner", "log", "moved", "receipt.draft"] {
+        ["folder", "tree"].iter().for_each(|name| fs::create_dir_all(work.join(name)).unwrap());
+        for name in [
+            "edited",
+            "file",
+            "folder/inner",
+            "log",
+            "moved",
+            "receipt.draft",
+            "replaced",
+            "tree/leaf",
+        ] {
             fs::write(work.join(name), "old").unwrap();
         }
         fs::hard_link(work.join("moved"), work.join("twin")).unwrap();
-        let change = |(name, after): (&str, _)| {
-            let path = work.join(name);
-            Change { before: Attributes::at(&path), path: (&path).into(), after }
-        };
-        let changes = &Changes { changes: CHANGES.map(change).into(), unsent: Vec::new() };
+        let changes = &changes_in(&work, &CHANGES, 3);
         let mut scope = Scope::new("/nonexistent".into());
         scope.add(((&work).into(), Role::Project));
         let [draft, receipt] = ["receipt.draft", "receipt"].map(|name| (&work.join(name)).into());
         let marks = vec![Mark::Renamed(draft, receipt)];
-        let write = &|_, mut file: &fs::File| file.write_all(b"new");
-        let homecoming = Homecoming { home: &home, changes, write, marks };
-        let (note, _, plan) = homecoming.commit(rights::allowed(&scope, changes).unwrap()).unwrap();
-        let has_as_many = plan.begin(actions);
-        note.abandon(plan);
+        let write = &|_, _, mut file: &fs::File| file.write_all(b"new");
+        let homecoming = Homecoming { home: &home, changes, write, marks, is_wanted: &|| true };
+        let (mut note, _) =
+            homecoming.commit(&scope, &rights::allowed(&scope, changes).unwrap()).unwrap();
+        let mut begun = 0..;
+        let has_as_many = note.complete(&home, true, || begun.next() < Some(actions)).is_err();
         has_as_many.then_some(Desk { _folder: folder, work, home })
     }
 
@@ -75,7 +79,7 @@ impl Desk {
     }
 }
 
-const COMPLETE: [&str; 9] = [
+const COMPLETE: [&str; 13] = [
     "edited new",
     "file ",
     "file/inner new",
@@ -83,14 +87,18 @@ const COMPLETE: [&str; 9] = [
     "log oldnew",
     "new ",
     "new/log new",
-    "new/moved new",
+    "new/moved old",
+    "new/twin old",
     "receipt old",
+    "renamed ",
+    "renamed/leaf old",
+    "replaced new",
 ];
 
 #[test]
 fn the_next_command_completes_the_changes_wherever_one_was_killed() {
     let desks: Vec<Desk> = (0..).map_while(Desk::killed_after).collect();
-    assert!(desks.len() > CHANGES.len());
+    assert!(desks.len() >= CHANGES.len());
     for desk in desks {
         assert!(!desk.work.join("receipt").exists());
         for _ in 0..2 {

@@ -51,7 +51,10 @@ impl Intents {
     pub(super) fn on_call(&mut self, path: &Path, need: Need, met: Met) {
         let is_unseen = self.looks.get(path).is_none_or(|count| *count == 1);
         let naming = match (need, met, self.namings.get(path).copied()) {
-            (Need::Remove | Need::Move, ..) => return drop(self.namings.remove(path)),
+            (Need::Remove | Need::Move, ..) => {
+                self.namings.remove(path);
+                return;
+            }
             (Need::Append, Met::Nothing, _) if is_unseen => Naming::By(Manner::Appends),
             (Need::Overwrite, Met::Nothing, _) if is_unseen => Naming::By(Manner::Overwrites),
             (Need::Replace, Met::Nothing, _) if is_unseen => Naming::By(Manner::Replaces),

@@ -19,6 +19,8 @@ use crate::changes::CHANGES;
 use crate::reason::{Reason, Text};
 use crate::relay::Trouble;
 
+type EverListed = (OsString, Option<(Form, u64)>);
+
 /// Extent to which the mirror's folder has the truth about a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Touch {
@@ -37,7 +39,7 @@ pub(super) struct State {
     touched: BTreeMap<PathBuf, Touch>,
     /// Names that a folder has ever had during the chunk, in the order of its listings. Each has the form and the number of the
     /// author's entry, if there is one.
-    listings: HashMap<PathBuf, Vec<(OsString, Option<(Form, u64)>)>>,
+    listings: HashMap<PathBuf, Vec<EverListed>>,
 }
 
 /// True if an entry has the attributes that its original has, as far as a copy can.

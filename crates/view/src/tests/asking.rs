@@ -7,7 +7,7 @@ use essaim_os::file::{Attributes, set_mode};
 use super::{Author, read};
 use crate::scope::{Access, Judge, Scope};
 use crate::source::Source;
-use crate::wire::{Fact, Question, Refusal, Use};
+use crate::wire::{Fact, Question, Refusal, Use, Uses};
 
 const USUAL: [&str; 7] = [
     "work/.git/config",
@@ -19,13 +19,14 @@ const USUAL: [&str; 7] = [
     "tools/share/table",
 ];
 
-fn beyond_usual(author: &Author, source: &Source) -> Vec<&'static str> {
+pub(super) fn beyond_usual(author: &Author, source: &Source) -> Vec<&'static str> {
     author.readable(source).into_iter().filter(|name| !USUAL.contains(name)).collect()
 }
 
 fn is_seen(source: &Source, path: &std::path::Path) -> bool {
-    let facts = source.answer(&Question::Look(path.into())).unwrap().0;
-    matches!(facts[0], Fact::Entry(_, Some(_)))
+    source
+        .answer(&Question::Look(path.into()))
+        .is_ok_and(|facts| matches!(facts.0[0], Fact::Entry(_, Some(_))))
 }
 
 #[test]
@@ -44,17 +45,24 @@ fn a_worker_gets_the_project_and_the_software_and_no_secret() {
     ] {
         assert!(!is_seen(&source, &author.path(name)), "{name}");
     }
-    let listing = source.answer(&Question::List((&author.home).into())).unwrap().0;
-    let [Fact::Listing { entries, is_whole: false, .. }] = &listing[..] else {
-        panic!("{listing:?}")
-    };
-    let mut names: Vec<_> = entries.iter().map(|(name, _)| name.0.to_str().unwrap()).collect();
-    names.sort_unstable();
-    assert_eq!(names, [".cache", "tools", "work"]);
-    assert_eq!(
-        source.answer(&Question::List((&author.path("work/deploy/.ssh")).into())),
-        Err(Refusal::Withheld)
+    for folder in ["", "Documents", "work/deploy/.ssh"] {
+        let folder = std::path::PathBuf::from_iter(author.path(folder).components());
+        assert_eq!(source.answer(&Question::List((&folder).into())), Err(Refusal::Withheld));
+    }
+    assert!(
+        is_seen(&source, &author.path("work/.env")),
+        "a secret in a served folder shows its name"
     );
+}
+
+#[test]
+fn a_link_of_the_project_leads_to_a_served_folder_once_a_chunk_has_met_it() {
+    let author = Author::new();
+    let (_, source) = author.begin(&["tool"]);
+    assert!(
+        is_seen(&source, &author.path("work/data")) && is_seen(&source, &author.path("work/keys"))
+    );
+    assert_eq!(beyond_usual(&author, &source), ["linked/table"]);
 }
 
 #[test]
@@ -65,7 +73,7 @@ fn no_spelling_and_no_link_leads_out() {
         "work/../diary.txt",
         "work/src/../../diary.txt",
         "work/keys/id_ed25519",
-        "work/data/ref.fa",
+        "work/data/table",
         "work//src/a.txt",
         "work/./src/a.txt",
     ] {
@@ -85,7 +93,6 @@ fn a_named_path_comes_with_its_siblings_and_a_secret_only_by_its_own_name() {
     let pair = ["data/ref.fa", "data/ref.fa.bwt"];
     for word in [
         "../data/ref.fa",
-        "data/ref.fa",
         "--ref=~/data/ref.fa",
         "bwa mem $HOME/data/ref.fa >x",
         "cat ../d*/r?f.fa",
@@ -112,7 +119,17 @@ fn a_named_path_comes_with_its_siblings_and_a_secret_only_by_its_own_name() {
         extra(&[], &["work/.env", "work/deploy/server.pem"]),
         ["work/.env", "work/deploy/server.pem"]
     );
-    assert_eq!(extra(&[], &[""]), ["diary.txt", "data/ref.fa", "data/ref.fa.bwt", "data/other.fa"]);
+    assert_eq!(
+        extra(&[], &[""]),
+        [
+            "diary.txt",
+            "Documents/tax.txt",
+            "linked/table",
+            "data/ref.fa",
+            "data/ref.fa.bwt",
+            "data/other.fa"
+        ]
+    );
 }
 
 #[test]
@@ -200,7 +217,7 @@ fn a_login_in_the_settings_of_git_stays_here() {
 #[test]
 fn a_million_questions_leave_little_behind() {
     let author = Author::new();
-    let (mut run, source) = author.begin(&[]);
+    let (_, source) = author.begin(&[]);
     for number in 0..200 {
         fs::write(author.path(&format!("private-{number}")), "").unwrap();
         assert!(!is_seen(&source, &author.path(&format!("private-{number}"))));
@@ -213,8 +230,8 @@ fn a_million_questions_leave_little_behind() {
     for number in 0..1_000_000 {
         assert!(!is_seen(&source, format!("/{number}").as_ref()));
     }
-    run.refresh();
-    assert_eq!((run.withheld.len(), size()), (64, before));
+    assert_eq!(size(), before);
+    assert_eq!(beyond_usual(&author, &source), [""; 0]);
 }
 
 #[test]
@@ -225,14 +242,15 @@ fn nothing_is_sent_ahead_that_could_not_be_asked_for() {
     let trace = names.iter().flat_map(|name| {
         [Use::Look, Use::List, Use::Read].map(|how| ((&author.path(name)).into(), how))
     });
-    source.answer(&Question::Used(trace.collect())).unwrap();
-    let facts = format!("{:?}", &source.answer(&Question::Begin).unwrap().0[1..]);
+    let uses = Uses(trace.collect());
+    source.answer(&Question::Used(uses.clone())).unwrap();
+    let facts = format!("{:?}", &source.answer(&Question::Enter(None, uses)).unwrap().0[2..]);
     assert!(facts.contains("table"), "{facts}");
     assert!(![".ssh", "diary", "Content"].iter().any(|word| facts.contains(word)), "{facts}");
 }
 
 #[test]
-fn a_run_gets_one_version_of_a_file() {
+fn a_chunk_gets_the_version_of_a_file_that_it_has_looked_at_or_none() {
     let author = Author::new();
     let (_, source) = author.begin(&[]);
     let path = author.path("work/src/a.txt");
@@ -240,7 +258,7 @@ fn a_run_gets_one_version_of_a_file() {
     assert_eq!(read(&source, &path).unwrap(), "work/src/a.txt");
     fs::write(&path, "edited").and_then(|()| set_mode(&path, 0o600)).unwrap();
     assert_eq!(source.answer(&Question::Read((&path).into(), told)), Err(Refusal::Changed));
-    assert_eq!(read(&source, &path), Err(Refusal::Changed), "another worker has just looked");
+    assert_eq!(read(&source, &path).unwrap(), "edited");
     fs::remove_file(&path).unwrap();
     assert_eq!(source.answer(&Question::Read((&path).into(), told)), Err(Refusal::Changed));
 }

@@ -3,7 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 mod asking;
-mod returning;
+mod learning;
+pub(crate) mod returning;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -22,7 +23,7 @@ use crate::wire::{Content, Fact, Question, Refusal};
 
 const RUN: BlobId = BlobId([7; 32]);
 /// Files of the author, from the home folder on. Each has its path as its content, unless it has another.
-const FILES: [(&str, &str); 20] = [
+const FILES: [(&str, &str); 22] = [
     ("work/.git/config", "[core]"),
     ("work/.git/hooks/pre-commit", ""),
     ("work/src/a.txt", ""),
@@ -37,6 +38,8 @@ const FILES: [(&str, &str); 20] = [
     (".cache/huggingface/token", ""),
     (".cache/huggingface/hub/model", ""),
     ("diary.txt", ""),
+    ("Documents/tax.txt", ""),
+    ("linked/table", ""),
     ("data/ref.fa", ""),
     ("data/ref.fa.bwt", ""),
     ("data/other.fa", ""),
@@ -70,7 +73,7 @@ impl Author {
             fs::write(path, if content.is_empty() { name } else { content }).unwrap();
         }
         symlink("../.ssh", home.join("work/keys")).unwrap();
-        symlink("../data", home.join("work/data")).unwrap();
+        symlink("../linked", home.join("work/data")).unwrap();
         Author { _folder: folder, home }
     }
 
@@ -96,7 +99,11 @@ impl Author {
         let home = self.path("work/node-home");
         crate::journal::Journal::of_run(&home, RUN).remove();
         let run = survey.begin(&home, RUN).unwrap();
-        (run, Source::open(&home, RUN, JobId([1; 32]), Arc::default(), Arc::new(Nothing)).unwrap())
+        (
+            run,
+            Source::open(&home, RUN, JobId([1; 32]), true, Arc::default(), Arc::new(Nothing))
+                .unwrap(),
+        )
     }
 
     fn begin(&self, words: &[&str]) -> (JournaledRun, Source) {
@@ -121,7 +128,7 @@ pub(crate) fn state(folder: &Path) -> BTreeMap<PathBuf, String> {
             all.insert(path.clone(), format!("{:?}", fs::read_link(path)));
         } else if !path.is_dir() {
             all.insert(path.clone(), fs::read_to_string(path).unwrap());
-        } else if !path.ends_with("views") && !path.ends_with("unsaved") {
+        } else if !["views", "unsaved", "learned"].iter().any(|name| path.ends_with(name)) {
             all.extend(state(&path));
             all.insert(path, String::new());
         }
