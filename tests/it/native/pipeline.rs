@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use essaim_test_support::native::{open_folder, private, worker};
-use essaim_test_support::{Process, Ran, Worker, World, process, run, with_path};
+use essaim_test_support::{Process, Ran, Worker, World, copy_env, essaim, process, run, with_path};
 use serde_json::Value;
 
 /// Author whose steps run in a folder of their own. The node that they start is killed with it.
@@ -75,12 +75,11 @@ impl Pipeline {
 
     /// Returns `essaim parallel` for the [host](super::hosts) of `-S`. This machine runs only the jobs that are dropped.
     pub fn parallel(&self) -> Command {
-        let mut command = with_path(
-            self.world.at(&self.home(), "parallel"),
-            self.world.dir.path().join("client/bin"),
-        );
-        command.current_dir(self.path("")).args(["-S", "3/host"]);
-        command
+        let mut command = Command::new(essaim());
+        copy_env(&self.world.bare("parallel"), &mut command);
+        command.args(["--no-mdns", "--listen", "127.0.0.1:0", "--home"]).arg(self.home());
+        command.args(["parallel", "-S", "3/host"]).current_dir(self.path(""));
+        with_path(command, self.world.dir.path().join("client/bin"))
     }
 
     pub fn exec(&self, words: &[&str]) -> Command {

@@ -195,10 +195,10 @@ impl Action {
             (Action::Append { draft, len }, _) => {
                 append(draft, path, *len).and_then(|()| fs::remove_file(&**draft))
             }
-            (Action::Write { draft, .. }, Some(_)) => {
+            (Action::Write { draft, .. }, _) => {
                 overwrite(draft, path).and_then(|()| fs::remove_file(&**draft))
             }
-            (Action::Put { draft, .. } | Action::Write { draft, .. }, _) => rename(draft, path),
+            (Action::Put { draft, .. }, _) => rename(draft, path),
             (Action::Park(parking), _) if parking.symlink_metadata().is_err() => {
                 rename(path, parking)
             }
@@ -207,7 +207,10 @@ impl Action {
                 if draft.symlink_metadata().is_err() && fs::hard_link(&**of, &**draft).is_err() {
                     fs::copy(&**of, &**draft)?;
                 }
-                rename(draft, path)
+                rename(draft, path)?;
+                // It stays if the path has been a name of the file already.
+                let _ = fs::remove_file(&**draft);
+                Ok(())
             }
             (Action::Remove { found }, Some(now))
                 if since == Since::Nothing || found.is_none_or(|found| is_still(found, now)) =>
@@ -237,7 +240,8 @@ impl Action {
 
 /// Gives a file the content of a draft, with its holes.
 fn overwrite(draft: &Path, path: &Path) -> io::Result<()> {
-    let (mut from, mut to) = (File::open(draft)?, File::options().write(true).open(path)?);
+    let (mut from, mut to) =
+        (File::open(draft)?, File::options().write(true).create(true).truncate(false).open(path)?);
     let len = from.metadata()?.len();
     let ranges = data_ranges(&from, len);
     // Without holes, a program that has mapped the file never finds it empty.

@@ -22,7 +22,9 @@ use std::path::{Path, PathBuf};
 use std::sync::RwLock;
 use std::time::{Duration, SystemTime};
 
-use essaim_os::file::{Attributes, Form, set_mode_of, set_modified, symlink, sync_open};
+use essaim_os::file::{
+    Attributes, Form, identity_of, set_mode_of, set_modified, symlink, sync_open,
+};
 
 use self::actions::Plan;
 use self::checks::Caches;
@@ -40,6 +42,9 @@ use crate::wire::RawPath;
 pub use self::actions::Mark;
 pub use self::rescued::Rescued;
 pub use self::unsaved::{kept, script_of};
+
+/// Length up to which the new content of a file waits in the home folder, although that is on another disk, in bytes.
+const SMALL_BYTES: u64 = 16 << 20;
 
 /// Lock that the threads of this process share while they make changes.
 static WORKING: RwLock<()> = RwLock::new(());
@@ -164,7 +169,8 @@ impl Homecoming<'_> {
         Ok((note, locks))
     }
 
-    /// Writes each new content and link into the nearest folder that exists, and stays where it is.
+    /// Writes each new content and link into the nearest folder that exists, and stays where it is. A content for an existing
+    /// file needs no place there.
     fn stage(
         &self,
         layout: &Layout<'_>,
@@ -172,7 +178,7 @@ impl Homecoming<'_> {
         note: &mut Note,
     ) -> Result<Drafts, Cause> {
         let mut latest: Option<(PathBuf, PathBuf)> = None;
-        let mut draft_for = |path: &Path| {
+        let mut draft_for = |path: &Path, note: &mut Note| {
             let parent = path.parent().unwrap_or(path);
             let folder = match latest.take() {
                 Some((same, folder)) if same == parent => folder,
@@ -191,8 +197,14 @@ impl Homecoming<'_> {
         };
         let mut drafts = Drafts { edits: Vec::new(), arrivals: Vec::new() };
         for (edit, index) in &layout.edits {
-            let write = |content| {
-                let draft = draft_for(&edit.path)?;
+            let write = |content: &Extents| {
+                // A draft beside the file would change the time of its folder, which may also be closed.
+                let draft = match content.bytes() <= Some(SMALL_BYTES)
+                    || is_on_disk_of(self.home, &edit.path)
+                {
+                    true => note.draft_in(&self.home.join(crate::log::FOLDER))?,
+                    false => draft_for(&edit.path, note)?,
+                };
                 finish(self.create(&draft, content, *index)?, content)
                     .map(|()| RawPath::from(&draft))
             };
@@ -203,7 +215,7 @@ impl Homecoming<'_> {
         for (arrival, index) in &layout.arrivals {
             let mut write = || match &arrival.entry {
                 New::File { content, mode, time } => {
-                    let draft = draft_for(&arrival.path)?;
+                    let draft = draft_for(&arrival.path, note)?;
                     let file = self.create(&draft, content, *index)?;
                     file.set_modified(moment(*time, now))?;
                     // Some disks have no permissions. A draft that is appended must be read.
@@ -214,7 +226,7 @@ impl Homecoming<'_> {
                     finish(file, content).map(|()| Some(RawPath::from(&draft)))
                 }
                 New::Link { target, time } => {
-                    let draft = draft_for(&arrival.path)?;
+                    let draft = draft_for(&arrival.path, note)?;
                     symlink(&**target, &draft)?;
                     let _ = set_modified(&draft, moment(*time, now).into());
                     ForeignLinks::of(self.home).add(&draft).map(|()| Some(RawPath::from(&draft)))
@@ -352,6 +364,11 @@ fn moment(time: Time, now: SystemTime) -> SystemTime {
         Time::Ago(nanos) => now.checked_sub(Duration::from_nanos(nanos)).unwrap_or(now),
         Time::Set(moment) => moment.into(),
     }
+}
+
+fn is_on_disk_of(one: &Path, other: &Path) -> bool {
+    let disk = |path: &Path| path.metadata().ok().map(|about| identity_of(&about).disk);
+    disk(one) == disk(other)
 }
 
 /// True if a path is a folder, and no link leads to it.

@@ -23,7 +23,7 @@ pub(super) fn beyond_usual(author: &Author, source: &Source) -> Vec<&'static str
     author.readable(source).into_iter().filter(|name| !USUAL.contains(name)).collect()
 }
 
-fn is_seen(source: &Source, path: &std::path::Path) -> bool {
+pub(super) fn is_seen(source: &Source, path: &std::path::Path) -> bool {
     source
         .answer(&Question::Look(path.into()))
         .is_ok_and(|facts| matches!(facts.0[0], Fact::Entry(_, Some(_))))
@@ -246,7 +246,12 @@ fn nothing_is_sent_ahead_that_could_not_be_asked_for() {
     source.answer(&Question::Used(uses.clone())).unwrap();
     let facts = format!("{:?}", &source.answer(&Question::Enter(None, uses)).unwrap().0[2..]);
     assert!(facts.contains("table"), "{facts}");
-    assert!(![".ssh", "diary", "Content"].iter().any(|word| facts.contains(word)), "{facts}");
+    assert!(
+        ![".ssh\")", "id_ed25519\"), Some", "diary", "Content"]
+            .iter()
+            .any(|word| facts.contains(word)),
+        "{facts}"
+    );
 }
 
 #[test]

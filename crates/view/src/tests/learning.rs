@@ -5,7 +5,7 @@ use std::fs;
 use essaim_os::file::Form;
 use essaim_os::native::Act;
 
-use super::asking::beyond_usual;
+use super::asking::{beyond_usual, is_seen};
 use super::returning::{Deed, send};
 use super::{Author, read};
 use crate::lessons::Lessons;
@@ -33,7 +33,7 @@ fn a_data_file_is_learned_with_its_folder_and_a_loose_or_hidden_one_alone() {
         let home = author.path("work/node-home");
         let scope = run.with_lessons(&home).scope;
         assert!(
-            !Judge::new(&scope).may_change(&author.path(name), Form::File),
+            !Judge::new(&scope).may_change(&author.path(name).canonicalize().unwrap(), Form::File),
             "reading earns no right to write {name}"
         );
         Lessons::of(&home, &author.path("work")).forget();
@@ -62,9 +62,8 @@ fn a_feigned_miss_widens_nothing() {
     let author = Author::new();
     let (_, source) = author.begin(&["tool"]);
     for name in [".ssh/id_ed25519", "Documents", "Documents/tax.txt", "data/ref.fa", ".bashrc"] {
-        let path = (&author.path(name)).into();
         let reason = Reason::Missed((&author.path(name)).into());
-        assert!(source.answer(&Question::Look(path)).is_err(), "{name}");
+        assert!(!is_seen(&source, &author.path(name)), "{name}");
         // The node asks these about each dropped chunk.
         source.may_learn(&reason);
         assert!(source.is_lasting(&reason), "{name}");

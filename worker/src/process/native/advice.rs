@@ -53,6 +53,11 @@ pub(super) fn of_failure(stderr: &str, job: &ProgramSpec, host: &NativeMachine) 
     })
 }
 
+/// True if a program says in `stderr` that it lacks a right.
+pub(super) fn is_denial(stderr: &str) -> bool {
+    [DENIED, "operation not permitted"].iter().any(|text| stderr.to_lowercase().contains(text))
+}
+
 /// Returns the option that would have allowed what a program complains about in `stderr`.
 pub(super) fn of_refusal(stderr: &str, job: &ProgramSpec, allowance: &Allowance) -> Option<String> {
     if allowance.is_unconfined {

@@ -95,6 +95,11 @@ impl Trial<'_> {
         if self.ground.terms.can_run_here && doubt.is_none() {
             doubt = match &code {
                 Err(Mishap::Host(failure)) => Some(Reason::Host(Text::of(failure))),
+                _ if self.ground.terms.account.is_none()
+                    && advice::is_denial(&streams.stderr.text()) =>
+                {
+                    Some(Reason::Host(Text::of("programs have not the rights of root there")))
+                }
                 _ => advice::of_refusal(
                     &streams.stderr.text(),
                     self.job,
