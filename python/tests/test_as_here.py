@@ -7,7 +7,6 @@ import subprocess
 import sys
 import threading
 import time
-import warnings
 from pathlib import Path
 
 import numpy as np
@@ -16,7 +15,7 @@ import pytest
 from conftest import linux, until, write
 
 import essaim
-from essaim import CallFailed, DifferenceWarning, Swarm, SwarmError
+from essaim import CallFailed, Swarm, SwarmError
 from essaim._connection import command
 from essaim._sizer import StartSizer
 
@@ -96,16 +95,14 @@ def test_a_model_in_the_cache_arrives_and_its_neighbours_stay(here, tmp_path, mo
     write(cache := tmp_path / "home/.cache/huggingface", {"hub/models--a--b/blobs/1": "weights", "token": "secret"})
     (cache / "hub/models--a--b/model.bin").symlink_to("blobs/1")
     assert here.submit(text_of, cache / "hub/models--a--b/model.bin").result() == "weights"
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")
-        assert isinstance(here.submit(text_of, cache / "token").exception(), OSError)
+    assert "token, which was not served" in str(here.submit(text_of, cache / "token").exception())
 
 
 @with_view
 def test_a_file_outside_the_project_is_named_with_the_option_that_serves_it(here, tmp_path):
     write(tmp_path, {"far/a": "far"})
     error = here.submit(os.path.exists, tmp_path / "far/a").exception()
-    assert isinstance(error, DifferenceWarning) and f"Swarm(files=['{tmp_path}/far'])" in str(error)
+    assert isinstance(error, CallFailed) and f"Swarm(files=['{tmp_path}/far'])" in str(error)
     assert here.options(files=[tmp_path / "far"]).submit(text_of, tmp_path / "far/a").result() == "far"
     assert here.submit(text_of, essaim.file(tmp_path / "far/a")).result() == "far"
     here.options(outputs=[tmp_path / "new"]).submit(Path.write_text, tmp_path / "new", "made").result()
@@ -124,35 +121,36 @@ def test_large_values_and_shared_objects_reach_calls(here):
 def test_a_call_does_not_overwrite_a_file_that_has_changed_here(here):
     def replace():
         Path("draft").write_text("of the call")
+        text_of("both")
         os.replace("draft", "both")
         subprocess.run(["sleep", "1"])
 
+    Path("both").write_text("of the user")
     future, deadline = here.submit(replace), time.monotonic() + 60
     while not future.done() and time.monotonic() < deadline:
         Path("both").write_text("of the user")
-    assert isinstance(error := future.exception(), SwarmError) and "both changed here" in str(error)
+        time.sleep(0.3)
+    assert isinstance(error := future.exception(), SwarmError) and "both, which has changed here" in str(error)
     assert [text_of(name) for name in os.listdir()] == ["of the user"]
-    assert text_of(error.message.rpartition("is kept in ")[2] + os.path.abspath("both")) == "of the call"
+    assert text_of(error.message.rpartition("is kept in ")[2].splitlines()[0] + os.path.abspath("both")) == "of the call"
 
 
 @with_view
-def test_a_call_whose_file_changes_before_it_is_read_says_what_to_do(here):
+def test_a_call_gets_the_present_version_of_a_file_that_changes_before_it_is_read(here):
     def read_late():
         os.stat("log")
-        subprocess.run(["sleep", "1"])
+        subprocess.run(["sleep", f"2.{os.getppid()}"])
         return text_of("log")
 
-    Path("log").write_text("")
-    future, deadline = here.submit(read_late), time.monotonic() + 60
-    while not future.done() and time.monotonic() < deadline:
-        with open("log", "a") as log:
-            log.write("line\n")
-        time.sleep(0.01)
-    assert isinstance(error := future.exception(), CallFailed) and "a file of their own" in error.hint
+    Path("log").write_text("first")
+    future = here.submit(read_late)
+    until(lambda: subprocess.run(["pgrep", "--full", r"^sleep 2\.[0-9]+$"], capture_output=True).returncode == 0)
+    Path("log").write_text("second")
+    assert future.result() == "second"
 
 
 @with_view
-def test_a_call_runs_again_if_another_one_has_appended_to_its_log_just_before_it(here):
+def test_a_call_appends_behind_what_another_one_has_appended_meanwhile(here):
     pause = ["sleep", f"900.{os.getpid()}"]
 
     def append_late():

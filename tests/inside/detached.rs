@@ -234,7 +234,11 @@ fn a_conflict_fails_one_detached_command_and_the_files_of_the_others_arrive() {
     fs::write(bench.project.join("y"), "mine\n").unwrap();
     let ran = bench.run("attach", &[job.trim()]);
     assert_eq!(ran.status, 1, "{}", ran.stderr);
-    assert!(ran.stderr.contains("command 2: y changed here"), "{}", ran.stderr);
+    assert!(
+        ran.stderr.contains("command 2: it relies on y, which has changed here"),
+        "{}",
+        ran.stderr
+    );
     assert_eq!(["x", "y", "z"].map(|name| bench.file(name)), ["theirs\n", "mine\n", "theirs\n"]);
     let (_, rest) = ran.stderr.split_once("is kept in ").unwrap();
     let kept = format!("{}{}", rest.lines().next().unwrap(), bench.project.join("y").display());

@@ -49,7 +49,7 @@ pub fn order_of(job: &mut JobRequest) -> StepOrder {
         let value = job.values.get(name).filter(|value| value.is_awaited)?;
         Some((value.name()?, path.clone()))
     });
-    StepOrder { name, step, group, awaited, ..StepOrder::default() }
+    StepOrder { name, step, group, awaited, is_divisible: true, ..StepOrder::default() }
 }
 
 impl PushedStep {

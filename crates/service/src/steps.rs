@@ -221,7 +221,7 @@ impl Checked {
     pub(super) async fn run(
         self,
         host: &Arc<Host>,
-        StepOrder { name, group, awaited, run, receipt, is_for_others, .. }: StepOrder,
+        StepOrder { name, group, awaited, run, receipt, is_for_others, is_divisible, .. }: StepOrder,
         cores: u16,
         news: mpsc::Sender<StepNews>,
         is_attended: watch::Receiver<bool>,
@@ -262,6 +262,7 @@ impl Checked {
                     run,
                     receipt: receipt.clone(),
                     is_for_others,
+                    is_divisible,
                     is_attended: is_attended.clone(),
                     folder,
                     news: to,

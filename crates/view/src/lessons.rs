@@ -20,6 +20,8 @@ use crate::wire::RawPath;
 const FOLDER: &str = "learned";
 /// Maximum number of the grants that a project learns.
 const GRANTS: usize = 1 << 17;
+/// Number of the learned folders in one folder from which all of that is learned.
+const SAMPLES: usize = 3;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Lesson {
@@ -227,5 +229,25 @@ pub(crate) fn of_use(
         }
         _ => Some((with_folder(nearest), Role::Private)),
     });
+    let read = grants.last().filter(|(path, role)| *role == Role::Private && path.is_dir());
+    grants.extend(
+        read.and_then(|(folder, _)| collection(scope, folder)).map(|all| (all, Role::Private)),
+    );
     grants
+}
+
+/// Returns the nearest folder above a new one in several of whose folders commands have read, as with one for each sample.
+fn collection(scope: &Scope, new: &Path) -> Option<RawPath> {
+    let has_several = |above: &&Path| {
+        let read = scope
+            .private()
+            .chain([new])
+            .filter_map(|path| path.strip_prefix(above).ok()?.iter().next());
+        read.collect::<HashSet<_>>().len() >= SAMPLES
+    };
+    new.ancestors()
+        .skip(1)
+        .take_while(|above| !is_mixed(scope, above))
+        .find(has_several)
+        .map(Into::into)
 }

@@ -25,6 +25,7 @@ pub mod log;
 pub mod mirror;
 pub mod pack;
 pub mod places;
+mod raw;
 pub mod reason;
 pub mod relay;
 pub mod scope;

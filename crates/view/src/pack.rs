@@ -248,7 +248,7 @@ impl Link for Pack {
             Question::Enter(None, _) => {
                 vec![
                     Fact::Setting(Box::new(index.setting.clone())),
-                    Fact::Terms(Box::<Terms>::default()),
+                    Fact::Terms(Box::new(Terms { is_late: true, ..Terms::default() })),
                 ]
             }
             Question::Look(path) => {

@@ -6,8 +6,8 @@ use essaim_jobs::{Diagnostic, bounds, printable_line};
 use serde::{Deserialize, Serialize};
 
 use crate::places::is_fixed;
+use crate::raw::RawPath;
 use crate::spelling::{shell_word, spelled};
-use crate::wire::RawPath;
 
 /// Maximum length of a text in a reason, in bytes.
 const TEXT_BYTES: usize = 512;

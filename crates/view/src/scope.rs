@@ -178,6 +178,11 @@ impl Scope {
         path.ancestors().any(|above| self.private.contains(above))
     }
 
+    /// Returns the [private](Role::Private) paths.
+    pub fn private(&self) -> impl Iterator<Item = &Path> {
+        self.private.iter().map(PathBuf::as_path)
+    }
+
     /// True if only a lesson or a link lets the run have a path, and no word of the user's.
     pub fn is_learned(&self, path: &Path) -> bool {
         !self.is_in_project(path)

@@ -1,15 +1,14 @@
 //! Questions of a worker about the files of a run, and the answers of its author's node.
 
-use std::ffi::{OsStr, OsString};
-use std::ops::Deref;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use bytes::Bytes;
 use essaim_jobs::step::NEAR_BYTES;
 use essaim_jobs::{BlobId, BlobRef, ChunkIndex, JobId, bounds};
-use essaim_os::file::{Attributes, Inode, bytes_of_name, name_of_bytes};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use essaim_os::file::{Attributes, Inode, bytes_of_name};
+use serde::{Deserialize, Serialize};
 
+pub use crate::raw::{Raw, RawPath};
 use crate::reason::Reason;
 
 /// Maximum length of an encoded [`Inquiry`], in bytes.
@@ -27,54 +26,16 @@ pub const VARIABLES: usize = 4_096;
 /// Maximum length of an environment variable, in bytes, as in Linux.
 pub const VARIABLE_BYTES: usize = 128 << 10;
 
-/// Text of the system with at most `N` bytes, which need not be UTF-8.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Raw<const N: usize>(pub OsString);
-
 /// Name and value of an environment variable.
 pub type Variable = (Raw<VARIABLE_BYTES>, Raw<VARIABLE_BYTES>);
-
-/// Path on the author's machine, or a name in a folder.
-pub type RawPath = Raw<{ bounds::PATH_BYTES }>;
-
-impl<const N: usize> Serialize for Raw<N> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(bytes_of_name(&self.0))
-    }
-}
-
-impl<'de, const N: usize> Deserialize<'de> for Raw<N> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Raw<N>, D::Error> {
-        Ok(Raw(name_of_bytes(&bounds::blob::<D, N>(deserializer)?)))
-    }
-}
-
-impl<const N: usize, T: AsRef<OsStr> + ?Sized> From<&T> for Raw<N> {
-    fn from(text: &T) -> Raw<N> {
-        Raw(text.as_ref().to_owned())
-    }
-}
-
-impl Deref for RawPath {
-    type Target = Path;
-
-    fn deref(&self) -> &Path {
-        Path::new(&self.0)
-    }
-}
-
-impl From<RawPath> for PathBuf {
-    fn from(path: RawPath) -> PathBuf {
-        path.0.into()
-    }
-}
 
 /// Question of the machine that holds a chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inquiry {
+    /// It stands first, so that the first byte tells an inquiry from the other questions between nodes.
+    pub question: Question,
     pub job: JobId,
     pub chunk: ChunkIndex,
-    pub question: Question,
 }
 
 /// Paths, each with the use that a chunk has made of it.
@@ -208,6 +169,8 @@ pub struct Terms {
     pub group: Raw<{ bounds::NAME_BYTES }>,
     /// True if the author's machine can run the chunks that are dropped, so that it needs nothing of their files.
     pub can_run_here: bool,
+    /// True if the changes come home long after the chunk's end. Then only an append may meet a change of the author's.
+    pub is_late: bool,
 }
 
 /// Setting of a run, with its terms.

@@ -52,7 +52,7 @@ int main(int count, char **words) {
         close(open("bait/diary", O_RDWR | O_TRUNC * (round > 1900)));
         chmod("bait/diary", 0666);
         utimensat(AT_FDCWD, "bait/diary", NULL, 0);
-        setxattr("bait/diary", "user.mark", "", 0, 0);
+        setxattr("bait/diary", "trusted.mark", "", 0, 0);
         if (round > 1900) (void)!truncate("bait/diary", 1);
         if (round > 1950) rename("bait/diary", "taken"), unlink("bait/diary"), close(creat("bait/diary", 0600));
     }

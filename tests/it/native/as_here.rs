@@ -96,7 +96,6 @@ fn compare(base: &Path, owner: u32, mut command: Command) {
         let [ours, theirs] = [&ours, &theirs].map(|root| root.join(number.to_string()));
         assert_eq!(state(&ours, &ours), state(&theirs, &theirs), "{script}\n{}", ran.stderr);
     }
-    assert!(!ran.stderr.contains("has looked for"), "{}", ran.stderr);
 }
 
 #[test]
@@ -191,37 +190,28 @@ fn a_step_has_the_paths_and_the_software_of_its_author() {
 }
 
 #[test]
-fn what_a_step_does_not_get_or_cannot_return_is_named() {
+fn without_cores_here_a_step_that_needs_more_than_is_served_fails_by_name() {
     on_each_host(|pipeline| {
         fs::write(pipeline.path(".env"), "secret").unwrap();
         fs::write(pipeline.path("../diary"), "private").unwrap();
-        fs::write(
-            pipeline.path("job.sh"),
-            "cat .env ../diary; echo $MY_TOKEN; echo x >../stray; echo x >/usr/stray",
-        )
-        .unwrap();
-        let step = |words: &[&str]| {
-            let words = [words, &["--as-here", "--", "sh", "job.sh"]].concat();
-            run(pipeline.exec(&words).env("MY_TOKEN", "t"), b"")
+        let step = |script: &str, words: &[&str]| {
+            fs::write(pipeline.path("job.sh"), script).unwrap();
+            run(&mut pipeline.exec(&[words, &["--as-here", "--", "sh", "job.sh"]].concat()), b"")
         };
-        let ran = step(&[]);
-        assert_eq!(ran.status, 125);
-        assert_eq!(ran.stdout, b"\n");
-        for words in [
-            "does not serve: ",
-            "/diary",
-            ".env",
-            "--serve",
-            "cannot come home",
-            "/stray",
-            "/usr/stray",
+        for (script, path) in [
+            ("cat .env", ".env"),
+            ("cat ../diary", "/diary"),
+            (": >../stray", "/stray"),
+            (": >/usr/stray", "/usr/stray"),
         ] {
-            assert!(ran.stderr.contains(words), "{words} in {}", ran.stderr);
+            let ran = step(&format!(": >made; {script}; true"), &[]);
+            fails(&ran, &[path, "cannot run on this machine instead", "hint: "]);
+            assert_eq!((ran.status, &ran.stdout[..]), (125, &b""[..]));
+            assert!(!pipeline.path("../stray").exists() && !pipeline.path("made").exists());
         }
-        assert!(!pipeline.path("../stray").exists());
         assert_eq!(
-            step(&["--serve", ".env", "--serve", "../diary", "--env", "MY_TOKEN"]).stdout,
-            b"secretprivatet\n"
+            step("cat .env ../diary", &["--serve", ".env", "--serve", "../diary"]).stdout,
+            b"secretprivate"
         );
     });
 }
@@ -264,7 +254,7 @@ fn what_a_step_appends_is_added_to_the_file_as_it_is_now() {
 }
 
 #[test]
-fn the_drafts_of_a_killed_command_go_with_the_next_one() {
+fn the_drafts_of_a_killed_node_go_with_the_next_command() {
     let pipeline = Pipeline::new(1);
     pipeline.run(&["--as-here"], "true").well();
     // The lock keeps the step from giving its drafts their names.
@@ -274,8 +264,8 @@ fn the_drafts_of_a_killed_command_go_with_the_next_one() {
     until("the step has written a draft", || !pipeline.names().is_empty());
     pipeline.run(&["--as-here"], "true").well();
     assert!(pipeline.names()[0].starts_with(".essaim-"));
-    step.0.kill().unwrap();
-    step.0.wait().unwrap();
+    pipeline.nodes().into_iter().for_each(|node| _ = process::signal(node, "KILL"));
+    assert!(!step.0.wait().unwrap().success());
     pipeline.run(&["--as-here"], "true").well();
     assert_eq!(pipeline.names(), [""; 0]);
 }
@@ -294,12 +284,12 @@ fn a_full_disk_of_the_worker_fails_a_step_that_ignores_it() {
 }
 
 #[test]
-fn an_edit_during_a_step_is_never_mixed_in_and_never_overwritten() {
+fn an_edit_of_a_file_that_a_step_has_read_is_never_overwritten() {
     on_each_host(|pipeline| {
         let edited = |script: &str| {
             fs::write(pipeline.path("a"), noise(2_000_000)).unwrap();
             let time = long_time(77);
-            let script = format!("test -e a; sleep {time}; {script}");
+            let script = format!("cksum a; sleep {time}; {script}");
             std::thread::scope(|threads| {
                 let mut command = pipeline.shell(&["--as-here"], &script);
                 let step = threads.spawn(move || run(&mut command, b""));
@@ -309,8 +299,6 @@ fn an_edit_during_a_step_is_never_mixed_in_and_never_overwritten() {
                 step.join().unwrap()
             })
         };
-        fails(&edited("cksum a >b; true"), &["/a", "has changed on your machine"]);
-        assert_eq!(pipeline.names(), ["a"]);
         let theirs =
             unsaved(&edited("echo theirs >a"), &pipeline.path("a").canonicalize().unwrap());
         assert_eq!([pipeline.read("a"), theirs], ["mine", "theirs\n"]);
@@ -318,18 +306,15 @@ fn an_edit_during_a_step_is_never_mixed_in_and_never_overwritten() {
 }
 
 #[test]
-fn two_chunks_that_write_one_file_fail_the_run_and_lose_nothing() {
+fn of_two_chunks_that_overwrite_one_file_the_last_one_wins() {
     on_each_host(|pipeline| {
         let mut command = pipeline.job(&[]);
-        let ran = run(with_script(&mut command, "echo $1 >same", &["1", "2"]), b"");
+        run(with_script(&mut command, "echo $1 >same", &["1", "2"]), b"").well();
         let explained = text(run(&mut pipeline.world.author("explain"), b""));
         assert!(
             explained.contains(r#""cause":"given""#) && explained.contains("/libc.so.6"),
             "{explained}"
         );
-        let same = pipeline.path("same").canonicalize().unwrap();
-        let mut both = [fs::read_to_string(&same).unwrap(), unsaved(&ran, &same)];
-        both.sort();
-        assert_eq!(both, ["1\n", "2\n"]);
+        assert!(["1\n", "2\n"].contains(&&*pipeline.read("same")));
     });
 }

@@ -23,10 +23,14 @@ const WRITER: &str = r#"(module
 /// Returns the content of the file that a failed command has kept instead of saving it at `path`.
 #[track_caller]
 pub(super) fn unsaved(ran: &Ran, path: &Path) -> String {
+    fs::read_to_string(format!("{}{}", kept_folder(ran), path.display())).unwrap()
+}
+
+#[track_caller]
+fn kept_folder(ran: &Ran) -> &str {
     fails(ran, &["none of its changes was made", "is kept in "]);
     let (_, rest) = ran.stderr.split_once("is kept in ").unwrap();
-    let folder = rest.split(['\n', '\\', '"']).next().unwrap();
-    fs::read_to_string(format!("{folder}{}", path.display())).unwrap()
+    rest.split(['\n', '\\', '"']).next().unwrap()
 }
 
 fn mode(path: PathBuf) -> u32 {
@@ -48,8 +52,12 @@ fn a_file_that_is_moved_to_where_it_cannot_come_home_stays_on_each_host() {
             let mut command = pipeline.job(&[]);
             command.current_dir(&work).env("HOME", &home);
             let ran = run(command.args(["sh", "--", "job.sh", "{}", ":::", "thesis"]), b"");
-            assert_eq!(unsaved(&ran, &home.join(kept).join("thesis")), "the only copy", "{place}");
             assert!(work.join("thesis").exists() && !work.join("moved").exists(), "{place}");
+            run(std::process::Command::new("sh").arg(format!("{}.sh", kept_folder(&ran))), b"")
+                .well();
+            let moved = home.join(kept).join("thesis");
+            assert_eq!(fs::read_to_string(&moved).unwrap(), "the only copy", "{place}");
+            [moved, work.join("moved")].iter().for_each(|file| fs::remove_file(file).unwrap());
         }
     });
 }

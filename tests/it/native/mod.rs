@@ -5,6 +5,7 @@ mod confinement;
 mod consent;
 mod continuing;
 mod correction;
+mod dropping;
 mod everyday;
 mod file_facts;
 mod files;

@@ -74,11 +74,11 @@ impl Pipeline {
     }
 
     /// Returns `essaim parallel` for the [host](super::hosts) of `-S`. This machine runs only the jobs that are dropped.
-    pub fn parallel(&self) -> Command {
+    pub fn parallel(&self, slots: u32) -> Command {
         let mut command = Command::new(essaim());
         copy_env(&self.world.bare("parallel"), &mut command);
         command.args(["--no-mdns", "--listen", "127.0.0.1:0", "--home"]).arg(self.home());
-        command.args(["parallel", "-S", "3/host"]).current_dir(self.path(""));
+        command.args(["parallel", "-S", &format!("{slots}/host")]).current_dir(self.path(""));
         with_path(command, self.world.dir.path().join("client/bin"))
     }
 

@@ -7,8 +7,9 @@ use essaim_test_support::{Ran, Worker, World, cannot_run, guest, run};
 
 use super::{author, fails, open_folder, private, text, worker};
 
-/// Prints a secret, some harmless variables and the content of two files, and exits with its argument.
-const SHOW: &str = "echo ${DB_PASSWORD-none} $MAX_TOKENS $SORT_KEY $PASS $TEMP; cat prod.e* secrets.y* 2>/dev/null; exit $1";
+/// Prints a secret, some harmless variables and the content of some files, and exits with its first argument.
+const SHOW: &str =
+    "echo ${DB_PASSWORD-none} $MAX_TOKENS $SORT_KEY $PASS $TEMP; cat /dev/null $2; exit $1";
 
 /// Returns `essaim VERB --as-here` in a project with secrets, for this machine or for a `peer`.
 fn as_here(world: &World, verb: &str, peer: Option<&Worker>) -> Command {
@@ -52,10 +53,10 @@ fn another_machine_gets_harmless_variables_and_the_secrets_that_are_named() {
         (&[][..], "sh show 0", "none 512 date 2 310\n"),
         (
             &["--env", "DB_PASSWORD", "--serve", "prod.env"],
-            "sh show 0",
+            "sh show 0 'prod.e'nv",
             "made-up 512 date 2 310\nenv\n",
         ),
-        (&[], "test $DB_PASSWORD -a -e secrets.yaml; sh show 0", "made-up 512 date 2 310\nyaml\n"),
+        (&[], "test $DB_PASSWORD; sh show 0 secrets.yaml", "made-up 512 date 2 310\nyaml\n"),
     ] {
         for ran in through_both(&world, Some(&peer), options, script) {
             assert!(!ran.stderr.contains("secret variables"), "{}", ran.stderr);

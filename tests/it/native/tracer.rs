@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::process::Command;
 
+use essaim_test_support::native::fails;
 use essaim_test_support::run;
 
 use super::hosts::{Part, compile, has_hosts, on_each_host};
@@ -42,10 +43,14 @@ fn a_call_that_the_tracer_does_not_know_never_reaches_the_files_of_the_host() {
         return;
     }
     let pipeline = Pipeline::with_host(Part::Login, &["no-namespaces"]);
-    // These are `openat2`, `open_tree` and `getxattrat`. Each is given a path that every host has.
-    let script = r#"perl -e 'for (437, 428, 464) { my ($path, $how) = ("/", "\0" x 24);
-        print syscall($_, -100, $path, $_ == 437 ? $how : 0, 24, 0, 0), " ", $! + 0, "\n" }'"#;
-    assert_eq!(text(pipeline.run(&["--as-here"], script)), "-1 38\n".repeat(3));
+    let call = |number: u32| {
+        let script = r#"my ($path, $how) = ("/", "\0" x 24); print syscall(N, -100, $path, N == 437 ? $how : 0, 24, 0, 0), " ", $! + 0"#;
+        pipeline
+            .run(&["--as-here"], &format!("perl -e '{}'", script.replace('N', &number.to_string())))
+    };
+    // Programs do without `openat2` and `getxattrat`. Each call is given a path that every host has.
+    assert_eq!([text(call(437)), text(call(464))], ["-1 38"; 2]);
+    fails(&call(428), &["open_tree", "refuses"]);
 }
 
 #[test]
@@ -84,25 +89,22 @@ fn a_program_that_races_the_tracer_reaches_nothing_of_a_lender() {
 
 #[test]
 fn a_login_allows_what_ssh_would_and_a_lender_does_not() {
-    let script = r#"
-        bash -c "echo >/dev/tcp/127.0.0.1/$PORT" 2>/dev/null; echo network $?
-        script -qec true /dev/null >/dev/null 2>&1; echo terminal $?
-        perl -e '$id = shmget(0, 1, 0600) // exit 1; shmctl($id, 0, 0)'; echo shared memory $?
-        perl -e 'exit(syscall($ARGV[0], $name = "it", 0) < 0)' $MEMFD; echo memory file $?"#;
-    let memfd = if cfg!(target_arch = "x86_64") { "319" } else { "279" };
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port().to_string();
-    let with_numbers = |command: &mut Command| {
-        text(run(command.envs([("PORT", port.as_str()), ("MEMFD", memfd)]), b""))
-    };
-    let by_hand = with_numbers(Command::new("sh").args(["-c", script]));
-    assert_eq!(by_hand.matches(" 0\n").count(), 4, "{by_hand}");
+    let memfd = if cfg!(target_arch = "x86_64") { 319 } else { 279 };
+    let script = format!(
+        r#"script -qec true /dev/null >/dev/null 2>&1; echo terminal $?
+        perl -e 'exit(syscall({memfd}, $name = "it", 0) < 0)'; echo memory file $?"#
+    );
+    let shared = "perl -e '$id = shmget(0, 1, 0600) // exit 1; shmctl($id, 0, 0)'";
+    let by_hand = text(run(Command::new("sh").args(["-c", &script]), b""));
+    assert_eq!(by_hand.matches(" 0\n").count(), 2, "{by_hand}");
     on_each_host(|pipeline| {
-        let printed = with_numbers(&mut pipeline.shell(&["--as-here"], script));
+        let printed = text(pipeline.run(&["--as-here"], &script));
+        let with_shared_memory = pipeline.run(&["--as-here"], shared);
         if pipeline.has_login {
-            assert_eq!(printed, by_hand);
+            assert_eq!((printed, text(with_shared_memory)), (by_hand.clone(), String::new()));
         } else {
             assert_eq!(printed, by_hand.replace(" 0\n", " 1\n"));
+            fails(&with_shared_memory, &["shmget", "refuses"]);
         }
     });
 }

@@ -94,9 +94,8 @@ fn jobs_that_replace_one_file_lose_nothing_and_later_ones_see_earlier_ones() {
         .run("parallel -j1 'echo $(($(cat count 2>/dev/null) + {})) >count' ::: 1 2 3; cat count");
     assert_eq!(ran.well().stdout, b"6\n");
     let Some(Lab(desk)) = &Lab::new("n1") else { return };
-    let ran = desk.run("parallel -j2 true ::: 1 2 3 4; parallel -j2 'echo {} >same; echo more >>same; sleep 3' ::: 1 2");
-    fails(&ran, &["same changed here", "is kept in"]);
-    assert_eq!(fs::read_to_string(desk.path("work/same")).unwrap().lines().count(), 2);
+    let ran = desk.run("echo 0 >n; parallel -j2 'flock n.lock sh -c \"sleep 1; echo \\$((\\$(cat n) + {})) >n\"' ::: 1 2 4; cat n");
+    assert_eq!(ran.well().stdout, b"7\n");
 }
 
 #[test]

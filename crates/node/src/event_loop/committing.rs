@@ -67,10 +67,9 @@ impl Commit {
         let (receipt, token) =
             step.receipt.clone().map(|receipt| (receipt.path.into(), receipt.token.into())).unzip();
         let client = Client { is_there: step.is_attended.clone(), news: step.news.clone(), token };
-        Commit {
-            settling: Settling::begin(audience, chunk, is_own, receipt).into(),
-            client: (!is_own).then_some(client),
-        }
+        let mut settling = Settling::begin(audience, chunk, is_own, receipt);
+        settling.needs_success = step.is_divisible;
+        Commit { settling: settling.into(), client: (!is_own).then_some(client) }
     }
 
     /// True if the commit may have to wait for a long time.

@@ -36,6 +36,8 @@ pub struct Settling {
     is_own: bool,
     /// Path that the output gets, without its files, together with its changes.
     receipt: Option<PathBuf>,
+    /// True if only the changes of a step that has succeeded count.
+    pub needs_success: bool,
 }
 
 impl Drop for Settling {
@@ -61,7 +63,7 @@ impl Settling {
         receipt: Option<PathBuf>,
     ) -> Settling {
         *audience.fates.locked().arriving.entry(chunk).or_default() += 1;
-        Settling { audience: Arc::clone(audience), chunk, is_own, receipt }
+        Settling { audience: Arc::clone(audience), chunk, is_own, receipt, needs_success: false }
     }
 
     /// Settles an output that has arrived. `is_wanted` is asked at the last moment. Blocks.
@@ -80,6 +82,14 @@ impl Settling {
             return Ok(self.reject(&source, &returned, &reason));
         } else if audience.fates.locked().committed.contains(chunk) {
             return Ok(Settled::Unwanted);
+        } else if self.needs_success
+            && output
+                .ending()?
+                .map(|ending| ending.read(0, 1))
+                .transpose()?
+                .is_some_and(|status| *status != [0])
+        {
+            return Ok(Settled::Done(output.bytes));
         }
         let home = &audience.views.home;
         let failure = returned.transaction.failure.take();

@@ -274,7 +274,9 @@ impl Search<'_> {
         let mode = (now.mode != old.mode).then_some(now.mode);
         if time.is_none() && mode.is_none() {
             return Ok(());
-        } else if relies {
+        } else if relies
+            || self.state.originals.ground.terms.is_late && content.is_some() && !is_appended
+        {
             let first = self.state.intents.read.get(&number).unwrap_or(&source);
             self.found
                 .changes
@@ -350,6 +352,11 @@ impl Search<'_> {
                 }
             };
             let manner = match (self.state.intents.manner(&path, about.len() == 0), &entry) {
+                (Manner::Replaces | Manner::Overwrites, _)
+                    if self.state.originals.ground.terms.is_late =>
+                {
+                    Manner::Agrees
+                }
                 (manner, New::File { .. }) | (manner @ Manner::Replaces, _) => manner,
                 _ => Manner::Exclusive,
             };

@@ -196,6 +196,7 @@ impl Source {
             group: (&account.and_then(|(_, group)| name_of_group(group)).unwrap_or_default())
                 .into(),
             can_run_here: self.can_run_here,
+            is_late: false,
         };
         Ground { setting: run.setting.clone(), terms }
     }

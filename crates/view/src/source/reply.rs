@@ -175,6 +175,9 @@ impl<'a> Reply<'a> {
                     {
                         return Err(withheld(about));
                     }
+                    (None, _) if self.is_behind_closed_folder(path) && !is_idle() => {
+                        return Err(Refusal::Withheld);
+                    }
                     (None, _) => {}
                     (Some(_), Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
                         return Err(Refusal::Denied);
@@ -195,6 +198,16 @@ impl<'a> Reply<'a> {
         }
         self.facts.push(Fact::Entry(path.into(), entry));
         Ok(above)
+    }
+
+    /// True if the way to a path ends at a folder that the run cannot enter. A lesson or a link may open that at any time.
+    fn is_behind_closed_folder(&mut self, path: &Path) -> bool {
+        let first = path
+            .ancestors()
+            .skip(1)
+            .take_while(|folder| self.judge.folder(folder).is_none())
+            .last();
+        first.and_then(Attributes::at).is_some_and(|found| found.form == Form::Folder)
     }
 
     fn access(&self, path: &Path, about: &Metadata, above: Access) -> Access {

@@ -246,12 +246,7 @@ fn nothing_is_sent_ahead_that_could_not_be_asked_for() {
     source.answer(&Question::Used(uses.clone())).unwrap();
     let facts = format!("{:?}", &source.answer(&Question::Enter(None, uses)).unwrap().0[2..]);
     assert!(facts.contains("table"), "{facts}");
-    assert!(
-        ![".ssh\")", "id_ed25519\"), Some", "diary", "Content"]
-            .iter()
-            .any(|word| facts.contains(word)),
-        "{facts}"
-    );
+    assert!(![".ssh", "diary", "Content"].iter().any(|word| facts.contains(word)), "{facts}");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use super::{Author, read};
 use crate::lessons::Lessons;
 use crate::reason::Reason;
 use crate::scope::Judge;
-use crate::wire::Question;
+use crate::wire::{Fact, Question, Use, Uses};
 
 #[test]
 fn a_data_file_is_learned_with_its_folder_and_a_loose_or_hidden_one_alone() {
@@ -39,6 +39,36 @@ fn a_data_file_is_learned_with_its_folder_and_a_loose_or_hidden_one_alone() {
         Lessons::of(&home, &author.path("work")).forget();
         assert_eq!(beyond_usual(&author, &author.begin(&["tool"]).1), [""; 0]);
     }
+}
+
+#[test]
+fn the_third_sample_of_a_collection_brings_the_others() {
+    let author = Author::new();
+    let (_, source) = author.begin(&["tool"]);
+    let samples = [1, 2, 3, 4].map(|number| author.path(&format!("store/s{number}/raw/reads")));
+    for file in &samples {
+        fs::create_dir_all(file.parent().unwrap()).and_then(|()| fs::write(file, "")).unwrap();
+    }
+    for file in &samples[..3] {
+        assert!(read(&source, &samples[3]).is_err());
+        source.learn(file, Act::Look);
+    }
+    assert!(read(&source, &samples[3]).is_ok());
+    assert_eq!(beyond_usual(&author, &source), [""; 0]);
+}
+
+#[test]
+fn nothing_behind_a_folder_that_is_not_served_yet_counts_as_missing() {
+    let author = Author::new();
+    let (_, source) = author.begin(&["tool"]);
+    let ask = |name: &str| {
+        source
+            .answer(&Question::Again(Uses(vec![((&author.path(name)).into(), Use::Look)])))
+            .unwrap()
+            .0
+    };
+    assert_eq!([ask("linked/table"), ask("linked/deep/er")], [[], []]);
+    assert_eq!(ask("missing/table"), [Fact::Entry((&author.path("missing/table")).into(), None)]);
 }
 
 #[test]

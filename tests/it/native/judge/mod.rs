@@ -179,7 +179,7 @@ fn run_at_once(
     let edits = Vec::from_iter(by_hand.iter().map(start));
     let log = pipeline.world.dir.path().join("log");
     let ran =
-        run(pipeline.parallel().env("LC_ALL", "C").arg("--joblog").arg(&log), lines.as_bytes());
+        run(pipeline.parallel(3).env("LC_ALL", "C").arg("--joblog").arg(&log), lines.as_bytes());
     assert!(ran.status == 0, "{}", ran.stderr);
     copies.iter_mut().for_each(|copy| copy.note(&ran.stdout));
     for (at, edit) in edits {

@@ -6,7 +6,8 @@ use std::path::Path;
 
 use essaim_wasi::ProgramSpec;
 
-use super::host::{Allowance, NativeMachine};
+use super::host::NativeMachine;
+use super::terms::Allowance;
 
 /// Texts of the C library for a refused file, and for a folder that cannot be changed.
 const DENIED: &str = "permission denied";

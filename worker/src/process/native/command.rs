@@ -11,7 +11,8 @@ use essaim_view::wire::Setting;
 use essaim_wasi::{ProgramSpec, Share};
 
 use super::gpus::{self, Gpu};
-use super::host::{NativeMachine, path_among};
+use super::host::NativeMachine;
+use super::lookup::path_among;
 
 /// Variables that tell a program, and the usual libraries, how many threads to start.
 const CORES: [&str; 9] = [

@@ -1,4 +1,4 @@
-//! This machine as a place for native programs: what its owner allows, and which jobs it can run.
+//! This machine as a place for native programs: which jobs it can run, and with which rights.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use essaim_jobs::as_here::AsHere;
 use essaim_jobs::native::WHOLE_GPU;
 use essaim_jobs::native::{Native, Origin, platform};
-use essaim_jobs::{AuthorId, BlobId, BlobRef, Diagnostic};
+use essaim_jobs::{BlobId, BlobRef, Diagnostic};
 use essaim_os::file::AtOffset;
 use essaim_os::native::{self as system, Obstacle, Presentation, Support};
 use essaim_os::private::temporary_folder;
@@ -18,7 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::common::{Common, CommonCopy, has_common_data};
 use super::gpus::{self, Gpu, Offer};
+use super::lookup::{first_file, folder_to_allow, path_among, search_path};
 use super::software::{self, with_interpreter};
+use super::terms::{Allowance, Standing, Terms};
 use super::{layers, scratch};
 use crate::error::{ProgramError, bounded};
 use crate::process::Launch;
@@ -45,100 +47,9 @@ const SYSTEM: [&str; 17] = [
     "/var/lib/texmf",
     "/var/lib/tex-common",
 ];
-/// Folders with commands, if this process has no variable `PATH`.
-const PATH: &str = "/usr/local/bin:/usr/bin:/bin";
 
 /// Environment variable by which tests get the first version of Landlock on a later kernel.
 const FIRST_LANDLOCK: &str = "ESSAIM_FIRST_LANDLOCK";
-
-/// Rights of native programs, beyond the system's folders and their own. The paths are absolute.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Allowance {
-    /// Files and folders that programs may read and run.
-    pub read: Vec<PathBuf>,
-    /// Files, folders and devices that programs may also change.
-    pub write: Vec<PathBuf>,
-    /// True if programs may use the network.
-    pub has_network: bool,
-    /// True if programs may do all that their user may, whatever the other fields say.
-    pub is_unconfined: bool,
-    /// Indices or identifiers of the GPUs for the jobs that ask for some. An empty list stands for all.
-    pub gpus: Option<Vec<String>>,
-}
-
-impl Allowance {
-    /// Returns the same rights with the paths that they have on this machine, without links.
-    ///
-    /// # Errors
-    /// Returns an error for the first path that this machine lacks.
-    pub fn resolved(&self) -> Result<Allowance, Diagnostic> {
-        let real = |option: &str, paths: &[PathBuf]| {
-            let real = |path: &PathBuf| {
-                path.canonicalize().map_err(|error| {
-                    let message = format!("--{option} {}: {error}", path.display());
-                    Diagnostic::new(message, "each machine that runs chunks needs this path")
-                })
-            };
-            paths.iter().map(real).collect::<Result<Vec<_>, _>>()
-        };
-        let read = real("allow-read", &self.read)?;
-        let write = real("allow-write", &self.write)?;
-        Ok(Allowance { read, write, ..self.clone() })
-    }
-
-    /// True if a resolved allowance includes a path that leads through no links.
-    pub(super) fn can_read(&self, path: &Path) -> bool {
-        self.is_unconfined
-            || self.read.iter().chain(&self.write).any(|allowed| path.starts_with(allowed))
-    }
-}
-
-/// Conditions under which the owner of a machine lets native programs run.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Terms {
-    /// True if the programs of the swarm's other members may run, too.
-    pub lends: bool,
-    /// Author who has started this node by logging in, and so has a shell here anyway.
-    pub login: Option<AuthorId>,
-    /// Rights of the programs.
-    pub allowance: Allowance,
-    /// Words by which jobs choose this machine.
-    pub tags: Vec<String>,
-    /// Folder for the files of chunks, and for environments. `None` selects the system's.
-    pub scratch: Option<PathBuf>,
-    /// Files and folders that no program may access, whatever the allowance is.
-    pub secrets: Vec<PathBuf>,
-    /// Maximum size of all unpacked environments, and of the files of one chunk, in bytes.
-    pub disk_bytes: u64,
-    /// Empty working folder for a single chunk, whose files stay there.
-    pub kept: Option<PathBuf>,
-}
-
-/// Relation of a job's author to this machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::process) enum Standing {
-    /// The author only has the key of the swarm.
-    Guest,
-    /// The author has a shell here.
-    Login,
-    /// This node is the author's.
-    Owner,
-}
-
-impl Standing {
-    /// True if the chunks of a job need no view here.
-    fn has_real_files(self, job: &AsHere) -> bool {
-        self == Standing::Owner && job.is_live()
-    }
-
-    /// Returns the standing whose number a sandbox process has among its arguments.
-    pub(in crate::process) fn of_number(number: u64) -> Standing {
-        [Standing::Login, Standing::Owner]
-            .into_iter()
-            .find(|standing| *standing as u64 == number)
-            .unwrap_or(Standing::Guest)
-    }
-}
 
 /// Protection that a system can give, and the way in which it can show a view.
 type Probed = (Support, Result<Presentation, Obstacle>);
@@ -599,54 +510,10 @@ pub fn remedy_for_namespaces() -> &'static str {
     }
 }
 
-/// Returns the folder that chunks must be allowed to read for a command. It has the libraries beside a
-/// folder `bin`, but is never the user's home.
-#[must_use]
-pub fn folder_to_allow(command: &Path) -> &Path {
-    let folder = command.parent().unwrap_or(command);
-    let is_prefix =
-        |above: &&Path| folder.ends_with("bin") && std::env::home_dir().as_deref() != Some(above);
-    folder.parent().filter(is_prefix).unwrap_or(folder)
-}
-
 /// Returns the place to which the list of name servers links. It is a folder if there is one for this
 /// purpose, because programs such as NetworkManager replace the file.
 fn resolver() -> Option<PathBuf> {
     let file = Path::new("/etc/resolv.conf").canonicalize().ok()?;
     let folder = file.parent().filter(|folder| folder.parent() == Some(Path::new("/run")));
     Some(folder.unwrap_or(&file).to_owned())
-}
-
-/// Returns the file that a shell with the `PATH` of this process runs for a name.
-#[must_use]
-pub fn in_path(name: &str) -> Option<PathBuf> {
-    in_path_of(&[], name)
-}
-
-/// Works as [`in_path`] does, in a shell that also has the `variables` of a job.
-#[must_use]
-pub fn in_path_of(variables: &[(String, String)], name: &str) -> Option<PathBuf> {
-    let path = path_among(variables).map(Into::into).or_else(|| std::env::var_os("PATH"))?;
-    std::path::absolute(first_file(name, std::env::split_paths(&path))?).ok()
-}
-
-/// Returns the value of `PATH` among the variables of a job.
-#[must_use]
-pub fn path_among(variables: &[(String, String)]) -> Option<&str> {
-    variables.iter().rfind(|(name, _)| name == "PATH").map(|(_, value)| value.as_str())
-}
-
-/// Returns the file for a command, which is an absolute path, or a name in one of `folders`.
-fn first_file(command: &str, folders: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
-    if Path::new(command).is_absolute() {
-        return Some(PathBuf::from(command)).filter(|file| file.is_file());
-    }
-    folders.into_iter().map(|folder| folder.join(command)).find(|file| file.is_file())
-}
-
-/// Returns the absolute folders in the `PATH` of a job, or else in that of this process.
-fn search_path(of_job: Option<&str>) -> Vec<PathBuf> {
-    let path = of_job.map(Into::into).or_else(|| std::env::var_os("PATH"));
-    let path = path.unwrap_or_else(|| PATH.into());
-    std::env::split_paths(&path).filter(|folder| folder.is_absolute()).collect()
 }

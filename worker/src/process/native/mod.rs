@@ -12,12 +12,14 @@ mod gpus;
 pub(super) mod growth;
 mod host;
 mod layers;
+mod lookup;
 mod losses;
 mod outputs;
 pub(super) mod runner;
 mod scratch;
 mod site;
 mod software;
+mod terms;
 pub(super) mod viewing;
 mod watch;
 
@@ -27,13 +29,13 @@ pub use checkpoint::{Saved, saved_in};
 pub use common::has_common_data;
 pub use essaim_wasi::Layer;
 pub use gpus::Gpu;
-pub use host::{
-    Allowance, Host, Terms, folder_to_allow, has_authors_software, in_path, in_path_of, path_among,
-    remedy_for_namespaces,
-};
-pub(super) use host::{Held, Standing};
+pub(super) use host::Held;
+pub use host::{Host, has_authors_software, remedy_for_namespaces};
 pub use layers::remove_layers;
+pub use lookup::{folder_to_allow, in_path, in_path_of, path_among};
 pub use scratch::is_executable;
+pub(super) use terms::Standing;
+pub use terms::{Allowance, Terms};
 
 /// Exit status by which a shell reports a program that SIGTERM has ended.
 const TERMINATED: i32 = 143;

@@ -26,9 +26,10 @@ use essaim_wasi::{
 use super::checkpoint::Saver;
 use super::command::{Commands, has_value_argument, user_name, with_slot};
 use super::ending::{self, Delivery, Kills, add_bytes, is_void};
-use super::host::{Order, Standing};
+use super::host::Order;
 use super::scratch::{self, Scratch};
 use super::site::Site;
+use super::terms::Standing;
 use super::watch::{self, Streams, Watch};
 use super::{advice, as_here, losses, outputs, terminated};
 use crate::error::{Failure, bounded};

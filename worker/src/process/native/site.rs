@@ -10,7 +10,8 @@ use essaim_os::native::{self as system, Rules};
 use essaim_os::private;
 
 use super::command::Commands;
-use super::host::{Order, Standing};
+use super::host::Order;
+use super::terms::Standing;
 use super::watch::THREADS;
 use super::{gpus, layers, scratch};
 

@@ -247,6 +247,8 @@ fn confine(
     let granted = Granted::default();
     let has_tracer = matches!(part, Part::Tracer);
     let has_view = !matches!(part, Part::Nothing);
+    // The first Landlock lets nothing move to another folder. The server's mounts are read-only all the same.
+    let has_landlock = !matches!(part, Part::Server) || support.landlock >= 2;
     let refused = if has_view && support.has_deputy {
         deeds::refused_calls(rules)?
     } else {
@@ -286,7 +288,9 @@ fn confine(
         |deputy: Deputy| Ok::<_, Box<dyn Error>>((deputy.calls(owns_files)?, deputy.start()?));
     let deputy =
         deputy.map(|deputy| started(Deputy { witness: listener.take(), ..deputy })).transpose()?;
-    restrict(landlock.as_raw_fd())?;
+    if has_landlock {
+        restrict(landlock.as_raw_fd())?;
+    }
     // The tracer is within Landlock, and needs some of the calls that are refused next.
     let tracer = start_tracer(deputy.as_ref().map(|(calls, _)| calls.clone()).unwrap_or_default())?;
     refusals::refuse(rules, owns_files, deputy.is_some(), &refused)?;
