@@ -62,7 +62,7 @@ pub(crate) struct Chunks {
     /// True if two members may run the same chunk at the same time.
     may_copy: bool,
     /// True if a chunk counts as started once the worker has it, because that may begin it at any moment.
-    are_runs_binding: bool,
+    pub(crate) are_runs_binding: bool,
     /// True if this member runs only urgent chunks. The others in its queue wait to be placed.
     is_placing: bool,
     window_chunks: u32,

@@ -51,10 +51,7 @@ impl Member {
         let is_of_peer = worker != me
             && matches!(note.kind, Dropped | DiskFull | PeerMemory | Worker | InputMissing);
         let Some(author) = &mut self.author else { return false };
-        if !is_of_peer
-            || !self.ctx.config.tuning.are_runs_binding
-            || author.failures.is_at(chunk, &me)
-        {
+        if !is_of_peer || !self.chunks.are_runs_binding || author.failures.is_at(chunk, &me) {
             return false;
         } else if self.ctx.exclusions.contains(&worker, chunk) {
             return true;

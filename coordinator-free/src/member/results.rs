@@ -156,7 +156,7 @@ impl Member {
             return;
         };
         // Whatever has ended such a run, it may have done a part of its work.
-        let was_binding = worker == self.ctx.config.me && self.ctx.config.tuning.are_runs_binding;
+        let was_binding = worker == self.ctx.config.me && self.chunks.are_runs_binding;
         if !was_binding && author.failures.pardon(chunk, note) {
             return self.try_alone(worker, chunk, note);
         }

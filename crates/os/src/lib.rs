@@ -11,6 +11,7 @@ mod attributes;
 #[cfg(not(target_os = "linux"))]
 mod battery;
 mod common;
+mod locks;
 #[cfg(not(linux))]
 mod no_native;
 #[cfg_attr(unix, path = "unix/mod.rs")]
@@ -28,10 +29,10 @@ pub mod file {
 
     pub use crate::attributes::{
         Attributes, Form, Inode, Lock, Moment, data_ranges, has_special_mode, identity_of,
-        is_writable, open_without_links, plain_account, set_mode, set_mode_of, set_modified,
-        take_lock, umask,
+        is_writable, open_without_links, plain_account, set_mode, set_mode_of, set_modified, umask,
     };
     pub use crate::common::{AtOffset, FileId, Stamp};
+    pub use crate::locks::take_lock;
     pub use crate::system::file::{
         NAMES_LOCK_HOLDERS, allow_holes, begin_sync, bytes_on_disk, copy_range, free_bytes,
         has_reliable_times, identify, identify_open, is_device, is_executable, is_of_this_process,

@@ -1,4 +1,4 @@
-//! What essaim serves beyond a run's survey: the files that a dropped command has really used on this machine, and those to which
+//! Grants beyond a run's survey: the files that a dropped command has really used on this machine, and those to which
 //! the user's own links lead. No word of a worker adds anything.
 
 use std::collections::HashSet;

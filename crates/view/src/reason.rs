@@ -86,6 +86,10 @@ impl Reason {
             Reason::Missed(path) => {
                 (format!("it needs {}, which was not served", name(path)), serve(path))
             }
+            Reason::Wrote(path) if path.starts_with("/dev/shm") => (
+                format!("it leaves {}, which each machine has for itself", name(path)),
+                "let it remove that file".to_owned(),
+            ),
             Reason::Wrote(path) if is_fixed(path) => (
                 format!("it changes {}, which belongs to the system", name(path)),
                 "let it write into your project".to_owned(),

@@ -18,9 +18,9 @@ fn on_both(test: impl Fn(&Pipeline)) {
     if has_hosts() {
         for systems in [&[][..], &["no-namespaces"]] {
             let pipeline = Pipeline::with_host(Part::Login, systems);
-            fs::create_dir(pipeline.path("../data")).unwrap();
+            fs::create_dir(pipeline.path("../reads")).unwrap();
             ["a", "b"].iter().for_each(|name| {
-                fs::write(pipeline.path("../data").join(name), format!("{name}\n")).unwrap();
+                fs::write(pipeline.path("../reads").join(name), format!("{name}\n")).unwrap();
             });
             test(&pipeline);
         }
@@ -47,7 +47,7 @@ fn local(pipeline: &Pipeline, words: &[&str]) -> String {
 fn server(host: &str) -> (u16, mpsc::Receiver<String>) {
     let listener = TcpListener::bind((host, 0)).unwrap();
     let port = listener.local_addr().unwrap().port();
-    let (posts, received) = mpsc::channel();
+    let (posts, received) = mpsc::sync_channel(16);
     std::thread::spawn(move || {
         for (count, client) in (1..).zip(listener.incoming()) {
             let mut client = client.unwrap();
@@ -62,7 +62,7 @@ fn server(host: &str) -> (u16, mpsc::Receiver<String>) {
 fn a_data_folder_costs_one_run_here_until_it_is_forgotten() {
     on_both(|pipeline| {
         let read = || {
-            each(pipeline, "echo before; echo $1 >>log; cat ../data/$1", &["a", "b", "a"], b"")
+            each(pipeline, "echo before; echo $1 >>log; cat ../reads/$1", &["a", "b", "a"], b"")
                 .well()
         };
         let first = read();
@@ -74,11 +74,11 @@ fn a_data_folder_costs_one_run_here_until_it_is_forgotten() {
             panic!("{}", first.stderr)
         };
         assert!(
-            line.contains("1 command ran here because it needs") && line.contains("/data"),
+            line.contains("1 command ran here because it needs") && line.contains("/reads"),
             "{line}"
         );
         assert_eq!(read().stderr, "");
-        assert!(local(pipeline, &["explain"]).contains("/data: a command has read there"));
+        assert!(local(pipeline, &["explain"]).contains("/reads: a command has read there"));
         local(pipeline, &["clean", "--forget"]);
         assert_eq!(read().stderr, first.stderr);
     });
@@ -140,10 +140,11 @@ fn a_command_that_has_posted_to_a_server_and_then_misses_a_file_has_posted_once(
     let Some(host) = outer_address() else { return cannot_run("in a network of its own") };
     on_both(|pipeline| {
         let (port, posts) = server(&host);
-        let script =
-            format!("exec 3<>/dev/tcp/{host}/{port}; echo $1 >&3; cat <&3 >answer; cat ../data/$1");
+        let script = format!(
+            "exec 3<>/dev/tcp/{host}/{port}; echo $1 >&3; cat <&3 >answer; cat ../reads/$1"
+        );
         let ran = each(pipeline, &script, &["a"], b"");
-        fails(&ran, &["/data", "it has connected to another machine", "is kept in"]);
+        fails(&ran, &["/reads", "it has connected to another machine", "is kept in"]);
         assert_eq!(
             (Vec::from_iter(posts.try_iter()), pipeline.path("answer").exists()),
             (vec!["a".to_owned()], false)

@@ -76,7 +76,7 @@ fn a_program_that_races_the_tracer_reaches_nothing_of_a_lender() {
             fs::write(&diary, "private").unwrap();
             chown(&diary, Some(USER), None).unwrap();
             let before = state();
-            let script = format!("cd /dev/shm; ~-/racer {race} {folder}");
+            let script = format!("cd /dev/shm; ~-/racer {race} {folder}; rm -rf ./*");
             let ran = run(&mut pipeline.exec(&["--as-here", "--", "bash", "-c", &script]), b"");
             if part == Part::Lender {
                 assert_eq!((text(ran), state()), ("\n".into(), before), "{race}");

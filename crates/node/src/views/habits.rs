@@ -1,4 +1,4 @@
-//! What the latest drops say about a command: if a run here is about to teach essaim its paths, and if sending it is in vain.
+//! Latest drops of a command. They tell if a run here is about to teach essaim its paths, and if sending it is in vain.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

@@ -5,6 +5,8 @@ mod habits;
 pub mod receipts;
 mod returned;
 mod settling;
+#[cfg(all(test, unix))]
+mod tests;
 
 use std::collections::HashMap;
 use std::fs::File;

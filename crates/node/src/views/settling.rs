@@ -163,7 +163,7 @@ impl Settling {
         let obstacle = if has_connected && !audience.recourse.may_repeat {
             "it has connected to another machine, so it does not run again"
         } else if is_own || !audience.recourse.can_run_here {
-            "it cannot run on this machine instead"
+            "it cannot run on this machine instead, as with --cpus 0"
         } else if returned.transaction.is_long && matches!(reason, Reason::Wrote(_)) {
             "it has run for minutes, so it does not run again"
         } else {

@@ -97,7 +97,7 @@ pub enum New {
     Twin(RawPath),
 }
 
-/// What an arrival does if its place has got a file meanwhile. The program's call would have done the same.
+/// Way in which an arrival meets a file that has come to its place meanwhile. The program's call would have done the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Manner {
     /// The arrival conflicts with the file, as the program has relied on its absence.

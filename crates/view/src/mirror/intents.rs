@@ -1,4 +1,4 @@
-//! What the calls of a chunk tell about their reliance on the author's files, beyond what the files show afterwards.
+//! Reliance of a chunk on the author's files, as far as only its calls show that.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};

@@ -41,7 +41,7 @@ const SEARCHED: [&str; 24] = [
 /// Variables with the path of a command.
 const PROGRAMS: [&str; 2] = ["CONDA_EXE", "MAMBA_EXE"];
 /// Software and data for it in the home folder.
-const AT_HOME: [&str; 17] = [
+const AT_HOME: [&str; 18] = [
     ".local/lib",
     ".local/pipx",
     ".local/share/pipx",
@@ -50,6 +50,7 @@ const AT_HOME: [&str; 17] = [
     ".local/share/fonts",
     ".fonts",
     ".config/fontconfig",
+    ".config/matplotlib",
     ".conda/envs",
     ".conda/environments.txt",
     ".npm/_npx",

@@ -4,7 +4,6 @@
 mod backstage;
 mod root;
 mod stage;
-mod verdict;
 mod visit;
 
 use std::collections::HashMap;

@@ -1,4 +1,4 @@
-//! What the owner of a machine allows native programs, and how a job's author stands to the machine.
+//! Rights that the owner of a machine gives to native programs, and the relation of a job's author to the machine.
 
 use std::path::{Path, PathBuf};
 

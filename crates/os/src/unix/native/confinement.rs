@@ -247,8 +247,8 @@ fn confine(
     let granted = Granted::default();
     let has_tracer = matches!(part, Part::Tracer);
     let has_view = !matches!(part, Part::Nothing);
-    // The first Landlock lets nothing move to another folder. The server's mounts are read-only all the same.
-    let has_landlock = !matches!(part, Part::Server) || support.landlock >= 2;
+    // The first Landlock lets nothing move to another folder. Around a mount, the mounts confine as much.
+    let has_landlock = matches!(part, Part::Nothing | Part::Tracer) || support.landlock >= 2;
     let refused = if has_view && support.has_deputy {
         deeds::refused_calls(rules)?
     } else {
@@ -258,7 +258,7 @@ fn confine(
         let deputy = support.has_deputy.then(|| rights.deputy(rules, mounted, granted.clone()));
         let deputy = deputy.transpose()?.map(|mut deputy| {
             deputy.memory.take_if(|_| has_tracer);
-            Deputy { refused: refused.clone(), ..deputy }
+            Deputy { refused: refused.clone(), moves: deputy.moves && has_landlock, ..deputy }
         });
         Ok::<_, Box<dyn Error>>((rights.with(&rules.devices)?, deputy, rights))
     };
@@ -298,7 +298,7 @@ fn confine(
     if let Some((calls, deputy)) = deputy {
         deputy.send(filter::listen(calls, has_tracer)?)?;
     }
-    Ok(Confined { landlock: Some((rights, landlock)), granted, tracer })
+    Ok(Confined { landlock: has_landlock.then_some((rights, landlock)), granted, tracer })
 }
 
 /// Rights to files in the form that Landlock needs.

@@ -1,5 +1,7 @@
 //! One chunk that runs as on its author's machine.
 
+mod verdict;
+
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -16,6 +18,7 @@ use essaim_os::native::{self as system};
 use essaim_view::wire::Setting;
 use essaim_wasi::{Chunk, Collector, Input, ProgramSpec, Tail, with_values};
 
+use self::verdict::{Trial, Verdict};
 use super::super::checkpoint::{self, Saver};
 use super::super::command::{has_value_argument, with_slot};
 use super::super::ending::{self, Kills};
@@ -25,7 +28,6 @@ use super::super::terminated;
 use super::super::watch::{self, Streams, THREADS, Watch};
 use super::root::DRIVER;
 use super::stage::{Room, Stage};
-use super::verdict::{self, Trial, Verdict};
 use crate::error::{Failure, bounded};
 use crate::message::Report;
 use crate::meter::Spent;

@@ -192,6 +192,22 @@ const IMPOSSIBLE: [(i64, &str); 7] = [
     (libc::SYS_move_mount, "move_mount"),
 ];
 
+/// Calls that ask for the numbers of the user and the group, or set them.
+const OF_ACCOUNT: [i64; 12] = [
+    libc::SYS_getuid,
+    libc::SYS_geteuid,
+    libc::SYS_getresuid,
+    libc::SYS_setuid,
+    libc::SYS_setreuid,
+    libc::SYS_setresuid,
+    libc::SYS_getgid,
+    libc::SYS_getegid,
+    libc::SYS_getresgid,
+    libc::SYS_setgid,
+    libc::SYS_setregid,
+    libc::SYS_setresgid,
+];
+
 /// Returns the name of a call that a traced program cannot make.
 pub(super) fn impossible(number: i64) -> Option<&'static str> {
     IMPOSSIBLE.iter().find(|(other, _)| *other == number).map(|(_, name)| *name)
@@ -217,7 +233,7 @@ pub(super) fn filters(of_deputy: &Calls) -> Result<[BpfProgram; 2], seccompiler:
     let known = FORMS.iter().chain(OLDER_FORMS).map(|(number, _)| *number);
     let impossible = IMPOSSIBLE.map(|(number, _)| number);
     let mut stopped = of_deputy.clone();
-    stopped.extend(always(known.chain(impossible).chain(super::call::OF_ACCOUNT)));
+    stopped.extend(always(known.chain(impossible).chain(OF_ACCOUNT)));
     stopped.extend(deeds::calls()?);
     let hides_memory = is(0, SeccompCmpOp::Eq, libc::PR_SET_DUMPABLE)?;
     stopped.insert(libc::SYS_prctl, vec![SeccompRule::new(vec![hides_memory])?]);

@@ -6,22 +6,6 @@ use rustix::process::{getegid, geteuid};
 
 use super::Call;
 
-/// Calls that ask for the numbers, or set them.
-pub(in super::super) const OF_ACCOUNT: [i64; 12] = [
-    libc::SYS_getuid,
-    libc::SYS_geteuid,
-    libc::SYS_getresuid,
-    libc::SYS_setuid,
-    libc::SYS_setreuid,
-    libc::SYS_setresuid,
-    libc::SYS_getgid,
-    libc::SYS_getegid,
-    libc::SYS_getresgid,
-    libc::SYS_setgid,
-    libc::SYS_setregid,
-    libc::SYS_setresgid,
-];
-
 /// Returns the index of the user among the arguments of a call that sets the owner of a file. The group follows.
 fn owner_at(number: i64) -> Option<usize> {
     match number {

@@ -23,7 +23,6 @@ use super::loading::{Image, Start};
 use super::tracee::Tracee;
 use crate::viewing::{Deed, Need, TracedRoot};
 
-pub(super) use self::account::OF_ACCOUNT;
 pub(super) use self::sockets::Addresses;
 
 /// Call that waits for the tracer.

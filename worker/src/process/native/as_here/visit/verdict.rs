@@ -18,12 +18,12 @@ use essaim_view::reason::{Reason, Text};
 use essaim_view::wire::Ground;
 use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec, Tail, with_archive};
 
-use super::super::advice;
-use super::super::ending::{self, Delivery, Kills, add_bytes};
-use super::super::watch::{self, Streams};
-use super::stage::Room;
-use super::visit::Visit;
+use super::super::stage::Room;
+use super::Visit;
 use crate::error::{Failure, bounded};
+use crate::process::native::advice;
+use crate::process::native::ending::{self, Delivery, Kills, add_bytes};
+use crate::process::native::watch::{self, Streams};
 
 /// Free space below which a disk counts as full, in bytes.
 const FULL_BYTES: u64 = 1 << 20;
