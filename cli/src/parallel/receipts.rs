@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use essaim_base::private_files;
 use essaim_jobs::{BlobId, decode, encode};
-use essaim_os::file::{bytes_of_name, rename};
+use essaim_os::file::{bytes_of_name, rename, try_lock};
 use essaim_run::{complete_killed, replay};
 use essaim_store::Home;
 use essaim_view::homecoming::wait_for_others;
@@ -29,7 +29,7 @@ use crate::fail::{Fail, cannot, with_hint};
 const FOLDER: &str = "receipts";
 /// Extension of a receipt of the node's.
 const STEP: &str = "step";
-/// Extension of the empty file without which the node makes no changes for a run.
+/// Extension of the empty file that a run keeps locked. The node makes no changes for one that has ended.
 const TOKEN: &str = "token";
 /// Maximum length of an encoded [`Heading`], in bytes.
 const HEADING_BYTES: usize = 4_096;
@@ -66,7 +66,7 @@ pub struct Receipts {
     /// Numbers of the jobs that have one.
     jobs: HashSet<u64>,
     /// Token of this run, once a job has needed it.
-    token: Option<PathBuf>,
+    token: Option<(PathBuf, File)>,
 }
 
 impl Receipts {
@@ -87,9 +87,6 @@ impl Receipts {
         let folder = root.join(FOLDER).join(key.to_string());
         let entries =
             || fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.path());
-        for token in entries().filter(|path| path.extension() == Some(TOKEN.as_ref())) {
-            fs::remove_file(&token).map_err(|error| unwritten(&token, &error))?;
-        }
         for home in homes {
             wait_for_others(&home);
             complete_killed(&home)?;
@@ -110,16 +107,18 @@ impl Receipts {
     /// # Errors
     /// Returns an error if the disk is full.
     pub fn for_step(&mut self, job: u64) -> Result<essaim_node::Receipt, Fail> {
-        let token = match &self.token {
+        let (token, _) = match &self.token {
             Some(token) => token,
             None => {
                 let token = self.folder.join(format!("{:x}.{TOKEN}", rand::random::<u64>()));
-                let write = || {
+                let create = || {
                     private_files::folder(&self.folder)
-                        .and_then(|()| private_files::write(&token, &[]))
+                        .and_then(|()| private_files::options().create_new(true).open(&token))
                 };
-                write().map_err(|error| unwritten(&self.folder, &error))?;
-                self.token.insert(token)
+                let file = create().map_err(|error| unwritten(&self.folder, &error))?;
+                // On a disk without locks, the node goes by its connection.
+                let _ = try_lock(&file);
+                self.token.insert((token, file))
             }
         };
         let absolute =

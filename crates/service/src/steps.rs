@@ -171,6 +171,12 @@ async fn tell(client: &mut Connection, news: StepNews) {
 /// Returns the error for a step that all machines refuse.
 fn refusal(news: &StepNews) -> Option<Error> {
     let StepNews::Waiting { reasons, is_refused: true, .. } = news else { return None };
+    if reasons.is_empty() {
+        return Some(Error::new(
+            "essaim has started on no host",
+            "see the messages about the hosts",
+        ));
+    }
     let text = StepNews::with_reasons("no machine runs the step", reasons);
     Some(Error::new(text.message, text.hint))
 }

@@ -64,20 +64,25 @@ fn a_program_that_races_the_tracer_reaches_nothing_of_a_lender() {
         (Part::Lender, &["no-namespaces"]),
         (Part::Lender, &["no-namespaces", "ubuntu-22.04"]),
     ] {
-        let pipeline = Pipeline::with_host(part, systems);
+        // At this path, the host has its home, and the author an empty folder.
+        let pipeline = Pipeline::behind(part, systems, "mkdir -p ../both; mount --bind . ../both");
+        let both = pipeline.host().with_file_name("both");
         compile("racer", &["-O2"], &pipeline.path("racer"));
         let diary = pipeline.host().join("diary");
         let state = || {
             let about = diary.metadata().ok()?;
             Some((about.mode(), about.ctime(), about.ctime_nsec(), fs::read(&diary).ok()?))
         };
-        let folder: String = pipeline.host().to_str().unwrap().chars().rev().collect();
+        let folder: String = both.to_str().unwrap().chars().rev().collect();
         for race in ["buffer", "link"] {
             fs::write(&diary, "private").unwrap();
             chown(&diary, Some(USER), None).unwrap();
             let before = state();
             let script = format!("cd /dev/shm; ~-/racer {race} {folder}; rm -rf ./*");
-            let ran = run(&mut pipeline.exec(&["--as-here", "--", "bash", "-c", &script]), b"");
+            let ran = run(
+                &mut pipeline.exec(&["--as-here", "--serve=../both", "--", "bash", "-c", &script]),
+                b"",
+            );
             if part == Part::Lender {
                 assert_eq!((text(ran), state()), ("\n".into(), before), "{race}");
             } else if race == "buffer" {

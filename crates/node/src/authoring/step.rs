@@ -16,8 +16,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::observing::diagnosis::standby::StandbyNotice;
 
-/// Function that returns the names of the hosts whose workers are still starting.
-pub type StartingHosts = Box<dyn Fn() -> Vec<String> + Send + Sync>;
+/// Function that returns the names of the hosts whose workers are still starting, or `None` once all hosts are given up.
+pub type StartingHosts = Box<dyn Fn() -> Option<Vec<String>> + Send + Sync>;
 
 /// Step for an open job.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ pub struct NewStep {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Receipt {
     pub path: OsString,
-    /// File without which the changes are not made any more. A later command removes it before it looks for receipts.
+    /// File that the client keeps locked. Once that has ended, a later command may look for receipts, so no changes are made.
     pub token: OsString,
 }
 

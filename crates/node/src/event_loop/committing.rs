@@ -23,15 +23,19 @@ pub(super) struct Commit {
 struct Client {
     is_there: watch::Receiver<bool>,
     news: mpsc::Sender<StepNews>,
-    /// File without which the client counts as gone.
+    /// File that the client keeps locked.
     token: Option<PathBuf>,
+}
+
+fn is_free(token: &Path) -> bool {
+    std::fs::File::open(token).is_ok_and(|file| essaim_os::file::try_lock_shared(&file).is_ok())
 }
 
 impl Client {
     fn is_waiting(&self) -> bool {
         self.is_there.has_changed().is_ok()
             && *self.is_there.borrow()
-            && self.token.as_deref().is_none_or(Path::exists)
+            && !self.token.as_deref().is_some_and(is_free)
     }
 
     /// Waits until the step has a client. Returns false if none will come.

@@ -51,9 +51,15 @@ pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {
         }
         Output::Compare { chunk, digest } => compare(ctx, job, chunk, digest),
         Output::Notice(notice) => {
-            if let (Notice::Sealed { chunk, .. }, Some(_)) = (&notice, &state.served) {
-                // Most chunks have none.
-                let _ = std::fs::remove_file(receipts::path(ctx.node.views.home(), job, *chunk));
+            match (&state.served, &notice) {
+                // Most chunks have no receipt.
+                (Some(_), Notice::Sealed { chunk, .. }) => {
+                    _ = std::fs::remove_file(receipts::path(ctx.node.views.home(), job, *chunk))
+                }
+                (Some(served), Notice::Failed { chunk, .. } | Notice::GivenUp { chunk, .. }) => {
+                    served.0.on_failure(*chunk)
+                }
+                _ => {}
             }
             on_notice(state, ctx.node.me, notice);
         }

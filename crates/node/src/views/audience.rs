@@ -104,6 +104,13 @@ impl Audience {
         ))
     }
 
+    /// Notes that a chunk has failed, so that no other one waits for its lesson. Blocks briefly.
+    pub fn on_failure(&self, chunk: ChunkIndex) {
+        if let Some(Some(source)) = self.run.source.get() {
+            self.with_habits(source, |habits| habits.on_end((self.job, chunk)));
+        }
+    }
+
     /// Learns from a use that a chunk on this machine makes of a path. Blocks.
     pub fn observe(&self, path: &Path, act: Act) {
         self.source().iter().for_each(|source| source.learn(path, act));

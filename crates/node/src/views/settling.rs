@@ -50,6 +50,7 @@ impl Drop for Settling {
 
 /// Writes an output without its changes to a new file.
 fn write_receipt(output: &SealedOutput, path: &Path) -> io::Result<Blob> {
+    path.parent().map_or(Ok(()), essaim_base::private_files::folder)?;
     let file = essaim_os::private::options().read(true).create(true).truncate(true).open(path)?;
     output.without_changes()?.iter().try_for_each(|part| copy(part, &file))?;
     Ok(SealedOutput::in_file(File::open(path)?)?.bytes)

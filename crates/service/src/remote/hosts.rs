@@ -111,7 +111,8 @@ impl Hosts {
             let states = states.borrow();
             let hosts = logins.iter().zip(&*states);
             let starting = hosts.filter(|(_, state)| matches!(state, State::Starting(_)));
-            starting.map(|(login, _)| login.to_string()).collect()
+            let has_hope = states.iter().any(|state| !matches!(state, State::Ended));
+            has_hope.then(|| starting.map(|(login, _)| login.to_string()).collect())
         })
     }
 

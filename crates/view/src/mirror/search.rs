@@ -351,6 +351,15 @@ impl Search<'_> {
                     continue;
                 }
             };
+            // A folder that stays empty may say who has come first. Others may make the same one in order to fill it.
+            let is_claim = matches!(entry, New::Folder { .. })
+                && names(&self.state.copies.place(&path))?.is_empty();
+            if is_claim
+                && self.state.originals.ground.terms.can_run_here
+                && self.state.originals.entry(&path)?.is_none()
+            {
+                self.found.changes.premises.push(((&path).into(), Premise::Entry(None)));
+            }
             let manner = match (self.state.intents.manner(&path, about.len() == 0), &entry) {
                 (Manner::Replaces | Manner::Overwrites, _)
                     if self.state.originals.ground.terms.is_late =>

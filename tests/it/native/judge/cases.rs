@@ -44,7 +44,7 @@ const ACTS: &[&str] = &[
     "sed -i s/1/N/ F",
     "cp F G",
     "cp -p F G",
-    "cp -R D E",
+    "cp -R D copy",
     "ln F G",
     "ln -f F G",
     "ln -s T F",

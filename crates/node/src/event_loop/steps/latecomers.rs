@@ -18,8 +18,9 @@ pub(super) struct Latecomers {
 }
 
 impl Latecomers {
-    pub(super) fn is_any_starting(&self) -> bool {
-        self.hosts.iter().any(|starting| !starting().is_empty())
+    /// True if the user has named hosts, and all are given up.
+    pub(super) fn are_hosts_lost(&self) -> bool {
+        !self.hosts.is_empty() && self.hosts.iter().all(|starting| starting().is_none())
     }
 
     /// Describes each machine that is still joining a job. Returns none once any peer takes its steps.
@@ -28,7 +29,7 @@ impl Latecomers {
         if state.member.seating().takers().any(|(node, _)| *node != ctx.node.me) {
             return Vec::new();
         }
-        let hosts = self.hosts.iter().flat_map(|starting| starting());
+        let hosts = self.hosts.iter().filter_map(|starting| starting()).flatten();
         let mut all: Vec<_> = hosts.map(|host| format!("{host}: starting essaim")).collect();
         for (peer, notice) in state.author.iter().flat_map(|author| author.evidence.notices()) {
             if peer != ctx.node.me && notice.cause == Cause::Preparing {

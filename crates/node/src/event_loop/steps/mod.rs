@@ -550,8 +550,7 @@ impl Steps {
     fn tell_waiting(&mut self, ctx: &Context, seatings: &Seatings) {
         for (id, seating) in seatings {
             let Some((job, state)) = self.jobs.get_mut(id).zip(ctx.jobs.get(id)) else { continue };
-            let Some(mut news) =
-                job.waiting(ctx, state, seating, self.latecomers.is_any_starting())
+            let Some(mut news) = job.waiting(ctx, state, seating, self.latecomers.are_hosts_lost())
             else {
                 continue;
             };

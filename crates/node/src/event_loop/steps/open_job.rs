@@ -73,7 +73,7 @@ impl OpenJob {
         ctx: &Context,
         state: &JobState,
         seating: &Seating,
-        is_host_starting: bool,
+        are_hosts_lost: bool,
     ) -> Option<StepNews> {
         let now = ctx.node.now();
         if seating.takers().next().is_some() {
@@ -91,7 +91,7 @@ impl OpenJob {
                 &notices,
                 now - self.seated,
                 ctx.node.cpus > 0 && !self.is_for_others,
-            ) || self.is_for_others && !is_host_starting && ctx.peers.connected().is_empty();
+            ) || self.is_for_others && are_hosts_lost && ctx.peers.connected().is_empty();
         let labelled = |(node, notice)| (ctx.node.net.names().label(&node), notice);
         let reasons = notices.into_iter().map(labelled).collect();
         Some(StepNews::Waiting { reasons, is_first: true, is_refused })
