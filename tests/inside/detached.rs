@@ -160,7 +160,7 @@ fn a_detached_command_finds_the_project_as_it_was_and_its_changes_come_home() {
     }
     script(
         bench.project.join("work"),
-        "#!/bin/sh\nsleep 2; cat data/in; wc -c <data/long >made; rm old; cat .env || echo no key\n",
+        "#!/bin/sh\nsleep 2; cat data/in; wc -c <data/long >made; rm old; ls -a | grep env\n",
     );
     let left = bench.run("exec", &["-n", "--detach", "--as-here", "-S", "a", "--", "./work"]);
     assert!(left.stderr.contains("does not get .env"), "{}", left.stderr);
@@ -169,12 +169,20 @@ fn a_detached_command_finds_the_project_as_it_was_and_its_changes_come_home() {
     let logs = text(bench.run("logs", &["-f", job.trim()]));
     assert!(logs.contains("\nbefore\n"), "{logs}");
     let mut attach = bench.verb("attach", &[job.trim()]);
-    assert_eq!(text(run(attach.current_dir("/"), b"")), "before\nno key\n");
+    assert_eq!(text(run(attach.current_dir("/"), b"")), "before\n.env\n");
     assert_eq!(
         [bench.file("made"), bench.file("data/in")],
         [format!("{}\n", long.len()), "after\n".into()]
     );
     assert!(!bench.project.join("old").exists());
+    script(bench.project.join("work"), "#!/bin/sh\ncat .env || echo no key\n");
+    let job = text(bench.run("exec", &["-n", "--detach", "--as-here", "-S", "a", "--", "./work"]));
+    let ran = bench.run("attach", &[job.trim()]);
+    assert!(
+        ran.status != 0 && ran.stderr.contains("it needs .env, which was not served"),
+        "{}",
+        ran.stderr
+    );
     bench.lab.is_left_clean("a");
 }
 

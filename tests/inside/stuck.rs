@@ -270,7 +270,7 @@ fn the_input_of_a_job_gives_way_to_its_output() {
 }
 
 #[test]
-fn a_job_whose_output_finds_no_room_fails_by_name_after_two_runs() {
+fn a_job_whose_output_finds_no_room_runs_here_and_shows_nothing_twice() {
     let Some(bench) = Bench::with_disk("30m") else { return };
     bench.write("old", "whole");
     let script = "echo began >&2; head -c {} /dev/urandom >old";
@@ -278,9 +278,8 @@ fn a_job_whose_output_finds_no_room_fails_by_name_after_two_runs() {
         bench.verb("--quiet", &["parallel", "-u", "-S", "1/a", script]).args([":::", "18M"]),
         b"",
     );
-    fails(&ran, &["cannot keep the output", "No space left", "hint:"]);
-    assert!((1..=2).contains(&ran.stderr.matches("began").count()), "{}", ran.stderr);
-    assert_eq!(bench.read("old"), b"whole");
+    assert_eq!((ran.status, ran.stderr.matches("began").count()), (0, 1), "{}", ran.stderr);
+    assert_eq!(bench.read("old").len(), 18 << 20);
 }
 
 #[test]
