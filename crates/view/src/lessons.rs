@@ -196,7 +196,7 @@ pub(crate) fn of_use(
         made.insert(end.clone());
     }
     if scope.is_secret(end)
-        || places::is_idle_probe(end, &scope.home)
+        || scope.is_idle_probe(end)
         || form.is_none()
         || temporary.is_some_and(|entry| made.contains(entry))
     {
@@ -208,7 +208,7 @@ pub(crate) fn of_use(
         }
         _ => file.into(),
     };
-    if writes && !places::is_fixed(end) && !places::is_routine_write(end, &scope.home) {
+    if writes && !places::is_fixed(end) && !scope.is_routine_write(end) {
         let is_open = !(end.is_dir() && is_mixed(scope, end));
         if is_open && judge.supposed(end, Form::Folder) != Access::Own {
             grants.push((if end.is_dir() { end.into() } else { with_folder(end) }, Role::Written));

@@ -123,11 +123,12 @@ pub fn is_wide(folder: &Path, home: &Path) -> bool {
 }
 
 /// True if programs look for a path as a matter of routine, and do the same without it. Unless it is served, it seems missing.
-pub fn is_idle_probe(path: &Path, home: &Path) -> bool {
+/// The run works in `folder`.
+pub fn is_idle_probe(path: &Path, home: &Path, folder: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_scratch = |entry: &Path| {
         let name = entry.file_name().unwrap_or_default().to_string_lossy();
-        SCRATCH.iter().any(|start| name.starts_with(start))
+        SCRATCH.iter().any(|start| name.starts_with(start)) && !folder.starts_with(entry)
     };
     let is_refilled = |name: &OsStr| {
         let word = bytes_of_name(name).split(|byte| b"-_.".contains(byte)).next();
@@ -152,8 +153,8 @@ pub fn is_idle_probe(path: &Path, home: &Path) -> bool {
 }
 
 /// True if programs write a path for their own later use only, as with a cache. Outside the run's own files, that stays on the host.
-pub fn is_routine_write(path: &Path, home: &Path) -> bool {
-    is_idle_probe(path, home)
+pub fn is_routine_write(path: &Path, home: &Path, folder: &Path) -> bool {
+    is_idle_probe(path, home, folder)
         || path.iter().any(|name| name == "__pycache__" || name == ".uuid")
         || path.starts_with("/var/cache/fontconfig")
         || [".cache", ".java"].iter().any(|name| path == home.join(name))

@@ -163,6 +163,16 @@ impl Scope {
         of_git.iter().chain(&self.secrets).any(|guarded| guarded.starts_with(path))
     }
 
+    /// Works as [`places::is_idle_probe`] does.
+    pub fn is_idle_probe(&self, path: &Path) -> bool {
+        places::is_idle_probe(path, &self.home, self.project().unwrap_or(&self.home))
+    }
+
+    /// Works as [`places::is_routine_write`] does.
+    pub fn is_routine_write(&self, path: &Path) -> bool {
+        places::is_routine_write(path, &self.home, self.project().unwrap_or(&self.home))
+    }
+
     /// True if a path is in the project.
     pub fn is_in_project(&self, path: &Path) -> bool {
         self.project.as_ref().is_some_and(|project| path.starts_with(project))

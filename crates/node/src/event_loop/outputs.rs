@@ -54,10 +54,10 @@ pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {
             match (&state.served, &notice) {
                 // Most chunks have no receipt.
                 (Some(_), Notice::Sealed { chunk, .. }) => {
-                    _ = std::fs::remove_file(receipts::path(ctx.node.views.home(), job, *chunk))
+                    _ = std::fs::remove_file(receipts::path(ctx.node.views.home(), job, *chunk));
                 }
                 (Some(served), Notice::Failed { chunk, .. } | Notice::GivenUp { chunk, .. }) => {
-                    served.0.on_failure(*chunk)
+                    served.0.on_failure(*chunk);
                 }
                 _ => {}
             }

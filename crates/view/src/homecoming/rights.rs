@@ -22,9 +22,8 @@ pub(super) fn allowed<'a>(scope: &Scope, changes: &'a Changes) -> Result<Layout<
     {
         return Err(Cause::Refused(vec![odd.to_owned()]));
     }
-    let is_needless = |path: &Path| {
-        places::is_routine_write(path, &scope.home) && !judge.may_change(path, Form::Folder)
-    };
+    let is_needless =
+        |path: &Path| scope.is_routine_write(path) && !judge.may_change(path, Form::Folder);
     let mut layout = Layout::of(changes, is_needless);
     if !layout.is_consistent() {
         return Err(Cause::Refused(changes.paths().take(1).map(Path::to_owned).collect()));

@@ -119,7 +119,7 @@ impl Search<'_> {
         let setting = &self.state.originals.ground.setting;
         setting.own.iter().any(|own| own.starts_with(path))
             || self.is_own(path)
-            || !is_routine_write(path, &setting.home)
+            || !is_routine_write(path, &setting.home, &setting.folder)
     }
 
     fn cannot_send(&mut self, path: &Path) {
@@ -451,8 +451,9 @@ impl Search<'_> {
         let guards_folders =
             locks.iter().any(|(path, lock)| lock.is_exclusive && !written.contains(&**path));
         let arrived: HashSet<&Path> = arrivals.iter().map(|arrival| &*arrival.path).collect();
+        let setting = self.state.originals.ground.setting.clone();
         let matters = |(path, premise): &(&Path, Premise)| match premise {
-            _ if is_routine_write(path, &self.state.originals.ground.setting.home) => false,
+            _ if is_routine_write(path, &setting.home, &setting.folder) => false,
             Premise::Entry(None) => !arrived.contains(path),
             Premise::Entry(Some(_)) => !self.blind.contains(*path),
             Premise::Names(_) => guards_folders,

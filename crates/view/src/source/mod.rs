@@ -230,9 +230,8 @@ impl Source {
         let run = self.run();
         let made = homecoming.in_run(&run);
         let ground = self.ground(&run);
-        let is_software = |path: &&Path| {
-            ground.is_steady(path) && !places::is_routine_write(path, &run.scope.home)
-        };
+        let is_software =
+            |path: &&Path| ground.is_steady(path) && !run.scope.is_routine_write(path);
         if homecoming.changes.paths().any(|path| is_software(&path)) {
             self.era.fetch_add(1, Ordering::Relaxed);
         }

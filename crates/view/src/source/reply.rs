@@ -152,7 +152,7 @@ impl<'a> Reply<'a> {
 
     /// Adds the entry at a path, or that there is none. Returns the right to its folder, if the run can enter that.
     pub(super) fn add_entry(&mut self, path: &Path) -> Result<Option<Access>, Refusal> {
-        let is_idle = || places::is_idle_probe(path, &self.run.scope.home);
+        let is_idle = || self.run.scope.is_idle_probe(path);
         let mut entry = None;
         let mut above = None;
         match path.parent() {
@@ -260,7 +260,7 @@ impl<'a> Reply<'a> {
             }
             match self.entry(&path, &about, self.access(&path, &about, above)) {
                 Some(entry) => entries.push(((&one.file_name()).into(), entry)),
-                None if places::is_idle_probe(&path, &self.run.scope.home) => {}
+                None if self.run.scope.is_idle_probe(&path) => {}
                 None => return Err(Refusal::Withheld),
             }
         }

@@ -204,6 +204,21 @@ fn of_the_system_only_that_is_served_which_every_user_can_read() {
 }
 
 #[test]
+fn the_folder_of_pytest_is_no_cache_for_a_project_in_it() {
+    let neighbour = "/tmp/pytest-of-ada/pytest-0/data".as_ref();
+    for (project, is_cache) in
+        [("/home/ada/work", true), ("/tmp/pytest-of-ada/pytest-0/work", false)]
+    {
+        let mut scope = Scope::new("/home/ada".into());
+        scope.add((project.into(), crate::scope::Role::Project));
+        assert_eq!(
+            [scope.is_idle_probe(neighbour), scope.is_routine_write(neighbour)],
+            [is_cache; 2]
+        );
+    }
+}
+
+#[test]
 fn a_login_in_the_settings_of_git_stays_here() {
     let author = Author::new();
     fs::write(author.path("work/.git/config"), "url = https://ada:secret@example.org/a.git\n")
