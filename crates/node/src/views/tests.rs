@@ -95,7 +95,7 @@ impl Author {
                 .collect(),
         );
         let output =
-            [b"evil".repeat(names.len()), transaction, index.to_end(), to_tail(0).into()].concat();
+            [b"evil".repeat(names.len()), transaction, index.to_end(), to_tail(0)].concat();
         match Settling::begin(&self.served.0, CHUNK, false, None)
             .settle(Blob::Memory(output.into()), &|| true)
             .unwrap()
