@@ -28,8 +28,14 @@ pub(super) fn allowed<'a>(scope: &Scope, changes: &'a Changes) -> Result<Layout<
     if !layout.is_consistent() {
         return Err(Cause::Refused(changes.paths().take(1).map(Path::to_owned).collect()));
     }
-    // Each entry that a chunk makes or removes changes the time of its folder.
-    layout.edits.retain(|(edit, _)| !is_touch(edit) || judge.may_change(&edit.path, Form::Folder));
+    // Each entry that a chunk makes or removes changes the time of its folder. Among the user's data, it counts as a write even
+    // if it is gone again.
+    let is_only_trace = |folder: &Path| {
+        scope.is_private(folder) && changes.paths().all(|path| path.parent() != Some(folder))
+    };
+    layout.edits.retain(|(edit, _)| {
+        !is_touch(edit) || judge.may_change(&edit.path, Form::Folder) || is_only_trace(&edit.path)
+    });
     let edited = layout
         .edits
         .iter()
