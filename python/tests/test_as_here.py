@@ -95,7 +95,7 @@ def test_a_model_in_the_cache_arrives_and_its_neighbours_stay(here, tmp_path, mo
     write(cache := tmp_path / "home/.cache/huggingface", {"hub/models--a--b/blobs/1": "weights", "token": "secret"})
     (cache / "hub/models--a--b/model.bin").symlink_to("blobs/1")
     assert here.submit(text_of, cache / "hub/models--a--b/model.bin").result() == "weights"
-    assert "token, which was not served" in str(here.submit(text_of, cache / "token").exception())
+    assert isinstance(here.submit(text_of, cache / "token").exception(), FileNotFoundError)
 
 
 @with_view
