@@ -32,7 +32,7 @@ pub type Variable = (Raw<VARIABLE_BYTES>, Raw<VARIABLE_BYTES>);
 /// Question of the machine that holds a chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inquiry {
-    /// It stands first, so that the first byte tells an inquiry from the other questions between nodes.
+    /// The question stands first, so that the first byte tells an inquiry from the other questions between nodes.
     pub question: Question,
     pub job: JobId,
     pub chunk: ChunkIndex,

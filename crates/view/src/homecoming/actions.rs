@@ -208,7 +208,7 @@ impl Action {
                     fs::copy(&**of, &**draft)?;
                 }
                 rename(draft, path)?;
-                // It stays if the path has been a name of the file already.
+                // The draft stays if the path has been a name of the file already.
                 let _ = fs::remove_file(&**draft);
                 Ok(())
             }

@@ -17,17 +17,17 @@ use crate::places::below;
 /// Thing that a worker says it has done at a path.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Deed<'a> {
-    /// It has put a new file in the place of what it has found.
+    /// The worker has put a new file in the place of what it has found.
     File,
-    /// It has read the file, and has written it in place.
+    /// The worker has read the file, and has written it in place.
     Edit,
     Append,
     Folder,
     Link(&'a str),
     Remove,
-    /// It has moved the entry with this name here.
+    /// The worker has moved the entry with this name here.
     Move(&'a str),
-    /// It has given the file with that name this one, too.
+    /// The worker has given the file with that name this one, too.
     Twin(&'a str),
 }
 

@@ -42,11 +42,11 @@ pub(super) enum Verdict {
 
 /// Failure of a program.
 enum Mishap {
-    /// It has ended with a status that is no success.
+    /// The program has ended with a status that is no success.
     Own(Failure),
-    /// It might not have failed on its author's machine.
+    /// The program might not have failed on its author's machine.
     Host(Failure),
-    /// It has been cut short.
+    /// The program has been cut short.
     Cut(Failure),
 }
 
