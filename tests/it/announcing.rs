@@ -6,15 +6,13 @@ use std::io::Write;
 use std::net::UdpSocket;
 use std::process::{Command, Stdio};
 
-use essaim_test_support::{Process, Worker, World, cannot_run, guest, in_shell, run, until};
+use essaim_test_support::{Process, Worker, World, guest, in_own_network, in_shell, run, until};
 
 use crate::terminal::on_terminal;
 
 const QUESTION: &str = "? [y/N]";
 /// Words of the message about a link that is announced.
 const ANNOUNCED: &str = "they find you on BitTorrent";
-/// Variable that is set in the namespace.
-const INSIDE: &str = "ESSAIM_TEST_IN_NAMESPACE";
 
 /// Author of links, and the entrance of the DHT.
 struct Author {
@@ -24,25 +22,11 @@ struct Author {
 
 /// Starts the calling test again in a network namespace, and calls `test` there.
 fn in_namespace(test: impl FnOnce(&Author)) {
-    let unshare = || {
-        let setup = "ip link set lo up && ip address add 10.9.0.1/24 dev lo && exec \"$@\"";
-        let mut command = Command::new("unshare");
-        command.args(["-rn", "sh", "-c", setup, "sh"]).env(INSIDE, "1");
-        command
-    };
-    if std::env::var_os(INSIDE).is_some() {
+    in_own_network(|| {
         let dht = UdpSocket::bind("127.0.0.1:0").unwrap();
         dht.set_nonblocking(true).unwrap();
         test(&Author { dht, world: World::new("announcing").in_swarm("") });
-    } else if unshare().arg("true").status().is_ok_and(|status| status.success()) {
-        let mut again = unshare();
-        again.arg(std::env::current_exe().unwrap());
-        let ran = again.args(["--exact", std::thread::current().name().unwrap()]).output().unwrap();
-        let said = String::from_utf8_lossy(&ran.stdout);
-        assert!(said.contains("ok. 1 passed"), "{said}");
-    } else {
-        cannot_run("`unshare -rn` gives no network namespace");
-    }
+    });
 }
 
 impl Author {

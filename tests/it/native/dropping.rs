@@ -2,12 +2,12 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{TcpListener, UdpSocket};
+use std::net::TcpListener;
 use std::process::Command;
 use std::sync::mpsc;
 
 use essaim_test_support::native::fails;
-use essaim_test_support::{Ran, cannot_run, run, until, with_path};
+use essaim_test_support::{OWN_ADDRESS, Ran, in_own_network, run, until, with_path};
 
 use super::hosts::{Part, has_hosts};
 use super::pipeline::Pipeline;
@@ -124,24 +124,12 @@ fn a_command_that_asks_a_server_on_localhost_gets_the_answer_of_the_authors() {
     });
 }
 
-/// Returns an address that is no loopback, and at which this machine can listen.
-fn outer_address() -> Option<String> {
-    let address = "192.0.2.7";
-    // The tests have a network of their own, in which only the loopback device is.
-    let is_own = fs::read_to_string("/proc/net/dev").ok()?.lines().count() == 3;
-    if is_own {
-        run(Command::new("ip").args(["address", "replace", address, "dev", "lo"]), b"");
-    }
-    UdpSocket::bind((address, 0)).ok().map(|_| address.to_owned())
-}
-
 #[test]
 fn a_command_that_has_posted_to_a_server_and_then_misses_a_file_has_posted_once() {
-    let Some(host) = outer_address() else { return cannot_run("in a network of its own") };
-    on_both(|pipeline| {
-        let (port, posts) = server(&host);
+    let test = |pipeline: &Pipeline| {
+        let (port, posts) = server(OWN_ADDRESS);
         let script = format!(
-            "exec 3<>/dev/tcp/{host}/{port}; echo $1 >&3; cat <&3 >answer; cat ../reads/$1"
+            "exec 3<>/dev/tcp/{OWN_ADDRESS}/{port}; echo $1 >&3; cat <&3 >answer; cat ../reads/$1"
         );
         let ran = each(pipeline, &script, &["a"], b"");
         fails(&ran, &["/reads", "it has connected to another machine", "is kept in"]);
@@ -153,7 +141,8 @@ fn a_command_that_has_posted_to_a_server_and_then_misses_a_file_has_posted_once(
         let ran = each(pipeline, &script, &["a", "b"], b"").well();
         assert_eq!((&ran.stdout[..], posts.try_iter().count()), (&b"a\nb\n"[..], 2));
         assert!(ran.stderr.contains("1 command ran here"), "{}", ran.stderr);
-    });
+    };
+    in_own_network(|| on_both(test));
 }
 
 #[test]

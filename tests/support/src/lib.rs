@@ -11,6 +11,8 @@ pub mod full;
 pub mod http;
 #[cfg(unix)]
 pub mod native;
+#[cfg(unix)]
+mod network;
 mod owner;
 mod paths;
 mod poll;
@@ -26,6 +28,8 @@ mod world;
 
 pub use command::{Process, Ran, copy_env, in_shell, refused, run, spawn, with_signals};
 pub use events::{Events, events, submitted, wait_for};
+#[cfg(unix)]
+pub use network::{OWN_ADDRESS, in_own_network};
 pub use owner::{another_day, tell};
 pub use paths::{essaim, example, guest, root};
 pub use poll::{PATIENCE, until, until_every};
