@@ -68,7 +68,30 @@ metered() {
     echo "$(($(sent) - bytes))e-6" >>"$lab/times/$1-sent"
 }
 
+# Prints the files that a command opens on the head, and their megabytes. Needs strace.
+opened_files() {
+    type_in $work "strace -f -z -e trace=openat,execve -o /tmp/trace sh -c ${1@Q} >/dev/null 2>&1
+        grep -o '\"[^\"]*\"' /tmp/trace | tr -d '\"' | grep -v '^/\(proc\|sys\|dev\)' | xargs -r -d '\n' realpath -qe -- | sort -u |
+        while read -r path; do if [ -f \"\$path\" ]; then echo \"\$path\"; fi; done"
+}
+opened() { opened_files "$1" | as_root head xargs -r -d '\n' stat -c %s | awk '{ sum += $1 } END { print sum / 1e6 }'; }
+
 # Prints the median of the numbers in a file of $lab/times.
 median() { sort -g "$lab/times/$1" | awk '{ all[NR] = $1 } END { print (all[int((NR + 1) / 2)] + all[int(NR / 2) + 1]) / 2 }'; }
 metered_row() { printf '%-28s %8.3f s %9.2f MB\n' "$1" "$(median "$1")" "$(median "$1-sent")"; }
 quotient() { awk -v a="$(median "$2")" -v b="$(median "$3")" -v what="$1" 'BEGIN { printf "%s: %.2f\n", what, a / b }'; }
+
+# Gives the host $1 a round trip of 30 ms, and 100 Mbit/s.
+move_far() {
+    local head=${lab##*/}-head host=${lab##*/}-$1
+    need cc:gcc
+    [ -x "$lab/delay" ] || cc -O2 -o "$lab/delay" "$root/benches/delay.c"
+    ip -n "$head" link delete "to-$1"
+    on head setsid --fork "$lab/delay" 15000 "to-$1" "far-$1" </dev/null >/dev/null
+    within 10 "the line is there" ip -n "$head" link set "far-$1" netns "$host" name eth0 2>/dev/null
+    ip -n "$head" link set "to-$1" master eth0 up
+    ip -n "$host" address add "10.42.0.${1#n}/24" dev eth0
+    ip -n "$host" link set eth0 up
+    tc -n "$host" qdisc add dev eth0 root tbf rate 100mbit burst 256k latency 50ms
+    tc -n "$head" qdisc add dev "to-$1" root tbf rate 100mbit burst 256k latency 50ms
+}

@@ -10,6 +10,8 @@ pub const TRANSACTION: &str = "/dev/transaction";
 pub const EARLIER_CHANGES: &str = "/dev/changes";
 /// Beginning of the paths of the changed files there. Their numbers follow, from 0 on.
 pub const CHANGED: &str = "/dev/changed/";
+/// Length of the pieces in which a view names, sends and keeps a file, in bytes. The last one may be shorter.
+pub const PIECE_BYTES: u32 = 1 << 20;
 
 /// Facts by which a worker decides if it can run a job as on the author's machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -48,6 +48,7 @@ fn lengths(message: &mut Direct) -> Lengths<'_> {
         | Direct::Fellows { job: _, fellows: _ }
         | Direct::Watch { job: _ }
         | Direct::Logs { job: _, excerpts: _ }
+        | Direct::Brought { job: _, chunk: _, output: _ }
         | Direct::Stepping { job: _, chunk: _, pieces: _ }
         | Direct::Owner(Signed { body: Ownership { swarm: _, node: _ }, .. }) => Vec::new(),
         Direct::Member { job: _, message } => of_member(message),

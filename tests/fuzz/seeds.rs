@@ -354,6 +354,7 @@ fn directs() -> Vec<Direct> {
         Direct::Logs { job: JOB, excerpts: Vec::new() },
         Direct::Step { job: JOB, chunk: ChunkIndex(1), entry: Box::new(step()) },
         Direct::Stepping { job: JOB, chunk: ChunkIndex(1), pieces },
+        Direct::Brought { job: JOB, chunk: ChunkIndex(1), output: "abc".into() },
         Direct::Made { job: JOB, chunk: ChunkIndex(1), preview },
     ];
     directs.extend(messages().into_iter().step_by(3).map(member));

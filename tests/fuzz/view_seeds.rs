@@ -1,14 +1,14 @@
 //! Valid messages about files on demand.
 
-use essaim_jobs::{BlobRef, ChunkIndex, FailureKind, FailureNote, JobId, encode};
+use essaim_jobs::{BlobId, BlobRef, ChunkIndex, FailureKind, FailureNote, JobId, NodeId, encode};
 use essaim_os::file::{Attributes, Form, Inode, Lock, Moment};
 use essaim_view::changes::{
-    Arrival, Changes, Edit, Extents, Manner, New, Premise, Time, Transaction,
+    Arrival, Base, Changes, Edit, Extents, Manner, New, Premise, Time, Transaction,
 };
 use essaim_view::reason::{Reason, Text};
 use essaim_view::wire::{
-    Answer, Content, Fact, Facts, FolderEntry, Inquiry, Question, Refusal, Setting, Terms, Use,
-    Uses,
+    Answer, Content, Fact, Facts, FolderEntry, Inquiry, Offer, Piece, Question, Refusal, Setting,
+    Terms, Use, Uses,
 };
 
 const FILE: Attributes = Attributes {
@@ -20,20 +20,34 @@ const FILE: Attributes = Attributes {
 };
 
 pub fn inquiries() -> Vec<Vec<u8>> {
-    let uses = Uses(vec![("/usr".into(), Use::List), ("/etc/a".into(), Use::Read)]);
+    let uses = Uses(vec![
+        ("/usr".into(), Use::List),
+        ("/etc/a".into(), Use::Read(2)),
+        ("/tmp".into(), Use::Probe),
+    ]);
+    let piece = Piece::at("/work/a".as_ref(), FILE, 0);
     let questions = [
-        Question::Enter(Some(7), uses.clone()),
+        Question::Enter(Some(7), "cat\0a\0".into()),
         Question::Again(uses.clone()),
         Question::Connect,
-        Question::Run,
         Question::Look("/usr/bin/env".into()),
         Question::Look("/a/./b/../c//d".into()),
         Question::List("/".into()),
-        Question::Read("/work/a".into(), FILE),
+        Question::Read(piece.clone()),
+        Question::Name(vec![piece.clone()]),
+        Question::Fetch { pieces: vec![(piece, BlobId([3; 32]))], shunned: vec![NodeId([4; 32])] },
+        Question::Keep(7, uses.clone(), BlobId([5; 32])),
         Question::Used(uses),
     ];
     questions
-        .map(|question| encode(&Inquiry { job: JobId([1; 32]), chunk: ChunkIndex(300), question }))
+        .map(|question| {
+            encode(&Inquiry {
+                job: JobId([1; 32]),
+                chunk: ChunkIndex(300),
+                question,
+                room: 1 << 20,
+            })
+        })
         .into()
 }
 
@@ -48,6 +62,8 @@ pub fn answers() -> Vec<Vec<u8>> {
         own: vec!["/work".into()],
         ..Setting::default()
     };
+    let offer =
+        |content| Fact::Piece(Offer::plain(Piece::at("/work/a".as_ref(), FILE, 0), content));
     let facts = [
         vec![Fact::Setting(Box::new(setting)), Fact::Entry("/a".into(), None)],
         vec![
@@ -59,9 +75,9 @@ pub fn answers() -> Vec<Vec<u8>> {
             Fact::Observed,
         ],
         vec![Fact::Listing { folder: "/work".into(), entries: vec![("a".into(), link)] }],
-        vec![Fact::Content("/work/a".into(), FILE, Content::Inline("abc".into()))],
-        vec![Fact::Content("/work/a".into(), FILE, Content::Blob(BlobRef::of(b"abc")))],
-        vec![Fact::Software("/usr/bin/env".into()), Fact::Run(BlobRef::of(b"run").id)],
+        vec![offer(Content::Bytes("abc".into())), offer(Content::Named(BlobId::of(b"abc")))],
+        vec![offer(Content::Unnamed), offer(Content::At(NodeId([4; 32])))],
+        vec![Fact::Sieve("/tmp".into(), vec![7, 300])],
     ];
     let answers = facts
         .into_iter()
@@ -84,7 +100,7 @@ pub fn changes() -> Vec<Vec<u8>> {
             path: "/work/c".into(),
             is_folder: false,
             content: Some(content),
-            is_appended: true,
+            base: Base::Version(FILE, 2),
             mode: Some(0o644),
             time: None,
         }],

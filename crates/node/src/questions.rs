@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coordinator_free::message::Close;
 use essaim_jobs::checkpoint::PIECE_BYTES;
-use essaim_jobs::{BlobId, JobId, NodeId, Signed, bounds, decode, encode};
+use essaim_jobs::{AuthorId, BlobId, BlobRef, JobId, NodeId, Signed, bounds, decode, encode};
 use essaim_net as net;
 use essaim_store::checkpoints::Generation;
 use essaim_view::wire::ANSWER_BYTES;
@@ -32,6 +32,8 @@ pub enum Question {
     Hello,
     /// Concerns a worker that has been started by ssh. Other nodes give no answer.
     Host(OfHost),
+    /// Asks for a piece of an author's files. The answer has its bytes, if the peer has them.
+    Piece(AuthorId, BlobRef),
 }
 
 /// Question about the checkpoints of a chunk.

@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::log_book::{Excerpt, RUNS};
 
+/// Maximum length of the output in a [`Direct::Brought`], in bytes.
+pub const BROUGHT_BYTES: usize = 128 << 10;
 /// Maximum number of network addresses in one job announcement.
 pub const ADDRESSES: usize = 16;
 /// Maximum length of one network address as text, in bytes.
@@ -350,6 +352,16 @@ pub enum Direct {
         /// Name and ends of the output.
         preview: Preview,
     },
+    /// Short output of a placed step, which its receipt follows. The author's node then need not ask for it.
+    Brought {
+        /// Identifier of the job.
+        job: JobId,
+        /// Number of the step.
+        chunk: ChunkIndex,
+        /// Bytes of the output.
+        #[serde(deserialize_with = "bounds::blob::<_, BROUGHT_BYTES>")]
+        output: Bytes,
+    },
 }
 
 /// Member of a job, with its network addresses.
@@ -378,6 +390,7 @@ impl Direct {
             Direct::Step { .. } => "step",
             Direct::Stepping { .. } => "stepping",
             Direct::Made { .. } => "made",
+            Direct::Brought { .. } => "brought",
         }
     }
 
@@ -401,7 +414,8 @@ impl Direct {
             | Direct::Logs { job, .. }
             | Direct::Step { job, .. }
             | Direct::Stepping { job, .. }
-            | Direct::Made { job, .. } => Some(*job),
+            | Direct::Made { job, .. }
+            | Direct::Brought { job, .. } => Some(*job),
             Direct::Owner(_) => None,
         }
     }

@@ -1,8 +1,9 @@
 //! Files of another machine as the root folder of a program: what a mount and a tracer need to show them.
 
 use std::ffi::OsString;
-use std::fs::Metadata;
+use std::fs::{File, Metadata};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -71,6 +72,8 @@ pub trait Tree: Send + Sync + std::fmt::Debug {
     fn open(&self, file: &Path) -> io::Result<Option<Source>>;
     /// Returns `len` bytes of a source from the offset `at` on, or fewer at its end.
     fn read(&self, source: &Source, at: u64, len: u32) -> io::Result<Vec<u8>>;
+    /// Gives a file in the folder the bytes in a range. A mount calls this before it reads or writes them, or changes the length.
+    fn prepare(&self, copy: &File, range: Range<u64>) -> io::Result<()>;
     /// Returns the identity that programs see of an entry on the disk.
     fn identify(&self, about: &Metadata) -> Identity;
     /// Returns up to `most` entries of a folder from the position `at` on.

@@ -6,7 +6,7 @@
 //! job are served from their original files ([`Inputs`]), and blobs that are kept for absent authors
 //! from the files of their jobs.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use bytes::Bytes;
 use essaim_base::blob::{Blob, PIECE, Pieces};
 use essaim_base::locking::Locking;
 use essaim_jobs::{AuthorId, BlobId, BlobRef, JobId};
-use essaim_os::file::{AtOffset, Stamp, stamp};
+use essaim_os::file::AtOffset;
 
 use super::disk_budget::{SEGMENT_BYTES, segment_bytes};
 use super::{BlobCache, CachedBlob, CompleteBlob, Hashes, Inputs, KeptJob};
@@ -27,8 +27,6 @@ const IN_MEMORY_BYTES: usize = 4 << 10;
 /// Maximum total size of the blobs kept in memory, in bytes. Many blobs accumulate, since an author
 /// may be away for days.
 const ALL_IN_MEMORY_BYTES: usize = 32 << 20;
-/// Maximum number of the files that are lent at a time.
-const LENT: usize = 256;
 
 /// The blob store of one node, shared by reference among threads.
 #[derive(Debug)]
@@ -50,8 +48,6 @@ struct State {
     jobs: HashMap<JobId, Arc<Inputs>>,
     /// Files of other people's jobs.
     kept: Vec<Weak<KeptJob>>,
-    /// Files of this node's user that workers are about to fetch, each in the state in which it had its name. Oldest first.
-    lent: VecDeque<(BlobId, Arc<File>, Stamp)>,
     /// Total size of the blobs in memory, in bytes.
     in_memory: usize,
 }
@@ -148,19 +144,10 @@ impl Blobs {
         }
         let jobs: Vec<Arc<Inputs>> = state.jobs.values().cloned().collect();
         let kept: Vec<Arc<KeptJob>> = state.kept.iter().filter_map(Weak::upgrade).collect();
-        let lent = state.lent.iter().find(|(other, ..)| other == id).cloned();
         // The lookup may read the disk, so the lock is released first.
         drop(state);
-        let unchanged = |(_, file, then): (_, Arc<File>, Stamp)| {
-            let now = stamp(&file.metadata().ok()?);
-            (now.len == then.len && now.written == then.written).then_some(Blob::File {
-                file,
-                offset: 0,
-                len: now.len,
-            })
-        };
         let kept = kept.iter().find_map(|files| files.find(id));
-        kept.or_else(|| jobs.iter().find_map(|inputs| inputs.find(id))).or_else(|| unchanged(lent?))
+        kept.or_else(|| jobs.iter().find_map(|inputs| inputs.find(id)))
     }
 
     /// Returns the path of the file that contains an input of this node's user, and the input's
@@ -276,22 +263,6 @@ impl Blobs {
     pub fn put_file(&self, name: BlobRef, file: File) {
         let blob = Blob::File { file: Arc::new(file), offset: 0, len: name.len };
         self.add_use(name.id, Content::Open(blob));
-    }
-
-    /// Serves a file of this node's user as the blob `name`, until it changes or many others have followed.
-    pub fn lend(&self, name: BlobRef, file: Arc<File>) {
-        let Ok(about) = file.metadata() else { return };
-        let lent = &mut self.state.locked().lent;
-        lent.retain(|(id, ..)| *id != name.id);
-        if lent.len() == LENT {
-            lent.pop_front();
-        }
-        lent.push_back((name.id, file, stamp(&about)));
-    }
-
-    /// Stops serving all files of [`Blobs::lend`].
-    pub fn stop_lending(&self) {
-        self.state.locked().lent.clear();
     }
 
     /// Stops serving the inputs of `job`.

@@ -52,12 +52,6 @@ impl Hashes {
         Hashes { dir: home.join(HASHES), skips_transient: false }
     }
 
-    /// Returns the same hashes for files that an earlier step may just have written.
-    #[must_use]
-    pub fn for_steps(self) -> Hashes {
-        Hashes { skips_transient: true, ..self }
-    }
-
     /// Returns the hash and the length of a blob. Reads it, unless it is a whole file that has not
     /// changed since an earlier call.
     ///

@@ -1,10 +1,10 @@
-//! Entries of the author's machine that a worker knows, and the uses that it has made of them.
+//! Entries of the author's machine that a chunk has been told of.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use crate::wire::{AHEAD, FolderEntry, RawPath, Use};
+use crate::wire::{FolderEntry, Name, RawPath, Use, mesh};
 
 /// Memory that a fact takes beside its texts, in bytes.
 pub(crate) const FACT_BYTES: usize = 160;
@@ -15,6 +15,8 @@ struct Folder {
     entries: HashMap<OsString, Option<FolderEntry>>,
     /// All names, in the order of the author's machine, once the folder has been listed.
     order: Option<Vec<OsString>>,
+    /// Hashes of all names, if only these are known.
+    sieve: Option<Vec<u16>>,
 }
 
 /// Latest answers about some paths.
@@ -24,7 +26,6 @@ pub(crate) struct Known {
     folders: HashMap<PathBuf, Folder>,
     /// Memory that all this takes, in bytes.
     pub(crate) bytes: usize,
-    pub(crate) used: BTreeSet<(RawPath, Use)>,
 }
 
 fn split(path: &Path) -> (&Path, &std::ffi::OsStr) {
@@ -34,7 +35,7 @@ fn split(path: &Path) -> (&Path, &std::ffi::OsStr) {
 impl Known {
     pub(crate) fn add_entry(&mut self, path: &Path, entry: Option<FolderEntry>) {
         let (folder, name) = split(path);
-        let Folder { entries, order } = self.folders.entry(folder.to_owned()).or_default();
+        let Folder { entries, order, .. } = self.folders.entry(folder.to_owned()).or_default();
         if entries.insert(name.to_owned(), entry).is_none() {
             self.bytes += FACT_BYTES + path.as_os_str().len();
             order.iter_mut().for_each(|order| order.push(name.to_owned()));
@@ -55,32 +56,49 @@ impl Known {
         folder.entries = entries.into_iter().map(|(name, entry)| (name.0, Some(entry))).collect();
     }
 
+    pub(crate) fn add_sieve(&mut self, folder: &Path, meshes: Vec<u16>) {
+        self.bytes += FACT_BYTES + 2 * meshes.len();
+        self.folders.entry(folder.to_owned()).or_default().sieve = Some(meshes);
+    }
+
     /// Returns the entry at a path, if it is known whether there is one.
     pub(crate) fn entry(&self, path: &Path) -> Option<Option<FolderEntry>> {
         let (folder, name) = split(path);
         let folder = self.folders.get(folder)?;
-        folder.entries.get(name).cloned().or(folder.order.as_ref().map(|_| None))
+        let is_missing = || {
+            folder.order.is_some()
+                || folder.sieve.as_ref().is_some_and(|all| !all.contains(&mesh(name)))
+        };
+        folder.entries.get(name).cloned().or_else(|| is_missing().then_some(None))
     }
 
-    pub(crate) fn listing(&self, folder: &Path) -> Option<Vec<(RawPath, FolderEntry)>> {
-        let Folder { entries, order } = self.folders.get(folder)?;
-        let with_entry = |name: &OsString| Some((name.into(), entries.get(name)?.clone()?));
-        Some(order.as_ref()?.iter().filter_map(with_entry).collect())
+    pub(crate) fn listing(&self, folder: &Path) -> Option<Vec<Name>> {
+        let Folder { entries, order, .. } = self.folders.get(folder)?;
+        let listed = |name: &OsString| Some(entries.get(name)?.as_ref()?.listed(&name.into()));
+        Some(order.as_ref()?.iter().filter_map(listed).collect())
     }
 
-    /// Returns some of the entries, with their paths.
-    pub(crate) fn some(&self) -> impl Iterator<Item = (PathBuf, &Option<FolderEntry>)> {
+    /// Returns all entries, with their paths.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (PathBuf, &Option<FolderEntry>)> {
         let folders = self.folders.iter().filter(|(folder, _)| folder.is_absolute());
-        folders
-            .flat_map(|(folder, known)| {
-                known.entries.iter().map(|(name, entry)| (folder.join(name), entry))
-            })
-            .take(AHEAD)
+        folders.flat_map(|(folder, known)| {
+            known.entries.iter().map(|(name, entry)| (folder.join(name), entry))
+        })
     }
 
-    pub(crate) fn note(&mut self, path: &Path, how: Use) {
-        if self.used.len() < AHEAD {
-            self.used.insert((path.into(), how));
+    /// Returns the uses whose answers have all that is known.
+    pub(crate) fn uses(&self) -> Vec<(RawPath, Use)> {
+        let mut all = Vec::new();
+        for (folder, known) in &self.folders {
+            if known.order.is_some() {
+                all.push((folder.into(), Use::List));
+            } else {
+                all.extend(known.sieve.as_ref().map(|_| (folder.into(), Use::Probe)));
+                all.extend(
+                    known.entries.keys().map(|name| ((&folder.join(name)).into(), Use::Look)),
+                );
+            }
         }
+        all
     }
 }

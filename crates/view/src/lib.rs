@@ -6,7 +6,8 @@
 //! | the author's command | [`survey`] | finds out what a run may see, and begins its [`journal`] |
 //! | the author's node | [`source`] | answers the [questions](wire) of workers, as far as the [`scope`] allows |
 //! | the author's command | [`pack`] | packs all that a detached job may need; at a worker, the pack answers in the place of the source |
-//! | a worker's node | [`sight`], [`window`] | asks, and remembers the answers: those about software for the run, and the others for one chunk |
+//! | a worker's node | [`sight`], [`window`] | asks, and remembers the answers: those about software while they hold, and the others for one chunk |
+//! | a worker's node | `supply`, [`stock`] | gets the pieces of files from the nearest place, ahead of the chunk |
 //! | a sandbox process | [`mirror`] | fills a folder for the mount or the tracer, and lists the [`changes`] of a chunk |
 //! | the author's node | [`homecoming`] | checks these changes, and makes them, or else has a [`reason`] to drop the chunk |
 //! | the author's node | [`lessons`] | serves what the dropped chunk then uses on this machine |
@@ -15,8 +16,8 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 
-mod ahead;
 pub mod changes;
+pub mod elf;
 pub mod homecoming;
 pub mod journal;
 mod known;
@@ -34,6 +35,8 @@ mod seen;
 pub mod sight;
 pub mod source;
 pub mod spelling;
+pub mod stock;
+mod supply;
 pub mod survey;
 #[cfg(all(test, unix))]
 mod tests;

@@ -9,15 +9,14 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
-use essaim_jobs::{BlobRef, bounds, decode, encode};
+use essaim_jobs::{bounds, decode, encode};
 use essaim_os::file::{AtOffset, Attributes, Form, Inode, open_without_links};
 use serde::{Deserialize, Serialize};
 
 use crate::journal::JournaledRun;
 use crate::scope::{Access, Judge};
 use crate::secrets::{START_BYTES, has_secret};
-use crate::sight::{Body, Link, Opened};
+use crate::sight::Link;
 use crate::wire::{
     Answer, ENTRIES, Fact, Facts, FolderEntry, Question, RawPath, Refusal, Setting, Terms,
 };
@@ -242,10 +241,10 @@ impl Index {
 }
 
 impl Link for Pack {
-    fn ask(&self, question: Question) -> Answer {
+    fn ask(&self, question: Question, _: u32) -> Answer {
         let index = self.index()?;
         Ok(Facts(match question {
-            Question::Enter(None, _) => {
+            Question::Enter(..) => {
                 vec![
                     Fact::Setting(Box::new(index.setting.clone())),
                     Fact::Terms(Box::new(Terms { is_late: true, ..Terms::default() })),
@@ -257,30 +256,12 @@ impl Link for Pack {
             }
             Question::List(folder) => vec![index.listing(&folder)],
             Question::Read(..) => return Err(Refusal::Withheld),
-            Question::Enter(..)
-            | Question::Again(_)
-            | Question::Connect
-            | Question::Used(_)
-            | Question::Run => Vec::new(),
+            _ => Vec::new(),
         }))
     }
 
-    fn packed(&self, path: &Path) -> Option<Body> {
+    fn packed(&self, path: &Path) -> Option<(Arc<File>, u64)> {
         let Place { part, at } = self.index().ok()?.find(path)?.2?;
-        Some(Body::Packed(Arc::clone(self.parts.get(usize::from(part))?), at))
+        Some((Arc::clone(self.parts.get(usize::from(part))?), at))
     }
-
-    fn tell(&self, _: Question) {}
-
-    fn cached(&self, _: BlobRef) -> Option<Opened> {
-        None
-    }
-
-    fn fetch(&self, _: BlobRef) -> Result<Opened, String> {
-        Err("it has not come with the job".to_owned())
-    }
-
-    fn keep(&self, _: &Bytes) {}
-
-    fn keep_software(&self, _: BlobRef, _: &Body) {}
 }

@@ -165,9 +165,13 @@ pub fn is_draft(name: &OsStr) -> bool {
     bytes_of_name(name).starts_with(DRAFT.as_bytes())
 }
 
+/// True for the folders [`TEMPORARY`].
+pub fn is_temporary(folder: &Path) -> bool {
+    TEMPORARY.iter().any(|known| folder.as_os_str() == *known)
+}
+
 /// Returns the entry of a folder for temporary files at or below which a path lies.
 pub fn temporary_entry(path: &Path) -> Option<&Path> {
-    let is_temporary = |folder: &Path| TEMPORARY.map(Path::new).contains(&folder);
     path.ancestors().find(|entry| entry.parent().is_some_and(is_temporary))
 }
 

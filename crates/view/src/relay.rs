@@ -1,7 +1,6 @@
 //! Passes the calls of a sandbox process to the window of its chunk in its node. A call wakes two threads, so the process first
 //! gets all that the node knows already.
 
-use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
 use std::path::Path;
@@ -9,8 +8,8 @@ use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use essaim_jobs::bounds::{self, PATH_BYTES};
-use essaim_jobs::{decode, encode};
-use essaim_os::file::{Attributes, Form};
+use essaim_jobs::{BlobId, decode, encode};
+use essaim_os::file::Attributes;
 use essaim_os::native::Act;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -19,10 +18,8 @@ use crate::locked;
 use crate::reason::{Reason, Text};
 use crate::sight::{Fault, Sight};
 use crate::window::{AtHand, Window};
-use crate::wire::{FolderEntry, Ground, Question, RawPath, Refusal, Use};
+use crate::wire::{FolderEntry, Ground, Name, PIECE_BYTES, Question, RawPath, Refusal, Use};
 
-/// Maximum number of bytes that one call reads.
-pub const PIECE_BYTES: u32 = 1 << 20;
 /// Maximum number of the paths in one call.
 const PATHS: usize = 128;
 
@@ -34,6 +31,7 @@ enum Call {
     Look(RawPath, Wish),
     List(RawPath, Wish),
     Read(RawPath, Attributes, u64, u32),
+    Open(RawPath, Attributes),
     Digest(RawPath, Attributes),
     Connect,
     Observe(RawPath, Act),
@@ -88,9 +86,6 @@ pub struct Beginning {
     pub(crate) at_hand: Vec<AtHand>,
 }
 
-/// Entry in the listing of a folder: its name, its type, and the number of its inode.
-pub(crate) type Name = (OsString, Form, u64);
-
 /// Connection on which each message follows its length in four bytes (little-endian), and is answered before the next one.
 #[derive(Debug)]
 pub struct Line(pub File);
@@ -125,8 +120,8 @@ impl Line {
 pub struct Desk {
     /// Window of the running chunk, or the reason why it has none.
     window: Mutex<Option<Result<Arc<Window>, Refusal>>>,
-    /// Sight of which the process has the facts.
-    shown: Mutex<Weak<Sight>>,
+    /// Sight of which the process has the facts, with the [shape](Ground::shape) of their run.
+    shown: Mutex<Option<(Weak<Sight>, BlobId)>>,
     /// First fault of the running chunk for which its machine may be to blame.
     fault: Mutex<Option<String>>,
 }
@@ -134,13 +129,17 @@ pub struct Desk {
 impl Desk {
     /// Lets the next calls go to another window.
     pub fn begin(&self, window: Result<Window, Refusal>) {
-        *locked(&self.window) = Some(window.map(Arc::new));
+        // Nobody checks the facts of a window that was not closed.
+        if locked(&self.window).replace(window.map(Arc::new)).is_some() {
+            *locked(&self.shown) = None;
+        }
         *locked(&self.fault) = None;
     }
 
-    /// Gives up the files that the ended program of a chunk has read, and tells the author of them. Waits for the author.
+    /// Tells the author what the ended program of a chunk has used. May wait for the author.
     pub fn close(&self) {
-        if let Some(Ok(window)) = locked(&self.window).take() {
+        let window = locked(&self.window).take();
+        if let Some(Ok(window)) = window {
             window.close();
         }
     }
@@ -190,10 +189,12 @@ impl Desk {
         };
         let encoded = match call {
             Call::Begin => {
-                let before =
-                    std::mem::replace(&mut *locked(&self.shown), Arc::downgrade(&window.sight));
-                let is_other_view = !std::ptr::eq(before.as_ptr(), Arc::as_ptr(&window.sight));
-                let ground = window.sight.ground.clone();
+                let shape = window.ground.shape();
+                let before = locked(&self.shown).replace((Arc::downgrade(&window.sight), shape));
+                let is_other_view = before.is_none_or(|(sight, of_run)| {
+                    of_run != shape || !std::ptr::eq(sight.as_ptr(), Arc::as_ptr(&window.sight))
+                });
+                let ground = window.ground.clone();
                 encode(&Beginning {
                     ground,
                     is_other_view,
@@ -202,22 +203,19 @@ impl Desk {
                 })
             }
             Call::Used(used) => {
-                used.iter().for_each(|(path, how)| window.note(path, *how));
+                used.iter().for_each(|(path, how)| window.on_use(path, *how));
                 Vec::new()
             }
             Call::Look(path, wish) => {
                 encode(&renew(&path, Use::Look, wish).and_then(|()| window.entry(&path))?)
             }
             Call::List(folder, wish) => {
-                let all = renew(&folder, Use::List, wish).and_then(|()| window.listing(&folder))?;
-                encode(&Vec::from_iter(
-                    all.iter()
-                        .map(|(name, entry)| (name, entry.attributes.form, entry.inode.number)),
-                ))
+                encode(&renew(&folder, Use::List, wish).and_then(|()| window.listing(&folder))?)
             }
             Call::Read(file, attributes, at, len) => {
-                window.read(&file, attributes, at, len.min(PIECE_BYTES))?
+                return window.read(&file, attributes, at, len.min(PIECE_BYTES));
             }
+            Call::Open(file, attributes) => encode(&window.open_file(&file, attributes)?),
             Call::Digest(file, attributes) => encode(&window.digest(&file, attributes)?),
             Call::Connect => {
                 window.ask("the network".as_ref(), Question::Connect).map(|()| Vec::new())?
@@ -279,8 +277,7 @@ impl Relay {
     }
 
     pub(crate) fn list(&self, folder: &Path, wish: Wish) -> Result<Vec<Name>, Trouble> {
-        let all: Vec<(RawPath, Form, u64)> = self.call(&Call::List(folder.into(), wish))?;
-        Ok(all.into_iter().map(|(name, form, number)| (name.0, form, number)).collect())
+        self.call(&Call::List(folder.into(), wish))
     }
 
     pub(crate) fn read(
@@ -293,12 +290,21 @@ impl Relay {
         self.bytes(&Call::Read(file.into(), attributes, at, len)).map(Into::into)
     }
 
-    /// Lets the node fetch a version of a file, and returns its hash if that is known.
+    /// Works as [`Window::open_file`] does.
+    pub(crate) fn open(
+        &self,
+        file: &Path,
+        attributes: Attributes,
+    ) -> Result<Option<BlobId>, Trouble> {
+        self.call(&Call::Open(file.into(), attributes))
+    }
+
+    /// Works as [`Window::digest`] does.
     pub(crate) fn digest(
         &self,
         file: &Path,
         attributes: Attributes,
-    ) -> Result<Option<[u8; 32]>, Trouble> {
+    ) -> Result<Option<BlobId>, Trouble> {
         self.call(&Call::Digest(file.into(), attributes))
     }
 

@@ -64,6 +64,11 @@ impl Access {
         matches!(self, Access::Own | Access::Software | Access::System)
     }
 
+    /// True if the run may learn that the entry exists.
+    pub fn is_shown(self) -> bool {
+        self != Access::Hidden
+    }
+
     /// True if the run may see all names in a folder.
     pub fn can_list(self) -> bool {
         self.can_read() || self == Access::Listed
@@ -234,7 +239,8 @@ impl Scope {
         };
         let is_public =
             if form == Form::Folder { mode & 0o005 == 0o005 } else { mode & 0o004 != 0 };
-        let is_system = above == Access::System || places::system().any(|folder| folder == path);
+        let is_system = above == Access::System
+            || places::system().any(|folder| folder.as_os_str() == path.as_os_str());
         if self.served.contains(path) {
             Access::Own
         } else if is_secret {

@@ -1,52 +1,64 @@
-//! A worker's knowledge of a run that all its chunks share: the entries of the software, and the contents of all files.
+//! A worker's knowledge of an author's machine that outlasts a chunk: the facts about the software that chunks have used, and the
+//! latest contents.
 
-use std::any::Any;
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::HashMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
-use essaim_jobs::{BlobRef, printable_line};
-use essaim_os::file::Attributes;
+use essaim_jobs::{BlobRef, NodeId, printable_line};
 use essaim_os::native::Act;
 
-use crate::known::{FACT_BYTES, Known};
 use crate::locked;
-use crate::wire::{Answer, Content, Ground, Question, RawPath, Refusal, Uses};
+use crate::stock::Stock;
+use crate::wire::{Answer, Kept, Question, RawPath, Refusal, Use};
 
-/// Maximum number of the files of a run that are open at a time.
-pub(crate) const OPEN_FILES: usize = 128;
-
-/// Open file with a content.
-#[derive(Debug)]
-pub struct Opened {
-    pub file: Arc<File>,
-    /// Value that keeps the file on the disk.
-    pub held: Option<Arc<dyn Any + Send + Sync>>,
-}
-
-/// Way from a chunk to its author's node, and to this node's cache of blobs.
+/// Way from a chunk to its author's node, to the other hosts, and to this machine's caches. All calls block.
 pub trait Link: Send + Sync {
+    /// Asks a question with some [room](crate::wire::Inquiry::room), and waits for the answer.
+    fn ask(&self, question: Question, room: u32) -> Answer;
+
+    /// Asks a question once. Returns true if the author has agreed.
+    fn tell(&self, _: Question) -> bool {
+        true
+    }
+
+    /// Sends a question whose answer does not matter.
+    fn post(&self, _: Question) {}
+
     /// Tells of a use that the chunk makes of a path on its author's machine.
     fn observe(&self, _: &Path, _: Act) {}
-    /// Asks a question, and waits for the answer.
-    fn ask(&self, question: Question) -> Answer;
-    /// Returns the content of a file that has come with the job.
-    fn packed(&self, _: &Path) -> Option<Body> {
+
+    /// Returns the file with a content that has come with the job, and its position there.
+    fn packed(&self, _: &Path) -> Option<(Arc<File>, u64)> {
         None
     }
-    /// Sends a question whose answer does not matter.
-    fn tell(&self, question: Question);
-    /// Returns a blob if the cache has all of it.
-    fn cached(&self, name: BlobRef) -> Option<Opened>;
-    /// Fetches a blob from any holder. The error says why that has failed.
-    fn fetch(&self, name: BlobRef) -> Result<Opened, String>;
-    /// Adds a blob to the cache, if there is room.
-    fn keep(&self, bytes: &Bytes);
-    /// Adds a blob to the software that this machine keeps for all its nodes. [`Link::cached`] finds it there, too.
-    fn keep_software(&self, name: BlobRef, body: &Body);
+
+    /// Opens the file in which a cache of this machine has a piece.
+    fn kept(&self, _: BlobRef) -> Option<Arc<File>> {
+        None
+    }
+
+    /// Adds a piece to a cache, if there is room. One that `may_stay` serves all nodes of this machine.
+    fn keep(&self, _: BlobRef, _: &Bytes, _may_stay: bool) {}
+
+    /// Opens this machine's own file at a path, if the author may learn what it contains.
+    fn installed(&self, _: &Path) -> Option<File> {
+        None
+    }
+
+    /// True if another host answers within a time.
+    fn is_near(&self, _: NodeId, _: Duration) -> bool {
+        false
+    }
+
+    /// Asks another host for a piece.
+    fn borrow(&self, _: NodeId, _: BlobRef) -> Option<Bytes> {
+        None
+    }
 }
 
 /// Reason why a chunk has not got something.
@@ -68,13 +80,28 @@ impl std::fmt::Display for Fault {
     }
 }
 
-/// Files of one run, as a worker gets at them.
+/// Files of one author, as a worker gets at them.
 #[derive(Debug, Default)]
 pub struct View {
-    /// Knowledge of the present era. Only threads that need the same answer wait for its lock.
-    pub(crate) sight: Mutex<Option<Arc<Sight>>>,
-    /// Uses that the latest chunk has made of the paths that are not steady. The next one is likely to make the same.
-    pub(crate) latest: Mutex<Uses>,
+    /// Knowledge of the latest era.
+    sight: Mutex<Option<Arc<Sight>>>,
+    pub stock: Stock,
+    /// Shortest time in which the author has answered.
+    pub(crate) round_trip: Mutex<Option<Duration>>,
+}
+
+impl View {
+    /// Returns the era of the facts that this worker keeps.
+    pub(crate) fn era(&self) -> Option<u64> {
+        locked(&self.sight).as_ref().filter(|sight| !sight.is_spoilt()).map(|sight| sight.era)
+    }
+
+    /// Returns the knowledge of an era.
+    pub(crate) fn sight(&self, era: u64) -> Arc<Sight> {
+        let mut latest = locked(&self.sight);
+        latest.take_if(|sight| sight.era != era || sight.is_spoilt());
+        Arc::clone(latest.get_or_insert_with(|| Arc::new(Sight { era, ..Sight::default() })))
+    }
 }
 
 /// All that a chunk needs to begin with its view.
@@ -89,167 +116,29 @@ impl std::fmt::Debug for Pass {
     }
 }
 
-/// Content of a file that a chunk reads.
-#[derive(Debug)]
-pub enum Body {
-    Memory(Bytes),
-    Cached(Opened),
-    /// Part of a pack, and the position of the content in it.
-    Packed(Arc<File>, u64),
-}
-
-impl Body {
-    /// True if the node's cache cannot free the space of this content while it exists.
-    pub(crate) fn holds_space(&self) -> bool {
-        matches!(self, Body::Cached(Opened { held: Some(_), .. }))
-    }
-}
-
-/// Place for a body. Its lock is held while that is fetched, and only threads that need the same body wait for it.
-type Slot = Arc<Mutex<Fetched>>;
-
+/// Facts that a worker keeps in one era. The author checks all of them before each chunk, so the kernel may keep them, too.
 #[derive(Debug, Default)]
-struct Fetched {
-    body: Weak<Body>,
-    /// The same body, unless it holds space. Such a one lasts only while a chunk has it.
-    _kept: Option<Arc<Body>>,
-}
-
-/// Latest version of each file that a chunk has read.
-#[derive(Debug, Default)]
-pub(crate) struct Contents {
-    all: HashMap<PathBuf, (Attributes, Content)>,
-    /// Files among them that are software.
-    pub(crate) software: HashSet<RawPath>,
-    /// Memory that all this takes, in bytes.
-    pub(crate) bytes: usize,
-    /// Bodies of the latest files, oldest first.
-    open: VecDeque<(PathBuf, Attributes, Slot)>,
-}
-
-impl Contents {
-    pub(crate) fn add(&mut self, path: &Path, attributes: Attributes, content: Content) {
-        let bytes = |content: &Content| {
-            let inline = if let Content::Inline(bytes) = content { bytes.len() } else { 0 };
-            FACT_BYTES + path.as_os_str().len() + inline
-        };
-        self.bytes += bytes(&content);
-        let before = self.all.insert(path.to_owned(), (attributes, content));
-        self.bytes -= before.map_or(0, |(_, content)| bytes(&content));
-    }
-
-    fn of(&self, path: &Path, attributes: Attributes) -> Option<&Content> {
-        self.all.get(path).filter(|(of, _)| *of == attributes).map(|(_, content)| content)
-    }
-
-    /// Returns the hash of a version of a file, if that is known.
-    pub(crate) fn digest(&self, path: &Path, attributes: Attributes) -> Option<[u8; 32]> {
-        if let Content::Blob(name) = self.of(path, attributes)? { Some(name.id.0) } else { None }
-    }
-}
-
-/// Facts that a worker has learned about the files of a run in one era.
-#[derive(Debug)]
-pub struct Sight {
-    pub ground: Ground,
-    /// Entries in the steady folders.
-    pub(crate) steady: Mutex<Known>,
-    pub(crate) contents: Mutex<Contents>,
-    /// True if a question about software was needed since the author last heard what was used.
-    pub(crate) has_news: AtomicBool,
-    /// True if a fact about software has turned out to be outdated.
-    pub(crate) is_stale: AtomicBool,
+pub(crate) struct Sight {
+    pub(crate) era: u64,
+    pub(crate) kept: Mutex<HashMap<(RawPath, Use), Kept>>,
+    /// True if a sandbox process may have a fact that the author does not check.
+    is_spoilt: AtomicBool,
 }
 
 impl Sight {
-    pub(crate) fn new(ground: Ground) -> Sight {
-        Sight {
-            ground,
-            steady: Mutex::default(),
-            contents: Mutex::default(),
-            has_news: false.into(),
-            is_stale: false.into(),
-        }
+    /// Lets no further chunk use these facts.
+    pub(crate) fn spoil(&self) {
+        self.is_spoilt.store(true, Ordering::Relaxed);
     }
 
-    /// Returns the content of a version of a file. Only one thread fetches it. `ask` asks the author for it.
-    pub(crate) fn body(
-        &self,
-        link: &dyn Link,
-        path: &Path,
-        attributes: Attributes,
-        ask: impl Fn() -> Result<(), Fault>,
-    ) -> Result<Arc<Body>, Fault> {
-        let mut contents = locked(&self.contents);
-        let open = &mut contents.open;
-        let at = open
-            .iter()
-            .rposition(|(other, of, _)| other.as_os_str() == path.as_os_str() && *of == attributes);
-        let latest = at
-            .and_then(|at| open.remove(at))
-            .unwrap_or_else(|| (path.to_owned(), attributes, Slot::default()));
-        let slot = Arc::clone(&latest.2);
-        if open.len() == OPEN_FILES {
-            open.pop_front();
-        }
-        open.push_back(latest);
-        drop(contents);
-        let mut slot = locked(&slot);
-        if let Some(body) = slot.body.upgrade() {
-            return Ok(body);
-        }
-        let body = Arc::new(
-            link.packed(path).map_or_else(|| self.fetch(link, path, attributes, ask), Ok)?,
-        );
-        let kept = (!body.holds_space()).then(|| Arc::clone(&body));
-        *slot = Fetched { body: Arc::downgrade(&body), _kept: kept };
-        Ok(body)
+    fn is_spoilt(&self) -> bool {
+        self.is_spoilt.load(Ordering::Relaxed)
     }
 
-    fn fetch(
-        &self,
-        link: &dyn Link,
-        path: &Path,
-        attributes: Attributes,
-        ask: impl Fn() -> Result<(), Fault>,
-    ) -> Result<Body, Fault> {
-        let content = || locked(&self.contents).of(path, attributes).cloned();
-        let mut found = content();
-        if let Some(Content::Blob(name)) = found.take_if(|found| matches!(found, Content::Blob(_)))
-            && let Some(opened) = link.cached(name)
-        {
-            return Ok(Body::Cached(opened));
-        } else if found.is_none() {
-            // The author serves a blob only for a while after such a question.
-            ask()?;
-            found = content();
+    pub(crate) fn get(&self, path: &Path, how: Use) -> Option<Kept> {
+        if self.is_spoilt() {
+            return None;
         }
-        let is_software = locked(&self.contents).software.remove(&path.into());
-        let (name, body) = match found {
-            Some(Content::Inline(bytes)) if bytes.len() as u64 == attributes.len => {
-                if !is_software {
-                    link.keep(&bytes);
-                }
-                let name = BlobRef::of(&bytes);
-                locked(&self.contents).add(path, attributes, Content::Blob(name));
-                (name, Body::Memory(bytes))
-            }
-            Some(Content::Blob(name)) if name.len == attributes.len => {
-                match link.cached(name).map_or_else(|| link.fetch(name), Ok) {
-                    Ok(opened) => (name, Body::Cached(opened)),
-                    // The author may know a better reason.
-                    Err(reason) => {
-                        return ask().and(Err(Fault::NotFetched(path.to_owned(), reason)));
-                    }
-                }
-            }
-            // Another chunk has got a later version meanwhile.
-            None => return Err(Fault::Refused(path.to_owned(), Refusal::Changed)),
-            _ => return Err(Fault::Refused(path.to_owned(), Refusal::Unreadable)),
-        };
-        if is_software {
-            link.keep_software(name, &body);
-        }
-        Ok(body)
+        locked(&self.kept).get(&(path.into(), how)).cloned()
     }
 }

@@ -1,11 +1,13 @@
 //! Questions of a worker about the files of a run, and the answers of its author's node.
 
+use std::ffi::OsStr;
+use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
-use essaim_jobs::step::NEAR_BYTES;
-use essaim_jobs::{BlobId, BlobRef, ChunkIndex, JobId, bounds};
-use essaim_os::file::{Attributes, Inode, bytes_of_name};
+pub use essaim_jobs::as_here::PIECE_BYTES;
+use essaim_jobs::{BlobId, ChunkIndex, JobId, NodeId, bounds};
+use essaim_os::file::{Attributes, Form, Inode, bytes_of_name};
 use serde::{Deserialize, Serialize};
 
 pub use crate::raw::{Raw, RawPath};
@@ -17,10 +19,20 @@ pub const INQUIRY_BYTES: usize = 1 << 20;
 pub const ANSWER_BYTES: usize = 64 << 20;
 /// Maximum number of the entries of a folder.
 pub const ENTRIES: usize = 1 << 20;
-/// Maximum length of a file that travels in an answer, in bytes. A longer one is a blob.
-pub const INLINE_BYTES: usize = NEAR_BYTES as usize;
-/// Maximum number of the paths that are sent ahead.
-pub const AHEAD: usize = 8_192;
+/// Maximum number of the pieces in a question.
+pub const PIECES: usize = 200;
+/// Maximum [room](Inquiry::room) of a question, in bytes.
+pub const ROOM_BYTES: u32 = 8 << 20;
+/// Maximum number of the names in a [`Fact::Sieve`].
+pub const MESHES: usize = 4_096;
+/// Maximum number of the uses in a question.
+pub const USES: usize = 8_192;
+/// Maximum number of the facts in an answer.
+pub const FACTS: usize = 4 * USES;
+/// Maximum length of the words of a command that its author hears of, in bytes.
+pub const WORDS_BYTES: usize = 64 << 10;
+/// Maximum number of the hosts that a worker does not want to get pieces from.
+pub const SHUNNED: usize = 8;
 /// Maximum number of a run's environment variables.
 pub const VARIABLES: usize = 4_096;
 /// Maximum length of an environment variable, in bytes, as in Linux.
@@ -36,29 +48,70 @@ pub struct Inquiry {
     pub question: Question,
     pub job: JobId,
     pub chunk: ChunkIndex,
+    /// Length of the contents that the author may add because the chunk might need them, in bytes.
+    pub room: u32,
+}
+
+/// Part of a version of a file. Contents are named, sent and kept in such parts.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Piece {
+    pub path: RawPath,
+    pub attributes: Attributes,
+    pub index: u32,
+}
+
+impl Piece {
+    /// Returns the piece of a file that has the byte at an offset.
+    pub fn at(path: &Path, attributes: Attributes, offset: u64) -> Piece {
+        let index = (offset / u64::from(PIECE_BYTES)).try_into().unwrap_or(u32::MAX);
+        Piece { path: path.into(), attributes, index }
+    }
+
+    /// Returns all pieces of a file.
+    pub fn all(path: &Path, attributes: Attributes) -> impl Iterator<Item = Piece> {
+        let offsets = (0..attributes.len).step_by(PIECE_BYTES as usize);
+        offsets.map(move |offset| Piece::at(path, attributes, offset))
+    }
+
+    /// Returns the offsets of its bytes in the file.
+    pub fn range(&self) -> Range<u64> {
+        let offset = |index: u64| (index * u64::from(PIECE_BYTES)).min(self.attributes.len);
+        offset(self.index.into())..offset(u64::from(self.index) + 1)
+    }
+
+    /// Returns its length in bytes, which is 0 beyond the end of the file.
+    pub fn bytes(&self) -> u64 {
+        let Range { start, end } = self.range();
+        end - start
+    }
+
+    /// True if the file has no other piece.
+    pub fn is_whole(&self) -> bool {
+        self.attributes.len <= PIECE_BYTES.into()
+    }
 }
 
 /// Paths, each with the use that a chunk has made of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Uses(#[serde(deserialize_with = "bounds::seq::<_, _, AHEAD>")] pub Vec<(RawPath, Use)>);
+pub struct Uses(#[serde(deserialize_with = "bounds::seq::<_, _, USES>")] pub Vec<(RawPath, Use)>);
 
 impl Uses {
     /// Takes as many of some uses as fit into a question.
     pub(crate) fn fitting<'a>(all: impl Iterator<Item = &'a (RawPath, Use)>) -> Uses {
         let mut room = INQUIRY_BYTES - 1_024;
         let fits = |(path, _): &&(RawPath, Use)| {
-            room.checked_sub(path.0.len() + 4).map(|left| room = left).is_some()
+            room.checked_sub(path.0.len() + 8).map(|left| room = left).is_some()
         };
-        Uses(all.take(AHEAD).take_while(fits).cloned().collect())
+        Uses(all.take(USES).take_while(fits).cloned().collect())
     }
 }
 
 /// Question of a worker. Each path is absolute, and leads through no link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Question {
-    /// Says that the chunk begins, and asks as [`Question::Again`] does. Unless the worker has the present [era](Terms::era), it
-    /// also gets the [`Setting`], the [`Terms`], and the software that similar runs have needed.
-    Enter(Option<u64>, Uses),
+    /// Says that the chunk begins, with the [era](Terms::era) of what the worker knows, and with the words of its command, each
+    /// before a zero byte. The answer has the [`Setting`], the [`Terms`], and what the chunk is likely to need.
+    Enter(Option<u64>, Raw<WORDS_BYTES>),
     /// Asks for the present facts about some paths, as far as they are served.
     Again(Uses),
     /// Says that the chunk is about to connect to another machine.
@@ -67,20 +120,68 @@ pub enum Question {
     Look(RawPath),
     /// Asks for all entries of a folder.
     List(RawPath),
-    /// Asks for the content of a file, as it was when it had these attributes.
-    Read(RawPath, Attributes),
-    /// Tells which software a chunk has needed, so that later runs get it at their beginning.
+    /// Asks for a piece that the chunk reads now. A long one comes by its name.
+    Read(Piece),
+    /// Asks for the names of pieces that the chunk is likely to read.
+    Name(#[serde(deserialize_with = "bounds::seq::<_, _, PIECES>")] Vec<Piece>),
+    /// Asks for the bytes of named pieces, or for hosts that have them. Only a refusal of the first one is told.
+    Fetch {
+        #[serde(deserialize_with = "bounds::seq::<_, _, PIECES>")]
+        pieces: Vec<(Piece, BlobId)>,
+        /// Hosts that are of no use. If there are [`SHUNNED`] of them, none is.
+        #[serde(deserialize_with = "bounds::seq::<_, _, SHUNNED>")]
+        shunned: Vec<NodeId>,
+    },
+    /// Asks to keep the facts about some software for the rest of an era. They have this [hash](Kept::hash).
+    Keep(u64, Uses, BlobId),
+    /// Tells which other paths an ended chunk has used.
     Used(Uses),
-    /// Asks for the identifier of the run.
-    Run,
 }
+
+impl std::fmt::Display for Question {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Question::Enter(..) => write!(f, "enter"),
+            Question::Again(Uses(all)) => write!(f, "{} uses again", all.len()),
+            Question::Connect => write!(f, "connect"),
+            Question::Look(path) => write!(f, "look at {:?}", path.0),
+            Question::List(folder) => write!(f, "list {:?}", folder.0),
+            Question::Read(piece) => write!(f, "read piece {} of {:?}", piece.index, piece.path.0),
+            Question::Name(pieces) => write!(f, "name {} pieces", pieces.len()),
+            Question::Fetch { pieces, .. } => write!(f, "fetch {} pieces", pieces.len()),
+            Question::Keep(_, Uses(all), _) => write!(f, "keep {} uses", all.len()),
+            Question::Used(Uses(all)) => write!(f, "note {} uses", all.len()),
+        }
+    }
+}
+
+/// Fact about a use of software, in the form in which a worker keeps it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub enum Kept {
+    Entry(Option<FolderEntry>),
+    Listing(Vec<Name>),
+    Piece(Attributes, BlobId),
+}
+
+impl Kept {
+    /// Returns the hash of a list of such facts.
+    pub fn hash(all: &[Kept]) -> BlobId {
+        BlobId::of(&essaim_jobs::encode(&all))
+    }
+}
+
+/// Entry in the listing of a folder: its name, its type, and the number of its inode.
+pub type Name = (RawPath, Form, u64);
 
 /// Use that a chunk has made of a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Use {
     Look,
     List,
-    Read,
+    /// The chunk has read the piece with this index.
+    Read(u32),
+    /// The chunk has looked for names that the folder lacks.
+    Probe,
 }
 
 /// Answer to a question: what was asked for, and what may be asked next.
@@ -88,9 +189,7 @@ pub type Answer = Result<Facts, Refusal>;
 
 /// List of facts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Facts(
-    #[serde(deserialize_with = "bounds::seq::<_, _, { 2 * AHEAD + 3 }>")] pub Vec<Fact>,
-);
+pub struct Facts(#[serde(deserialize_with = "bounds::seq::<_, _, FACTS>")] pub Vec<Fact>);
 
 /// Fact about the files of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,12 +206,35 @@ pub enum Fact {
         #[serde(deserialize_with = "bounds::seq::<_, _, ENTRIES>")]
         entries: Vec<(RawPath, FolderEntry)>,
     },
-    /// Content of a file with these attributes.
-    Content(RawPath, Attributes, Content),
-    /// The file is none of the user's data, so a worker may keep its content after its own end.
-    Software(RawPath),
-    /// Identifier of the run.
-    Run(BlobId),
+    /// Short hashes of all names in a folder. A name with another [one](mesh) is missing.
+    Sieve(RawPath, #[serde(deserialize_with = "bounds::seq::<_, _, MESHES>")] Vec<u16>),
+    Piece(Offer),
+}
+
+/// Returns the hash of a name for a [`Fact::Sieve`]. It is too short to give the name away, and some disks ignore the case.
+pub fn mesh(name: &OsStr) -> u16 {
+    let BlobId([first, second, ..]) = BlobId::of(&bytes_of_name(name).to_ascii_lowercase());
+    u16::from_le_bytes([first, second])
+}
+
+/// Piece that a chunk may have.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Offer {
+    pub piece: Piece,
+    pub content: Content,
+    /// True if the file is none of the user's data, so that a worker may keep the piece after its own end.
+    pub may_stay: bool,
+    /// True if the piece takes some of the [room](Inquiry::room) of its question.
+    pub is_guess: bool,
+    /// True if the author's node must hear of a reading of the file before it gets the chunk's result.
+    pub is_unnoted: bool,
+}
+
+impl Offer {
+    /// Returns an offer that says nothing beside the content.
+    pub fn plain(piece: Piece, content: Content) -> Offer {
+        Offer { piece, content, may_stay: false, is_guess: false, is_unnoted: false }
+    }
 }
 
 /// Entry of a folder.
@@ -124,11 +246,23 @@ pub struct FolderEntry {
     pub target: Option<RawPath>,
 }
 
-/// Content of a file.
+impl FolderEntry {
+    /// Returns the entry as a listing has it under a name.
+    pub fn listed(&self, name: &RawPath) -> Name {
+        (name.clone(), self.attributes.form, self.inode.number)
+    }
+}
+
+/// Content of a piece.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Content {
-    Inline(#[serde(deserialize_with = "bounds::blob::<_, INLINE_BYTES>")] Bytes),
-    Blob(BlobRef),
+    Bytes(#[serde(deserialize_with = "bounds::blob::<_, { PIECE_BYTES as usize }>")] Bytes),
+    /// The bytes have this hash.
+    Named(BlobId),
+    /// The author has not read the bytes yet.
+    Unnamed,
+    /// This host has the bytes, or is fetching them.
+    At(NodeId),
 }
 
 /// Reason why a question gets no facts.
@@ -158,9 +292,9 @@ pub enum Refusal {
 /// Facts about a run that its author's node adds to the [`Setting`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
-    /// Number that changes when a chunk has changed the run's software.
+    /// Number that changes if any fact that the worker keeps does not hold any more.
     pub era: u64,
-    /// Folders with software. Facts about them hold throughout an era, and all others for one chunk.
+    /// Folders with software. A worker may keep facts about them throughout an era. All others hold for one chunk.
     #[serde(deserialize_with = "bounds::seq::<_, _, VARIABLES>")]
     pub steady: Vec<RawPath>,
     /// Numbers of the user and of the group, unless the user is root.
@@ -181,7 +315,14 @@ pub struct Ground {
 }
 
 impl Ground {
-    /// True if the facts about a path hold throughout the era. The nearest of the own and the steady folders decides.
+    /// Returns a hash of all on which the facts depend that a sandbox process keeps from one chunk to the next.
+    pub(crate) fn shape(&self) -> BlobId {
+        let Setting { home, user, own, .. } = &self.setting;
+        let Terms { steady, account, group, .. } = &self.terms;
+        BlobId::of(&essaim_jobs::encode(&(home, user, own, steady, account, group)))
+    }
+
+    /// True if a worker may keep the facts about a path. The nearest of the own and the steady folders decides.
     pub fn is_steady(&self, path: &Path) -> bool {
         let depth = |folders: &[RawPath]| {
             let path = bytes_of_name(path.as_os_str());

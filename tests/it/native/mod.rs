@@ -17,6 +17,7 @@ mod imitations;
 mod jobs;
 mod judge;
 mod large;
+mod lasting;
 mod libraries;
 mod logs;
 mod long_work;

@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use essaim_jobs::{decode, encode};
 use essaim_net as net;
+use essaim_store::Blobs;
 use essaim_view::wire::INQUIRY_BYTES;
+use essaim_worker::native::Host;
 use tokio::sync::{mpsc, oneshot};
 
 use super::command::Command;
 use crate::questions::{MARK, Question};
 use crate::running::checkpoints::Shelf;
+use crate::running::view_link;
 use crate::views::Views;
 
 /// Waits for the event loop's answer to a command.
@@ -27,6 +30,8 @@ pub(super) fn begin(
     net: &net::Handle,
     views: Arc<Views>,
     shelf: Arc<Shelf>,
+    blobs: Arc<Blobs>,
+    native: Option<Arc<Host>>,
     commands: mpsc::WeakSender<Command>,
 ) {
     net.answer_questions(Arc::new(move |peer, bytes| {
@@ -41,6 +46,9 @@ pub(super) fn begin(
             Ok(Question::Checkpoint(job, chunk, question)) => shelf.answer(job, chunk, question),
             Ok(Question::Hello) => encode(&true),
             Ok(Question::Host(question)) => of_host(question).unwrap_or_default(),
+            Ok(Question::Piece(author, name)) => {
+                encode(&view_link::lend(&views, native.as_deref(), &blobs, author, name))
+            }
             Err(_) => Vec::new(),
         }
     }));

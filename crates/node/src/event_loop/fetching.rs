@@ -34,10 +34,18 @@ pub(super) enum Destination {
 }
 
 /// Brings an output from its worker to a destination. The job hears of it if the worker sends none that can be used.
-pub(super) fn fetch(ctx: &mut Context, job: JobId, worker: NodeId, leaf: Leaf, arrival: Arrival) {
+/// Its bytes may have been `brought` ahead.
+pub(super) fn fetch(ctx: &mut Context, leaf: Leaf, brought: Option<Bytes>, arrival: Arrival) {
+    let Arrival { job, chunk, worker, cpu_micros, .. } = arrival;
     let Some(JobState { author: Some(author), spec, .. }) = ctx.jobs.get_mut(&job) else { return };
-    let Arrival { chunk, cpu_micros, destination, commit } = arrival;
-    let arrival = Transit { job, chunk, worker, cpu_micros, destination, commit };
+    let leaf = match (leaf, brought) {
+        (Leaf::Blob(name), Some(bytes))
+            if is_promised(&spec.limits, name) && BlobRef::of(&bytes) == name =>
+        {
+            Leaf::Inline(bytes)
+        }
+        (leaf, _) => leaf,
+    };
     let _chunk = crate::spans::chunk(None, chunk).entered();
     match leaf {
         Leaf::Inline(bytes) if Written::of(&Blob::Memory(bytes.clone())).is_err() => {
@@ -84,24 +92,16 @@ pub(super) fn fetch(ctx: &mut Context, job: JobId, worker: NodeId, leaf: Leaf, a
 
 /// Output that is expected.
 pub(super) struct Arrival {
+    pub(super) job: JobId,
     pub(super) chunk: ChunkIndex,
+    pub(super) worker: NodeId,
     pub(super) cpu_micros: u32,
     pub(super) destination: Destination,
     /// Commit of its changes, if the chunk has a view of this machine.
     pub(super) commit: Option<Commit>,
 }
 
-/// Output on its way.
-struct Transit {
-    job: JobId,
-    chunk: ChunkIndex,
-    worker: NodeId,
-    cpu_micros: u32,
-    destination: Destination,
-    commit: Option<Commit>,
-}
-
-impl Transit {
+impl Arrival {
     /// Returns the output, and its file if it has arrived in a step's folder.
     async fn download(
         &self,
@@ -143,7 +143,7 @@ impl Transit {
         let Destination::Store { ref outputs, cacheable } = self.destination else {
             return false;
         };
-        let Transit { chunk: ChunkIndex(chunk), worker, cpu_micros, .. } = *self;
+        let Arrival { chunk: ChunkIndex(chunk), worker, cpu_micros, .. } = *self;
         outputs.put(Collected { chunk, worker, bytes, failed, cpu_micros, cacheable, permit });
         true
     }
@@ -158,7 +158,7 @@ impl Transit {
     ) -> Option<TaskEvent> {
         if let Some(commit) = self.commit.take() {
             permit.take_if(|_| commit.may_wait());
-            let Transit { job, chunk, worker, .. } = self;
+            let Arrival { job, chunk, worker, .. } = self;
             match commit.settle(bytes).await {
                 Ok(Settled::Done(counted)) => bytes = counted,
                 Ok(Settled::Rejected(note)) => {
@@ -171,7 +171,7 @@ impl Transit {
                 Err(error) => return Some(self.refuse(BlobError::Disk(error))),
             }
         }
-        let Transit { job, chunk, worker, destination: Destination::Folder(folder), .. } = self
+        let Arrival { job, chunk, worker, destination: Destination::Folder(folder), .. } = self
         else {
             self.store(bytes, false, permit);
             return None;
@@ -186,7 +186,7 @@ impl Transit {
 
     /// Returns the event for an output that has not arrived.
     fn refuse(self, error: BlobError) -> TaskEvent {
-        let Transit { job, chunk, worker, destination, .. } = self;
+        let Arrival { job, chunk, worker, destination, .. } = self;
         match (error, destination) {
             (BlobError::Missing(reason) | BlobError::InputFile(reason), _) => {
                 TaskEvent::Uncollected { job, chunk, worker, reason }

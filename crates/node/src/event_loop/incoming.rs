@@ -131,6 +131,9 @@ impl EventLoop {
             Direct::Stepping { job, chunk, pieces } => {
                 self.steps.on_running(&self.ctx, from, StepId { job, chunk }, pieces);
             }
+            Direct::Brought { job, chunk, output } => {
+                self.steps.on_brought(from, StepId { job, chunk }, output);
+            }
             Direct::Made { job, chunk, preview } => {
                 self.steps.on_made(&self.ctx, from, StepId { job, chunk }, preview);
             }
@@ -227,7 +230,7 @@ impl EventLoop {
                         .map(|(chunk, leaf)| (*chunk, matches!(leaf, Leaf::Failed(_))));
                     self.logs.on_ended(&self.ctx, job, ends);
                     for (chunk, leaf) in results {
-                        stepping::send_preview(&self.ctx, job, *chunk, leaf);
+                        stepping::send_ahead(&self.ctx, job, *chunk, leaf);
                     }
                 }
                 if let Some(finished) = parting::after_checkpoints(&self.ctx, number, finished) {

@@ -226,10 +226,17 @@ impl EventLoop {
             admission.never_authors.extend(work.people.blocked().map_err(StoreError::from)?);
         }
 
-        let views = Views::new(home.to_owned(), Arc::clone(&blobs));
+        let views = Views::new(home.to_owned());
         essaim_store::checkpoints::sweep_checkpoints(home);
         let shelf = Arc::new(Shelf::new(home.to_owned(), config.disk_bytes));
-        answering::begin(&net, Arc::clone(&views), Arc::clone(&shelf), parts.commands);
+        answering::begin(
+            &net,
+            Arc::clone(&views),
+            Arc::clone(&shelf),
+            Arc::clone(&blobs),
+            native.clone(),
+            parts.commands,
+        );
         let ctx = Context {
             tasks: BackgroundTasks::new(alarm.clone(), input_budgets),
             node: LocalNode {

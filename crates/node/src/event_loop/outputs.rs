@@ -184,10 +184,9 @@ fn collect(
     });
     fetch(
         ctx,
-        job,
-        worker,
         leaf,
-        Arrival { chunk, cpu_micros: run.cpu_micros, destination, commit },
+        None,
+        Arrival { job, chunk, worker, cpu_micros: run.cpu_micros, destination, commit },
     );
 }
 

@@ -11,7 +11,7 @@ use essaim_jobs::{ChunkIndex, JobId, Leaf, NodeId};
 
 use super::context::Context;
 use crate::job::JobState;
-use crate::wire::Direct;
+use crate::wire::{BROUGHT_BYTES, Direct};
 
 /// Length of the beginning of each stream that is passed on while a step runs, in bytes. It travels again with the output.
 const LIVE_BYTES: u64 = 4 << 20;
@@ -97,8 +97,8 @@ pub(super) fn tell(
     None
 }
 
-/// Sends the author's node the preview of a placed step's output, if that has one. It has just been written, so the disk is not read.
-pub(super) fn send_preview(ctx: &Context, job: JobId, chunk: ChunkIndex, leaf: &Leaf) {
+/// Sends the author's node a placed step's output if that is short, or else its preview, if it has one. It has just been written, so the disk is not read.
+pub(super) fn send_ahead(ctx: &Context, job: JobId, chunk: ChunkIndex, leaf: &Leaf) {
     let is_placed_here = |state: &&JobState| state.member.is_placed() && state.author.is_none();
     let author = ctx.jobs.get(&job).filter(is_placed_here).and_then(|state| state.author_node);
     let Some(author) = author else { return };
@@ -110,7 +110,12 @@ pub(super) fn send_preview(ctx: &Context, job: JobId, chunk: ChunkIndex, leaf: &
         let tail = bytes.read(output.len - Preview::END_BYTES as u64, Preview::END_BYTES).ok()?;
         archive.is_none().then_some(Preview { output, head, tail })
     };
-    if output.len >= Preview::LEAST_BYTES
+    if output.len <= BROUGHT_BYTES as u64
+        && let Some(Ok(output)) =
+            ctx.node.blobs.find(&output.id).map(|found| found.read(0, BROUGHT_BYTES))
+    {
+        ctx.node.post(author, &Direct::Brought { job, chunk, output });
+    } else if output.len >= Preview::LEAST_BYTES
         && let Some(preview) = preview()
     {
         ctx.node.post(author, &Direct::Made { job, chunk, preview });

@@ -188,13 +188,11 @@ async fn run(
     let source = config.source.clone();
     let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
     let is_open = config.manifest.is_open();
-    let job = config.manifest.id();
-    let on_demand =
-        if config.pack.is_some() { None } else { config.manifest.description.program.as_here() };
-    let views = on_demand.map(|as_here| {
+    let is_on_demand =
+        config.pack.is_none() && config.manifest.description.program.as_here().is_some();
+    let views = is_on_demand.then(|| {
         JobViews::new(
-            job,
-            as_here.run,
+            &config.manifest,
             config.source.clone(),
             Arc::clone(&config.views),
             config.host.clone(),
@@ -238,9 +236,9 @@ async fn run(
             let fetch = async move { table.fetch(reserved?).await }
                 .instrument(crate::spans::chunk(None, chunk));
             let with_view = async move {
-                let view = OptionFuture::from(views.map(|views| views.of(chunk)));
+                let view = views.map(|views| views.of(chunk));
                 let restored = OptionFuture::from(checkpoints.map(|all| all.restore(chunk.0)));
-                let (input, view, checkpoint) = tokio::join!(fetch, view, restored);
+                let (input, checkpoint) = tokio::join!(fetch, restored);
                 (
                     chunk,
                     input,

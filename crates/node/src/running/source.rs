@@ -12,7 +12,7 @@ use essaim_base::blob::{Blob, HEAVY_BYTES, Pieces};
 use essaim_jobs::step::NEAR_BYTES;
 use essaim_jobs::{AuthorId, BlobId, BlobRef, Manifest, NodeId};
 use essaim_net::{self as net, FetchError};
-use essaim_store::{Blobs, CachedBlob, Outputs, PartialBlob};
+use essaim_store::{BlobCache, Blobs, CachedBlob, Outputs, PartialBlob};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
@@ -99,6 +99,19 @@ pub fn rank(id: &BlobId, node: &NodeId) -> [u8; 32] {
 /// Returns the length from which the members of a job keep a file of an output, and fetch it from one another, in bytes.
 pub fn near_bytes(manifest: &Manifest) -> u64 {
     if manifest.is_open() { NEAR_BYTES } else { HEAVY_BYTES }
+}
+
+/// Returns a blob if a cache has all of it for the author `payer`. Blocks.
+pub fn cached(
+    cache: &Arc<BlobCache>,
+    payer: Option<AuthorId>,
+    name: BlobRef,
+) -> Option<Arc<CachedBlob>> {
+    let is_there = match payer {
+        Some(author) => cache.has_for(author, name),
+        None => cache.contains(name),
+    };
+    is_there.then(|| cache.open(payer, name).ok()).flatten().filter(|held| held.is_complete())
 }
 
 /// Source of the blobs of one job.
@@ -244,19 +257,6 @@ impl BlobSource {
         }
     }
 
-    /// Returns a blob if the cache has all of it. Blocks.
-    pub fn cached(&self, name: BlobRef) -> Option<Arc<CachedBlob>> {
-        let cache = self.blobs.cache();
-        let is_there = match self.payer {
-            Some(author) => cache.has_for(author, name),
-            None => cache.contains(name),
-        };
-        is_there
-            .then(|| cache.open(self.payer, name).ok())
-            .flatten()
-            .filter(|held| held.is_complete())
-    }
-
     /// Copies a blob to a temporary file, if the author's node is a local one ([`net::Handle::is_local`]) and the
     /// cache lacks the blob. The next copy is as cheap, so the cache does not keep this one.
     async fn of_local_author(&self, name: BlobRef) -> Result<Option<Found>, BlobError> {
@@ -265,7 +265,9 @@ impl BlobSource {
             return Ok(None);
         };
         let source = self.clone();
-        if let Some(held) = opened(move || Ok(source.cached(name))).await? {
+        if let Some(held) =
+            opened(move || Ok(cached(source.blobs.cache(), source.payer, name))).await?
+        {
             return Ok(held.blob().map(|blob| (blob, Some(held))));
         }
         let file = self.scratch(name.len).await?;

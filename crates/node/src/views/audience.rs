@@ -9,8 +9,8 @@ use essaim_base::locking::Locking;
 use essaim_jobs::{ChunkIndex, ChunkSet, JobId, NodeId};
 use essaim_os::native::Act;
 use essaim_view::reason::Reason;
-use essaim_view::source::Source;
-use essaim_view::wire::{Answer, Fact, Facts, Question, Refusal};
+use essaim_view::source::{Asker, Source};
+use essaim_view::wire::{Answer, Fact, Facts, Piece, Question, Refusal};
 
 use super::habits::Habits;
 use super::{ServedRun, Views};
@@ -86,11 +86,10 @@ impl Audience {
 
     /// Answers a question of a chunk on this machine. Blocks.
     pub fn answer_own(&self, chunk: ChunkIndex, question: &Question) -> Answer {
-        match question {
-            Question::Run => return Ok(Facts(vec![Fact::Run(self.run.id)])),
-            Question::Enter(..) => self.may_begin(chunk)?,
-            _ => return Ok(Facts::default()),
+        if !matches!(question, Question::Enter(..)) {
+            return Ok(Facts::default());
         }
+        self.may_begin(chunk)?;
         let source = self.source()?;
         let is_observed = self
             .with_habits(&source, |habits| habits.on_beginning((self.job, chunk)))
@@ -117,10 +116,8 @@ impl Audience {
     }
 
     /// Answers a question of a chunk on another machine. Blocks.
-    pub(super) fn answer_peer(&self, chunk: ChunkIndex, question: &Question) -> Answer {
-        if *question == Question::Run {
-            return Ok(Facts(vec![Fact::Run(self.run.id)]));
-        }
+    pub(super) fn answer_peer(&self, asker: Asker, question: &Question) -> Answer {
+        let chunk = asker.chunk;
         let source = self.source()?;
         match question {
             Question::Connect => self.fates.locked().connected.add(chunk),
@@ -138,14 +135,15 @@ impl Audience {
             _ => {}
         }
         let may_be_learned = || {
-            let (Question::Look(path) | Question::List(path) | Question::Read(path, _)) = question
+            let (Question::Look(path) | Question::List(path) | Question::Read(Piece { path, .. })) =
+                question
             else {
                 return false;
             };
             self.with_habits(&source, |habits| habits.is_learning())
                 && source.may_learn(&Reason::Missed(path.clone()))
         };
-        match source.answer(question) {
+        match source.answer(asker, question) {
             Err(Refusal::Withheld) if may_be_learned() => Err(Refusal::Later),
             answer => answer,
         }

@@ -9,17 +9,16 @@ mod settling;
 mod tests;
 
 use std::collections::HashMap;
-use std::fs::File;
-use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Instant;
 
-use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
-use essaim_jobs::{BlobId, BlobRef, ChunkIndex, JobId, NodeId, decode, encode};
-use essaim_store::Blobs;
-use essaim_view::source::{Lender, Memory, Source};
-use essaim_view::wire::{ANSWER_BYTES, Answer, INQUIRY_BYTES, Inquiry, Refusal};
+use essaim_jobs::{AuthorId, BlobId, ChunkIndex, JobId, NodeId, decode, encode};
+use essaim_view::sight::View;
+use essaim_view::source::{Asker, Memory, Source};
+use essaim_view::wire::{ANSWER_BYTES, Answer, Facts, INQUIRY_BYTES, Inquiry, Refusal};
+use tracing::debug;
 
 use self::habits::Habits;
 
@@ -35,13 +34,14 @@ type Key = (JobId, Option<ChunkIndex>);
 #[derive(Debug)]
 pub struct Views {
     home: PathBuf,
-    blobs: Arc<Blobs>,
     memory: Arc<Memory>,
     audiences: Mutex<HashMap<Key, Arc<Audience>>>,
     /// Each run, with the number of its audiences.
     runs: Mutex<HashMap<BlobId, (Arc<ServedRun>, usize)>>,
     /// Habits of the commands, by their [keys](Source::command).
     habits: Mutex<HashMap<BlobId, Habits>>,
+    /// Files of each author as this node gets at them, while it has a job of that author.
+    shown: Mutex<HashMap<AuthorId, Weak<View>>>,
 }
 
 #[derive(Debug)]
@@ -73,9 +73,6 @@ impl Drop for Served {
         let mut runs = views.runs.locked();
         runs.entry(run.id).and_modify(|(_, count)| *count -= 1);
         runs.retain(|_, (_, count)| *count > 0);
-        if runs.is_empty() {
-            views.blobs.stop_lending();
-        }
     }
 }
 
@@ -85,28 +82,16 @@ impl Audience {
     }
 }
 
-struct Shelf(Arc<Blobs>);
-
-impl Lender for Shelf {
-    fn name(&self, file: &Arc<File>, len: u64) -> io::Result<BlobRef> {
-        self.0.hashes().for_steps().name(&Blob::File { file: Arc::clone(file), offset: 0, len })
-    }
-
-    fn lend(&self, name: BlobRef, file: Arc<File>) {
-        self.0.lend(name, file);
-    }
-}
-
 impl Views {
-    pub fn new(home: PathBuf, blobs: Arc<Blobs>) -> Arc<Views> {
+    pub fn new(home: PathBuf) -> Arc<Views> {
         let memory = Arc::default();
         Arc::new(Views {
             home,
-            blobs,
             memory,
             audiences: Mutex::default(),
             runs: Mutex::default(),
             habits: Mutex::default(),
+            shown: Mutex::default(),
         })
     }
 
@@ -147,6 +132,15 @@ impl Views {
         ))
     }
 
+    /// Returns the files of an author, which all its jobs on this node share.
+    pub fn of_author(&self, author: AuthorId) -> Arc<View> {
+        let mut shown = self.shown.locked();
+        shown.retain(|_, view| view.strong_count() > 0);
+        let view = shown.get(&author).and_then(Weak::upgrade).unwrap_or_default();
+        shown.insert(author, Arc::downgrade(&view));
+        view
+    }
+
     /// Returns the home folder of the node.
     pub fn home(&self) -> &std::path::Path {
         &self.home
@@ -165,7 +159,6 @@ impl Views {
     }
 
     fn source_of(&self, run: &ServedRun) -> Option<Arc<Source>> {
-        let shelf = || Arc::new(Shelf(Arc::clone(&self.blobs)));
         let open = || {
             let source = Source::open(
                 &self.home,
@@ -173,7 +166,6 @@ impl Views {
                 run.job,
                 run.can_run_here,
                 Arc::clone(&self.memory),
-                shelf(),
             )?;
             Some(Arc::new(if run.has_steps { source } else { source.keeping_versions(run.id) }))
         };
@@ -188,12 +180,16 @@ impl Views {
         holds: impl FnOnce(JobId, Option<ChunkIndex>) -> bool,
     ) -> Vec<u8> {
         let answer = || {
-            let Inquiry { job, chunk, question } =
+            let Inquiry { job, chunk, question, room } =
                 decode(inquiry, INQUIRY_BYTES).map_err(|_| Refusal::NoRun)?;
             let audience = self.audience(job, chunk).ok_or(Refusal::NoRun)?;
             // The news that the peer has taken a chunk from another one may be on its way.
             if audience.admits(peer, || holds(job, audience.step)) {
-                audience.answer_peer(chunk, &question)
+                let began = Instant::now();
+                let answer = audience.answer_peer(Asker { host: peer, chunk, room }, &question);
+                let facts = answer.as_ref().map(|Facts(all)| all.len());
+                debug!(chunk = chunk.0, room, ?facts, time = ?began.elapsed(), "a host asks: {question}");
+                answer
             } else {
                 Err(Refusal::Later)
             }

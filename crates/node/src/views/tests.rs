@@ -12,11 +12,10 @@ use essaim_jobs::as_here::{CHANGED, TRANSACTION};
 use essaim_jobs::output::to_tail;
 use essaim_jobs::{BlobId, ChunkIndex, FailureNote, JobId, NodeId, decode, encode};
 use essaim_os::file::Attributes;
-use essaim_store::{BlobCache, Blobs};
-use essaim_view::changes::{Changes, Edit, Extents, Transaction};
+use essaim_view::changes::{Base, Changes, Edit, Extents, Transaction};
 use essaim_view::reason::Reason;
 use essaim_view::survey::Survey;
-use essaim_view::wire::{ANSWER_BYTES, Answer, Inquiry, Question, Refusal, Uses};
+use essaim_view::wire::{ANSWER_BYTES, Answer, Inquiry, Piece, Question, Raw, Refusal};
 use tempfile::TempDir;
 
 use super::{Recourse, Served, Settled, Settling, Views};
@@ -51,23 +50,21 @@ impl Author {
         };
         let run = BlobId([7; 32]);
         survey.begin(&of_node, run).unwrap();
-        let blobs =
-            Blobs::new(of_node.clone(), BlobCache::new(&of_node.join("blobs"), 1 << 20).unwrap());
-        let views = Views::new(of_node, Arc::new(blobs));
+        let views = Views::new(of_node);
         let served =
             views.serve(run, JOB, None, Recourse { can_run_here: true, may_repeat: false });
         Author { views, served, home, _folder: folder }
     }
 
     fn ask(&self, peer: NodeId, question: Question) -> Answer {
-        let inquiry = encode(&Inquiry { question, job: JOB, chunk: CHUNK });
+        let inquiry = encode(&Inquiry { question, job: JOB, chunk: CHUNK, room: 0 });
         decode(&self.views.answer_peer(peer, &inquiry, |_, _| peer == HOLDER), ANSWER_BYTES)
             .unwrap()
     }
 
     fn readable(&self, peer: NodeId) -> Vec<&'static str> {
         let read = |path: PathBuf| {
-            self.ask(peer, Question::Read((&path).into(), Attributes::at(&path).unwrap()))
+            self.ask(peer, Question::Read(Piece::at(&path, Attributes::at(&path).unwrap(), 0)))
         };
         FILES.into_iter().filter(|name| read(self.home.join(name)).is_ok()).collect()
     }
@@ -80,7 +77,7 @@ impl Author {
                 path,
                 is_folder: false,
                 content: Some(Extents::whole(4)),
-                is_appended: true,
+                base: Base::All,
                 mode: None,
                 time: None,
             }
@@ -115,7 +112,7 @@ fn only_a_peer_that_holds_a_chunk_is_served() {
     let author = Author::new();
     let stranger = NodeId([3; 32]);
     assert_eq!([author.readable(HOLDER), author.readable(stranger)], [vec!["work/log"], vec![]]);
-    assert!(author.ask(stranger, Question::Enter(None, Uses::default())).is_err());
+    assert!(author.ask(stranger, Question::Enter(None, Raw::default())).is_err());
 }
 
 #[test]
@@ -150,13 +147,13 @@ fn a_chunk_is_committed_once_however_often_its_output_comes() {
         [None, None]
     );
     assert_eq!(author.texts()[0], "mineevil");
-    assert!(author.served.0.answer_own(CHUNK, &Question::Enter(None, Uses::default())).is_err());
+    assert!(author.served.0.answer_own(CHUNK, &Question::Enter(None, Raw::default())).is_err());
 }
 
 #[test]
 fn a_chunk_that_has_connected_does_not_begin_again_after_its_host_is_lost() {
     let author = Author::new();
-    let enter = Question::Enter(None, Uses::default());
+    let enter = Question::Enter(None, Raw::default());
     author.ask(HOLDER, enter.clone()).and_then(|_| author.ask(HOLDER, Question::Connect)).unwrap();
     let repeated = Err(Refusal::Dropped(Reason::Repeated));
     assert_eq!(

@@ -11,10 +11,10 @@ use std::process::Command;
 use essaim_jobs::native::ENVIRONMENT_FOLDER;
 use essaim_jobs::software::Kind;
 use essaim_service::report::Error;
+use essaim_view::elf::{Needs, behind_origin};
 use rayon::prelude::*;
 use serde::{Deserialize, Serialize};
 
-use super::elf::OriginPaths;
 use super::item::{Content, Item, hash};
 
 /// Beginnings of the names of the libraries that must fit the worker's GPU.
@@ -59,7 +59,8 @@ struct Code<'a> {
     path: &'a str,
     /// Path here.
     file: &'a Path,
-    nearby: OriginPaths,
+    /// Its needs, with only the paths from its own folder on, and relative to that.
+    nearby: Needs,
     /// Names and paths of its libraries, in the order in which they are loaded.
     needed: Vec<(String, PathBuf)>,
 }
@@ -67,7 +68,11 @@ struct Code<'a> {
 impl Code<'_> {
     fn of(item: &Item) -> Option<Code<'_>> {
         let Content::File(file, _) = &item.content else { return None };
-        let nearby = OriginPaths::of(file).unwrap_or_default();
+        let needs = std::fs::File::open(file).ok().and_then(|file| Needs::of(&file));
+        let mut nearby = needs.unwrap_or_default();
+        for paths in [&mut nearby.folders, &mut nearby.libraries] {
+            *paths = paths.iter().filter_map(|path| behind_origin(path)).map(Into::into).collect();
+        }
         Some(Code { path: &item.path, file, nearby, needed: Vec::new() })
     }
 

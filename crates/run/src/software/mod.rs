@@ -2,7 +2,6 @@
 //! what `--with` names.
 
 mod editable;
-mod elf;
 mod item;
 mod libraries;
 mod listing;

@@ -24,11 +24,11 @@ use rayon::prelude::*;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
-use super::elf::RPATH;
 use super::item::{Content, Item, hash, places};
 use super::libraries::Libraries;
 use super::listing::SoftwareSource;
 use crate::files::unreadable;
+use essaim_view::elf::RPATH;
 
 /// Least size of a full layer in bytes, and the number of layers among which more is divided.
 const LAYER_BYTES: u64 = 32 << 20;

@@ -13,6 +13,7 @@ use essaim_base::blob::{Blob, Pieces};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, SHORT_BYTES};
+use essaim_jobs::as_here::PIECE_BYTES;
 use essaim_jobs::{AuthorId, BlobRef, decode, encode};
 use essaim_os::file::{copy_range, persist};
 use tempfile::NamedTempFile;
@@ -90,8 +91,13 @@ impl NewBlob {
         let is_noted = |(name, at): &(BlobRef, u64)| {
             private_files::write(&cache.path(*name, INSIDE), &encode(&(cached.name(), at))).is_ok()
         };
+        // A view reads a file in pieces.
+        let pieces = |file: Blob| {
+            let offsets = (0..file.len()).step_by(PIECE_BYTES as usize);
+            offsets.map(move |at| file.part(at, (file.len() - at).min(PIECE_BYTES.into())))
+        };
         let inner = files
-            .chain(sealed_output::changed(&blob))
+            .chain(sealed_output::changed(&blob).into_iter().flat_map(pieces))
             .chain(printed)
             .filter_map(named)
             .filter(is_noted);

@@ -4,7 +4,7 @@ use essaim_jobs::bounds::{self, DATA_FILES};
 use essaim_os::file::{Attributes, Form};
 use serde::Deserialize;
 
-use super::{Arrival, Edit, Extents, Manner, New, Time, Transaction};
+use super::{Arrival, Base, Edit, Extents, Manner, New, Time, Transaction};
 use crate::reason::Reason;
 use crate::wire::RawPath;
 
@@ -49,7 +49,7 @@ impl List {
                         path,
                         is_folder: true,
                         content: None,
-                        is_appended: false,
+                        base: Base::Nothing,
                         mode,
                         time: Some(time),
                     });

@@ -23,6 +23,9 @@ pub const TRANSACTION_BYTES: usize = 512 << 20;
 /// Maximum number of the parts of a file between its holes.
 pub const EXTENTS: usize = 1 << 16;
 
+/// Length of the smallest hole, and of the smallest part of a file that is compared, in bytes.
+pub const BLOCK_BYTES: u64 = 4_096;
+
 /// End of a chunk on another machine. Until it is committed, it has changed nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
@@ -60,10 +63,19 @@ pub struct Edit {
     pub path: RawPath,
     pub is_folder: bool,
     pub content: Option<Extents>,
-    /// True if the content follows that which the file has.
-    pub is_appended: bool,
+    pub base: Base,
     pub mode: Option<u16>,
     pub time: Option<Time>,
+}
+
+/// Part of its earlier content that an edited file keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Base {
+    Nothing,
+    /// The new content follows whatever the file has.
+    All,
+    /// The file must be this version. It keeps this many bytes, except in the ranges of the new content.
+    Version(Attributes, u64),
 }
 
 /// Name that a chunk has given to an entry.

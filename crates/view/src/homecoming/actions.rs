@@ -3,6 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::BlobId;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::unsaved::Unsaved;
 use super::{Cause, at, is_real_folder};
+use crate::changes::Extents;
 use crate::journal::{Journal, Record};
 use crate::wire::RawPath;
 
@@ -42,6 +44,13 @@ pub(super) enum Action {
     Write {
         draft: RawPath,
         found: Option<Attributes>,
+    },
+    /// Cuts a file off behind `kept` bytes, and gives it some ranges of a draft, and its length.
+    Patch {
+        draft: RawPath,
+        found: Attributes,
+        kept: u64,
+        ranges: Vec<Range<u64>>,
     },
     /// Gives the entry a name that is free, for the time being.
     Park(RawPath),
@@ -137,22 +146,40 @@ impl Plan {
         }
         let mut unsaved = Unsaved::new(home);
         for (path, action) in &self.actions {
-            if let Action::Append { draft, .. }
-            | Action::Write { draft, .. }
-            | Action::Put { draft, .. } = action
-                && Attributes::at(draft).is_some_and(|found| found.form == Form::File)
-            {
-                fs::copy(
-                    &**draft,
-                    unsaved.add_file(path, matches!(action, Action::Append { .. }))?,
-                )?;
-            }
+            let is_file = |draft: &&RawPath| {
+                Attributes::at(draft).is_some_and(|found| found.form == Form::File)
+            };
+            let Some(draft) = action.draft().filter(is_file) else { continue };
+            let place = match action {
+                Action::Patch { kept, ranges, .. } => unsaved.add_patch(
+                    path,
+                    *kept,
+                    &Extents { len: draft.metadata()?.len(), data: ranges.clone() },
+                )?,
+                _ => unsaved.add_file(path, matches!(action, Action::Append { .. }))?,
+            };
+            fs::copy(&**draft, place)?;
         }
         unsaved.keep()
     }
 }
 
 impl Action {
+    /// Returns the draft that the action uses up.
+    fn draft(&self) -> Option<&RawPath> {
+        match self {
+            Action::Append { draft, .. }
+            | Action::Write { draft, .. }
+            | Action::Patch { draft, .. }
+            | Action::Put { draft, .. } => Some(draft),
+            _ => None,
+        }
+    }
+
+    fn lacks_draft(&self) -> bool {
+        self.draft().is_some_and(|draft| draft.symlink_metadata().is_err())
+    }
+
     /// True unless something is in the action's way. Its path has the entry `now`, if it `has_folder`.
     fn is_possible(&self, has_folder: bool, now: Option<Attributes>, since: Since) -> bool {
         let is_file = now.is_some_and(|now| now.form == Form::File);
@@ -163,12 +190,9 @@ impl Action {
             Action::Remove { .. } | Action::Finish { .. } => true,
             _ if !has_folder => false,
             // Unless the action has begun, the user has removed the draft.
-            Action::Append { draft, .. }
-            | Action::Write { draft, .. }
-            | Action::Put { draft, .. }
-                if draft.symlink_metadata().is_err() =>
-            {
-                since == Since::Nothing && now.is_some()
+            _ if self.lacks_draft() => since == Since::Nothing && now.is_some(),
+            Action::Patch { found, .. } => {
+                is_file && (since == Since::Nothing || is_as_found(&Some(*found)))
             }
             Action::Append { .. } => is_file || now.is_none(),
             Action::Write { found, .. } => {
@@ -186,12 +210,11 @@ impl Action {
     /// Takes the action, unless that has been done.
     fn take(&self, path: &Path, now: Option<Attributes>, since: Since) -> io::Result<()> {
         match (self, now) {
-            (
-                Action::Append { draft, .. }
-                | Action::Write { draft, .. }
-                | Action::Put { draft, .. },
-                _,
-            ) if draft.symlink_metadata().is_err() => Ok(()),
+            _ if self.lacks_draft() => Ok(()),
+            (Action::Patch { draft, found, kept, ranges }, _) => {
+                let cut = (*kept < found.len).then_some(*kept);
+                write(draft, path, cut, ranges).and_then(|()| fs::remove_file(&**draft))
+            }
             (Action::Append { draft, len }, _) => {
                 append(draft, path, *len).and_then(|()| fs::remove_file(&**draft))
             }
@@ -240,14 +263,20 @@ impl Action {
 
 /// Gives a file the content of a draft, with its holes.
 fn overwrite(draft: &Path, path: &Path) -> io::Result<()> {
-    let (mut from, mut to) =
-        (File::open(draft)?, File::options().write(true).create(true).truncate(false).open(path)?);
+    let from = File::open(draft)?;
     let len = from.metadata()?.len();
     let ranges = data_ranges(&from, len);
     // Without holes, a program that has mapped the file never finds it empty.
-    if ranges.iter().map(|range| range.end - range.start).sum::<u64>() < len {
-        to.set_len(0)?;
-    }
+    let has_holes = ranges.iter().map(|range| range.end - range.start).sum::<u64>() < len;
+    write(draft, path, has_holes.then_some(0), &ranges)
+}
+
+/// Gives a file some ranges of a draft, and its length. It may be `cut` off at an offset before.
+fn write(draft: &Path, path: &Path, cut: Option<u64>, ranges: &[Range<u64>]) -> io::Result<()> {
+    let mut from = File::open(draft)?;
+    let mut to = File::options().write(true).create(true).truncate(false).open(path)?;
+    let len = from.metadata()?.len();
+    cut.map_or(Ok(()), |cut| to.set_len(cut))?;
     for range in ranges {
         from.seek(SeekFrom::Start(range.start))?;
         to.seek(SeekFrom::Start(range.start))?;

@@ -32,7 +32,7 @@ use self::drafts::{Note, wait_for_turn};
 use self::layout::Layout;
 use self::plan::{Drafts, Planner};
 use self::unsaved::Unsaved;
-use crate::changes::{Changes, Extents, Manner, New, Time};
+use crate::changes::{Base, Changes, Extents, Manner, New, Time};
 use crate::journal::{JournaledRun, Record};
 use crate::lessons::ForeignLinks;
 use crate::reason::{Reason, Text};
@@ -275,7 +275,11 @@ impl Homecoming<'_> {
         let mut unsaved = Unsaved::new(self.home);
         for (edit, index) in &layout.edits {
             if let Some(content) = &edit.content {
-                self.create(&unsaved.add_file(&edit.path, edit.is_appended)?, content, *index)?;
+                let place = match edit.base {
+                    Base::Version(_, kept) => unsaved.add_patch(&edit.path, kept, content)?,
+                    base => unsaved.add_file(&edit.path, base == Base::All)?,
+                };
+                self.create(&place, content, *index)?;
             }
             edit.mode
                 .iter()

@@ -16,7 +16,7 @@ use super::checks::{Caches, is_version, will_be_empty};
 use super::drafts::Note;
 use super::layout::Layout;
 use super::{Cause, at, is_real_folder, moment, present};
-use crate::changes::{Arrival, Edit, Manner, New, Time};
+use crate::changes::{Arrival, Base, Edit, Manner, New, Time};
 use crate::wire::RawPath;
 
 /// Drafts of the edits and of the arrivals of a layout, in their orders.
@@ -206,7 +206,8 @@ impl<'a> Planner<'a> {
         draft: Option<RawPath>,
         actions: &mut Actions,
     ) -> Result<(), Cause> {
-        let Edit { path, is_folder, is_appended, mode, time, .. } = edit;
+        let Edit { path, is_folder, base, mode, time, .. } = edit;
+        let is_appended = *base == Base::All;
         let form = if *is_folder { Form::Folder } else { Form::File };
         let Some(found) =
             present(path).filter(|now| now.form == form && (draft.is_none() || !is_folder))
@@ -216,6 +217,11 @@ impl<'a> Planner<'a> {
             }
             return Ok(());
         };
+        // In a cache, too, some ranges make no sense in another version.
+        if matches!(base, Base::Version(version, _) if *version != found) {
+            self.conflicts.push(path.to_path_buf());
+            return Ok(());
+        }
         // The time of an append is that of the latest one.
         let time = time.filter(|time| !is_appended || matches!(time, Time::Set(_)));
         let finish = Action::Finish { time: time.map(|time| self.moment(time)), mode: *mode };
@@ -224,8 +230,14 @@ impl<'a> Planner<'a> {
             return Ok(());
         }
         self.edited.extend(identity(path));
-        if let Some(draft) = draft {
-            actions.push((path.clone(), self.write(path, found, draft, *is_appended)?));
+        if let Some((draft, content)) = draft.zip(edit.content.as_ref()) {
+            let action = match (self.write(path, found, draft, is_appended)?, base) {
+                (Action::Write { draft, .. }, Base::Version(_, kept)) => {
+                    Action::Patch { draft, found, kept: *kept, ranges: content.data.clone() }
+                }
+                (action, _) => action,
+            };
+            actions.push((path.clone(), action));
         }
         actions.push((path.clone(), finish));
         Ok(())

@@ -9,12 +9,15 @@ use essaim_os::file::bytes_of_name;
 use essaim_os::private;
 use tempfile::TempDir;
 
+use crate::changes::{BLOCK_BYTES, Extents};
 use crate::spelling::shell_word;
 
 /// Name of the folder in a home that has all such folders.
 const FOLDER: &str = "unsaved";
 /// Ending of the name of a file that has only the bytes which a chunk has appended.
 const TAIL: &str = "appended";
+/// Ending of the name of one that has only the ranges which a chunk has changed.
+const RANGES: &str = "ranges";
 
 /// Returns the path of the script for such a folder.
 pub fn script_of(folder: &Path) -> PathBuf {
@@ -72,22 +75,52 @@ impl Unsaved {
         self.script.push(b'\n');
     }
 
-    /// Returns the place for the content of the file at a path, or for its tail, and creates the folders above it.
+    /// Returns the place for the content of the file at a path, or for its tail.
     pub(super) fn add_file(&mut self, path: &Path, is_tail: bool) -> io::Result<PathBuf> {
+        let place =
+            self.place(path, (is_tail && path.symlink_metadata().is_ok()).then_some(TAIL))?;
+        self.add_line(if is_tail { "cat -- {} >>{}" } else { "cp -- {} {}" }, &[&place, path]);
+        Ok(place)
+    }
+
+    /// Returns the place for the changed ranges of the file at a path, which keeps the others of its first `kept` bytes.
+    pub(super) fn add_patch(
+        &mut self,
+        path: &Path,
+        kept: u64,
+        content: &Extents,
+    ) -> io::Result<PathBuf> {
+        let place = self.place(path, Some(RANGES))?;
+        let cut = |len: u64| format!("dd if=/dev/null of={{}} bs=1 seek={len} 2>/dev/null");
+        self.add_line(&cut(kept), &[path]);
+        for range in &content.data {
+            let first = range.start / BLOCK_BYTES;
+            let count = range.end.div_ceil(BLOCK_BYTES).saturating_sub(first);
+            let blocks = format!("bs={BLOCK_BYTES} skip={first} seek={first} count={count}");
+            self.add_line(
+                &format!("dd if={{}} of={{}} {blocks} conv=notrunc 2>/dev/null"),
+                &[&place, path],
+            );
+        }
+        self.add_line(&cut(content.len), &[path]);
+        Ok(place)
+    }
+
+    /// Returns a free place for the file at a path, perhaps with a further ending, and creates the folders above it.
+    fn place(&mut self, path: &Path, ending: Option<&str>) -> io::Result<PathBuf> {
         let folder = std::path::absolute(self.folder()?)?;
         let mut place = folder.clone();
         place.extend(path.components().filter(|part| matches!(part, Component::Normal(_))));
         if place == folder {
             return Err(io::ErrorKind::InvalidFilename.into());
-        } else if is_tail && path.symlink_metadata().is_ok() {
-            place.add_extension(TAIL);
+        } else if let Some(ending) = ending {
+            place.add_extension(ending);
         }
         // An old path may be a new one, too.
         while place.exists() {
             place.add_extension("new");
         }
         place.parent().map_or(Ok(()), fs::create_dir_all)?;
-        self.add_line(if is_tail { "cat -- {} >>{}" } else { "cp -- {} {}" }, &[&place, path]);
         Ok(place)
     }
 

@@ -11,6 +11,7 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use essaim_jobs::BlobId;
 use essaim_os::file::{
     AtOffset, Attributes, FileId, Form, Inode, Moment, identity_of, open_without_links, set_mode,
     set_mode_of, set_modified, symlink,
@@ -19,8 +20,10 @@ use essaim_os::native::{Original, Source, hold_inode, path_of, remove_all};
 
 use super::Result;
 use super::originals::Originals;
+use super::patchy::Patchy;
+use crate::changes::BLOCK_BYTES;
 use crate::places::below;
-use crate::relay::PIECE_BYTES;
+use crate::wire::PIECE_BYTES;
 
 /// Length of all copies above which only those of the latest chunk are kept for the next one, in bytes.
 const KEPT_BYTES: u64 = 1 << 30;
@@ -30,8 +33,8 @@ const KEPT: usize = 100_000;
 const OPEN: u16 = 0o700;
 /// Maximum number of the copies whose removal is awaited at a time.
 const DOOMED: usize = 64;
-/// Length of the smallest hole, in bytes.
-const BLOCK_BYTES: usize = 4_096;
+/// Maximum number of the patchy copies of a chunk. Each is an open file.
+const PATCHY: usize = 256;
 
 /// Inode that the mirror has made for an original.
 pub(super) struct Copy {
@@ -41,6 +44,8 @@ pub(super) struct Copy {
     /// Number of the names that the mirror has given it.
     pub(super) names: u32,
     pub(super) is_hollow: bool,
+    /// True if the copy is not hollow, but [patchy](Patchy).
+    pub(super) is_patchy: bool,
     /// True if a call may have appended to the file, and if one may have written anywhere in it.
     pub(super) is_appended: bool,
     pub(super) is_written: bool,
@@ -49,7 +54,7 @@ pub(super) struct Copy {
     /// True if the file is known to have been emptied.
     is_emptied: bool,
     /// Hash of the content of a file, if that is known.
-    digest: Option<[u8; 32]>,
+    digest: Option<BlobId>,
     /// True if the copy is known to be right for the running chunk.
     is_checked: bool,
     /// True if the running chunk has needed the copy.
@@ -68,7 +73,11 @@ pub(super) struct Copies {
     pinned: HashMap<u64, FileId>,
     /// Copies that a call is about to remove. They are held until it has, because a new entry could get their inodes.
     doomed: VecDeque<File>,
-    /// Space that the contents take, in bytes.
+    /// Patchy copies of the running chunk, with or without a name.
+    pub(super) patchy: HashMap<FileId, Patchy>,
+    /// True if the mirror hears of each call that reads or writes a copy.
+    pub(super) sees_ranges: bool,
+    /// Space that the contents of the other copies take, in bytes.
     bytes: u64,
 }
 
@@ -96,7 +105,7 @@ pub(super) fn attributes_of(about: &Metadata) -> io::Result<Attributes> {
 
 /// True if a file takes less space than its length, by a block or more.
 pub(super) fn has_holes(Original { inode, attributes, .. }: &Original) -> bool {
-    inode.blocks.saturating_mul(512).saturating_add(BLOCK_BYTES as u64) <= attributes.len
+    inode.blocks.saturating_mul(512).saturating_add(BLOCK_BYTES) <= attributes.len
 }
 
 impl Copy {
@@ -107,7 +116,7 @@ impl Copy {
     fn bytes(&self) -> u64 {
         let Original { attributes, inode, .. } = &*self.original;
         match attributes.form {
-            Form::File if self.is_hollow => 0,
+            Form::File if self.is_hollow || self.is_patchy => 0,
             Form::File if has_holes(&self.original) => inode.blocks * 512,
             Form::File => attributes.len,
             _ => 0,
@@ -131,6 +140,8 @@ impl Copies {
             placed: BTreeMap::new(),
             pinned: HashMap::new(),
             doomed: VecDeque::new(),
+            patchy: HashMap::new(),
+            sees_ranges: false,
             bytes: 0,
         }
     }
@@ -140,7 +151,7 @@ impl Copies {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.bytes
+        self.bytes + self.patchy.values().map(Patchy::bytes).sum::<u64>()
     }
 
     pub(super) fn contains(&self, path: &Path) -> bool {
@@ -220,6 +231,7 @@ impl Copies {
             original: Arc::clone(original),
             names: 1,
             is_hollow: form == Form::File && len > 0,
+            is_patchy: false,
             is_appended: false,
             is_written: false,
             before_emptying: None,
@@ -233,8 +245,14 @@ impl Copies {
         Ok(())
     }
 
-    /// Gives the file at a path the content of its original, if it is a hollow copy. Its attributes stay.
-    pub(super) fn fill(&mut self, path: &Path, originals: &mut Originals) -> Result<()> {
+    /// Gives the file at a path the content of its original, if it is a hollow copy. Its attributes stay. A long one that
+    /// `is_written` in place may become patchy instead.
+    pub(super) fn fill(
+        &mut self,
+        path: &Path,
+        is_written: bool,
+        originals: &mut Originals,
+    ) -> Result<()> {
         let place = self.place(path);
         let about = place.symlink_metadata()?;
         let Some(copy) = self.all.get_mut(&identity_of(&about)).filter(|copy| copy.is_hollow)
@@ -242,17 +260,27 @@ impl Copies {
             return Ok(());
         };
         let source = copy.source();
-        let digest = originals.digest(&source)?;
+        originals.open(&source)?;
         let Attributes { mode, modified, .. } = attributes_of(&about)?;
         let held = open_without_links(&place)?;
-        set_mode_of(&held, mode | 0o200)?;
-        let file = File::options().write(true).open(path_of(&held));
+        set_mode_of(&held, mode | 0o600)?;
+        let file = File::options().read(true).write(true).open(path_of(&held));
         set_mode_of(&held, mode)?;
         let file = file?;
+        if is_written
+            && self.sees_ranges
+            && self.patchy.len() < PATCHY
+            && originals.may_patch(&copy.original)
+        {
+            copy.is_hollow = false;
+            copy.is_patchy = true;
+            self.patchy.insert(identity_of(&about), Patchy::hollow(file, source));
+            return Ok(());
+        }
         let keeps_holes = has_holes(&copy.original);
         for at in (0..source.attributes.len).step_by(PIECE_BYTES as usize) {
             let piece = originals.read(&source, at, PIECE_BYTES)?;
-            let part_bytes = if keeps_holes { BLOCK_BYTES } else { PIECE_BYTES as usize };
+            let part_bytes = if keeps_holes { BLOCK_BYTES as usize } else { PIECE_BYTES as usize };
             for (at, part) in (at..).step_by(part_bytes).zip(piece.chunks(part_bytes)) {
                 if !keeps_holes || part.iter().any(|byte| *byte != 0) {
                     file.write_all_at(part, at)?;
@@ -260,8 +288,8 @@ impl Copies {
             }
         }
         file.set_modified(modified.into())?;
+        copy.digest = originals.digest(&source)?;
         copy.is_hollow = false;
-        copy.digest = digest;
         self.bytes += copy.bytes();
         Ok(())
     }
@@ -398,6 +426,7 @@ impl Copies {
         self.pins().into_iter().try_for_each(fs::remove_file)?;
         self.pinned.clear();
         self.doomed.clear();
+        self.patchy.clear();
         if self.bytes > KEPT_BYTES || self.all.len() > KEPT {
             let is_idle =
                 |copy: &&Copy| !copy.is_used && copy.original.attributes.form != Form::Folder;

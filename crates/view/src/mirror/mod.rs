@@ -7,17 +7,19 @@
 mod copies;
 mod intents;
 mod originals;
+mod patchy;
 mod search;
 mod state;
 
 use std::ffi::OsString;
-use std::fs::{self, Metadata};
+use std::fs::{self, File, Metadata};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use essaim_os::file::{Form, Moment};
+use essaim_os::file::{Form, Moment, identity_of};
 use essaim_os::native::{Deed, Found, Identity, Listed, Need, Source, Tree};
 
 use self::originals::Originals;
@@ -25,7 +27,6 @@ use self::state::State;
 use crate::locked;
 use crate::reason::{Reason, Text};
 use crate::relay::{Beginning, Relay, Trouble, Wish};
-use crate::wire::Ground;
 
 pub use self::originals::Prepared;
 pub use self::search::{Findings, Part};
@@ -72,7 +73,7 @@ impl Mirror {
         pins: PathBuf,
         alarm: Box<dyn Fn() + Send + Sync>,
     ) -> Mirror {
-        let originals = Originals::new(Arc::clone(&relay), Ground::default(), Prepared::default());
+        let originals = Originals::new(Arc::clone(&relay), Prepared::default());
         let state = Mutex::new(State::new(originals, root, pins));
         Mirror {
             relay,
@@ -88,11 +89,16 @@ impl Mirror {
     pub fn begin(&self, beginning: Beginning, prepared: Option<Prepared>) {
         let state = &mut *locked(&self.state);
         if let Some(prepared) = prepared {
-            state.originals = Originals::new(Arc::clone(&self.relay), beginning.ground, prepared);
+            state.originals = Originals::new(Arc::clone(&self.relay), prepared);
             state.copies.doubt(|_| false);
         }
-        state.originals.begin(beginning.at_hand);
+        state.originals.begin(beginning.ground, beginning.at_hand);
         state.copies.doubt(|path| state.originals.is_steady(path));
+    }
+
+    /// Says that each call which reads or writes a copy [prepares](Tree::prepare) that.
+    pub fn expect_ranges(&self) {
+        locked(&self.state).copies.sees_ranges = true;
     }
 
     /// Returns the space that all copies take, in bytes.
@@ -203,6 +209,16 @@ impl Tree for Mirror {
 
     fn read(&self, source: &Source, at: u64, len: u32) -> io::Result<Vec<u8>> {
         self.serve(None, |state| state.originals.read(source, at, len))
+    }
+
+    fn prepare(&self, copy: &File, range: Range<u64>) -> io::Result<()> {
+        self.serve(None, |State { copies, originals, .. }| {
+            if copies.patchy.is_empty() {
+                return Ok(());
+            }
+            let patchy = copies.patchy.get_mut(&identity_of(&copy.metadata()?));
+            patchy.map_or(Ok(()), |patchy| patchy.fill(range, originals))
+        })
     }
 
     fn identify(&self, about: &Metadata) -> Identity {

@@ -11,13 +11,17 @@ use essaim_jobs::BlobId;
 use essaim_os::file::{AtOffset, Attributes, Form, Inode};
 use essaim_os::native::{Original, Source};
 
+use super::copies::has_holes;
 use super::{Result, names};
 use crate::changes::Premise;
 use crate::places::below;
-use crate::relay::{Name, Relay, Wish};
+use crate::relay::{Relay, Wish};
 use crate::seen::hash_of_names;
 use crate::window::{AtHand, RENEWAL};
-use crate::wire::{FolderEntry, Ground, RawPath, Use};
+use crate::wire::{FolderEntry, Ground, PIECE_BYTES, RawPath, Use};
+
+/// Entry in the listing of a folder: its name, its type, and the number of its inode.
+pub(super) type Name = (OsString, Form, u64);
 
 /// Answer, with the time at which it has come, and the first one that the chunk has got.
 struct Answer<T, F> {
@@ -29,6 +33,8 @@ struct Answer<T, F> {
 #[derive(Default)]
 struct Answers {
     at_hand: HashMap<OsString, AtHand>,
+    /// Versions of the files that the node is ready to give.
+    opened: HashMap<OsString, Attributes>,
     entries: HashMap<OsString, Answer<Option<Arc<Original>>, Option<Attributes>>>,
     listings: HashMap<PathBuf, Answer<Arc<[Name]>, BlobId>>,
     /// First path and attributes with which each number of an inode has come.
@@ -49,25 +55,31 @@ pub(super) struct Originals {
     prepared: Prepared,
     steady: Answers,
     own: Answers,
+    /// Time at which the chunk has begun.
+    began: Instant,
     /// Uses of the entries at hand of which the node has not heard.
     used: Vec<(RawPath, Use)>,
 }
 
 impl Originals {
-    pub(super) fn new(relay: Arc<Relay>, ground: Ground, prepared: Prepared) -> Originals {
+    pub(super) fn new(relay: Arc<Relay>, prepared: Prepared) -> Originals {
         Originals {
             relay,
-            ground,
+            ground: Ground::default(),
             prepared,
             steady: Answers::default(),
             own: Answers::default(),
+            began: Instant::now(),
             used: Vec::new(),
         }
     }
 
     /// Begins a chunk, with the entries that the node knows already.
-    pub(super) fn begin(&mut self, at_hand: Vec<AtHand>) {
+    pub(super) fn begin(&mut self, ground: Ground, at_hand: Vec<AtHand>) {
+        self.ground = ground;
         self.own = Answers::default();
+        self.began = Instant::now();
+        self.used.clear();
         for entry in at_hand {
             self.answers(&entry.path).at_hand.insert(entry.path.0.clone(), entry);
         }
@@ -84,6 +96,13 @@ impl Originals {
 
     pub(super) fn is_steady(&self, path: &Path) -> bool {
         self.ground.is_steady(path) || self.is_prepared(path)
+    }
+
+    /// True if only the changed ranges of a file are to go home. That pays for a long one, and needs the author to have the same.
+    pub(super) fn may_patch(&self, original: &Original) -> bool {
+        original.attributes.len > PIECE_BYTES.into()
+            && !has_holes(original)
+            && !self.ground.terms.is_late
     }
 
     fn answers(&mut self, path: &Path) -> &mut Answers {
@@ -121,6 +140,9 @@ impl Originals {
     }
 
     pub(super) fn ask(&mut self, path: &Path, wish: Wish) -> Result<Option<Arc<Original>>> {
+        if self.began.elapsed() >= RENEWAL {
+            self.own.at_hand.clear();
+        }
         let at_hand =
             self.answers(path).at_hand.get(path.as_os_str()).map(|known| known.entry.clone());
         let found = match (self.prepared_place(path), at_hand) {
@@ -179,7 +201,9 @@ impl Originals {
                 .relay
                 .look(folder, Wish::Any)?
                 .is_some_and(|found| found.attributes.form == Form::Folder);
-        let mut all = if is_authors { self.relay.list(folder, wish)? } else { Vec::new() };
+        let all = if is_authors { self.relay.list(folder, wish)? } else { Vec::new() };
+        let mut all =
+            Vec::from_iter(all.into_iter().map(|(name, form, number)| (name.0, form, number)));
         if is_prepared || folder.parent().is_none() {
             let place = below(&self.prepared.folder, folder);
             all.retain(|(name, ..)| !self.is_prepared(&folder.join(name)));
@@ -219,29 +243,36 @@ impl Originals {
         )
     }
 
-    /// Returns the hash of the content of a file, if that is known. Unless it is at hand, the node fetches the file.
-    pub(super) fn digest(
-        &mut self,
-        Source { path, attributes }: &Source,
-    ) -> Result<Option<[u8; 32]>> {
-        if self.is_prepared(path) || attributes.len == 0 {
+    /// Returns the hash of a file whose content the node has at hand.
+    fn digest_at_hand(&mut self, Source { path, attributes }: &Source) -> Option<BlobId> {
+        let known = self.own.at_hand.get(path.as_os_str())?;
+        known.entry.as_ref().filter(|entry| entry.attributes == *attributes)?;
+        known.digest.inspect(|_| self.used.push((path.into(), Use::Read(0))))
+    }
+
+    /// Makes sure that the chunk gets a version of a file.
+    pub(super) fn open(&mut self, source: &Source) -> Result<()> {
+        let Source { path, attributes } = source;
+        if self.is_prepared(path)
+            || attributes.len == 0
+            || self.answers(path).opened.get(path.as_os_str()) == Some(attributes)
+        {
+            return Ok(());
+        } else if self.digest_at_hand(source).is_none() {
+            self.relay.open(path, *attributes)?;
+        }
+        self.answers(path).opened.insert(path.into(), *attributes);
+        Ok(())
+    }
+
+    /// Returns a hash of the content of a file, if it has one.
+    pub(super) fn digest(&mut self, source: &Source) -> Result<Option<BlobId>> {
+        if self.is_prepared(&source.path) || source.attributes.len == 0 {
             return Ok(None);
         }
-        let is_of_version = |known: &&AtHand| {
-            known.entry.as_ref().is_some_and(|entry| entry.attributes == *attributes)
-        };
-        match self
-            .answers(path)
-            .at_hand
-            .get(path.as_os_str())
-            .filter(is_of_version)
-            .and_then(|known| known.digest)
-        {
-            None => self.relay.digest(path, *attributes),
-            known => {
-                self.used.push((path.into(), Use::Read));
-                Ok(known)
-            }
+        match self.digest_at_hand(source) {
+            None => self.relay.digest(&source.path, source.attributes),
+            known => Ok(known),
         }
     }
 

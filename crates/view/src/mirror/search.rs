@@ -16,13 +16,14 @@ use essaim_os::file::{
 use essaim_os::native::{Original, Source};
 use serde::{Deserialize, Serialize};
 
-use super::copies::attributes_of;
+use super::copies::{Copy, attributes_of};
+use super::patchy::Patchy;
 use super::state::{State, Touch};
 use super::{Result, names};
-use crate::changes::{Arrival, Changes, EXTENTS, Edit, Extents, Manner, New, Premise, Time};
+use crate::changes::{Arrival, Base, Changes, EXTENTS, Edit, Extents, Manner, New, Premise, Time};
 use crate::places::is_routine_write;
 use crate::reason::Reason;
-use crate::relay::PIECE_BYTES;
+use crate::wire::PIECE_BYTES;
 use crate::wire::RawPath;
 
 /// Result of a search.
@@ -219,8 +220,9 @@ impl Search<'_> {
             return Ok(());
         };
         let (source, number) = (copy.source(), copy.original.inode.number);
-        let (is_emptied, is_hollow, is_appended, is_written) =
-            (copy.is_emptied(now), copy.is_hollow, copy.is_appended, copy.is_written);
+        let is_emptied = copy.is_emptied(now);
+        let Copy { is_hollow, is_appended, is_written, .. } = *copy;
+        let may_patch = is_written && !is_hollow && self.state.originals.may_patch(&copy.original);
         let Source { path, attributes: old } = &source;
         if !self.compared.insert(identity_of(&about))
             || now.form == Form::Link
@@ -233,8 +235,21 @@ impl Search<'_> {
         }
         let mut start = is_emptied.then_some(0);
         let mut relies = self.state.intents.read.contains_key(&number);
-        if !is_emptied && (is_appended || is_written) {
-            open_up(place, now)?;
+        open_up(place, now)?;
+        let mut patchy = self.state.copies.patchy.remove(&identity_of(&about));
+        if may_patch && patchy.is_none() {
+            patchy = Some(Patchy::filled(File::open(place)?, source.clone()));
+        }
+        let mut patch = None;
+        if is_emptied {
+            // The call that was to empty the file may have failed.
+            patchy.map_or(Ok(()), |mut patchy| patchy.fill(0..now.len, &self.state.originals))?;
+        } else if let Some(mut patchy) = patchy {
+            patch = patchy.difference(&self.state.originals)?;
+            start = patch.is_none().then_some(0);
+            patch.take_if(|(kept, data)| data.is_empty() && *kept == old.len && now.len == old.len);
+            relies |= start.is_some() || patch.is_some();
+        } else if is_appended || is_written {
             let file = File::open(place)?;
             let is_kept = match is_hollow {
                 true => {
@@ -264,8 +279,13 @@ impl Search<'_> {
             relies |= start == Some(0) && (is_written || !is_kept);
         }
         let is_appended = start.is_some() && !is_emptied && !is_written && start == Some(old.len);
-        open_up(place, now)?;
-        let content = start.map(|start| self.content(place, start, now.len)).transpose()?;
+        let mut base = if is_appended { Base::All } else { Base::Nothing };
+        let mut content = start.map(|start| self.content(place, start, now.len)).transpose()?;
+        if let Some((kept, data)) = patch {
+            self.found.parts.extend((!data.is_empty()).then(|| Part(place.into(), data.clone())));
+            base = Base::Version(*old, kept);
+            content = Some(Extents { len: now.len, data });
+        }
         let time = if now.modified != old.modified {
             Some(self.time(now.modified))
         } else {
@@ -289,7 +309,7 @@ impl Search<'_> {
             path: path.into(),
             is_folder: about.is_dir(),
             content,
-            is_appended,
+            base,
             mode,
             time,
         });
@@ -442,7 +462,7 @@ impl Search<'_> {
         let is_filled = |content: Option<&Extents>| content.is_some_and(|content| content.len > 0);
         let written = edits
             .iter()
-            .filter(|edit| is_filled(edit.content.as_ref()) && !edit.is_appended)
+            .filter(|edit| is_filled(edit.content.as_ref()) && edit.base != Base::All)
             .map(|edit| &*edit.path);
         let written: HashSet<&Path> = written
             .chain(arrivals.iter().filter(|new| is_filled(new.content())).map(|new| &*new.path))

@@ -207,7 +207,7 @@ impl State {
                 self.copy(path)?;
                 if matches!(need, Need::Write | Need::Change) {
                     // Until the path is touched, the chunk can get a later version.
-                    self.copies.fill(path, &mut self.originals)?;
+                    self.copies.fill(path, true, &mut self.originals)?;
                 }
                 if original.inode.links > 1 {
                     self.copies.pin(path)?;
@@ -229,7 +229,7 @@ impl State {
         self.copies.bury();
         if need == Need::Read && !self.is_on_disk(path) {
             self.copy(path)?;
-            self.copies.fill(path, &mut self.originals)?;
+            self.copies.fill(path, false, &mut self.originals)?;
             let original = self.original(path)?;
             self.note_reading(
                 Source { path: path.to_owned(), attributes: original.attributes },
@@ -277,10 +277,11 @@ impl State {
             copy.is_written || need == Need::Read || need == Need::Append && is_read
         };
         let (source, original) = (copy.source(), Arc::clone(&copy.original));
+        let is_written = copy.is_written;
         if matches!(need, Need::Read | Need::Change) {
             self.note_reading(source, &original);
         }
-        if needs_content { self.copies.fill(path, &mut self.originals) } else { Ok(()) }
+        if needs_content { self.copies.fill(path, is_written, &mut self.originals) } else { Ok(()) }
     }
 
     /// Prepares all files at and below a whole path for any use.
@@ -315,7 +316,7 @@ impl State {
             return self.provide(path, Need::Read).map(|()| None);
         };
         let source = Source { path: old, attributes: original.attributes };
-        self.originals.digest(&source)?;
+        self.originals.open(&source)?;
         self.note_reading(source.clone(), &original);
         Ok(Some(source))
     }
@@ -329,6 +330,7 @@ impl State {
             };
         };
         let (path, original, names) = (copy.path.clone(), Arc::clone(&copy.original), copy.names);
+        let is_patchy = copy.is_patchy;
         let has_hole =
             copy.is_hollow && Attributes::of(about).is_some_and(|now| !copy.is_emptied(now));
         let is_unchanged = !self.is_on_disk(&path)
@@ -340,7 +342,9 @@ impl State {
             // For a folder, the number 1 says that its subfolders are not counted.
             inode.links = if self.is_whole(&path) { on_disk.links } else { 1 };
         }
-        if !is_unchanged {
+        if !is_unchanged && is_patchy {
+            inode.blocks = on_disk.blocks.max(inode.blocks.min(about.len().div_ceil(512)));
+        } else if !is_unchanged {
             inode.blocks = on_disk.blocks + if has_hole { inode.blocks } else { 0 };
         }
         Identity { inode, attributes: is_unchanged.then_some(original.attributes) }

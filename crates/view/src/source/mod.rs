@@ -1,21 +1,31 @@
 //! Source of a run's files on the author's node. A worker asks by path, and may be hostile.
 
+mod ahead;
+mod guesses;
+mod ledger;
+mod memory;
+mod pieces;
+mod programs;
 mod reply;
+mod trace;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf, absolute};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::SystemTime;
 
-use essaim_jobs::{BlobId, BlobRef, Diagnostic, JobId, bounds, encode};
-use essaim_os::file::{Attributes, Form, Moment, identity_of, plain_account};
+use essaim_jobs::{BlobId, ChunkIndex, Diagnostic, JobId, NodeId, bounds, encode};
+use essaim_os::file::{Attributes, Form, identity_of, plain_account};
 use essaim_os::native::Act;
 
+use self::ahead::{LISTED, Visit};
+use self::ledger::Ledger;
+pub use self::memory::Memory;
+use self::memory::Names;
+use self::pieces::Motive;
 use self::reply::{Reply, is_installed};
-pub use crate::ahead::Memory;
+use self::trace::Trace;
 use crate::homecoming::{Cause, Homecoming};
 use crate::journal::{JournaledRun, Record};
 use crate::lessons::{self, ForeignLinks};
@@ -26,16 +36,23 @@ use crate::scope::{Access, Judge};
 use crate::secrets::START_BYTES;
 use crate::seen::Seen;
 use crate::wire::{
-    Answer, ENTRIES, Fact, Facts, Ground, Question, RawPath, Refusal, Terms, Uses, VARIABLES,
+    Answer, ENTRIES, Fact, Facts, Ground, Question, ROOM_BYTES, RawPath, Refusal, Terms, Use, Uses,
+    VARIABLES,
 };
 use crate::{locked, places};
 
-/// Store through which a node gives long files to its peers.
-pub trait Lender: Send + Sync {
-    /// Returns the name of the content of a file with `len` bytes.
-    fn name(&self, file: &Arc<File>, len: u64) -> io::Result<BlobRef>;
-    /// Serves a file as the blob `name` for a while, unless it changes.
-    fn lend(&self, name: BlobRef, file: Arc<File>);
+/// Maximum number of the chunks of a run that get facts ahead at a time.
+const VISITS: usize = 1_024;
+
+type Shared<T> = Arc<Mutex<T>>;
+
+/// Chunk on another machine that asks a question.
+#[derive(Clone, Copy, Debug)]
+pub struct Asker {
+    pub host: NodeId,
+    pub chunk: ChunkIndex,
+    /// [Room](crate::wire::Inquiry::room) of the question.
+    pub room: u32,
 }
 
 /// Source of the files of one run.
@@ -45,20 +62,27 @@ pub struct Source {
     run: RwLock<JournaledRun>,
     /// Number of the disk of the working folder.
     disk: u64,
-    /// Present [era](Terms::era).
-    era: AtomicU64,
     /// True if this machine can run the chunks that are dropped.
     can_run_here: bool,
     /// Attributes with which each file was first given.
     given: Mutex<HashMap<PathBuf, Attributes>>,
     given_log: Log<RawPath>,
+    /// The same for the files that were sent ahead, and that no chunk is known to have read.
+    offered: Mutex<HashMap<PathBuf, Attributes>>,
+    /// Ledgers of the hosts that have had chunks, by their eras. Each has the number of its files that count as given.
+    ledgers: Mutex<HashMap<u64, (Shared<Ledger>, usize)>>,
+    /// Chunks that run on other machines, the latest first.
+    visits: Mutex<VecDeque<(NodeId, ChunkIndex, Shared<Visit>)>>,
+    /// Names of pieces that hold for this run only.
+    names: Names,
+    /// Long files that chunks read, the latest first.
+    held: Mutex<VecDeque<(RawPath, Attributes, Arc<File>)>>,
     /// Copy of `given` on the disk, if the run is to get the same files after an interruption.
     versions: Option<Log<Version>>,
     seen: Mutex<Seen>,
     /// Links of workers, and the temporary entries that observed commands have made.
     learning: Mutex<(ForeignLinks, HashSet<PathBuf>)>,
     memory: Arc<Memory>,
-    lender: Arc<dyn Lender>,
 }
 
 impl std::fmt::Debug for Source {
@@ -119,22 +143,24 @@ impl Source {
         job: JobId,
         can_run_here: bool,
         memory: Arc<Memory>,
-        lender: Arc<dyn Lender>,
     ) -> Option<Source> {
         let run = JournaledRun::open(home, id)?.with_lessons(home);
         Some(Source {
             home: home.to_owned(),
             disk: run.setting.folder.metadata().map_or(0, |about| identity_of(&about).disk),
             run: RwLock::new(run),
-            era: Moment::from(SystemTime::now()).0.cast_unsigned().into(),
             can_run_here,
             given: Mutex::default(),
             given_log: Log::given(home, job),
+            offered: Mutex::default(),
+            ledgers: Mutex::default(),
+            visits: Mutex::default(),
+            names: Names::default(),
+            held: Mutex::default(),
             versions: None,
             seen: Mutex::default(),
             learning: Mutex::new((ForeignLinks::of(home), HashSet::new())),
             memory,
-            lender,
         })
     }
 
@@ -147,38 +173,105 @@ impl Source {
     }
 
     /// Answers a question of a worker.
-    pub fn answer(&self, question: &Question) -> Answer {
-        if matches!(question, Question::Enter(..)) {
-            self.run_mut().refresh();
-        }
-        self.reply(|reply| {
-            let again = |reply: &mut Reply<'_>, Uses(all): &Uses| {
-                all.iter().for_each(|(path, how)| reply.add_unasked(path, *how));
-            };
+    pub fn answer(&self, asker: Asker, question: &Question) -> Answer {
+        let visit = match question {
+            Question::Enter(era, _) => Some(self.begin_visit(asker, *era)),
+            // These overlap with the chunk's other questions.
+            Question::Fetch { .. } | Question::Name(_) => None,
+            _ => self.visit(asker, matches!(question, Question::Used(_))),
+        };
+        self.reply(visit.as_deref(), |reply| {
+            reply.room = asker.room.min(ROOM_BYTES).into();
             match question {
-                Question::Enter(era, uses) => {
-                    if *era != Some(self.era.load(Ordering::Relaxed)) {
-                        reply.add_ground();
-                        reply.add_ahead();
+                Question::Enter(_, words) => {
+                    let Some(Visit { ground, ledger, .. }) = reply.visit.as_deref() else {
+                        return Err(Refusal::NoRun);
+                    };
+                    let Ground { setting, terms } = ground.clone();
+                    let kept = self.newly_kept(ledger);
+                    reply.facts.extend([Fact::Setting(setting.into()), Fact::Terms(terms.into())]);
+                    kept.iter().try_for_each(|(path, found)| reply.give(path, *found))?;
+                    reply.add_beginning(&Vec::from_iter(
+                        words.0.to_string_lossy().split_terminator('\0'),
+                    ));
+                }
+                Question::Again(Uses(all)) => {
+                    for (path, how) in all {
+                        // The worker asks for what is not served.
+                        let _ = match how {
+                            Use::List => reply.list(path, LISTED),
+                            Use::Probe => reply.sieve(path),
+                            _ => reply.add_entry(path).map(drop),
+                        };
                     }
-                    again(reply, uses);
                 }
-                Question::Again(uses) => again(reply, uses),
-                Question::Look(path) => reply.look(path)?,
-                Question::List(folder) => reply.list(folder, ENTRIES)?,
-                Question::Read(file, attributes) => {
-                    reply.read(file, *attributes)?;
-                    reply.add_neighbours(file, *attributes);
+                Question::Look(path) => {
+                    reply.add_entry(path)?;
+                    reply.add_guesses(path, Use::Look);
                 }
-                Question::Used(trace) => reply.remember(&trace.0),
-                // The node answers these itself.
-                Question::Run | Question::Connect => {}
+                Question::List(folder) => {
+                    reply.list(folder, ENTRIES)?;
+                    reply.add_guesses(folder, Use::List);
+                }
+                Question::Read(piece) => {
+                    reply.add_piece(piece.clone(), Motive::Asked)?;
+                    reply.add_guesses(&piece.path, Use::Read(piece.index));
+                }
+                Question::Name(pieces) => {
+                    pieces
+                        .iter()
+                        .for_each(|piece| _ = reply.add_piece(piece.clone(), Motive::Expected));
+                }
+                Question::Fetch { pieces, shunned } => reply.fetch(asker.host, pieces, shunned)?,
+                Question::Keep(era, Uses(all), hash) => reply.keep(*era, all, *hash)?,
+                Question::Used(Uses(all)) => reply.end(all)?,
+                // The node answers this itself.
+                Question::Connect => {}
             }
             Ok(Facts(std::mem::take(&mut reply.facts)))
         })
     }
 
-    fn ground(&self, run: &JournaledRun) -> Ground {
+    /// Begins a chunk on a host that has the facts of an era.
+    fn begin_visit(&self, Asker { host, chunk, .. }: Asker, era: Option<u64>) -> Shared<Visit> {
+        self.run_mut().refresh();
+        let ledger = self.memory.ledger(host, era);
+        let ground = self.ground(&self.run(), locked(&ledger).era);
+        let visit = Arc::new(Mutex::new(Visit::new(ground, ledger)));
+        let mut visits = locked(&self.visits);
+        visits.retain(|(at, other, _)| (*at, *other) != (host, chunk));
+        visits.truncate(VISITS - 1);
+        visits.push_front((host, chunk, Arc::clone(&visit)));
+        visit
+    }
+
+    /// Returns the state of a chunk that has begun. It is forgotten if the chunk `has_ended`.
+    fn visit(&self, Asker { host, chunk, .. }: Asker, has_ended: bool) -> Option<Shared<Visit>> {
+        let mut visits = locked(&self.visits);
+        let index = visits.iter().position(|(at, other, _)| (*at, *other) == (host, chunk))?;
+        let (.., visit) = if has_ended { visits.remove(index)? } else { visits[index].clone() };
+        Some(visit)
+    }
+
+    /// Notes that a chunk may use all facts in a ledger. Returns its further files, if the run must know their versions.
+    fn newly_kept(&self, ledger: &Shared<Ledger>) -> Vec<Version> {
+        let mut all = locked(&self.ledgers);
+        if all.len() >= VISITS {
+            all.retain(|_, (ledger, _)| Arc::strong_count(ledger) > 1);
+        }
+        let kept = locked(ledger);
+        let (_, given) = all.entry(kept.era).or_insert_with(|| (Arc::clone(ledger), 0));
+        if self.versions.is_none() {
+            return Vec::new();
+        }
+        kept.read[std::mem::replace(given, kept.read.len())..].to_vec()
+    }
+
+    fn trace(&self, run: &JournaledRun) -> Shared<Trace> {
+        self.memory.trace(&self.home, run.kind)
+    }
+
+    fn ground(&self, run: &JournaledRun, era: u64) -> Ground {
         let judge = Judge::new(&run.scope);
         let is_steady = |folder: &&Path| {
             judge.supposed(folder, Form::Folder) != Access::Own || is_installed(folder)
@@ -188,10 +281,13 @@ impl Source {
             .software()
             .filter(is_steady)
             .chain(places::with_software().map(|folder| -> &Path { folder }));
+        let mut steady = Vec::from_iter(steady.map(RawPath::from));
+        steady.sort_unstable();
+        steady.truncate(VARIABLES);
         let account = plain_account();
         let terms = Terms {
-            era: self.era.load(Ordering::Relaxed),
-            steady: steady.take(VARIABLES).map(Into::into).collect(),
+            era,
+            steady,
             account,
             group: (&account.and_then(|(_, group)| name_of_group(group)).unwrap_or_default())
                 .into(),
@@ -227,15 +323,7 @@ impl Source {
     /// Returns the reason why they are not made.
     pub fn commit(&self, homecoming: &Homecoming<'_>) -> Result<(), Cause> {
         self.run_mut().refresh();
-        let run = self.run();
-        let made = homecoming.in_run(&run);
-        let ground = self.ground(&run);
-        let is_software =
-            |path: &&Path| ground.is_steady(path) && !run.scope.is_routine_write(path);
-        if homecoming.changes.paths().any(|path| is_software(&path)) {
-            self.era.fetch_add(1, Ordering::Relaxed);
-        }
-        made
+        homecoming.in_run(&self.run())
     }
 
     /// Lets the project have a path that a command has used on this machine. Blocks.
@@ -306,9 +394,18 @@ impl Source {
 
     /// Returns a path that may not be any more as the run has seen it. Blocks.
     pub fn first_change(&self) -> Option<PathBuf> {
-        let given = locked(&self.given).clone();
-        let read = given.into_iter().find(|(path, then)| Attributes::at(path) != Some(*then));
-        read.map(|(path, _)| path).or_else(|| locked(&self.seen).first_change().cloned())
+        let sent = [&self.given, &self.offered].map(|files| locked(files).clone());
+        let read =
+            sent.into_iter().flatten().find(|(path, then)| Attributes::at(path) != Some(*then));
+        let kept = || {
+            let ledgers = locked(&self.ledgers);
+            ledgers
+                .values()
+                .find_map(|(ledger, _)| locked(ledger).first_change().map(Path::to_owned))
+        };
+        read.map(|(path, _)| path)
+            .or_else(|| locked(&self.seen).first_change().cloned())
+            .or_else(kept)
     }
 
     fn run(&self) -> RwLockReadGuard<'_, JournaledRun> {
@@ -320,12 +417,19 @@ impl Source {
     }
 
     /// Works on a question. After a refusal, tries again with the latest news of the author's command, and the latest lessons.
-    fn reply<T>(&self, work: impl Fn(&mut Reply<'_>) -> Result<T, Refusal>) -> Result<T, Refusal> {
+    fn reply<T>(
+        &self,
+        visit: Option<&Mutex<Visit>>,
+        work: impl Fn(&mut Reply<'_>) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
         let attempt = || {
             let run = self.run();
             let mut reply = Reply::new(self, &run);
+            reply.visit = visit.map(locked);
             let result = work(&mut reply);
-            let Reply { given, links, .. } = reply;
+            let (given, links) =
+                (std::mem::take(&mut reply.given), std::mem::take(&mut reply.links));
+            drop(reply);
             if self.versions.as_ref().is_some_and(|log| log.append(&given).is_err()) {
                 given.iter().for_each(|(path, _)| _ = locked(&self.given).remove(&**path));
                 return Err(Refusal::Unreadable);

@@ -3,39 +3,35 @@
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::sync::MutexGuard;
 
-use bytes::Bytes;
-use essaim_jobs::BlobRef;
-use essaim_os::file::{AtOffset, Attributes, Form, Inode, has_reliable_times, open_without_links};
+use essaim_os::file::{AtOffset, Attributes, Form, Inode, open_without_links};
 
+use super::ahead::Visit;
 use super::{Source, Version};
 use crate::journal::JournaledRun;
 use crate::lessons::{is_hidden, may_lead_out};
 use crate::scope::{Access, Judge};
 use crate::secrets::{SETTINGS_BYTES, START_BYTES, has_secret, has_secret_setting};
-use crate::wire::{
-    Content, ENTRIES, Fact, FolderEntry, Ground, INLINE_BYTES, RawPath, Refusal, Use,
-};
+use crate::wire::{ENTRIES, Fact, FolderEntry, MESHES, Refusal, mesh};
 use crate::{locked, places};
 
 /// Maximum number of the files that one run reads.
 const FILES: usize = 1 << 20;
-/// Maximum number of the entries of a folder whose listing comes with the answer about one of them.
-const SMALL_FOLDER: usize = 64;
-/// Maximum length of a file of the software that comes with a neighbour, and of all of them, in bytes.
-const SMALL_FILE_BYTES: u64 = 4 << 10;
-const SMALL_FILES_BYTES: u64 = 32 << 10;
 
-/// Time after which a further change of a file gives it another time.
-const TICK: Duration = Duration::from_millis(10);
+/// Room for which one further name is hashed for a sieve, in bytes.
+const MESH_BYTES: u64 = 256;
 
 /// State of the work.
 pub(super) struct Reply<'a> {
-    source: &'a Source,
-    run: &'a JournaledRun,
-    judge: Judge<'a>,
+    pub(super) source: &'a Source,
+    pub(super) run: &'a JournaledRun,
+    pub(super) judge: Judge<'a>,
+    /// Chunk that asks, if it gets facts ahead.
+    pub(super) visit: Option<MutexGuard<'a, Visit>>,
+    /// Length that guesses may still have, and that of the contents in the answer, in bytes.
+    pub(super) room: u64,
+    pub(super) sent_bytes: u64,
     pub(super) facts: Vec<Fact>,
     /// Files and links that the run has not been given before.
     pub(super) given: Vec<Version>,
@@ -58,10 +54,10 @@ fn withheld<T>(attempt: io::Result<T>) -> Refusal {
 }
 
 /// Reads the first `len` bytes of a file.
-fn start_of(file: &File, len: u64) -> Result<Bytes, Refusal> {
+fn start_of(file: &File, len: u64) -> Result<Vec<u8>, Refusal> {
     let mut bytes = vec![0; len as usize];
     file.read_exact_at(&mut bytes, 0).map_err(|_| Refusal::Unreadable)?;
-    Ok(bytes.into())
+    Ok(bytes)
 }
 
 /// Checks that an open file has some attributes.
@@ -73,64 +69,26 @@ fn check(file: &File, attributes: Attributes) -> Result<(), Refusal> {
 impl<'a> Reply<'a> {
     pub(super) fn new(source: &'a Source, run: &'a JournaledRun) -> Reply<'a> {
         let judge = Judge::new(&run.scope);
-        Reply { source, run, judge, facts: Vec::new(), given: Vec::new(), links: Vec::new() }
+        Reply {
+            source,
+            run,
+            judge,
+            visit: None,
+            room: 0,
+            sent_bytes: 0,
+            facts: Vec::new(),
+            given: Vec::new(),
+            links: Vec::new(),
+        }
     }
 
     /// True if a path is none of the user's data, so that other runs are likely to need the same.
-    fn is_common(&self, path: &Path) -> bool {
-        let is_temporary =
-            path.parent().is_some_and(|folder| places::TEMPORARY.map(Path::new).contains(&folder));
+    pub(super) fn is_common(&self, path: &Path) -> bool {
+        let is_temporary = path.parent().is_some_and(places::is_temporary);
         let scope = &self.run.scope;
         !scope.is_private(path)
             && (scope.is_software(path)
                 || !is_temporary && self.judge.supposed(path, Form::File) != Access::Own)
-    }
-
-    /// True if a host may keep a [common](Self::is_common) file after the run. A variable such as `PYTHONPATH` can make the whole
-    /// project count as software, so among the user's own files, only those of an installed environment may stay.
-    fn may_stay(&self, file: &Path) -> bool {
-        let is_apart = |folder: &&Path| !self.run.setting.folder.starts_with(folder);
-        self.judge.supposed(file, Form::File) != Access::Own
-            || file.ancestors().skip(1).take_while(is_apart).any(is_installed)
-    }
-
-    /// Adds the setting and the terms of the run.
-    pub(super) fn add_ground(&mut self) {
-        let Ground { setting, terms } = self.source.ground(self.run);
-        self.facts.extend([Fact::Setting(setting.into()), Fact::Terms(terms.into())]);
-    }
-
-    /// Adds the software that earlier runs of the same kind have used.
-    pub(super) fn add_ahead(&mut self) {
-        for (path, how) in self.source.memory.trace(&self.source.home, self.run.kind).iter() {
-            if self.is_common(path) {
-                self.add_unasked(path, *how);
-            }
-        }
-    }
-
-    /// Adds the facts for a use of a path, if it is served. Otherwise the worker has to ask.
-    pub(super) fn add_unasked(&mut self, path: &Path, how: Use) {
-        match how {
-            Use::Look => _ = self.add_entry(path),
-            Use::List => _ = self.list(path, 16 * SMALL_FOLDER),
-            Use::Read => {
-                // A name is known only of a file whose content has been checked for keys.
-                if let Some((found, access)) = self.judge.entry(path)
-                    && let Some(name) = self.source.memory.name(path, found)
-                    && access.can_read()
-                    && self.give(path, found).is_ok()
-                {
-                    self.facts.push(Fact::Content(path.into(), found, Content::Blob(name)));
-                }
-            }
-        }
-    }
-
-    pub(super) fn remember(&self, trace: &[(RawPath, Use)]) {
-        let common =
-            trace.iter().filter(|(path, _)| places::is_plain(path) && self.is_common(path));
-        self.source.memory.set_trace(&self.source.home, self.run.kind, common.cloned().collect());
     }
 
     /// Returns the entry at a path. A link of the user's counts as given: it decides which file the run reads.
@@ -193,7 +151,7 @@ impl<'a> Reply<'a> {
                 }
             }
         }
-        if above.is_some() && !self.is_common(path) {
+        if above.is_some() && !self.is_steady(path) && !self.is_common(path) {
             locked(&self.source.seen).on_look(path);
         }
         self.facts.push(Fact::Entry(path.into(), entry));
@@ -214,18 +172,6 @@ impl<'a> Reply<'a> {
         Attributes::of(about).map_or(Access::Hidden, |found| {
             self.run.scope.access(path, found.form, found.mode, above)
         })
-    }
-
-    pub(super) fn look(&mut self, path: &Path) -> Result<(), Refusal> {
-        let above = self.add_entry(path)?;
-        // The user's own folders change, and a run rarely needs much of them.
-        if let Some(folder) = path.parent().filter(|folder| self.is_common(folder))
-            && above.is_some_and(Access::can_read)
-        {
-            // Without the listing, the worker asks for each name.
-            let _ = self.list(folder, SMALL_FOLDER);
-        }
-        Ok(())
     }
 
     /// Adds the listing of a folder with at most `most` entries, unless the run would see only a part of them.
@@ -271,31 +217,32 @@ impl<'a> Reply<'a> {
         Ok(())
     }
 
-    /// Adds the small files beside a small file of the software. Each would cost a round trip.
-    pub(super) fn add_neighbours(&mut self, file: &Path, attributes: Attributes) {
-        let is_small = |found: &Attributes| {
-            found.form == Form::File && (1..=SMALL_FILE_BYTES).contains(&found.len)
-        };
-        let Some(folder) =
-            file.parent().filter(|folder| is_small(&attributes) && self.is_common(folder))
-        else {
-            return;
-        };
-        let all: Vec<_> =
-            fs::read_dir(folder).into_iter().flatten().flatten().take(SMALL_FOLDER + 1).collect();
-        let small = all.iter().filter_map(|one| {
-            Some((one.path(), Attributes::of(&one.metadata().ok()?).filter(is_small)?))
-        });
-        let small: Vec<_> = small.filter(|(path, _)| path != file).collect();
-        if all.len() <= SMALL_FOLDER
-            && small.iter().map(|(_, found)| found.len).sum::<u64>() <= SMALL_FILES_BYTES
-        {
-            small.iter().for_each(|(path, found)| _ = self.read(path, *found));
+    /// True if the run may learn which names a folder lacks without asking for each.
+    pub(super) fn may_sieve(&mut self, folder: &Path) -> bool {
+        self.judge
+            .folder(folder)
+            .is_some_and(|access| access.can_list() || places::is_temporary(folder))
+    }
+
+    /// Adds the hashes of the names in a folder, if these are few enough for the room.
+    pub(super) fn sieve(&mut self, folder: &Path) -> Result<(), Refusal> {
+        if !self.may_sieve(folder) {
+            return Err(Refusal::Withheld);
         }
+        let most = MESHES.min((self.room / MESH_BYTES) as usize);
+        let names = fs::read_dir(folder).map_err(|_| Refusal::Unreadable)?.take(most + 1);
+        let meshes =
+            names.map(|entry| Ok(mesh(&entry?.file_name()))).collect::<io::Result<Vec<_>>>();
+        let meshes = meshes.ok().filter(|all| all.len() <= most).ok_or(Refusal::TooMany)?;
+        if !places::is_temporary(folder) && !self.is_common(folder) {
+            locked(&self.source.seen).on_list(folder);
+        }
+        self.facts.push(Fact::Sieve(folder.into(), meshes));
+        Ok(())
     }
 
     /// Notes that the run gets a file. Its first version stays noted.
-    fn give(&mut self, path: &Path, attributes: Attributes) -> Result<(), Refusal> {
+    pub(super) fn give(&mut self, path: &Path, attributes: Attributes) -> Result<(), Refusal> {
         let mut given = locked(&self.source.given);
         if given.contains_key(path) {
             return Ok(());
@@ -305,6 +252,19 @@ impl<'a> Reply<'a> {
         given.insert(path.to_owned(), attributes);
         self.given.push((path.into(), attributes));
         Ok(())
+    }
+
+    /// Notes that a worker gets a file which its chunk may never read. Returns true if the run has been given that anyway.
+    pub(super) fn offer(&mut self, path: &Path, attributes: Attributes) -> Result<bool, Refusal> {
+        if locked(&self.source.given).contains_key(path) {
+            return Ok(true);
+        }
+        let mut offered = locked(&self.source.offered);
+        if offered.len() >= FILES {
+            return Err(Refusal::TooMany);
+        }
+        offered.entry(path.to_owned()).or_insert(attributes);
+        Ok(false)
     }
 
     /// Opens a file that the run may read, and returns it with its attributes.
@@ -343,41 +303,5 @@ impl<'a> Reply<'a> {
             }
         }
         Ok((file, found))
-    }
-
-    pub(super) fn read(&mut self, path: &Path, attributes: Attributes) -> Result<(), Refusal> {
-        let Source { memory, lender, .. } = self.source;
-        let (file, found) = self.open(path)?;
-        let file = Arc::new(file);
-        if found != attributes {
-            return Err(Refusal::Changed);
-        } else if let Ok(age) = SystemTime::from(found.changed).elapsed() {
-            std::thread::sleep(TICK.saturating_sub(age));
-        }
-        let began = SystemTime::now();
-        let named = if attributes.len <= INLINE_BYTES as u64 {
-            start_of(&file, attributes.len)
-                .map(|bytes| (BlobRef::of(&bytes), Content::Inline(bytes)))
-        } else {
-            let name = memory
-                .name(path, attributes)
-                .map_or_else(|| lender.name(&file, attributes.len), Ok);
-            name.map(|name| (name, Content::Blob(name))).map_err(|_| Refusal::Unreadable)
-        };
-        check(&file, attributes)?;
-        let (name, content) = named?;
-        self.give(path, attributes)?;
-        // A program can change the user's data through a mapping, which changes no time at once.
-        if self.is_common(path) && !self.run.scope.is_served(path) && has_reliable_times(&file) {
-            memory.add_name(path, attributes, name, began);
-            if self.may_stay(path) {
-                self.facts.push(Fact::Software(path.into()));
-            }
-        }
-        if matches!(content, Content::Blob(_)) {
-            lender.lend(name, file);
-        }
-        self.facts.push(Fact::Content(path.into(), attributes, content));
-        Ok(())
     }
 }

@@ -19,6 +19,9 @@ use crate::scope::{Grant, Role};
 use crate::secrets::is_secret_file;
 use crate::wire::{RawPath, Setting};
 
+pub(crate) use self::software::interpreter;
+pub(crate) use self::words::paths_in;
+
 /// Files that lie at the top of a project.
 const MARKS: [&str; 8] = [
     "configure",
@@ -151,16 +154,22 @@ impl Survey {
 
     /// Returns a key that commands have in common if they are likely to need the same software.
     fn kind(&self) -> BlobId {
-        let script =
-            self.words.windows(2).find(|pair| pair[0].starts_with('-') && pair[0].ends_with('c'));
-        let is_shell = self.words.first().is_some_and(|program| program.ends_with("sh"));
-        let first = script.filter(|_| is_shell).and_then(|pair| pair[1].split_whitespace().next());
+        let words = Vec::from_iter(self.words.iter().map(String::as_str));
         BlobId::of(&encode(&(
-            self.words.first(),
-            first,
+            Vec::from_iter(commands_of(&words)),
             self.variable("PATH").map(OsStr::as_encoded_bytes),
         )))
     }
+}
+
+/// Returns the program among the words of a command, and if that is a shell, the first word of its script.
+pub(crate) fn commands_of<'a>(words: &[&'a str]) -> impl Iterator<Item = &'a str> {
+    let script = words.windows(2).find(|pair| pair[0].starts_with('-') && pair[0].ends_with('c'));
+    let first = match (words.first(), script) {
+        (Some(program), Some(pair)) if program.ends_with("sh") => pair[1].split_whitespace().next(),
+        _ => None,
+    };
+    words.first().copied().into_iter().chain(first)
 }
 
 /// True if two runs of a home have the same folders and variables, beside those of their terminals.

@@ -138,7 +138,7 @@ fn commands(survey: &Survey, path: &[PathBuf]) -> Vec<PathBuf> {
 }
 
 /// Returns the interpreter of a script.
-fn interpreter(file: &Path) -> Option<PathBuf> {
+pub(crate) fn interpreter(file: &Path) -> Option<PathBuf> {
     let mut start = [0; 256];
     let len = std::io::Read::read(&mut fs::File::open(file).ok()?, &mut start).ok()?;
     let line = String::from_utf8_lossy(start[..len].strip_prefix(b"#!")?).into_owned();

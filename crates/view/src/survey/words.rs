@@ -14,7 +14,7 @@ const SEPARATORS: &str = " \t\n'\"`=<>|;&(),:@";
 const MATCHES: usize = 100_000;
 
 /// Returns all that could be a path in a word, as absolute paths or patterns.
-pub(super) fn paths_in(word: &str, setting: &Setting) -> Vec<PathBuf> {
+pub(crate) fn paths_in(word: &str, setting: &Setting) -> Vec<PathBuf> {
     let variable = |name: &str| {
         setting.variables.iter().find(|(other, _)| other.0 == name).map(|(_, value)| &*value.0)
     };

@@ -1,13 +1,14 @@
 //! Questions of a hostile worker.
 
 use std::fs;
+use std::path::PathBuf;
 
 use essaim_os::file::{Attributes, set_mode};
 
-use super::{Author, read};
+use super::{Author, ask, read};
 use crate::scope::{Access, Judge, Scope};
 use crate::source::Source;
-use crate::wire::{Fact, Question, Refusal, Use, Uses};
+use crate::wire::{Fact, Offer, Piece, Question, Refusal, Use, Uses};
 
 const USUAL: [&str; 7] = [
     "work/.git/config",
@@ -24,8 +25,7 @@ pub(super) fn beyond_usual(author: &Author, source: &Source) -> Vec<&'static str
 }
 
 pub(super) fn is_seen(source: &Source, path: &std::path::Path) -> bool {
-    source
-        .answer(&Question::Look(path.into()))
+    ask(source, &Question::Look(path.into()))
         .is_ok_and(|facts| matches!(facts.0[0], Fact::Entry(_, Some(_))))
 }
 
@@ -46,8 +46,8 @@ fn a_worker_gets_the_project_and_the_software_and_no_secret() {
         assert!(!is_seen(&source, &author.path(name)), "{name}");
     }
     for folder in ["", "Documents", "work/deploy/.ssh"] {
-        let folder = std::path::PathBuf::from_iter(author.path(folder).components());
-        assert_eq!(source.answer(&Question::List((&folder).into())), Err(Refusal::Withheld));
+        let folder = PathBuf::from_iter(author.path(folder).components());
+        assert_eq!(ask(&source, &Question::List((&folder).into())), Err(Refusal::Withheld));
     }
     assert!(
         is_seen(&source, &author.path("work/.env")),
@@ -80,7 +80,7 @@ fn no_spelling_and_no_link_leads_out() {
         let path = author.path(name);
         assert!(read(&source, &path).is_err() && !is_seen(&source, &path), "{name}");
     }
-    assert!(source.answer(&Question::List((&author.path("work/keys")).into())).is_err());
+    assert!(ask(&source, &Question::List((&author.path("work/keys")).into())).is_err());
     assert!(read(&source, "/proc/self/environ".as_ref()).is_err());
 }
 
@@ -187,8 +187,9 @@ fn a_linked_work_tree_gets_its_repository_only_if_that_names_it() {
         let hook = author.path("work/.git/hooks/pre-commit");
         assert_eq!(read(&source, &hook).is_ok(), is_served);
         assert!(read(&source, &author.path("work/src/a.txt")).is_err());
-        let facts = source.answer(&Question::Read((&hook).into(), Attributes::at(&hook).unwrap()));
-        let may_stay = |fact: &Fact| matches!(fact, Fact::Software(_));
+        let facts =
+            ask(&source, &Question::Read(Piece::at(&hook, Attributes::at(&hook).unwrap(), 0)));
+        let may_stay = |fact: &Fact| matches!(fact, Fact::Piece(Offer { may_stay: true, .. }));
         assert!(!facts.is_ok_and(|facts| facts.0.iter().any(may_stay)));
         assert!(!Judge::new(&run.scope).may_change(&hook, essaim_os::file::Form::File));
     }
@@ -253,15 +254,54 @@ fn a_million_questions_leave_little_behind() {
 fn nothing_is_sent_ahead_that_could_not_be_asked_for() {
     let author = Author::new();
     let (_, source) = author.begin(&[]);
-    let names = [".ssh", ".ssh/id_ed25519", "diary.txt", "tools/credentials.toml", "tools/share"];
-    let trace = names.iter().flat_map(|name| {
-        [Use::Look, Use::List, Use::Read].map(|how| ((&author.path(name)).into(), how))
+    let names = [
+        "",
+        ".ssh",
+        ".ssh/id_ed25519",
+        "diary.txt",
+        "Documents",
+        "tools/credentials.toml",
+        "work/.env",
+        "work/lab.txt",
+    ];
+    let paths = Vec::from_iter(
+        names
+            .iter()
+            .chain(&["tools/share"])
+            .map(|name| PathBuf::from_iter(author.path(name).components())),
+    );
+    let uses = paths.iter().flat_map(|path| {
+        [Use::Look, Use::List, Use::Read(0), Use::Probe].map(|how| (path.into(), how))
     });
-    let uses = Uses(trace.collect());
-    source.answer(&Question::Used(uses.clone())).unwrap();
-    let facts = format!("{:?}", &source.answer(&Question::Enter(None, uses)).unwrap().0[2..]);
-    assert!(facts.contains("table"), "{facts}");
-    assert!(![".ssh", "diary", "Content"].iter().any(|word| facts.contains(word)), "{facts}");
+    let uses = Uses(uses.collect());
+    let words =
+        paths.iter().map(|path| format!("{0}\0{0}/*\0", path.display())).collect::<String>();
+    let enter = Question::Enter(None, (&words).into());
+    let around =
+        ["work", "work/deploy", "tools"].map(|name| Question::List((&author.path(name)).into()));
+    let keep = Question::Keep(0, uses.clone(), super::RUN);
+    let first = [enter.clone(), keep, Question::Again(uses.clone()), Question::Used(uses), enter];
+    let answers = first.iter().chain(&around).flat_map(|question| ask(&source, question));
+    let mut read = Vec::new();
+    for fact in answers.flat_map(|facts| facts.0) {
+        match fact {
+            Fact::Piece(Offer { piece, .. }) => {
+                read.extend(piece.path.strip_prefix(&author.home).map(PathBuf::from))
+            }
+            Fact::Sieve(folder, _) | Fact::Listing { folder, .. } => {
+                assert!(
+                    !["", ".ssh", "Documents"].iter().any(|name| *folder == author.path(name)),
+                    "{folder:?}"
+                );
+            }
+            Fact::Entry(path, Some(_)) => {
+                assert!(!paths[1..5].contains(&path.to_path_buf()), "{path:?}")
+            }
+            _ => {}
+        }
+    }
+    assert!(read.contains(&"tools/share/table".into()), "{read:?}");
+    assert!(read.iter().all(|path| USUAL.iter().any(|name| path == name)), "{read:?}");
 }
 
 #[test]
@@ -272,8 +312,8 @@ fn a_chunk_gets_the_version_of_a_file_that_it_has_looked_at_or_none() {
     let told = Attributes::at(&path).unwrap();
     assert_eq!(read(&source, &path).unwrap(), "work/src/a.txt");
     fs::write(&path, "edited").and_then(|()| set_mode(&path, 0o600)).unwrap();
-    assert_eq!(source.answer(&Question::Read((&path).into(), told)), Err(Refusal::Changed));
+    assert_eq!(ask(&source, &Question::Read(Piece::at(&path, told, 0))), Err(Refusal::Changed));
     assert_eq!(read(&source, &path).unwrap(), "edited");
     fs::remove_file(&path).unwrap();
-    assert_eq!(source.answer(&Question::Read((&path).into(), told)), Err(Refusal::Changed));
+    assert_eq!(ask(&source, &Question::Read(Piece::at(&path, told, 0))), Err(Refusal::Changed));
 }

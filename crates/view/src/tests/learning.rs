@@ -7,7 +7,7 @@ use essaim_os::native::Act;
 
 use super::asking::{beyond_usual, is_seen};
 use super::returning::{Deed, send};
-use super::{Author, read};
+use super::{Author, ask, read};
 use crate::lessons::Lessons;
 use crate::reason::Reason;
 use crate::scope::Judge;
@@ -62,8 +62,7 @@ fn nothing_behind_a_folder_that_is_not_served_yet_counts_as_missing() {
     let author = Author::new();
     let (_, source) = author.begin(&["tool"]);
     let ask = |name: &str| {
-        source
-            .answer(&Question::Again(Uses(vec![((&author.path(name)).into(), Use::Look)])))
+        ask(&source, &Question::Again(Uses(vec![((&author.path(name)).into(), Use::Look)])))
             .unwrap()
             .0
     };
@@ -108,7 +107,7 @@ fn a_link_that_a_worker_has_made_widens_nothing() {
     send(&author, &run, &[("work/way", Deed::Link("../data/ref.fa"))], "").unwrap();
     drop(source);
     let (_, later) = author.begin(&["tool"]);
-    later.answer(&Question::Look((&author.path("work/way")).into())).unwrap();
+    ask(&later, &Question::Look((&author.path("work/way")).into())).unwrap();
     later.learn(&author.path("work/way"), Act::Write);
     assert_eq!(beyond_usual(&author, &later), [""; 0]);
 }

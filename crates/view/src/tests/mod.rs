@@ -2,24 +2,24 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
+mod ahead;
 mod asking;
 mod learning;
 pub(crate) mod returning;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use essaim_jobs::{BlobId, BlobRef, JobId};
+use essaim_jobs::{BlobId, ChunkIndex, JobId, NodeId};
 use essaim_os::file::{Attributes, symlink};
 use tempfile::TempDir;
 
 use crate::journal::JournaledRun;
-use crate::source::{Lender, Source};
+use crate::source::{Asker, Memory, Source};
 use crate::survey::Survey;
-use crate::wire::{Content, Fact, Question, Refusal};
+use crate::wire::{Answer, Content, Fact, Offer, Piece, Question, ROOM_BYTES, Refusal};
 
 const RUN: BlobId = BlobId([7; 32]);
 /// Files of the author, from the home folder on. Each has its path as its content, unless it has another.
@@ -48,19 +48,10 @@ const FILES: [(&str, &str); 22] = [
     ("tools/credentials.toml", ""),
 ];
 
-struct Nothing;
-
-impl Lender for Nothing {
-    fn name(&self, _: &Arc<File>, len: u64) -> io::Result<BlobRef> {
-        Ok(BlobRef { id: RUN, len })
-    }
-
-    fn lend(&self, _: BlobRef, _: Arc<File>) {}
-}
-
 struct Author {
     _folder: TempDir,
     home: PathBuf,
+    memory: Arc<Memory>,
 }
 
 impl Author {
@@ -74,7 +65,7 @@ impl Author {
         }
         symlink("../.ssh", home.join("work/keys")).unwrap();
         symlink("../linked", home.join("work/data")).unwrap();
-        Author { _folder: folder, home }
+        Author { _folder: folder, home, memory: Arc::default() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -99,11 +90,7 @@ impl Author {
         let home = self.path("work/node-home");
         crate::journal::Journal::of_run(&home, RUN).remove();
         let run = survey.begin(&home, RUN).unwrap();
-        (
-            run,
-            Source::open(&home, RUN, JobId([1; 32]), true, Arc::default(), Arc::new(Nothing))
-                .unwrap(),
-        )
+        (run, Source::open(&home, RUN, JobId([1; 32]), true, Arc::clone(&self.memory)).unwrap())
     }
 
     fn begin(&self, words: &[&str]) -> (JournaledRun, Source) {
@@ -136,12 +123,21 @@ pub(crate) fn state(folder: &Path) -> BTreeMap<PathBuf, String> {
     all
 }
 
+/// Asks as a chunk that takes all guesses.
+fn ask(source: &Source, question: &Question) -> Answer {
+    source.answer(Asker { host: NodeId([2; 32]), chunk: ChunkIndex(0), room: ROOM_BYTES }, question)
+}
+
 /// Asks for a file, with the attributes that a worker could have guessed.
 fn read(source: &Source, path: &Path) -> Result<String, Refusal> {
-    let attributes = Attributes::of(&fs::metadata(path).unwrap()).unwrap();
-    let is_content = |fact: &Fact| matches!(fact, Fact::Content(..));
-    match source.answer(&Question::Read(path.into(), attributes))?.0.into_iter().find(is_content) {
-        Some(Fact::Content(.., Content::Inline(bytes))) => {
+    let piece = Piece::at(path, Attributes::of(&fs::metadata(path).unwrap()).unwrap(), 0);
+    let named = ask(source, &Question::Name(vec![piece.clone()]))?;
+    let pieces = vec![(piece.clone(), RUN)];
+    let fetched = ask(source, &Question::Fetch { pieces, shunned: Vec::new() });
+    let read = ask(source, &Question::Read(piece));
+    assert_eq!([!named.0.is_empty(), fetched.is_ok()], [read.is_ok(); 2], "{path:?}");
+    match read.and(fetched)?.0.remove(0) {
+        Fact::Piece(Offer { content: Content::Bytes(bytes), .. }) => {
             Ok(String::from_utf8(bytes.into()).unwrap())
         }
         other => panic!("{other:?}"),

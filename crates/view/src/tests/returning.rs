@@ -9,7 +9,7 @@ use essaim_os::file::{Attributes, Form};
 
 use self::Deed::{Append, File, Folder, Link, Remove};
 use super::{Author, state};
-use crate::changes::{Arrival, Changes, Edit, Extents, Manner, New, Premise, Time};
+use crate::changes::{Arrival, Base, Changes, Edit, Extents, Manner, New, Premise, Time};
 use crate::homecoming::{Cause, Homecoming, Rejection, script_of};
 use crate::journal::JournaledRun;
 use crate::places::below;
@@ -51,7 +51,7 @@ pub(crate) fn changes_in(folder: &Path, deeds: &[(&str, Deed<'_>)], len: usize) 
                     path: (&path).into(),
                     is_folder: false,
                     content,
-                    is_appended,
+                    base: if is_appended { Base::All } else { Base::Nothing },
                     mode: None,
                     time: Some(time),
                 });

@@ -9,10 +9,11 @@ use bytes::Bytes;
 use essaim_jobs::as_here::AsHere;
 use essaim_jobs::native::WHOLE_GPU;
 use essaim_jobs::native::{Native, Origin, platform};
-use essaim_jobs::{BlobId, BlobRef, Diagnostic};
-use essaim_os::file::AtOffset;
+use essaim_jobs::{AuthorId, BlobId, BlobRef, Diagnostic};
+use essaim_os::file::{AtOffset, Attributes, Form, open_without_links};
 use essaim_os::native::{self as system, Obstacle, Presentation, Support};
 use essaim_os::private::temporary_folder;
+use essaim_view::places::is_plain;
 use essaim_wasi::{Author, Input, ProgramSpec};
 use serde::{Deserialize, Serialize};
 
@@ -359,6 +360,15 @@ impl Host {
     #[must_use]
     pub fn software(&self, name: BlobRef) -> Option<File> {
         layers::open_file(&self.state.as_ref().ok()?.scratch, name)
+    }
+
+    /// Opens this machine's own file at a path, if the programs of an author could read it here. Blocks.
+    #[must_use]
+    pub fn installed(&self, path: &Path, author: AuthorId) -> Option<File> {
+        let is_public = |found: Attributes| found.mode & 0o004 != 0 && path.starts_with("/usr");
+        let found = Attributes::at(path).filter(|found| found.form == Form::File)?;
+        let may_read = self.terms.login == Some(author) || is_plain(path) && is_public(found);
+        may_read.then(|| open_without_links(path).ok())?
     }
 
     /// Keeps a file of software for later jobs of any node, if there is room. Blocks.

@@ -1,14 +1,16 @@
 //! The node's side of the view of one sandbox process.
 
+use std::borrow::Cow;
 use std::fs::File;
 use std::sync::Arc;
 use std::{io, thread};
 
+use essaim_jobs::Role;
 use essaim_view::relay::{Desk, Line};
 use essaim_view::sight::Pass;
 use essaim_view::window::Window;
 use essaim_view::wire::Refusal;
-use essaim_wasi::{Chunk, ProgramSpec};
+use essaim_wasi::{Chunk, ProgramSpec, with_values};
 
 use crate::error::{Failure, bounded};
 
@@ -23,10 +25,12 @@ pub(in crate::process) struct Viewing {
 impl Viewing {
     /// Tells the author that a chunk begins, if that has a view. Waits for the author.
     pub(in crate::process) fn begin(&self, spec: &ProgramSpec, chunk: &Chunk) {
-        if spec.program.as_here().is_some() {
-            let pass = chunk.view.0.as_ref().and_then(|pass| pass.downcast_ref::<Pass>());
-            self.desk.begin(pass.ok_or(Refusal::NoRun).and_then(Window::open));
-        }
+        let Some(job) = spec.program.as_here() else { return };
+        // The sandbox process reports values that cannot be filled in.
+        let filled = with_values(spec, Role::Map, chunk).unwrap_or(Cow::Borrowed(spec));
+        let words = [&job.program].into_iter().chain(&filled.argv).map(String::as_str);
+        let pass = chunk.view.0.as_ref().and_then(|pass| pass.downcast_ref::<Pass>());
+        self.desk.begin(pass.ok_or(Refusal::NoRun).and_then(|pass| Window::open(pass, words)));
     }
 
     /// Begins to answer on the connection that the process has sent.
@@ -42,7 +46,7 @@ impl Viewing {
             .map(drop)
     }
 
-    /// Gives up the files that the ended program of a chunk has read, and tells the author of them. Waits for the author.
+    /// Tells the author what the ended program of a chunk has used. May wait for the author.
     pub(in crate::process) fn stop_reading(&self) {
         self.desk.close();
     }

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use coordinator_free::io::{Input, Notice, RunReport};
 use coordinator_free::placement::{Inputs, Placer, Seatings, StepId};
 use essaim_jobs::logs::Pieces;
@@ -71,6 +72,8 @@ struct Step {
     setback: Option<Diagnostic>,
     /// Processor time of the run whose output is collected.
     cpu: Duration,
+    /// Output that has come ahead of its receipt.
+    brought: Option<Bytes>,
     /// File with the output, which is final once the chunk is sealed.
     output: Option<OutputFile>,
     /// Input that was awaited, and that this node serves since it has arrived.
@@ -122,6 +125,7 @@ impl Steps {
             runs: 0,
             setback: None,
             cpu: Duration::ZERO,
+            brought: None,
             output: None,
             lent: None,
             served,
@@ -247,6 +251,15 @@ impl Steps {
         }
     }
 
+    /// Takes the output that a step has at the node `from`.
+    pub(super) fn on_brought(&mut self, from: NodeId, id: StepId, output: Bytes) {
+        if let Some(step) = self.steps.get_mut(&id)
+            && self.runs.get_mut(id, from).is_some()
+        {
+            step.brought = Some(output);
+        }
+    }
+
     /// Lets any member have a step whose awaited input has arrived.
     fn look_for_awaited(&mut self, ctx: &Context) {
         for (id, step) in &mut self.steps {
@@ -289,12 +302,12 @@ impl Steps {
         let commit = step.served.as_ref().map(|Served(audience)| {
             Commit::of_step(audience, chunk, worker == ctx.node.me, &step.order)
         });
+        let brought = step.brought.take();
         fetch(
             ctx,
-            job,
-            worker,
             leaf,
-            Arrival { chunk, cpu_micros: report.cpu_micros, destination, commit },
+            brought,
+            Arrival { job, chunk, worker, cpu_micros: report.cpu_micros, destination, commit },
         );
     }
 

@@ -113,6 +113,7 @@ impl Backstage {
 
     /// Shows the mirror at the mount of a device, and answers on a line until that ends.
     pub(super) fn serve(&self, device: File, line: &Line) -> io::Result<()> {
+        self.mirror.expect_ranges();
         let server = Server::start(device, Arc::clone(&self.mirror) as _, self.root.clone())?;
         while let Ok(cue) = line.receive(usize::MAX) {
             match cue {

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -252,10 +253,12 @@ impl Files {
         }
         if let Some(len) = changes.size {
             self.share_copy(state, inode, &place);
-            self.on_disk(match handle.and_then(|handle| state.handles.get(&handle)) {
-                Some(Handle::Copy(file)) => file.set_len(len),
-                _ => File::options().write(true).open(&place).and_then(|file| file.set_len(len)),
-            })?;
+            let file = match handle.and_then(|handle| state.handles.get(&handle)) {
+                Some(Handle::Copy(file)) => Arc::clone(file),
+                _ => self.on_disk(File::options().write(true).open(&place))?.into(),
+            };
+            self.tree.prepare(&file, 0..0).map_err(errno)?;
+            self.on_disk(file.set_len(len))?;
         }
         if let Some(mode) = changes.mode {
             self.on_disk(fs::set_permissions(
@@ -455,8 +458,7 @@ impl Files {
     }
 
     /// Returns the file on the disk behind a handle, or else its source.
-    fn behind(&self, inode: INodeNo, handle: FileHandle) -> Result<Handle> {
-        let state = &mut *self.state();
+    fn behind(state: &mut State, inode: INodeNo, handle: FileHandle) -> Result<Handle> {
         let handle = state.handles.get(&handle).cloned().ok_or(Errno::BADF)?;
         Ok(match (handle, state.nodes.get(inode).and_then(|node| node.copy.clone())) {
             (Handle::Original(_), Some(copy)) => Handle::Copy(copy),
@@ -464,9 +466,18 @@ impl Files {
         })
     }
 
-    /// Returns the file on the disk behind a handle, if it has one.
-    pub(super) fn copy(&self, inode: INodeNo, handle: FileHandle) -> Result<Option<Arc<File>>> {
-        Ok(if let Handle::Copy(file) = self.behind(inode, handle)? { Some(file) } else { None })
+    /// Makes a call that needs a range of the file on the disk behind a handle. Returns `None` if that has none.
+    pub(super) fn on_copy<T>(
+        &self,
+        (inode, handle): (INodeNo, FileHandle),
+        range: Range<u64>,
+        call: impl FnOnce(&File) -> io::Result<T>,
+    ) -> Result<Option<T>> {
+        // No other call may come between the two.
+        let state = &mut *self.state();
+        let Handle::Copy(file) = Files::behind(state, inode, handle)? else { return Ok(None) };
+        self.tree.prepare(&file, range).map_err(errno)?;
+        self.on_disk(call(&file)).map(Some)
     }
 
     pub(super) fn read(
@@ -476,15 +487,15 @@ impl Files {
         at: u64,
         len: u32,
     ) -> Result<Vec<u8>> {
-        match self.behind(inode, handle)? {
-            Handle::Original(source) => self.tree.read(&source, at, len).map_err(errno),
-            Handle::Copy(file) => {
-                let mut bytes = vec![0; len as usize];
-                let read = self.on_disk(file.read_at(&mut bytes, at))?;
-                bytes.truncate(read);
-                Ok(bytes)
-            }
+        let behind = Files::behind(&mut self.state(), inode, handle)?;
+        if let Handle::Original(source) = behind {
+            return self.tree.read(&source, at, len).map_err(errno);
         }
+        let mut bytes = vec![0; len as usize];
+        let range = at..at.saturating_add(len.into());
+        let read = self.on_copy((inode, handle), range, |file| file.read_at(&mut bytes, at))?;
+        bytes.truncate(read.ok_or(Errno::BADF)?);
+        Ok(bytes)
     }
 
     /// Prepares a change of an open file that is no plain write.

@@ -290,10 +290,9 @@ impl Filesystem for Mount {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let write = || {
-            self.0.on_disk(self.0.copy(inode, handle)?.ok_or(Error::BADF)?.write_all_at(bytes, at))
-        };
-        match write() {
+        let range = at..at.saturating_add(bytes.len() as u64);
+        let written = self.0.on_copy((inode, handle), range, |file| file.write_all_at(bytes, at));
+        match written.and_then(|written| written.ok_or(Error::BADF)) {
             Ok(()) => reply.written(bytes.len() as u32),
             Err(error) => reply.error(number(error)),
         }
@@ -334,10 +333,12 @@ impl Filesystem for Mount {
         reply: ReplyEmpty,
     ) {
         let allocate = || {
-            let file = self.0.copy(inode, handle)?.ok_or(Error::BADF)?;
             self.0.prepare_change(inode)?;
             let flags = rustix::fs::FallocateFlags::from_bits_retain(flags.bits().cast_unsigned());
-            self.0.on_disk(rustix::fs::fallocate(&*file, flags, at, len).map_err(Into::into))
+            let keeps_bytes = (flags - rustix::fs::FallocateFlags::KEEP_SIZE).is_empty();
+            let range = if keeps_bytes { 0..0 } else { at..at.saturating_add(len) };
+            let allocate = |file: &File| Ok(rustix::fs::fallocate(file, flags, at, len)?);
+            self.0.on_copy((inode, handle), range, allocate)?.ok_or(Error::BADF)
         };
         empty(reply, allocate());
     }
@@ -352,11 +353,10 @@ impl Filesystem for Mount {
         reply: ReplyLseek,
     ) {
         let is_data = whence == Whence::Data;
-        let seek = || match self.0.copy(inode, handle)? {
-            Some(file) => rustix::fs::seek(
-                &*file,
-                if is_data { SeekFrom::Data(at) } else { SeekFrom::Hole(at) },
-            ),
+        let from = if is_data { SeekFrom::Data(at) } else { SeekFrom::Hole(at) };
+        let on_disk = |file: &File| Ok(rustix::fs::seek(file, from)?);
+        let seek = || match self.0.on_copy((inode, handle), 0..u64::MAX, on_disk)? {
+            Some(found) => Ok(found),
             // A file with holes has a copy.
             None => match self.0.attributes(inode)?.0.size {
                 len if at >= len => Err(Error::NXIO),

@@ -1,7 +1,7 @@
 //! Reader of the dynamic section of machine code (ELF), which tells the loader where to find libraries. See `ld.so(8)`.
 
 use std::fs::File;
-use std::path::Path;
+use std::ops::Range;
 
 use essaim_os::file::AtOffset;
 
@@ -10,6 +10,10 @@ const MAGIC: &[u8] = b"\x7fELF\x02\x01";
 /// Types of segments.
 const LOAD: u64 = 1;
 const DYNAMIC: u64 = 2;
+const INTERPRETER: u64 = 3;
+/// Flags of segments.
+const EXECUTABLE: u64 = 1;
+const WRITABLE: u64 = 2;
 /// Tags of the entries of the dynamic section.
 const NEEDED: u64 = 1;
 const STRTAB: u64 = 5;
@@ -19,33 +23,38 @@ pub const RPATH: u8 = 15;
 const HEADER_BYTES: u64 = 64;
 const SEGMENT_BYTES: usize = 56;
 const ENTRY_BYTES: usize = 16;
-/// Maximum length of a table or a text that is read, in bytes.
+/// Maximum lengths of a table and of a text that are read, in bytes.
 const PART_BYTES: u64 = 32 << 10;
+const TEXT_BYTES: u64 = 8 << 10;
 
-/// Paths by which a file finds libraries from its own folder (`$ORIGIN`) on. All are relative to that folder.
+/// Needs of a file with machine code.
 #[derive(Debug, Default)]
-pub struct OriginPaths {
+pub struct Needs {
+    /// Path of its loader, if it is a program.
+    pub loader: Option<String>,
     /// Folders in its RUNPATH, or else in its RPATH.
     pub folders: Vec<String>,
-    /// Libraries that it needs by their paths.
+    /// Names or paths of its libraries.
     pub libraries: Vec<String>,
     /// Offset of the tag of its RUNPATH, if it has one.
     pub runpath_at: Option<u64>,
+    /// Parts of the file that the loader reads: its symbols, and the data that it relocates.
+    pub loaded: Vec<Range<u64>>,
 }
 
 fn number(bytes: &[u8]) -> u64 {
     bytes.iter().rev().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }
 
-fn behind_origin(path: &str) -> Option<String> {
+/// Returns the rest of a path that begins with `$ORIGIN`, which stands for the folder of the file.
+pub fn behind_origin(path: &str) -> Option<&str> {
     let rest = path.strip_prefix("$ORIGIN").or_else(|| path.strip_prefix("${ORIGIN}"))?;
-    Some(rest.trim_start_matches('/').to_owned())
+    Some(rest.trim_start_matches('/'))
 }
 
-impl OriginPaths {
-    /// Reads the paths of a file. Returns `None` if it has no dynamic section, or a damaged one.
-    pub fn of(path: &Path) -> Option<OriginPaths> {
-        let file = File::open(path).ok()?;
+impl Needs {
+    /// Reads the needs of a file. Returns `None` if it has no dynamic section, or a damaged one.
+    pub fn of(file: &File) -> Option<Needs> {
         let end = file.metadata().ok()?.len();
         let read = |at: u64, len: u64| {
             let mut bytes = vec![0; len.min(PART_BYTES).min(end.checked_sub(at)?) as usize];
@@ -57,9 +66,12 @@ impl OriginPaths {
         let segments = |kind| {
             table.chunks_exact(SEGMENT_BYTES).filter(move |segment| number(&segment[..4]) == kind)
         };
-        let dynamic = segments(DYNAMIC).next()?;
-        let start = number(&dynamic[8..16]);
-        let entries: Vec<(u64, u64)> = read(start, number(&dynamic[32..40]))?
+        let extent = |segment: &[u8]| {
+            let start = number(&segment[8..16]);
+            start..start.saturating_add(number(&segment[32..40]))
+        };
+        let dynamic = extent(segments(DYNAMIC).next()?);
+        let entries: Vec<(u64, u64)> = read(dynamic.start, dynamic.end - dynamic.start)?
             .chunks_exact(ENTRY_BYTES)
             .map(|entry| (number(&entry[..8]), number(&entry[8..])))
             .take_while(|(tag, _)| *tag != 0)
@@ -71,17 +83,24 @@ impl OriginPaths {
             let offset = inside.checked_add(number(&segment[8..16]))?;
             (inside < number(&segment[32..40])).then_some(offset)
         })?;
-        let text = |at: u64| {
-            let bytes = read(strings.checked_add(at)?, PART_BYTES)?;
-            String::from_utf8(bytes[..memchr::memchr(0, &bytes)?].to_vec()).ok()
+        let text_at = |at: u64| {
+            let bytes = read(at, TEXT_BYTES)?;
+            Some(std::ffi::CStr::from_bytes_until_nul(&bytes).ok()?.to_str().ok()?.to_owned())
         };
+        let text = |at: u64| text_at(strings.checked_add(at)?);
         let runpath = position(RUNPATH);
         let searched = runpath.or(position(RPATH.into())).and_then(|nth| text(entries[nth].1));
         let needed = entries.iter().filter(|(tag, _)| *tag == NEEDED);
-        Some(OriginPaths {
-            folders: searched.unwrap_or_default().split(':').filter_map(behind_origin).collect(),
-            libraries: needed.filter_map(|(_, at)| behind_origin(&text(*at)?)).collect(),
-            runpath_at: runpath.map(|nth| start + (nth * ENTRY_BYTES) as u64),
+        let is_loaded = |segment: &&[u8]| {
+            let flags = number(&segment[4..8]);
+            flags & WRITABLE != 0 || flags & EXECUTABLE == 0 && extent(segment).start == 0
+        };
+        Some(Needs {
+            loader: segments(INTERPRETER).next().and_then(|segment| text_at(extent(segment).start)),
+            folders: searched.iter().flat_map(|all| all.split(':')).map(Into::into).collect(),
+            libraries: needed.filter_map(|(_, at)| text(*at)).collect(),
+            runpath_at: runpath.map(|nth| dynamic.start + (nth * ENTRY_BYTES) as u64),
+            loaded: segments(LOAD).filter(is_loaded).map(extent).collect(),
         })
     }
 }
