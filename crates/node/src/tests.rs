@@ -115,7 +115,7 @@ async fn the_inputs_of_dropped_chunks_are_not_fetched_any_further() {
         }),
         source: node.source().await,
         host: None,
-        views: crate::views::Views::new(Default::default(), Arc::clone(&node.blobs)),
+        views: crate::views::Views::new(Default::default()),
         input_watch: Default::default(),
         budgets: InputBudgets::new(1 << 20),
         pool: Arc::new(Workers::new(Sandbox::Threads(engine, 1), drop).unwrap()),

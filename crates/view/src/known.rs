@@ -32,6 +32,10 @@ fn split(path: &Path) -> (&Path, &std::ffi::OsStr) {
     (path.parent().unwrap_or("".as_ref()), path.file_name().unwrap_or_default())
 }
 
+fn join(folder: &Path, name: &std::ffi::OsStr) -> PathBuf {
+    if name.is_empty() { "/".into() } else { folder.join(name) }
+}
+
 impl Known {
     pub(crate) fn add_entry(&mut self, path: &Path, entry: Option<FolderEntry>) {
         let (folder, name) = split(path);
@@ -80,9 +84,8 @@ impl Known {
 
     /// Returns all entries, with their paths.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (PathBuf, &Option<FolderEntry>)> {
-        let folders = self.folders.iter().filter(|(folder, _)| folder.is_absolute());
-        folders.flat_map(|(folder, known)| {
-            known.entries.iter().map(|(name, entry)| (folder.join(name), entry))
+        self.folders.iter().flat_map(|(folder, known)| {
+            known.entries.iter().map(|(name, entry)| (join(folder, name), entry))
         })
     }
 
@@ -95,7 +98,7 @@ impl Known {
             } else {
                 all.extend(known.sieve.as_ref().map(|_| (folder.into(), Use::Probe)));
                 all.extend(
-                    known.entries.keys().map(|name| ((&folder.join(name)).into(), Use::Look)),
+                    known.entries.keys().map(|name| ((&join(folder, name)).into(), Use::Look)),
                 );
             }
         }

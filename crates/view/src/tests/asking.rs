@@ -301,7 +301,7 @@ fn nothing_is_sent_ahead_that_could_not_be_asked_for() {
         }
     }
     assert!(read.contains(&"tools/share/table".into()), "{read:?}");
-    assert!(read.iter().all(|path| USUAL.iter().any(|name| path == name)), "{read:?}");
+    assert!(read.iter().all(|path| USUAL.iter().any(|name| path == *name)), "{read:?}");
 }
 
 #[test]
