@@ -45,11 +45,11 @@ impl Here {
 
     /// Returns false if the interpreter of the batch has failed, and then adds the `fields` of a failure. Blocks.
     pub fn end(self, output: &SealedOutput, fields: &mut Value) -> Result<bool, Fail> {
-        let ending = output.ending().map_err(unread)?.ok_or_else(|| unread("it has no status"))?;
-        let status = ending.read(0, 1).map_err(unread)?.first().copied().unwrap_or(1);
+        let (status, errors) =
+            output.ending().map_err(unread)?.ok_or_else(|| unread("it has no status"))?;
         if status != 0 {
-            let start = ending.len().saturating_sub(STDERR_BYTES as u64).max(1);
-            let errors = ending.read(start, STDERR_BYTES).map_err(unread)?;
+            let start = errors.len().saturating_sub(STDERR_BYTES as u64);
+            let errors = errors.read(start, STDERR_BYTES).map_err(unread)?;
             let errors = printable(&String::from_utf8_lossy(&errors));
             let message = format!("the program has exited with status {status}\n{errors}");
             fields["message"] = json!(message.trim_end());

@@ -36,6 +36,8 @@ const OWNERS: &str = "for";
 const MAX_OWNERS: usize = 64;
 /// Number of the cache's files for which one more blob is opened without a look at all of them.
 const FILES_PER_LOOK: usize = 256;
+/// Maximum number of the blobs that are opened for their length.
+const ALIKE: usize = 4;
 
 /// Disk cache for large blobs from other nodes.
 #[derive(Debug)]
@@ -356,6 +358,18 @@ impl BlobCache {
         all.push(owner);
         let latest = &all[all.len().saturating_sub(MAX_OWNERS)..];
         private_files::write(&self.path(name, OWNERS), latest.as_flattened())
+    }
+
+    /// Opens a few heavy blobs of an author that have a length, and that this process has used. Their bytes are not verified.
+    #[must_use]
+    pub fn with_len(&self, author: AuthorId, len: u64) -> Vec<Arc<fs::File>> {
+        if len < HEAVY_BYTES {
+            return Vec::new();
+        }
+        let mut names = Vec::from_iter(self.state.locked().heavy.values().map(|blob| blob.name()));
+        names.retain(|name| name.len == len && self.is_for(Some(author), *name));
+        let open = |name: &BlobRef| fs::File::open(self.path(*name, "part")).ok().map(Arc::new);
+        names.iter().take(ALIKE).filter_map(open).collect()
     }
 
     /// Returns the free space of the cache's disk, in bytes.

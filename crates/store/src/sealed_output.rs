@@ -126,9 +126,11 @@ impl SealedOutput {
         decode(&list.read(0, INDEX_BYTES + 1)?, INDEX_BYTES).map_err(|_| malformed())
     }
 
-    /// Returns the [ending](ENDING) in the output of a native step.
-    pub fn ending(&self) -> io::Result<Option<Blob>> {
-        self.entry(ENDING)
+    /// Returns the exit status and the standard error of a native step.
+    pub fn ending(&self) -> io::Result<Option<(u8, Blob)>> {
+        let Some(ending) = self.entry(ENDING)? else { return Ok(None) };
+        let status = ending.read(0, 1)?.first().copied().unwrap_or(1);
+        Ok(Some((status, ending.part(1, u64::MAX))))
     }
 
     /// Returns the entry with a path in the archive of the output.

@@ -14,7 +14,7 @@ use essaim_os::native::Act;
 
 use crate::locked;
 use crate::stock::Stock;
-use crate::wire::{Answer, Kept, Question, RawPath, Refusal, Use};
+use crate::wire::{Answer, Kept, Piece, Question, RawPath, Refusal, Use};
 
 /// Way from a chunk to its author's node, to the other hosts, and to this machine's caches. All calls block.
 pub trait Link: Send + Sync {
@@ -45,9 +45,10 @@ pub trait Link: Send + Sync {
     /// Adds a piece to a cache, if there is room. One that `may_stay` serves all nodes of this machine.
     fn keep(&self, _: BlobRef, _: &Bytes, _may_stay: bool) {}
 
-    /// Opens this machine's own file at a path, if the author may learn what it contains.
-    fn installed(&self, _: &Path) -> Option<File> {
-        None
+    /// Opens the whole files of this machine that may have a piece at its offset, as far as the author may learn what they
+    /// contain. If it `is_software`, the file at the same path is among them.
+    fn alike(&self, _: &Piece, _is_software: bool) -> Vec<Arc<File>> {
+        Vec::new()
     }
 
     /// True if another host answers within a time.

@@ -162,7 +162,7 @@ impl Supply {
             }
         };
         let kept = self.link.kept(named.name()).and_then(|file| named.read(&file, 0));
-        if let Some(bytes) = kept.or_else(|| self.installed(named)) {
+        if let Some(bytes) = kept.or_else(|| self.in_whole_file(named)) {
             stock.add(named.id, bytes.clone());
             return Ok(bytes);
         }
@@ -178,12 +178,13 @@ impl Supply {
         queue.rotate_left(queue.iter().position(|other| other == piece).unwrap_or(0));
     }
 
-    /// Returns the bytes of a piece of software, if this machine has the same at the same place.
-    fn installed(&self, named: &Named) -> Option<Bytes> {
-        let Piece { path, attributes, .. } = &named.piece;
-        let file = named.may_stay.then(|| self.link.installed(path))??;
-        let is_alike = file.metadata().is_ok_and(|about| about.len() == attributes.len);
-        is_alike.then(|| named.read(&file, named.piece.range().start))?
+    /// Returns the bytes of a piece from a whole file that this machine has.
+    fn in_whole_file(&self, named: &Named) -> Option<Bytes> {
+        let mut files = self.link.alike(&named.piece, named.may_stay);
+        files.retain(|file| {
+            file.metadata().is_ok_and(|about| about.len() == named.piece.attributes.len)
+        });
+        files.iter().find_map(|file| named.read(file, named.piece.range().start))
     }
 
     /// Gets the pieces in the queue, until that is empty.
@@ -198,7 +199,7 @@ impl Supply {
                 let claim = self.view.stock.claim(named.id)?;
                 if self.link.kept(named.name()).is_some() {
                     return None;
-                } else if let Some(bytes) = self.installed(&named) {
+                } else if let Some(bytes) = self.in_whole_file(&named) {
                     self.view.stock.add(named.id, bytes);
                     return None;
                 }

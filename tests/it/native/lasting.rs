@@ -69,7 +69,8 @@ fn each_step_sees_the_software_as_it_is_now() {
 fn deed(rng: &mut Rng) -> String {
     let mut offset =
         || (rng.u64(..6) << 20).saturating_add_signed([0, -1, 1, -5_000, 70_000][rng.usize(..5)]);
-    let (at, len) = (offset(), offset() % 1_200_000 + 1);
+    let at = offset();
+    let len = offset() % 1_200_000 + 1;
     let write = format!("dd of=long bs=64K oflag=seek_bytes seek={at} conv=notrunc status=none");
     match rng.u8(..12) {
         0..=2 => format!("echo {at} | {write}"),

@@ -56,7 +56,7 @@ impl Commit {
         receipt: PathBuf,
     ) -> Commit {
         Commit {
-            settling: Settling::begin(audience, chunk, is_own, Some(receipt)).into(),
+            settling: Settling::begin(audience, chunk, is_own, Some(receipt), false).into(),
             client: None,
         }
     }
@@ -71,8 +71,7 @@ impl Commit {
         let (receipt, token) =
             step.receipt.clone().map(|receipt| (receipt.path.into(), receipt.token.into())).unzip();
         let client = Client { is_there: step.is_attended.clone(), news: step.news.clone(), token };
-        let mut settling = Settling::begin(audience, chunk, is_own, receipt);
-        settling.needs_success = step.is_divisible;
+        let settling = Settling::begin(audience, chunk, is_own, receipt, step.is_divisible);
         Commit { settling: settling.into(), client: (!is_own).then_some(client) }
     }
 

@@ -12,7 +12,7 @@ use essaim_os::file::AtOffset;
 use essaim_os::native::Act;
 use essaim_store::Blobs;
 use essaim_view::sight::{Link, Pass, View};
-use essaim_view::wire::{ANSWER_BYTES, Answer, Inquiry, PIECE_BYTES, Question, Refusal};
+use essaim_view::wire::{ANSWER_BYTES, Answer, Inquiry, PIECE_BYTES, Piece, Question, Refusal};
 use essaim_worker::native::Host;
 use essaim_worker::{Held, Input};
 use tokio::runtime::Handle;
@@ -199,8 +199,13 @@ impl Link for ViewLink {
         }
     }
 
-    fn installed(&self, path: &Path) -> Option<File> {
-        self.of.host.as_ref()?.installed(path, self.of.author)
+    fn alike(&self, piece: &Piece, is_software: bool) -> Vec<Arc<File>> {
+        let JobViews { author, source, host, .. } = &self.of;
+        let mut files = source.blobs.cache().with_len(*author, piece.attributes.len);
+        if is_software && let Some(host) = host {
+            files.extend(host.installed(&piece.path, *author).map(Arc::new));
+        }
+        files
     }
 
     fn is_near(&self, host: NodeId, round_trip: Duration) -> bool {

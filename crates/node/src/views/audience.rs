@@ -57,7 +57,10 @@ impl Audience {
 
     pub(super) fn with_habits<T>(&self, source: &Source, act: impl FnOnce(&mut Habits) -> T) -> T {
         let command = source.command();
-        act(self.views.habits.locked().entry(command).or_default())
+        let mut all = self.views.habits.locked();
+        let done = act(all.entry(command).or_default());
+        all.retain(|_, habits| !habits.is_empty());
+        done
     }
 
     /// True if a peer may ask. `holds` says if it has got one of the chunks.

@@ -42,6 +42,10 @@ impl Habits {
         self.dropped.insert(chunk, Dropped { reason, teaches_for, began: None });
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.dropped.is_empty() && self.streak.is_none()
+    }
+
     /// Notes that a chunk begins here. Returns true if it is to be observed.
     pub(super) fn on_beginning(&mut self, chunk: (JobId, ChunkIndex)) -> bool {
         self.dropped.get_mut(&chunk).is_some_and(|dropped| {

@@ -37,7 +37,7 @@ pub struct Settling {
     /// Path that the output gets, without its files, together with its changes.
     receipt: Option<PathBuf>,
     /// True if only the changes of a step that has succeeded count.
-    pub needs_success: bool,
+    needs_success: bool,
 }
 
 impl Drop for Settling {
@@ -62,9 +62,10 @@ impl Settling {
         chunk: ChunkIndex,
         is_own: bool,
         receipt: Option<PathBuf>,
+        needs_success: bool,
     ) -> Settling {
         *audience.fates.locked().arriving.entry(chunk).or_default() += 1;
-        Settling { audience: Arc::clone(audience), chunk, is_own, receipt, needs_success: false }
+        Settling { audience: Arc::clone(audience), chunk, is_own, receipt, needs_success }
     }
 
     /// Settles an output that has arrived. `is_wanted` is asked at the last moment. Blocks.
@@ -83,13 +84,7 @@ impl Settling {
             return Ok(self.reject(&source, &returned, &reason));
         } else if audience.fates.locked().committed.contains(chunk) {
             return Ok(Settled::Unwanted);
-        } else if self.needs_success
-            && output
-                .ending()?
-                .map(|ending| ending.read(0, 1))
-                .transpose()?
-                .is_some_and(|status| *status != [0])
-        {
+        } else if self.needs_success && output.ending()?.is_some_and(|(status, _)| status != 0) {
             return Ok(Settled::Done(output.bytes));
         }
         let home = &audience.views.home;

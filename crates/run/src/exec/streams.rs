@@ -162,10 +162,7 @@ impl Streams {
     pub fn finish(&mut self, output: &SealedOutput) -> Result<u8, OutputError> {
         let unread = |error| unreadable(&error);
         let (status, errors) = match output.ending().map_err(unread)? {
-            Some(ending) => (
-                ending.read(0, 1).map_err(unread)?.first().copied().unwrap_or(1),
-                ending.part(1, u64::MAX),
-            ),
+            Some(ending) => ending,
             // WebAssembly has succeeded, and its output has only the end of standard error.
             None => match Bytes::from(output.stderr()) {
                 end if end.len() < STDERR_BYTES

@@ -19,7 +19,7 @@ use essaim_os::file::{
 use essaim_os::native::{Original, Source, hold_inode, path_of, remove_all};
 
 use super::Result;
-use super::originals::Originals;
+use super::originals::{Originals, has_holes};
 use super::patchy::Patchy;
 use crate::changes::BLOCK_BYTES;
 use crate::places::below;
@@ -103,11 +103,6 @@ pub(super) fn attributes_of(about: &Metadata) -> io::Result<Attributes> {
     Attributes::of(about).ok_or(io::ErrorKind::InvalidData.into())
 }
 
-/// True if a file takes less space than its length, by a block or more.
-pub(super) fn has_holes(Original { inode, attributes, .. }: &Original) -> bool {
-    inode.blocks.saturating_mul(512).saturating_add(BLOCK_BYTES) <= attributes.len
-}
-
 impl Copy {
     pub(super) fn source(&self) -> Source {
         Source { path: self.path.clone(), attributes: self.original.attributes }
@@ -189,7 +184,8 @@ impl Copies {
         let Some(copy) = self.placed.get(path).and_then(|id| self.all.get_mut(id)) else {
             return Ok(false);
         };
-        let (old, new) = (copy.original.attributes, original.attributes);
+        let old = copy.original.attributes;
+        let new = original.attributes;
         copy.is_checked = match new.form {
             Form::Folder => old.form == Form::Folder,
             _ if old != new || copy.original.inode.blocks != original.inode.blocks => false,

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use essaim_os::file::{Form, Moment, identity_of};
+use essaim_os::file::{Form, identity_of};
 use essaim_os::native::{Deed, Found, Identity, Listed, Need, Source, Tree};
 
 use self::originals::Originals;
@@ -29,7 +29,7 @@ use crate::reason::{Reason, Text};
 use crate::relay::{Beginning, Relay, Trouble, Wish};
 
 pub use self::originals::Prepared;
-pub use self::search::{Findings, Part};
+pub use self::search::{Ended, Findings, Part};
 
 /// Number of the times that a file may change between a chunk's look at it and its reading.
 const CORRECTIONS: u32 = 16;
@@ -131,8 +131,8 @@ impl Mirror {
         })
     }
 
-    /// Finds the changes of a chunk that has ended, and that `began` at some time by the clock of the disk.
-    pub fn search(&self, began: Moment) -> Findings {
+    /// Finds the changes of a chunk that has ended.
+    pub fn search(&self, ended: Ended) -> Findings {
         let mut state = locked(&self.state);
         let doubt = locked(&self.doubt).clone();
         let reported = state.originals.report_use();
@@ -140,7 +140,7 @@ impl Mirror {
             && !self.has_connected.load(Ordering::Relaxed);
         let found = match doubt {
             Some(_) if is_needless => Ok(Findings::default()),
-            _ => reported.and_then(|()| search::run(&mut state, began)),
+            _ => reported.and_then(|()| search::run(&mut state, ended)),
         };
         let found = found.unwrap_or_else(|trouble| Findings {
             doubt: Some(trouble.into()),

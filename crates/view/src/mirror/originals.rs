@@ -11,9 +11,8 @@ use essaim_jobs::BlobId;
 use essaim_os::file::{AtOffset, Attributes, Form, Inode};
 use essaim_os::native::{Original, Source};
 
-use super::copies::has_holes;
 use super::{Result, names};
-use crate::changes::Premise;
+use crate::changes::{BLOCK_BYTES, Premise};
 use crate::places::below;
 use crate::relay::{Relay, Wish};
 use crate::seen::hash_of_names;
@@ -59,6 +58,11 @@ pub(super) struct Originals {
     began: Instant,
     /// Uses of the entries at hand of which the node has not heard.
     used: Vec<(RawPath, Use)>,
+}
+
+/// True if a file takes less space than its length, by a block or more.
+pub(super) fn has_holes(Original { inode, attributes, .. }: &Original) -> bool {
+    inode.blocks.saturating_mul(512).saturating_add(BLOCK_BYTES) <= attributes.len
 }
 
 impl Originals {

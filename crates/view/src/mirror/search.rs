@@ -44,6 +44,8 @@ struct Search<'a> {
     state: &'a mut State,
     /// Times of the chunk's beginning and end, by the clock of the disk.
     span: RangeInclusive<Moment>,
+    /// True if the changed ranges of a file may stand for its content.
+    may_patch: bool,
     found: Findings,
     departures: BTreeMap<PathBuf, Arc<Original>>,
     /// Entries that are not where the chunk has found them, by their new paths.
@@ -58,12 +60,22 @@ struct Search<'a> {
     blind: HashSet<PathBuf>,
 }
 
-/// Finds the changes of a chunk that `began` at some time.
-pub(super) fn run(state: &mut State, began: Moment) -> Result<Findings> {
+/// Facts about an ended chunk.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Ended {
+    /// Time of its beginning, by the clock of the disk.
+    pub began: Moment,
+    /// True if it has checkpoints. These may have replaced the author's versions of its files.
+    pub has_checkpoints: bool,
+}
+
+/// Finds the changes of a chunk.
+pub(super) fn run(state: &mut State, Ended { began, has_checkpoints }: Ended) -> Result<Findings> {
     state.copies.bury();
     let mut search = Search {
         state,
         span: began..=SystemTime::now().into(),
+        may_patch: !has_checkpoints,
         found: Findings::default(),
         departures: BTreeMap::new(),
         arrivals: Vec::new(),
@@ -219,10 +231,15 @@ impl Search<'_> {
         let Some((copy, now)) = self.state.copies.of(&about).zip(Attributes::of(&about)) else {
             return Ok(());
         };
-        let (source, number) = (copy.source(), copy.original.inode.number);
+        let source = copy.source();
+        let number = copy.original.inode.number;
         let is_emptied = copy.is_emptied(now);
         let Copy { is_hollow, is_appended, is_written, .. } = *copy;
-        let may_patch = is_written && !is_hollow && self.state.originals.may_patch(&copy.original);
+        let may_patch = self.may_patch
+            && is_written
+            && !is_hollow
+            && !is_emptied
+            && self.state.originals.may_patch(&copy.original);
         let Source { path, attributes: old } = &source;
         if !self.compared.insert(identity_of(&about))
             || now.form == Form::Link
@@ -237,19 +254,20 @@ impl Search<'_> {
         let mut relies = self.state.intents.read.contains_key(&number);
         open_up(place, now)?;
         let mut patchy = self.state.copies.patchy.remove(&identity_of(&about));
-        if may_patch && patchy.is_none() {
-            patchy = Some(Patchy::filled(File::open(place)?, source.clone()));
+        if !may_patch && let Some(patchy) = &mut patchy {
+            patchy.fill(0..now.len, &self.state.originals)?;
         }
         let mut patch = None;
-        if is_emptied {
-            // The call that was to empty the file may have failed.
-            patchy.map_or(Ok(()), |mut patchy| patchy.fill(0..now.len, &self.state.originals))?;
-        } else if let Some(mut patchy) = patchy {
+        if may_patch {
+            let mut patchy = match patchy {
+                Some(patchy) => patchy,
+                None => Patchy::filled(File::open(place)?, source.clone()),
+            };
             patch = patchy.difference(&self.state.originals)?;
             start = patch.is_none().then_some(0);
             patch.take_if(|(kept, data)| data.is_empty() && *kept == old.len && now.len == old.len);
             relies |= start.is_some() || patch.is_some();
-        } else if is_appended || is_written {
+        } else if !is_emptied && (is_appended || is_written) {
             let file = File::open(place)?;
             let is_kept = match is_hollow {
                 true => {
@@ -440,7 +458,8 @@ impl Search<'_> {
             self.cannot_send(path);
         }
         let Some(now) = Attributes::of(about) else { return Ok(None) };
-        let (mode, time) = (now.mode, self.time(now.modified));
+        let mode = now.mode;
+        let time = self.time(now.modified);
         open_up(&place, now)?;
         Ok(Some(match now.form {
             Form::File => New::File { content: self.content(&place, 0, now.len)?, mode, time },

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use essaim_os::file::{Attributes, Form, Inode, identity_of};
 use essaim_os::native::{Found, Identity, Listed, Need, Original, Source};
 
-use super::copies::{Copies, OpenedFolder, attributes_of, has_holes};
+use super::copies::{Copies, OpenedFolder, attributes_of};
 use super::intents::{Intents, Met};
-use super::originals::Originals;
+use super::originals::{Originals, has_holes};
 use super::{Result, names};
 use crate::changes::CHANGES;
 use crate::reason::{Reason, Text};
@@ -276,7 +276,8 @@ impl State {
             copy.is_appended |= need == Need::Append;
             copy.is_written || need == Need::Read || need == Need::Append && is_read
         };
-        let (source, original) = (copy.source(), Arc::clone(&copy.original));
+        let source = copy.source();
+        let original = Arc::clone(&copy.original);
         let is_written = copy.is_written;
         if matches!(need, Need::Read | Need::Change) {
             self.note_reading(source, &original);
@@ -329,7 +330,9 @@ impl State {
                 attributes: None,
             };
         };
-        let (path, original, names) = (copy.path.clone(), Arc::clone(&copy.original), copy.names);
+        let path = copy.path.clone();
+        let original = Arc::clone(&copy.original);
+        let names = copy.names;
         let is_patchy = copy.is_patchy;
         let has_hole =
             copy.is_hollow && Attributes::of(about).is_some_and(|now| !copy.is_emptied(now));

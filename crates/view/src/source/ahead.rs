@@ -1,24 +1,21 @@
 //! Facts that a chunk gets before it asks, because its command names them, or because its kind has needed them. Each is added as
 //! if the worker had asked, so nothing comes that is not served.
 
-use std::collections::{HashMap, HashSet};
-use std::ffi::OsString;
-use std::hash::{BuildHasher, RandomState};
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::SystemTime;
 use std::{env, fs};
 
 use essaim_jobs::BlobId;
 use essaim_os::file::{Attributes, Form};
 
-use super::ledger::{Ledger, is_settled};
+use super::ledger::is_settled;
 use super::pieces::Motive;
 use super::reply::Reply;
 use crate::locked;
 use crate::places::{LINKS, is_plain};
 use crate::survey::{commands_of, paths_in};
-use crate::wire::{ENTRIES, FACTS, Fact, Ground, Kept, Piece, RawPath, Refusal, Use};
+use crate::wire::{ENTRIES, FACTS, Fact, Kept, Piece, RawPath, Refusal, Use};
 
 /// Maximum number of the entries of a folder whose listing is sent because earlier chunks have needed it.
 pub(super) const LISTED: usize = 4_096;
@@ -26,59 +23,8 @@ pub(super) const LISTED: usize = 4_096;
 const NAMED: usize = 2_048;
 /// Maximum length of the user's files that are sent because several chunks have read them, in bytes.
 const COMMON_BYTES: u64 = 16 << 20;
-/// Maximum number of the uses that are sent to one chunk unasked.
-const OFFERED: usize = 1 << 16;
 /// Room that a guess takes at least, in bytes.
 const LEAST_BYTES: u64 = 1 << 10;
-
-/// Chunk on another machine, as its author's node knows it.
-#[derive(Debug)]
-pub(super) struct Visit {
-    pub(super) ground: Ground,
-    pub(super) ledger: Arc<Mutex<Ledger>>,
-    /// Hashes of the uses whose facts the chunk has been sent.
-    sent: HashSet<u64>,
-    hasher: RandomState,
-    /// Paths that its command names. The next one names others.
-    named: HashSet<PathBuf>,
-    /// Kinds of the files that it has asked for.
-    pub(super) kinds: HashSet<OsString>,
-    /// First name that it has asked for in each of the user's folders.
-    pub(super) first_names: HashMap<PathBuf, OsString>,
-    /// True if it has asked for anything.
-    pub(super) has_asked: bool,
-}
-
-impl Visit {
-    pub(super) fn new(ground: Ground, ledger: Arc<Mutex<Ledger>>) -> Visit {
-        Visit {
-            ground,
-            ledger,
-            sent: HashSet::new(),
-            hasher: RandomState::new(),
-            named: HashSet::new(),
-            kinds: HashSet::new(),
-            first_names: HashMap::new(),
-            has_asked: false,
-        }
-    }
-
-    /// True if the chunk has the facts for a use.
-    pub(super) fn has(&self, path: &Path, how: Use) -> bool {
-        self.is_full()
-            || self.sent.contains(&self.hasher.hash_one((path.as_os_str(), how)))
-            || locked(&self.ledger).contains(&(path.into(), how))
-    }
-
-    pub(super) fn is_full(&self) -> bool {
-        self.sent.len() >= OFFERED
-    }
-
-    /// Notes that the chunk gets the facts for a use. Returns false if it has them.
-    pub(super) fn on_sending(&mut self, path: &Path, how: Use) -> bool {
-        !self.has(path, how) && self.sent.insert(self.hasher.hash_one((path.as_os_str(), how)))
-    }
-}
 
 impl Reply<'_> {
     /// True if the facts for a use are to be added: the chunk lacks them, and the answer has room.

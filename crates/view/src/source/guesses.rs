@@ -125,7 +125,10 @@ impl Reply<'_> {
     pub(super) fn guess_around(&mut self, folder: &Path, asked: &Path, how: Use) {
         let is_software = self.is_steady(folder);
         let most = (self.room / ENTRY_BYTES) as usize + if is_software { SMALL_FOLDER } else { 0 };
-        let top = folder.parent().filter(|_| folder.ends_with(COMPILED)).unwrap_or(folder);
+        let top = match folder.parent() {
+            Some(package) if folder.ends_with(COMPILED) => package,
+            _ => folder,
+        };
         let mut files: Vec<PathBuf> = Vec::new();
         let scanned = self.neighbourhood(top, most);
         let is_small = scanned.iter().map(|one| one.entries).sum::<usize>() <= SMALL_FOLDER;

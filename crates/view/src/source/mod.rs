@@ -8,6 +8,7 @@ mod pieces;
 mod programs;
 mod reply;
 mod trace;
+mod visit;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs::{self, File};
@@ -19,13 +20,14 @@ use essaim_jobs::{BlobId, ChunkIndex, Diagnostic, JobId, NodeId, bounds, encode}
 use essaim_os::file::{Attributes, Form, identity_of, plain_account};
 use essaim_os::native::Act;
 
-use self::ahead::{LISTED, Visit};
+use self::ahead::LISTED;
 use self::ledger::Ledger;
 pub use self::memory::Memory;
 use self::memory::Names;
 use self::pieces::Motive;
 use self::reply::{Reply, is_installed};
 use self::trace::Trace;
+use self::visit::Visit;
 use crate::homecoming::{Cause, Homecoming};
 use crate::journal::{JournaledRun, Record};
 use crate::lessons::{self, ForeignLinks};
@@ -427,8 +429,8 @@ impl Source {
             let mut reply = Reply::new(self, &run);
             reply.visit = visit.map(locked);
             let result = work(&mut reply);
-            let (given, links) =
-                (std::mem::take(&mut reply.given), std::mem::take(&mut reply.links));
+            let given = std::mem::take(&mut reply.given);
+            let links = std::mem::take(&mut reply.links);
             drop(reply);
             if self.versions.as_ref().is_some_and(|log| log.append(&given).is_err()) {
                 given.iter().for_each(|(path, _)| _ = locked(&self.given).remove(&**path));

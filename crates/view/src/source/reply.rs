@@ -7,7 +7,7 @@ use std::sync::MutexGuard;
 
 use essaim_os::file::{AtOffset, Attributes, Form, Inode, open_without_links};
 
-use super::ahead::Visit;
+use super::visit::Visit;
 use super::{Source, Version};
 use crate::journal::JournaledRun;
 use crate::lessons::{is_hidden, may_lead_out};

@@ -16,7 +16,7 @@ use crate::places::Trail;
 use crate::sight::{Fault, Link, Pass, View};
 use crate::source::{Asker, Source};
 use crate::window::{RENEWAL, Window};
-use crate::wire::{Answer, PIECE_BYTES, Question, Refusal};
+use crate::wire::{Answer, PIECE_BYTES, Piece, Question, Refusal};
 
 const PIECE: usize = PIECE_BYTES as usize;
 
@@ -67,8 +67,10 @@ impl Link for Line {
         locked(&self.0.cache).insert(name.id, bytes.clone());
     }
 
-    fn installed(&self, path: &Path) -> Option<File> {
-        self.0.is_installed.then(|| File::open(path).unwrap())
+    fn alike(&self, piece: &Piece, is_software: bool) -> Vec<Arc<File>> {
+        Vec::from_iter(
+            (is_software && self.0.is_installed).then(|| File::open(&*piece.path).unwrap().into()),
+        )
     }
 
     fn is_near(&self, _: NodeId, _: Duration) -> bool {
@@ -174,7 +176,7 @@ fn a_program_comes_with_its_libraries_unless_the_host_has_them() {
         .filter_map(|line| line.split(' ').next_back())
         .find(|path| path.contains("/libc.so"))
     else {
-        return assert!(!cfg!(target_env = "gnu"));
+        return super::skip::cannot_run("this system has no glibc");
     };
     let program = Trail::of("/bin/sh".as_ref()).unwrap().end;
     for (number, is_installed) in [(1, false), (2, true)] {

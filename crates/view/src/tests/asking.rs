@@ -286,7 +286,7 @@ fn nothing_is_sent_ahead_that_could_not_be_asked_for() {
     for fact in answers.flat_map(|facts| facts.0) {
         match fact {
             Fact::Piece(Offer { piece, .. }) => {
-                read.extend(piece.path.strip_prefix(&author.home).map(PathBuf::from))
+                read.extend(piece.path.strip_prefix(&author.home).map(PathBuf::from));
             }
             Fact::Sieve(folder, _) | Fact::Listing { folder, .. } => {
                 assert!(
@@ -295,7 +295,7 @@ fn nothing_is_sent_ahead_that_could_not_be_asked_for() {
                 );
             }
             Fact::Entry(path, Some(_)) => {
-                assert!(!paths[1..5].contains(&path.to_path_buf()), "{path:?}")
+                assert!(!paths[1..5].contains(&path.to_path_buf()), "{path:?}");
             }
             _ => {}
         }

@@ -6,6 +6,8 @@ mod ahead;
 mod asking;
 mod learning;
 pub(crate) mod returning;
+#[path = "../../../../tests/support/src/skip.rs"]
+mod skip;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -2,6 +2,7 @@
 
 mod latecomers;
 mod open_job;
+mod reports;
 mod runs;
 
 use std::collections::BTreeMap;
@@ -17,7 +18,7 @@ use coordinator_free::placement::{Inputs, Placer, Seatings, StepId};
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::{NEAR_BYTES, Preview, STEPS_PER_JOB};
 use essaim_jobs::{
-    BlobId, ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, Manifest, NodeId, encode,
+    BlobId, ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, encode,
 };
 use essaim_store::SealedOutput;
 use tracing::debug;
@@ -28,11 +29,10 @@ use self::runs::{GoingRun, Runs};
 use super::committing::Commit;
 use super::context::Context;
 use super::fetching::{Arrival, Destination, fetch};
-use crate::authoring::job_handle::Progress;
 use crate::authoring::step::{NewStep, OutputFile, StartingHosts, StepEnd, StepNews};
-use crate::observing::diagnosis::{Cause, Finding};
-use crate::observing::outcome::{JobOutcome, StepsTally};
-use crate::observing::timeline::{Delay, StepRun, Timeline};
+use crate::observing::diagnosis::Finding;
+use crate::observing::outcome::StepsTally;
+use crate::observing::timeline::StepRun;
 use crate::running::input_watch;
 use crate::spans;
 use crate::views::Served;
@@ -471,45 +471,6 @@ impl Steps {
         Some(tally)
     }
 
-    /// Explains the end of a step, or of all steps of an open job. Returns `None` if that has not come.
-    pub(super) fn explain_end(
-        &self,
-        ctx: &Context,
-        job: JobId,
-        chunk: Option<u32>,
-    ) -> Option<Vec<Finding>> {
-        let (open, state) = self.jobs.get(&job).zip(ctx.jobs.get(&job))?;
-        let outcome = JobOutcome::of_steps(&state.manifest, &open.tally, ctx.node.net.names());
-        match chunk {
-            None => (open.steps == 0).then_some(outcome.findings),
-            Some(chunk) => {
-                state.member.sealed().contains(ChunkIndex(chunk)).then(|| outcome.of_chunk(chunk))
-            }
-        }
-    }
-
-    /// Adds the names of the unfinished steps to findings about their job.
-    pub(super) fn name(&self, job: JobId, findings: &mut [Finding]) {
-        for found in findings {
-            let step = |chunk| self.steps.get(&StepId { job, chunk: ChunkIndex(chunk) });
-            found.input = found.chunk.and_then(step).map(|step| step.order.name.clone());
-            if found.cause == Cause::LongRunning {
-                found.hint = Some("wait, or limit the time of a step with --timeout".to_owned());
-            }
-        }
-    }
-
-    /// Returns the open jobs that have had steps, each with its progress.
-    pub(super) fn progress(&self, ctx: &Context) -> Vec<(Manifest, Progress)> {
-        let describe = |(id, job): (&JobId, &OpenJob)| {
-            let state = ctx.jobs.get(id)?;
-            let progress = state.author.as_ref()?.progress(&state.member, ctx.peers.count());
-            let given_up = job.tally.failed.len() as u32;
-            Some((Manifest::clone(&state.manifest), Progress { given_up, ..progress }))
-        };
-        self.jobs.iter().filter(|(_, job)| job.tally.count > 0).filter_map(describe).collect()
-    }
-
     /// Ends the steps that nobody waits for or whose inputs have changed, tells the others why they wait, and closes idle jobs.
     pub(super) fn tend(&mut self, ctx: &mut Context) {
         let now = ctx.node.now();
@@ -559,50 +520,6 @@ impl Steps {
             }
         }
     }
-
-    fn tell_waiting(&mut self, ctx: &Context, seatings: &Seatings) {
-        for (id, seating) in seatings {
-            let Some((job, state)) = self.jobs.get_mut(id).zip(ctx.jobs.get(id)) else { continue };
-            let Some(mut news) = job.waiting(ctx, state, seating, self.latecomers.are_hosts_lost())
-            else {
-                continue;
-            };
-            for (_, step) in self.of(*id).filter(|(_, step)| !step.is_dropped) {
-                let _ = step.order.news.try_send(news.clone());
-                if let StepNews::Waiting { is_first, .. } = &mut news {
-                    *is_first = false;
-                }
-            }
-        }
-    }
-
-    /// Notes how the cores were used for a time.
-    fn sample(&mut self, ctx: &Context, seatings: &Seatings, time: Duration) {
-        let delay = if seatings.keys().all(|job| !self.latecomers.of(ctx, job).is_empty()) {
-            Delay::Joining
-        } else if self.waiting() > 0 {
-            Delay::Waiting
-        } else {
-            Delay::None
-        };
-        let native = |job: &JobId| ctx.jobs.get(job)?.manifest.description.program.native();
-        self.runs.sample(seatings, time, delay, |job| native(job).map_or(1, |native| native.cores));
-    }
-
-    /// Returns the number of the steps that wait for a thread.
-    fn waiting(&self) -> usize {
-        self.steps.len() - self.runs.count_begun()
-    }
-
-    pub(super) fn timeline(&self, ctx: &Context) -> Timeline {
-        Timeline {
-            now: ctx.node.now().as_secs_f64(),
-            is_open: !self.jobs.is_empty(),
-            waiting: self.waiting() as u64,
-            ended: self.pushed - self.steps.len() as u64,
-            ..self.runs.timeline()
-        }
-    }
 }
 
 /// Returns what the placer needs to know about the files of a step.
@@ -631,6 +548,6 @@ fn served_as(StepId { job, chunk }: StepId) -> JobId {
 
 /// Returns the exit status in the output of a step. It has just been written, so the disk is not read.
 fn status(output: &Path) -> u8 {
-    let read = || SealedOutput::of_step(output).ok()?.ending().ok()??.read(0, 1).ok();
-    read().and_then(|status| status.first().copied()).unwrap_or(0)
+    let ending = SealedOutput::of_step(output).ok().and_then(|output| output.ending().ok()?);
+    ending.map_or(0, |(status, _)| status)
 }

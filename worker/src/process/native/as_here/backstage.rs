@@ -7,9 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use essaim_os::file::Moment;
 use essaim_os::native::{Deed, Rules, Server, Tree};
-use essaim_view::mirror::{self, Findings, Mirror};
+use essaim_view::mirror::{self, Ended, Findings, Mirror};
 use essaim_view::reason::{Reason, Text};
 use essaim_view::relay::{Line, Relay};
 use essaim_view::wire::Ground;
@@ -56,8 +55,8 @@ pub(super) trait Crew {
     fn begin(&self) -> Result<Scene, Reason>;
     /// Returns the space that the chunk has taken on the disk, in bytes.
     fn written_bytes(&self) -> u64;
-    /// Finds the changes of a chunk that has ended, and that `began` at some time.
-    fn search(&self, began: Moment) -> Findings;
+    /// Finds the changes of a chunk that has ended.
+    fn search(&self, ended: Ended) -> Findings;
     /// Removes what a chunk has left. After false, the process is of no further use.
     fn restore(&self) -> bool;
 }
@@ -125,7 +124,7 @@ impl Backstage {
                 })),
                 Cue::Witness(deed) => line.send(&self.mirror.witness(deed)),
                 Cue::Measure => line.send(&self.written_bytes()),
-                Cue::Search(began) => line.send(&self.search(began)),
+                Cue::Search(ended) => line.send(&self.search(ended)),
                 Cue::Restore => line.send(&(self.restore() && server.forget(false).is_ok())),
             }?;
         }
@@ -159,8 +158,8 @@ impl Crew for Backstage {
             .saturating_sub(self.mirror.copied_bytes())
     }
 
-    fn search(&self, began: Moment) -> Findings {
-        let mut found = self.mirror.search(began);
+    fn search(&self, ended: Ended) -> Findings {
+        let mut found = self.mirror.search(ended);
         let mut left = fs::read_dir(&self.temporary)
             .into_iter()
             .flatten()
@@ -191,7 +190,7 @@ enum Cue {
     Begin,
     Witness(Deed),
     Measure,
-    Search(Moment),
+    Search(Ended),
     Restore,
 }
 
@@ -218,8 +217,8 @@ impl Crew for Intercom {
         self.call(&Cue::Measure).unwrap_or(0)
     }
 
-    fn search(&self, began: Moment) -> Findings {
-        self.call(&Cue::Search(began))
+    fn search(&self, ended: Ended) -> Findings {
+        self.call(&Cue::Search(ended))
             .unwrap_or_else(|error| Findings { doubt: Some(of_host(error)), ..Findings::default() })
     }
 

@@ -351,7 +351,8 @@ impl Files {
         };
         let places = (self.provided(&old, Need::Move)?, self.provided(&new, need)?);
         self.on_disk(renameat_with(CWD, places.0, CWD, places.1, flags).map_err(Into::into))?;
-        let (moved, replaced) = (state.nodes.take(&old_slot), state.nodes.take(&new_slot));
+        let moved = state.nodes.take(&old_slot);
+        let replaced = state.nodes.take(&new_slot);
         moved.into_iter().for_each(|inode| state.nodes.put(new_slot.clone(), inode));
         if let Some(inode) = replaced
             && is_exchange

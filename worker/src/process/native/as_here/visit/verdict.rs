@@ -13,7 +13,7 @@ use essaim_os::file::{Attributes, Form, Moment, free_bytes};
 use essaim_os::native as system;
 use essaim_os::process::shell_status;
 use essaim_view::changes::{Changes, Transaction};
-use essaim_view::mirror::{Findings, Part};
+use essaim_view::mirror::{Ended, Findings, Part};
 use essaim_view::reason::{Reason, Text};
 use essaim_view::wire::Ground;
 use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec, Tail, with_archive};
@@ -87,9 +87,11 @@ impl Trial<'_> {
             Err(failure @ Failure::Native { .. }) => Err(Mishap::Host(failure)),
             Err(failure) => Err(Mishap::Cut(failure)),
         };
+        let ended =
+            Ended { began: self.began, has_checkpoints: !self.job.program.checkpoint().is_empty() };
         let Findings { changes, parts, mut doubt } = match (&code, stage.crew()) {
             (Err(Mishap::Cut(_)), _) if !is_stopped => Findings::default(),
-            (_, crew) => crew.map(|crew| crew.search(self.began)).unwrap_or_default(),
+            (_, crew) => crew.map(|crew| crew.search(ended)).unwrap_or_default(),
         };
         let is_live = self.job.program.as_here().is_some_and(|job| job.is_live());
         if self.ground.terms.can_run_here && doubt.is_none() {

@@ -1,0 +1,63 @@
+//! State of one chunk on another machine, by which its author's node chooses what to send ahead.
+
+use std::collections::{HashMap, HashSet};
+use std::ffi::OsString;
+use std::hash::{BuildHasher, RandomState};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use super::ledger::Ledger;
+use crate::locked;
+use crate::wire::{Ground, Use};
+
+/// Maximum number of the uses that are sent to one chunk unasked.
+const OFFERED: usize = 1 << 16;
+
+/// Chunk on another machine, as its author's node knows it.
+#[derive(Debug)]
+pub(super) struct Visit {
+    pub(super) ground: Ground,
+    pub(super) ledger: Arc<Mutex<Ledger>>,
+    /// Hashes of the uses whose facts the chunk has been sent.
+    sent: HashSet<u64>,
+    hasher: RandomState,
+    /// Paths that its command names. The next one names others.
+    pub(super) named: HashSet<PathBuf>,
+    /// Kinds of the files that it has asked for.
+    pub(super) kinds: HashSet<OsString>,
+    /// First name that it has asked for in each of the user's folders.
+    pub(super) first_names: HashMap<PathBuf, OsString>,
+    /// True if it has asked for anything.
+    pub(super) has_asked: bool,
+}
+
+impl Visit {
+    pub(super) fn new(ground: Ground, ledger: Arc<Mutex<Ledger>>) -> Visit {
+        Visit {
+            ground,
+            ledger,
+            sent: HashSet::new(),
+            hasher: RandomState::new(),
+            named: HashSet::new(),
+            kinds: HashSet::new(),
+            first_names: HashMap::new(),
+            has_asked: false,
+        }
+    }
+
+    /// True if the chunk has the facts for a use.
+    pub(super) fn has(&self, path: &Path, how: Use) -> bool {
+        self.is_full()
+            || self.sent.contains(&self.hasher.hash_one((path.as_os_str(), how)))
+            || locked(&self.ledger).contains(&(path.into(), how))
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.sent.len() >= OFFERED
+    }
+
+    /// Notes that the chunk gets the facts for a use. Returns false if it has them.
+    pub(super) fn on_sending(&mut self, path: &Path, how: Use) -> bool {
+        !self.has(path, how) && self.sent.insert(self.hasher.hash_one((path.as_os_str(), how)))
+    }
+}
