@@ -22,6 +22,8 @@ const AHEAD: u32 = 12;
 const CREDIT_BYTES: u64 = 1 << 20;
 /// Length of the guesses that are worth saving one round trip, in bytes per second of that.
 const WORTH: f64 = 200e6;
+/// Number of the round trips that a program is expected to need for a long file of software.
+const MISSES: f64 = 40.0;
 
 #[derive(Default)]
 pub(super) struct Reading {
@@ -34,6 +36,8 @@ pub(super) struct Reading {
     /// Pieces that are read, and those that are wanted because they follow these.
     read: HashSet<Piece>,
     wanted: HashSet<Piece>,
+    /// Files of software in which the chunk has waited for a further piece.
+    missed: HashSet<RawPath>,
     unnoted: HashSet<RawPath>,
     /// True if the chunk has read a file whose offer [is unnoted](Offer::is_unnoted).
     pub(super) has_read_unnoted: bool,
@@ -79,12 +83,33 @@ impl Reading {
         let is_new = |next: &Piece| !self.read.contains(next) && self.wanted.insert(next.clone());
         next.take_while(|next| next.bytes() > 0).filter(is_new).collect()
     }
+
+    /// Notes that the chunk waits for a piece of software. A program jumps about in such a file, so after the second time, returns
+    /// its other pieces, unless the author is near enough to be asked for each.
+    fn after_miss(&mut self, piece: &Piece, view: &View) -> Vec<Piece> {
+        let round_trip = locked(&view.round_trip).unwrap_or_default();
+        let is_worth_it = piece.attributes.len as f64 <= round_trip.as_secs_f64() * WORTH * MISSES;
+        if piece.index == 0 || !is_worth_it || self.missed.insert(piece.path.clone()) {
+            return Vec::new();
+        }
+        let mut rest = Vec::from_iter(Piece::all(&piece.path, piece.attributes));
+        let before = rest.partition_point(|other| other.index < piece.index);
+        rest.rotate_left(before);
+        rest.retain(|other| !self.read.contains(other) && self.wanted.insert(other.clone()));
+        rest
+    }
 }
 
 impl Window {
     pub(super) fn digest_at_hand(&self, path: &Path, entry: &FolderEntry) -> Option<BlobId> {
         let named = self.supply.named(&Piece::at(path, entry.attributes, 0))?;
         (named.piece.is_whole() && self.supply.is_in_memory(named.id)).then_some(named.id)
+    }
+
+    /// Begins to get some pieces, except those that earlier chunks have read.
+    fn get_ahead(&self, mut pieces: Vec<Piece>) {
+        pieces.retain(|piece| self.kept(&piece.path, Use::Read(piece.index)).is_none());
+        self.supply.want(pieces);
     }
 
     /// Notes that the chunk uses a piece, and returns it with its hash.
@@ -98,9 +123,7 @@ impl Window {
                 reading.earned_bytes += attributes.len / 4 * if is_steady { 3 } else { 1 };
             }
             reading.on_read(path, *index);
-            let mut ahead = reading.ahead_of(&piece);
-            ahead.retain(|next| self.kept(path, Use::Read(next.index)).is_none());
-            self.supply.want(ahead);
+            self.get_ahead(reading.ahead_of(&piece));
         }
         drop(reading);
         if let Some(Kept::Piece(then, id)) = self.kept(path, Use::Read(*index))
@@ -108,6 +131,10 @@ impl Window {
         {
             return Ok(Named { piece, id, may_stay: true });
         } else if self.supply.named(&piece).is_none() {
+            if is_steady {
+                let rest = locked(&self.reading).after_miss(&piece, &self.view);
+                self.get_ahead(rest);
+            }
             self.ask(path, Question::Read(piece.clone()))?;
         }
         let unreadable = || Fault::Refused(path.to_path_buf(), Refusal::Unreadable);
