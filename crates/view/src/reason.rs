@@ -55,6 +55,8 @@ pub enum Reason {
     Repeated,
     /// An earlier chunk of the command has failed for lack of a file, and essaim is to learn from this one.
     Learning,
+    /// The chunk reads a long file that is being changed in place.
+    Rewritten(RawPath),
 }
 
 /// Returns the narrowest path with which `--serve` allows the use of `path`, if there is one.
@@ -105,6 +107,10 @@ impl Reason {
                 format!("it relies on {}, which has changed here meanwhile", name(path)),
                 "let commands that run at once each change files of their own, or only append"
                     .to_owned(),
+            ),
+            Reason::Rewritten(path) => (
+                format!("it reads {}, which is being changed here", name(path)),
+                "run it when that file is complete, or give it a copy".to_owned(),
             ),
             Reason::Locked(path) => (
                 format!("it locks {}, which a program here has locked, too", name(path)),

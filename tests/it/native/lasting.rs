@@ -1,18 +1,21 @@
 //! A view that lasts across steps, and that gets and returns long files in parts. A shell says what is right.
 
 use std::fs;
-use std::io::Read;
+use std::io::{Read, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use essaim_test_support::cases::seeds;
-use essaim_test_support::{noise, run, with_path};
+use essaim_test_support::{Process, noise, run, with_path};
 use fastrand::Rng;
 
 use super::hosts::{Part, has_hosts};
 use super::pipeline::Pipeline;
 use super::text;
+
+/// Age from which a host keeps the facts about a file.
+const SETTLED: Duration = Duration::from_secs(2);
 
 fn on_both(test: impl Fn(&Pipeline)) {
     if has_hosts() {
@@ -24,6 +27,13 @@ fn on_both(test: impl Fn(&Pipeline)) {
 
 fn by_hand(folder: &Path, script: &str) -> String {
     text(run(Command::new("sh").args(["-c", script]).current_dir(folder), b""))
+}
+
+/// Runs a step for which the folder `tools` beside the project is software.
+fn with_tools(pipeline: &Pipeline, script: &str) -> String {
+    let folders =
+        ["../tools/bin", "../client/bin"].map(|name| pipeline.path(name).display().to_string());
+    text(run(&mut with_path(pipeline.shell(&["--as-here"], script), folders.join(":").into()), b""))
 }
 
 #[test]
@@ -43,24 +53,36 @@ fn each_step_sees_the_software_as_it_is_now() {
             &tools,
             "mkdir bin; echo '#!/bin/sh' >bin/tool; chmod +x bin/tool; cd share; echo one >table; echo other >other; ln -s table link",
         );
-        let look = || {
-            let folders = format!(
-                "{}:{}",
-                tools.join("bin").display(),
-                pipeline.path("../client/bin").display()
-            );
-            let there = text(run(
-                &mut with_path(pipeline.shell(&["--as-here"], LOOK), folders.into()),
-                b"",
-            ));
-            assert_eq!(there, by_hand(&pipeline.path(""), LOOK));
-        };
+        let look = || assert_eq!(with_tools(pipeline, LOOK), by_hand(&pipeline.path(""), LOOK));
         for change in changes {
-            // A host keeps no facts about files that have just been written.
-            std::thread::sleep(Duration::from_secs(2));
+            std::thread::sleep(SETTLED);
             (0..2).for_each(|_| look());
             by_hand(&tools, change);
             look();
+        }
+    });
+}
+
+#[test]
+fn a_step_sees_what_a_program_here_has_written_to_software_through_a_mapping() {
+    const STORE: &str = "import mmap, sys
+file = open('../tools/data', 'r+b')
+data = mmap.mmap(file.fileno(), 0)
+while byte := sys.stdin.buffer.read(1):
+    data[:1] = byte
+    print(end='.', flush=True)";
+    on_both(|pipeline| {
+        fs::create_dir_all(pipeline.path("../tools/bin")).unwrap();
+        fs::write(pipeline.path("../tools/data"), "A").unwrap();
+        let mut python = Command::new("python3");
+        python.args(["-c", STORE]).current_dir(pipeline.path(""));
+        let mut python =
+            Process(python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+        for byte in ["B", "C"] {
+            python.0.stdin.as_mut().unwrap().write_all(byte.as_bytes()).unwrap();
+            python.0.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+            std::thread::sleep(SETTLED);
+            assert_eq!(with_tools(pipeline, "cat ../tools/data"), byte);
         }
     });
 }
@@ -114,7 +136,7 @@ fn the_changed_ranges_of_a_long_file_are_kept_if_it_has_changed_here() {
         let mut content = noise(3 << 20);
         fs::write(pipeline.path("long"), &content).unwrap();
         let script =
-            "printf there | dd of=long bs=1 seek=2000000 conv=notrunc status=none; echo written
+            "printf there | flock long dd of=long bs=1 seek=2000000 conv=notrunc status=none; echo written
             until [ -e flag ]; do sleep 0.1; done";
         let mut step = pipeline.shell(&["--as-here"], script);
         let mut step = step
@@ -126,15 +148,26 @@ fn the_changed_ranges_of_a_long_file_are_kept_if_it_has_changed_here() {
         step.stdout.as_mut().unwrap().read_exact(&mut [0; 8]).unwrap();
         by_hand(
             &pipeline.path(""),
-            "printf here | dd of=long conv=notrunc status=none; touch flag",
+            "printf here | dd of=long conv=notrunc status=none; echo end >>long; touch flag",
         );
         let ran = step.wait_with_output().unwrap();
         let said = String::from_utf8(ran.stderr).unwrap();
         assert!(!ran.status.success() && said.contains("is kept in"), "{said}");
         content[..4].copy_from_slice(b"here");
+        content.extend(b"end\n");
         assert!(fs::read(pipeline.path("long")).unwrap() == content);
         let apply = said.split('`').find(|part| part.starts_with("sh ")).unwrap();
+        let held = fs::File::open(pipeline.path("long")).unwrap();
+        held.lock().unwrap();
+        assert_eq!(run(Command::new("sh").args(["-c", apply]), b"").status, 1);
+        drop(held);
         by_hand(&pipeline.path(""), apply);
+        let spared = format!(
+            "{}.replaced{}",
+            &apply["sh ".len()..apply.len() - ".sh".len()],
+            pipeline.path("long").display()
+        );
+        assert!(fs::read(spared).unwrap() == content);
         content[2_000_000..][..5].copy_from_slice(b"there");
         assert!(fs::read(pipeline.path("long")).unwrap() == content);
     });

@@ -17,6 +17,7 @@ use essaim_worker::native::Host;
 use essaim_worker::{Held, Input};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
+use tracing::debug;
 
 use super::room::RESERVE_BYTES;
 use super::source::{BlobSource, cached};
@@ -30,6 +31,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(5);
 /// Time in which another host must be reached, and that in which it must send a piece, which may still be on its way to it.
 const REACHED: Duration = Duration::from_secs(1);
 const LENT: Duration = Duration::from_secs(4);
+/// Number of the slow answers after which another host counts as far.
+const GREETINGS: u32 = 12;
 
 /// Views for the chunks of one job with files on demand.
 #[derive(Clone)]
@@ -211,13 +214,19 @@ impl Link for ViewLink {
     fn is_near(&self, host: NodeId, round_trip: Duration) -> bool {
         let net = self.of.source.net.clone();
         let greet = async move {
-            // The first question also makes the connection.
-            for within in [REACHED, round_trip] {
-                questions::ask::<bool>(&net, host, &questions::Question::Hello, within).await?;
+            // The first question makes the connection, and any other may wait behind pieces.
+            for _ in 0..GREETINGS {
+                let began = Instant::now();
+                questions::ask::<bool>(&net, host, &questions::Question::Hello, REACHED).await?;
+                if began.elapsed() <= round_trip {
+                    return Some(());
+                }
             }
-            Some(())
+            None
         };
-        self.wait(greet).flatten().is_some()
+        let is_near = self.wait(greet).flatten().is_some();
+        debug!(peer = host.short(), is_near, "another host has pieces that this one needs");
+        is_near
     }
 
     fn borrow(&self, host: NodeId, name: BlobRef) -> Option<Bytes> {

@@ -151,9 +151,9 @@ impl Plan {
             };
             let Some(draft) = action.draft().filter(is_file) else { continue };
             let place = match action {
-                Action::Patch { kept, ranges, .. } => unsaved.add_patch(
+                Action::Patch { found, kept, ranges, .. } => unsaved.add_patch(
                     path,
-                    *kept,
+                    (*found, *kept),
                     &Extents { len: draft.metadata()?.len(), data: ranges.clone() },
                 )?,
                 _ => unsaved.add_file(path, matches!(action, Action::Append { .. }))?,

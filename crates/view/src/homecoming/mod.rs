@@ -276,7 +276,9 @@ impl Homecoming<'_> {
         for (edit, index) in &layout.edits {
             if let Some(content) = &edit.content {
                 let place = match edit.base {
-                    Base::Version(_, kept) => unsaved.add_patch(&edit.path, kept, content)?,
+                    Base::Version(found, kept) => {
+                        unsaved.add_patch(&edit.path, (found, kept), content)?
+                    }
                     base => unsaved.add_file(&edit.path, base == Base::All)?,
                 };
                 self.create(&place, content, *index)?;
@@ -293,11 +295,10 @@ impl Homecoming<'_> {
             if layout.moved.contains_key(old) {
                 let parking = parking(&mut unsaved, old)?;
                 unsaved.add_line("mv {} {}", &[old, &parking]);
+            } else if found.form == Form::Folder {
+                unsaved.add_line("rmdir {}", &[old]);
             } else {
-                unsaved.add_line(
-                    if found.form == Form::Folder { "rmdir {}" } else { "rm -f {}" },
-                    &[old],
-                );
+                unsaved.add_line("spare {}; rm -f {}", &[old, old]);
             }
         }
         let mut twins = Vec::new();
@@ -323,6 +324,7 @@ impl Homecoming<'_> {
             }
         }
         twins.iter().for_each(|paths| unsaved.add_line("ln -f -- {} {}", paths));
+        unsaved.add_guards(self.changes.locks.iter().map(|(path, _)| &**path));
         unsaved.keep()
     }
 }

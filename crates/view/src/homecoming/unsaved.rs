@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use essaim_os::file::bytes_of_name;
+use essaim_os::file::{Attributes, bytes_of_name};
 use essaim_os::private;
 use tempfile::TempDir;
 
@@ -18,6 +18,22 @@ const FOLDER: &str = "unsaved";
 const TAIL: &str = "appended";
 /// Ending of the name of one that has only the ranges which a chunk has changed.
 const RANGES: &str = "ranges";
+
+/// Beginning of the script. `spare` copies a file that is about to be replaced or removed, and `unlocked` checks that no program has
+/// locked one.
+const BEGINNING: &str = r#"set -e
+spare() {
+    [ -f "$1" ] || return 0
+    mkdir -p "${0%.sh}.replaced${1%/*}"
+    [ -e "${0%.sh}.replaced$1" ] || cp -p -- "$1" "${0%.sh}.replaced$1"
+    printf '%s\n' "the earlier $1 is kept in ${0%.sh}.replaced" >&2
+}
+unlocked() {
+    [ -e "$1" ] && grep -qs ":$(ls -di -- "$1" | awk '{ print $1; exit }') " /proc/locks || return 0
+    printf '%s\n' "a program has locked $1, so nothing is changed" "  hint: end that program first" >&2
+    exit 1
+}
+"#;
 
 /// Returns the path of the script for such a folder.
 pub fn script_of(folder: &Path) -> PathBuf {
@@ -79,20 +95,28 @@ impl Unsaved {
     pub(super) fn add_file(&mut self, path: &Path, is_tail: bool) -> io::Result<PathBuf> {
         let place =
             self.place(path, (is_tail && path.symlink_metadata().is_ok()).then_some(TAIL))?;
-        self.add_line(if is_tail { "cat -- {} >>{}" } else { "cp -- {} {}" }, &[&place, path]);
+        if is_tail {
+            self.add_line("cat -- {} >>{}", &[&place, path]);
+        } else {
+            self.add_line("spare {}; cp -- {} {}", &[path, &place, path]);
+        }
         Ok(place)
     }
 
-    /// Returns the place for the changed ranges of the file at a path, which keeps the others of its first `kept` bytes.
+    /// Returns the place for the changed ranges of the file at a path, which was `found`, and keeps the others of its first `kept` bytes.
     pub(super) fn add_patch(
         &mut self,
         path: &Path,
-        kept: u64,
+        (found, kept): (Attributes, u64),
         content: &Extents,
     ) -> io::Result<PathBuf> {
         let place = self.place(path, Some(RANGES))?;
         let cut = |len: u64| format!("dd if=/dev/null of={{}} bs=1 seek={len} 2>/dev/null");
-        self.add_line(&cut(kept), &[path]);
+        self.add_line("spare {}", &[path]);
+        // The file may have grown here.
+        if kept < found.len {
+            self.add_line(&cut(kept), &[path]);
+        }
         for range in &content.data {
             let first = range.start / BLOCK_BYTES;
             let count = range.end.div_ceil(BLOCK_BYTES).saturating_sub(first);
@@ -102,7 +126,9 @@ impl Unsaved {
                 &[&place, path],
             );
         }
-        self.add_line(&cut(content.len), &[path]);
+        if content.len > content.data.last().map_or(0, |last| last.end).max(kept) {
+            self.add_line(&cut(content.len), &[path]);
+        }
         Ok(place)
     }
 
@@ -124,13 +150,22 @@ impl Unsaved {
         Ok(place)
     }
 
+    /// Lets the script check first that no program has locked any of some files, unless it does nothing.
+    pub(super) fn add_guards<'a>(&mut self, locked: impl Iterator<Item = &'a Path>) {
+        let rest = std::mem::take(&mut self.script);
+        if !rest.is_empty() {
+            locked.for_each(|path| self.add_line("unlocked {}", &[path]));
+        }
+        self.script.extend(rest);
+    }
+
     /// Returns the path of the folder, if there are any changes.
     pub(super) fn keep(mut self) -> io::Result<Option<PathBuf>> {
         if self.script.is_empty() {
             return Ok(None);
         }
         let script = script_of(self.folder()?);
-        fs::write(script, [b"set -e\n", &self.script[..]].concat())?;
+        fs::write(script, [BEGINNING.as_bytes(), &self.script].concat())?;
         Ok(self.folder.map(TempDir::keep))
     }
 }

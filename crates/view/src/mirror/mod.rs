@@ -208,7 +208,11 @@ impl Tree for Mirror {
     }
 
     fn read(&self, source: &Source, at: u64, len: u32) -> io::Result<Vec<u8>> {
-        self.serve(None, |state| state.originals.read(source, at, len))
+        let in_reading = |trouble| match trouble {
+            Trouble::Changed(path) => Trouble::Doubt(Reason::Rewritten(path)),
+            trouble => trouble,
+        };
+        self.serve(None, |state| state.originals.read(source, at, len).map_err(in_reading))
     }
 
     fn prepare(&self, copy: &File, range: Range<u64>) -> io::Result<()> {

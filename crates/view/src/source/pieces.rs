@@ -23,7 +23,7 @@ const SENT_BYTES: u64 = 2 << 20;
 const HELD: usize = 32;
 /// Time after which a further change of a file gives it another time.
 const TICK: Duration = Duration::from_millis(10);
-/// Age from which a file of the user's has been written to its disk in any case.
+/// Age from which the system has written a file to its disk.
 const FLUSHED: Duration = Duration::from_secs(60);
 
 /// Reason why a chunk gets a piece.
@@ -47,16 +47,29 @@ fn is_intact(file: &File, attributes: Attributes) -> bool {
     })
 }
 
-fn read(file: &File, piece: &Piece) -> Result<Bytes, Refusal> {
+fn bytes_of(file: &File, piece: &Piece) -> Option<Bytes> {
     let mut bytes = vec![0; piece.bytes() as usize];
-    let read = file.read_exact_at(&mut bytes, piece.range().start);
-    if !is_intact(file, piece.attributes) {
-        return Err(Refusal::Changed);
-    }
-    read.map(|()| bytes.into()).map_err(|_| Refusal::Unreadable)
+    file.read_exact_at(&mut bytes, piece.range().start).ok().map(|()| bytes.into())
 }
 
 impl Reply<'_> {
+    /// Reads a piece from its open file. That may have grown, as a log does, if it still begins in the same way.
+    fn read(&self, file: &File, piece: &Piece) -> Result<Bytes, Refusal> {
+        let bytes = bytes_of(file, piece);
+        let has_grown = || {
+            let first = Piece { index: 0, ..piece.clone() };
+            let known =
+                self.source.names.of(&first).or_else(|| self.source.memory.names.of(&first));
+            file.metadata().is_ok_and(|about| about.len() > piece.attributes.len)
+                && bytes_of(file, &first).is_some_and(|bytes| known == Some(BlobId::of(&bytes)))
+        };
+        if is_intact(file, piece.attributes) || has_grown() {
+            bytes.ok_or(Refusal::Unreadable)
+        } else {
+            Err(Refusal::Changed)
+        }
+    }
+
     /// Opens the file of a piece. A long one stays open, so that a chunk can read on after it has been replaced.
     fn file_of(&mut self, piece: &Piece) -> Result<Arc<File>, Refusal> {
         let Piece { path, attributes, .. } = piece;
@@ -98,14 +111,15 @@ impl Reply<'_> {
     fn hash(&mut self, piece: &Piece, file: &File) -> Result<(BlobId, Bytes), Refusal> {
         let age = SystemTime::from(piece.attributes.changed).elapsed();
         std::thread::sleep(age.as_ref().map_or(Duration::ZERO, |age| TICK.saturating_sub(*age)));
-        // A program can change the user's data through a mapping. That changes a time only after the pages have been written.
-        let is_flushed =
-            || !piece.is_whole() && age.is_ok_and(|age| age >= FLUSHED) && sync_open(file).is_ok();
-        let is_lasting = is_settled(piece.attributes, SystemTime::now())
+        // A write through a mapping changes a time only if its page has been written to the disk since the last one.
+        let is_flushed = age.is_ok_and(|age| age >= FLUSHED);
+        let is_worth_it = self.is_common(&piece.path) || is_flushed && !piece.is_whole();
+        let is_lasting = is_worth_it
+            && is_settled(piece.attributes, SystemTime::now())
             && !self.run.scope.is_served(&piece.path)
             && has_reliable_times(file)
-            && (self.is_common(&piece.path) || is_flushed());
-        let bytes = read(file, piece)?;
+            && (is_flushed && self.is_common(&piece.path) || sync_open(file).is_ok());
+        let bytes = self.read(file, piece)?;
         let name = BlobId::of(&bytes);
         if is_lasting { &self.source.memory.names } else { &self.source.names }.add(piece, name);
         Ok((name, bytes))
@@ -176,7 +190,7 @@ impl Reply<'_> {
                 let is_long = piece.bytes() > SHORT_BYTES && shunned.len() < SHUNNED;
                 match is_long.then(|| self.source.memory.holder(*name, asker, shunned)).flatten() {
                     Some(host) => Ok(Content::At(host)),
-                    None => read(&file, piece).map(Content::Bytes),
+                    None => self.read(&file, piece).map(Content::Bytes),
                 }
             };
             match content() {

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fs::{self, File};
+use std::io::Write;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -214,15 +215,20 @@ fn of_a_long_file_only_the_pieces_travel_that_are_read() {
 }
 
 #[test]
-fn no_chunk_reads_parts_of_two_versions() {
+fn no_chunk_reads_parts_of_two_versions_unless_the_file_has_only_grown() {
     let author = Author::new();
     let path = author.path("work/src/long");
-    fs::write(&path, noise(0, 4 * PIECE)).unwrap();
+    fs::write(&path, noise(0, 5 * PIECE)).unwrap();
     let window = step(&author, &Arc::default(), &["tool"]);
     let attributes = window.entry(&path).unwrap().unwrap().attributes;
     window.read(&path, attributes, 0, 1).unwrap();
-    fs::write(&path, noise(1, 4 * PIECE)).unwrap();
-    let later = window.read(&path, attributes, 3 * u64::from(PIECE_BYTES), 1);
+    File::options().append(true).open(&path).unwrap().write_all(b"a further line").unwrap();
+    assert_eq!(
+        window.read(&path, attributes, 2 * u64::from(PIECE_BYTES), 9).unwrap(),
+        noise(0, 3 * PIECE)[2 * PIECE..][..9]
+    );
+    fs::write(&path, noise(1, 6 * PIECE)).unwrap();
+    let later = window.read(&path, attributes, 4 * u64::from(PIECE_BYTES), 1);
     assert_eq!(later, Err(Fault::Refused(path, Refusal::Changed)));
 }
 
