@@ -17,11 +17,11 @@ use crate::stock::Claim;
 use crate::wire::{Content, Fact, Facts, Offer, PIECES, Piece, Question, Refusal, SHUNNED};
 
 /// Number of the questions for pieces that overlap. With more, a piece that the chunk waits for would queue behind them.
-const RUNNERS: usize = 4;
+const RUNNERS: usize = 3;
 /// Length from which such a question takes no further piece, in bytes.
 const BATCH_BYTES: u64 = 512 << 10;
-/// Number of the pieces whose names are asked for at once.
-const NAMED: usize = 8;
+/// The same for a question for names.
+const NAMED_BYTES: u64 = 8 << 20;
 /// Length from which a piece of the user's data is worth a file in the cache, in bytes.
 const KEPT_BYTES: u64 = 64 << 10;
 /// Time by which a host beside this one may answer later than the author.
@@ -88,9 +88,10 @@ impl Supply {
         self.view.stock.has(id)
     }
 
-    /// Takes the offers in an answer, and begins to get their pieces before all earlier ones.
+    /// Takes the offers in an answer, and begins to get their pieces: the named ones before all earlier ones, and the others last.
     pub(crate) fn accept(self: &Arc<Supply>, offers: Vec<Offer>) {
         let mut wanted = Vec::new();
+        let mut later = Vec::new();
         let mut arrived = Vec::new();
         for Offer { piece, content, may_stay, .. } in offers {
             let id = match content {
@@ -106,12 +107,13 @@ impl Supply {
                     id
                 }
                 _ => {
-                    wanted.push(piece);
+                    later.push(piece);
                     continue;
                 }
             };
             locked(&self.state).names.insert(piece, (id, may_stay));
         }
+        locked(&self.state).queue.extend(later);
         self.want(wanted);
         if !arrived.is_empty() {
             let supply = Arc::clone(self);
@@ -124,10 +126,8 @@ impl Supply {
     pub(crate) fn want(self: &Arc<Supply>, pieces: Vec<Piece>) {
         let state = &mut *locked(&self.state);
         if state.has_ended {
-            return;
+            return state.queue.clear();
         }
-        let batches = pieces.iter().map(Piece::bytes).sum::<u64>().div_ceil(BATCH_BYTES) as usize;
-        let batches = batches.max(pieces.len().div_ceil(PIECES));
         let is_earlier = |other: &&Piece| {
             pieces
                 .first()
@@ -135,7 +135,9 @@ impl Supply {
         };
         let earlier = state.queue.iter().take_while(is_earlier).count();
         pieces.into_iter().rev().for_each(|piece| state.queue.insert(earlier, piece));
-        for _ in 0..batches.min(RUNNERS - state.runners) {
+        let first = state.queue.iter().take(RUNNERS * PIECES);
+        let batches = first.map(Piece::bytes).sum::<u64>().div_ceil(BATCH_BYTES) as usize;
+        for _ in 0..batches.max(state.queue.len().div_ceil(PIECES)).min(RUNNERS - state.runners) {
             let supply = Arc::clone(self);
             // Without the thread, the chunk asks for each piece itself.
             let runner =
@@ -221,11 +223,10 @@ impl Supply {
         };
         let mut batch = Vec::new();
         let mut bytes = 0;
-        while if is_named {
-            bytes < BATCH_BYTES && batch.len() < PIECES
-        } else {
-            batch.len() < NAMED
-        } && let Some(piece) = queue.pop_front_if(|next| names.contains_key(next) == is_named)
+        let most = if is_named { BATCH_BYTES } else { NAMED_BYTES };
+        while bytes < most
+            && batch.len() < PIECES
+            && let Some(piece) = queue.pop_front_if(|next| names.contains_key(next) == is_named)
         {
             bytes += piece.bytes();
             batch.push(piece);

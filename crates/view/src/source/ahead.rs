@@ -15,7 +15,7 @@ use super::reply::Reply;
 use crate::locked;
 use crate::places::{LINKS, is_plain};
 use crate::survey::{commands_of, paths_in};
-use crate::wire::{ENTRIES, FACTS, Fact, Kept, Piece, RawPath, Refusal, Use};
+use crate::wire::{Content, ENTRIES, FACTS, Fact, Kept, Offer, Piece, RawPath, Refusal, Use};
 
 /// Maximum number of the entries of a folder whose listing is sent because earlier chunks have needed it.
 pub(super) const LISTED: usize = 4_096;
@@ -71,6 +71,15 @@ impl Reply<'_> {
             self.room -= bytes;
         }
         true
+    }
+
+    /// Adds a piece that the host may ask for when it has nothing else to do, unless the chunk has it.
+    pub(super) fn offer_unnamed(&mut self, piece: Piece, motive: Motive) {
+        if self.takes(&piece.path, Use::Read(piece.index)) {
+            let is_guess = motive == Motive::Guessed;
+            self.facts
+                .push(Fact::Piece(Offer { is_guess, ..Offer::plain(piece, Content::Unnamed) }));
+        }
     }
 
     /// Returns the attributes of a file that the run may read.

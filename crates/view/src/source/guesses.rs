@@ -9,18 +9,26 @@ use essaim_os::file::Attributes;
 
 use super::pieces::{Motive, SHORT_BYTES};
 use super::reply::Reply;
+use super::visit::Visit;
 use crate::wire::{Piece, Use};
 
 /// Number of the entries of a folder with software up to which its listing comes in any case.
 const SMALL_FOLDER: usize = 64;
-/// Room for which one further entry comes, in bytes.
+/// Maximum number of the entries of a package of software that come at once.
+const PACKAGE: usize = 2_048;
+/// Room for which one further entry of a package comes, and one of the user's folders, in bytes.
+const PACKAGE_ENTRY_BYTES: u64 = 512;
 const ENTRY_BYTES: u64 = 3 << 10;
+/// Number of the entries that a folder is expected to have before it is scanned.
+const UNSCANNED: usize = 24;
 /// Maximum number of the entries of a folder among which files are chosen.
 const SCANNED: usize = 1 << 14;
 /// Length up to which a file comes with the listing of its folder, whatever its kind, in bytes.
 const TINY_BYTES: u64 = 4 << 10;
 /// Names of the folders in a package that its users do not need.
 const UNUSED: [&str; 4] = ["test", "tests", "doc", "help"];
+/// Name of the file that makes a folder a package of Python.
+const PACKAGE_MARK: &str = "__init__.py";
 /// Name of the folder that has the compiled modules of the one above it.
 const COMPILED: &str = "__pycache__";
 
@@ -45,6 +53,13 @@ fn kind(file: &Path, is_software: bool) -> Option<OsString> {
     }
 }
 
+impl Visit {
+    /// True if a file is of a kind that the chunk has asked for.
+    fn is_alike(&self, file: &Path, is_software: bool) -> bool {
+        kind(file, is_software).is_some_and(|kind| self.kinds.contains(&kind))
+    }
+}
+
 impl Reply<'_> {
     /// Returns a folder with all that are below it, if they have at most `most` entries. Otherwise, returns the folder alone.
     fn neighbourhood(&mut self, top: &Path, most: usize) -> Vec<Scanned> {
@@ -62,7 +77,8 @@ impl Reply<'_> {
                 scanned.entries += 1;
                 if entry.file_type().is_ok_and(|form| form.is_file()) {
                     scanned.files.push(name);
-                } else if !name.as_encoded_bytes().starts_with(b".")
+                } else if entry.file_type().is_ok_and(|form| form.is_dir())
+                    && !name.as_encoded_bytes().starts_with(b".")
                     && !UNUSED.iter().any(|unused| name == *unused)
                 {
                     // The compiled modules are scanned first.
@@ -71,8 +87,9 @@ impl Reply<'_> {
             }
             count += scanned.entries;
             all.push(scanned);
-            if count > most {
-                all.retain(|one| one.path == top || one.path == top.join(COMPILED));
+            let compiled = top.join(COMPILED);
+            if count + UNSCANNED * left.len() > most && left.last() != Some(&compiled) {
+                all.retain(|one| one.path == top || one.path == compiled);
                 break;
             }
         }
@@ -118,13 +135,39 @@ impl Reply<'_> {
         if how != Use::List && is_second {
             self.guess_around(folder, path, how);
         }
+        self.add_backlog();
+    }
+
+    /// Spends the room that is left on the packages that the chunk has entered before. The host gets these files when it has
+    /// nothing else to do.
+    fn add_backlog(&mut self) {
+        let Some(visit) = &mut self.visit else { return };
+        let backlog = std::mem::take(&mut visit.backlog);
+        let (alike, mut left): (Vec<_>, Vec<_>) =
+            backlog.into_iter().partition(|file| visit.is_alike(file, true));
+        let mut alike = alike.into_iter();
+        while let Some(file) = alike.next_back() {
+            let is_lacking =
+                self.visit.as_ref().is_some_and(|visit| !visit.has(&file, Use::Read(0)));
+            let Some(found) = is_lacking.then(|| self.readable(&file)).flatten() else { continue };
+            if found.len > self.room {
+                left.extend(alike.chain([file]));
+                break;
+            }
+            self.room -= found.len;
+            Piece::all(&file, found).for_each(|piece| self.offer_unnamed(piece, Motive::Guessed));
+        }
+        self.visit.iter_mut().for_each(|visit| visit.backlog = std::mem::take(&mut left));
     }
 
     /// Adds the listings of a folder and of those below it, and the files in them that are like those that the chunk has read. It
     /// has `asked` for a use of a path there.
     pub(super) fn guess_around(&mut self, folder: &Path, asked: &Path, how: Use) {
         let is_software = self.is_steady(folder);
-        let most = (self.room / ENTRY_BYTES) as usize + if is_software { SMALL_FOLDER } else { 0 };
+        let most = match is_software {
+            true => PACKAGE.min(SMALL_FOLDER + (self.room / PACKAGE_ENTRY_BYTES) as usize),
+            false => (self.room / ENTRY_BYTES) as usize,
+        };
         let top = match folder.parent() {
             Some(package) if folder.ends_with(COMPILED) => package,
             _ => folder,
@@ -132,22 +175,27 @@ impl Reply<'_> {
         let mut files: Vec<PathBuf> = Vec::new();
         let scanned = self.neighbourhood(top, most);
         let is_small = scanned.iter().map(|one| one.entries).sum::<usize>() <= SMALL_FOLDER;
+        // Python loads much of a package, and little of the others in its folder.
+        let is_package = is_software
+            && scanned.first().is_some_and(|top| top.files.iter().any(|name| name == PACKAGE_MARK));
         for Scanned { path, files: names, entries } in scanned {
             let takes_tiny =
                 if is_software { is_small } else { how == Use::List && path == folder };
+            let is_new = self.visit.as_ref().is_some_and(|visit| !visit.has(&path, Use::List));
             if entries <= most {
                 self.offer_listing(&path, most);
             }
-            let Some(visit) = &self.visit else { return };
-            let is_alike = |file: &PathBuf| {
-                kind(file, is_software).is_some_and(|kind| visit.kinds.contains(&kind))
-            };
+            let Some(visit) = &mut self.visit else { return };
+            if is_package && is_new && visit.backlog.len() < SCANNED {
+                visit.backlog.extend(names.iter().map(|name| path.join(name)));
+            }
             let is_tiny = |file: &PathBuf| {
                 takes_tiny && Attributes::at(file).is_some_and(|found| found.len <= TINY_BYTES)
             };
             let all = names.iter().map(|name| path.join(name));
             files.extend(all.filter(|file| {
-                !visit.has(file, Use::Read(0)) && (is_alike(file) || is_tiny(file))
+                !visit.has(file, Use::Read(0))
+                    && (visit.is_alike(file, is_software) || is_tiny(file))
             }));
         }
         // Each file saves one round trip, so the short ones are worth most. Data is read in the order of its names.

@@ -171,11 +171,6 @@ impl Reply<'_> {
         Ok(())
     }
 
-    /// Adds a piece that the host may ask for when it has nothing else to do.
-    pub(super) fn add_unnamed(&mut self, piece: Piece) {
-        self.facts.push(Fact::Piece(Offer::plain(piece, Content::Unnamed)));
-    }
-
     /// Adds the bytes of some pieces for a host, or another host that has them.
     pub(super) fn fetch(
         &mut self,

@@ -87,11 +87,7 @@ impl Reply<'_> {
             });
             left.extend(found.into_iter().map(|file| (file, inherited.clone())));
         }
-        for piece in rest {
-            if self.takes(&piece.path, Use::Read(piece.index)) {
-                self.add_unnamed(piece);
-            }
-        }
+        rest.into_iter().for_each(|piece| self.offer_unnamed(piece, Motive::Expected));
     }
 
     /// Adds the entries that the loader needs in order to find a library, at first in some folders. Returns its path.

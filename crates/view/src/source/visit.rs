@@ -25,6 +25,8 @@ pub(super) struct Visit {
     pub(super) named: HashSet<PathBuf>,
     /// Kinds of the files that it has asked for.
     pub(super) kinds: HashSet<OsString>,
+    /// Files of the packages that it has entered, for which there was no room, the latest package last.
+    pub(super) backlog: Vec<PathBuf>,
     /// First name that it has asked for in each of the user's folders.
     pub(super) first_names: HashMap<PathBuf, OsString>,
     /// True if it has asked for anything.
@@ -40,6 +42,7 @@ impl Visit {
             hasher: RandomState::new(),
             named: HashSet::new(),
             kinds: HashSet::new(),
+            backlog: Vec::new(),
             first_names: HashMap::new(),
             has_asked: false,
         }

@@ -48,7 +48,9 @@ impl Reading {
     pub(super) fn room(&self, view: &View) -> u32 {
         let credit = (CREDIT_BYTES + self.earned_bytes).saturating_sub(self.guessed_bytes);
         let worth = locked(&view.round_trip).map(|time| (time.as_secs_f64() * WORTH) as u64);
-        credit.min(worth.unwrap_or(u64::MAX)).min(ROOM_BYTES.into()) as u32
+        // One bad guess leaves something for the next question.
+        let share = credit.min(CREDIT_BYTES.max(credit / 2));
+        share.min(worth.unwrap_or(u64::MAX)).min(ROOM_BYTES.into()) as u32
     }
 
     pub(super) fn on_offers(&mut self, offers: &[Offer], supply: &Supply) {
@@ -120,7 +122,7 @@ impl Window {
         if reading.read.insert(piece.clone()) {
             if reading.opened.insert(path.clone()) {
                 // Software shrinks to less than half on its way.
-                reading.earned_bytes += attributes.len / 4 * if is_steady { 3 } else { 1 };
+                reading.earned_bytes += attributes.len / 4 * if is_steady { 6 } else { 1 };
             }
             reading.on_read(path, *index);
             self.get_ahead(reading.ahead_of(&piece));
