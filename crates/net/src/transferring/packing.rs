@@ -1,6 +1,6 @@
 //! Compression of the pieces of blobs, with Zstandard.
 //!
-//! A node compresses for at most a tenth of its time, or a third for the files of a view. That is enough for all bytes on a slow line,
+//! A node compresses for at most a tenth of its time. That is enough for all bytes on a slow line,
 //! and for few on a fast one, where compression would only take a core from the chunks.
 
 use std::io;
@@ -16,8 +16,6 @@ use crate::tuning::TRANSFERS;
 const LEVEL: i32 = 1;
 /// Part of the time in which a node may compress, as a divisor.
 const PART: u32 = 10;
-/// The same for answers that a running chunk waits for. It suffices for 100 Mbit/s.
-const URGENT_PART: u32 = 3;
 /// Size below which a piece is not compressed, in bytes. It fits in one packet anyway.
 const LEAST: usize = 1_024;
 /// Number of bytes in the middle of a long piece that must become shorter before all are compressed.
@@ -39,15 +37,6 @@ impl Packer {
     /// Returns the compressed piece, if there is time for it and it becomes shorter. Blocks the
     /// thread.
     pub fn pack(&self, piece: &[u8]) -> Option<Bytes> {
-        self.pack_in(piece, PART)
-    }
-
-    /// Works as [`Packer::pack`] does, for an answer that a running chunk waits for.
-    pub fn pack_urgent(&self, answer: &[u8]) -> Option<Bytes> {
-        self.pack_in(answer, URGENT_PART)
-    }
-
-    fn pack_in(&self, piece: &[u8], part: u32) -> Option<Bytes> {
         let began = Instant::now();
         if piece.len() < LEAST || !self.has_time() {
             return None;
@@ -60,7 +49,7 @@ impl Packer {
         let packed =
             sample.is_none_or(|sample| shortened(sample).is_some()).then(|| shortened(piece));
         let mut used_until = self.used_until.locked();
-        *used_until = (*used_until).max(Some(began)).map(|at| at + began.elapsed() * part);
+        *used_until = (*used_until).max(Some(began)).map(|at| at + began.elapsed() * PART);
         packed.flatten().map(Bytes::from)
     }
 }

@@ -73,7 +73,7 @@ impl Questions {
             let packer = packer.clone();
             let framed = spawn_blocking(move || {
                 let answer = answerer(peer, &question);
-                let packed = packer.pack_urgent(&answer);
+                let packed = packer.pack(&answer);
                 let sent = packed.as_deref().unwrap_or(&answer);
                 [&(answer.len() as u32).to_be_bytes()[..], &(sent.len() as u32).to_be_bytes(), sent]
                     .concat()
