@@ -235,9 +235,10 @@ impl Supply {
     }
 
     fn ask_names(self: &Arc<Supply>, pieces: Vec<Piece>) {
-        let Facts(facts) = self.link.ask(Question::Name(pieces), 0).unwrap_or_default();
+        let Facts(facts) = self.link.ask(Question::Name(pieces.clone()), 0).unwrap_or_default();
         let mut offers = offers_among(facts);
         offers.retain(|offer| matches!(offer.content, Content::Named(_) | Content::Bytes(_)));
+        offers.retain(|offer| pieces.contains(&offer.piece));
         self.accept(offers);
     }
 

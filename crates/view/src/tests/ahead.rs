@@ -156,14 +156,16 @@ fn a_name_that_a_folder_lacks_takes_no_round_trip_after_the_first() {
     for most in [2, 0] {
         let window = step(&author, &host, &["tool"]);
         for folder in [author.path("work/src"), "/tmp".into()] {
-            assert_eq!(cat(&window, &folder.join(format!("essaim-absent-{most}"))), None);
+            let names = (0..50).map(|number| format!("essaim-absent-{most}-{number}"));
+            names.for_each(|name| assert_eq!(cat(&window, &folder.join(name)), None));
         }
         window.close();
-        assert!(asked(&host).len() <= most, "{:?}", asked(&host));
+        // A name may have the short hash of another one in `/tmp`.
+        assert!(asked(&host).len() <= most + 10, "{:?}", asked(&host));
     }
-    fs::write(author.path("work/src/essaim-absent-0"), "now").unwrap();
+    fs::write(author.path("work/src/essaim-absent-0-0"), "now").unwrap();
     assert_eq!(
-        cat(&step(&author, &host, &["tool"]), &author.path("work/src/essaim-absent-0")).unwrap(),
+        cat(&step(&author, &host, &["tool"]), &author.path("work/src/essaim-absent-0-0")).unwrap(),
         b"now"
     );
 }
@@ -186,7 +188,8 @@ fn a_program_comes_with_its_libraries_unless_the_host_has_them() {
         for file in [&program, Path::new(libc)] {
             assert!(cat(&window, file) == fs::read(file).ok());
         }
-        assert_eq!(asked(&host), [""; 0]);
+        // The further pieces of a long library may still be on their way.
+        assert!(asked(&host).iter().all(|one| one.starts_with("read") && !one.contains("piece 0")));
         assert_eq!(bytes(&host) < 100_000, is_installed, "{}", bytes(&host));
     }
 }

@@ -23,7 +23,7 @@ const CREDIT_BYTES: u64 = 1 << 20;
 /// Length of the guesses that are worth saving one round trip, in bytes per second of that.
 const WORTH: f64 = 200e6;
 /// Number of the round trips that a program is expected to need for a long file of software.
-const MISSES: f64 = 40.0;
+const MISSES: u64 = 40;
 
 #[derive(Default)]
 pub(super) struct Reading {
@@ -43,14 +43,19 @@ pub(super) struct Reading {
     pub(super) has_read_unnoted: bool,
 }
 
+/// Returns the length of the guesses that are worth saving one round trip to an author, in bytes.
+fn worth(view: &View) -> u64 {
+    let worth = locked(&view.round_trip).map(|time| (time.as_secs_f64() * WORTH) as u64);
+    worth.unwrap_or(u64::MAX).min(ROOM_BYTES.into())
+}
+
 impl Reading {
     /// Returns the [room](crate::wire::Inquiry::room) for a question.
     pub(super) fn room(&self, view: &View) -> u32 {
         let credit = (CREDIT_BYTES + self.earned_bytes).saturating_sub(self.guessed_bytes);
-        let worth = locked(&view.round_trip).map(|time| (time.as_secs_f64() * WORTH) as u64);
         // One bad guess leaves something for the next question.
         let share = credit.min(CREDIT_BYTES.max(credit / 2));
-        share.min(worth.unwrap_or(u64::MAX)).min(ROOM_BYTES.into()) as u32
+        share.min(worth(view)) as u32
     }
 
     pub(super) fn on_offers(&mut self, offers: &[Offer], supply: &Supply) {
@@ -89,8 +94,7 @@ impl Reading {
     /// Notes that the chunk waits for a piece of software. A program jumps about in such a file, so after the second time, returns
     /// its other pieces, unless the author is near enough to be asked for each.
     fn after_miss(&mut self, piece: &Piece, view: &View) -> Vec<Piece> {
-        let round_trip = locked(&view.round_trip).unwrap_or_default();
-        let is_worth_it = piece.attributes.len as f64 <= round_trip.as_secs_f64() * WORTH * MISSES;
+        let is_worth_it = piece.attributes.len <= MISSES * worth(view);
         if piece.index == 0 || !is_worth_it || self.missed.insert(piece.path.clone()) {
             return Vec::new();
         }
