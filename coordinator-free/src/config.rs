@@ -69,6 +69,8 @@ pub struct Resume {
     /// at first then, as others may hold any chunk, and adopts the chunks that nobody turns out to
     /// hold.
     pub again: bool,
+    /// Members that the job had when the author left. Used by the author's member only.
+    pub members: Vec<NodeId>,
     /// Number of times that the author has restarted the job without its earlier outputs (term).
     /// Used by the author's member only.
     pub term: u64,

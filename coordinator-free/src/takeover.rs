@@ -127,7 +127,10 @@ impl Takeover {
         let elsewhere = intervals::union(&elsewhere);
         let here = held_by_the_living(ctx, chunks);
         let held = intervals::union([ctx.ledger.sealed(), &here, &elsewhere, given]);
-        let orphans = ChunkSet::from(0..ctx.config.chunks).difference(&held);
+        let orphans = match is_report_missing(ctx) {
+            true => ChunkSet::new(),
+            false => ChunkSet::from(0..ctx.config.chunks).difference(&held),
+        };
         let since = settled_since(ctx);
         // Only the last search before that time matters, and all later ones.
         while self.orphans.get(1).is_some_and(|(at, _)| *at <= since) {
@@ -277,6 +280,12 @@ fn heirs<'a>(ctx: &'a Context, from: &'a NodeId) -> impl Iterator<Item = &'a Nod
         peer.runs_chunks() && connected && stays && node != from
     };
     ctx.peers.iter().filter(move |(node, peer)| may(node, peer)).map(|(node, _)| node)
+}
+
+/// True if no chunk may run twice, and a living member has not reported yet. That member may hold any chunk.
+fn is_report_missing(ctx: &Context) -> bool {
+    let is_missing = |(node, peer): (&NodeId, &Peer)| peer.alive() && ctx.record_of(node).is_none();
+    ctx.config.tuning.duplicators == 0 && ctx.peers.iter().any(is_missing)
 }
 
 /// Returns the cut-off time: a chunk without a holder since then counts as abandoned. Since then

@@ -145,6 +145,9 @@ impl World {
         let known = self.nodes[1..].iter().take_while(|_| number == 0 && self.history > 0);
         let credible = known.map(|peer| (peer.id, self.history)).collect();
         let strangers = if number == 0 { self.sealed_by_strangers() } else { Vec::new() };
+        let is_back = number == 0 && self.nodes[0].starts > 0 && self.nodes[0].disk;
+        let former = self.nodes[1..].iter().filter(|peer| is_back && peer.starts > 0);
+        let members = former.map(|peer| peer.id).collect();
         let node = &mut self.nodes[number];
         match node.nature {
             Nature::Grabber | Nature::Spammer(_) | Nature::Schemer(_) => {
@@ -180,7 +183,7 @@ impl World {
         seed[..8].copy_from_slice(&self.seed.to_le_bytes());
         seed[8..16].copy_from_slice(&(number as u64).to_le_bytes());
         seed[16..24].copy_from_slice(&node.starts.to_le_bytes());
-        let mut resume = Resume { again: node.starts > 1, ..Resume::default() };
+        let mut resume = Resume { again: node.starts > 1, members, ..Resume::default() };
         if node.disk {
             resume.results = node.kept.iter().map(|(chunk, leaf)| (*chunk, leaf.clone())).collect();
         }

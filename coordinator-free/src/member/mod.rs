@@ -159,6 +159,7 @@ impl Member {
                 self.chunks.adopt(&open, false);
             }
             self.ctx.ledger.seal(&sealed);
+            self.call_former_members();
         } else {
             let author_node = self.ctx.config.author_node;
             self.ctx.learn(author_node);

@@ -137,6 +137,20 @@ impl Member {
         }
     }
 
+    /// Tells the former members of a job without copies that the author is back. Each of them counts as alive until the
+    /// failure detector gives it up, and no chunk is an orphan before its report.
+    pub(super) fn call_former_members(&mut self) {
+        let members = std::mem::take(&mut self.ctx.config.resume.members);
+        if self.ctx.config.tuning.duplicators > 0 {
+            return;
+        }
+        for node in members {
+            if self.ctx.learn(node) {
+                self.send_heartbeat(node);
+            }
+        }
+    }
+
     fn group_of(&self, node: &NodeId) -> u64 {
         self.ctx.record_of(node).map_or(FIRST_GROUP, |record| record.group)
     }
@@ -200,6 +214,12 @@ impl Member {
         }
         self.follow_mode();
         heartbeat.seals.iter().try_for_each(|seal| self.on_seal(seal))?;
-        self.on_record(from, &heartbeat.record)
+        self.on_record(from, &heartbeat.record)?;
+        let names_nobody = heartbeat.is_dispatching && heartbeat.fellows == mode::checksum([]);
+        if names_nobody && self.ctx.config.tuning.duplicators == 0 {
+            // The author calls its former members. Its node may have connected first, and dropped what this member sent then.
+            self.on_up(from);
+        }
+        Ok(())
     }
 }

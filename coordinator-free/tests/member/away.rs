@@ -27,6 +27,10 @@ struct Swarm {
     mail: VecDeque<(NodeId, NodeId, Message)>,
     author: u8,
     rests: bool,
+    /// Value of [`Tuning::duplicators`] for the nodes that join.
+    duplicators: u8,
+    /// Node whose messages are held up, and the time at which they arrive.
+    late: Option<(NodeId, Duration)>,
     waiting: Vec<(NodeId, ChunkIndex)>,
     /// Number of times that each chunk has run.
     runs: BTreeMap<ChunkIndex, u32>,
@@ -45,6 +49,8 @@ impl Swarm {
             mail: VecDeque::new(),
             author: 0,
             rests: false,
+            duplicators: Tuning::default().duplicators,
+            late: None,
             waiting: Vec::new(),
             runs: BTreeMap::new(),
             ran: BTreeSet::new(),
@@ -54,7 +60,17 @@ impl Swarm {
         }
     }
 
+    /// Opens the job at a node, and connects the node to all others.
     fn join(&mut self, number: u8, resume: Resume) {
+        self.open(number, resume);
+        let me = node(number);
+        for other in self.members.keys().copied().filter(|other| *other != me).collect::<Vec<_>>() {
+            self.give(other, Input::Up(me));
+            self.give(me, Input::Up(other));
+        }
+    }
+
+    fn open(&mut self, number: u8, resume: Resume) {
         let config = Config {
             job: JOB,
             chunks: CHUNKS,
@@ -70,7 +86,7 @@ impl Swarm {
             threads: u16::from(number != self.author),
             will_run: false,
             seed: [number; 32],
-            incarnation: 1_000,
+            incarnation: 1_000 + self.now.as_millis() as u64,
             retries: 1,
             bears: 0,
             resume,
@@ -80,15 +96,11 @@ impl Swarm {
             tuning: Tuning {
                 author_silence: Duration::from_secs(3_600),
                 flush: 10 * STEP,
+                duplicators: self.duplicators,
                 ..Tuning::default()
             },
         };
-        let me = node(number);
-        self.members.insert(me, Member::new(config, self.now));
-        for other in self.members.keys().copied().filter(|other| *other != me).collect::<Vec<_>>() {
-            self.give(other, Input::Up(me));
-            self.give(me, Input::Up(other));
-        }
+        self.members.insert(node(number), Member::new(config, self.now));
     }
 
     /// Kills the process of a node.
@@ -163,6 +175,10 @@ impl Swarm {
                 }
             }
             for (from, to, message) in std::mem::take(&mut self.mail) {
+                if self.late.is_some_and(|(node, until)| from == node && self.now < until) {
+                    self.mail.push_back((from, to, message));
+                    continue;
+                }
                 self.look_at_receipts(&message);
                 self.give(to, Input::Message { from, message });
             }
@@ -302,4 +318,46 @@ fn an_author_that_begins_with_sealed_chunks_has_only_the_others_run() {
         assert_eq!(swarm.sealed.len(), left as usize);
         assert!(swarm.runs.keys().all(|chunk| !sealed.contains(*chunk)), "{:?}", swarm.runs);
     }
+}
+
+/// Returns a swarm without copies, whose workers 1 and 2 have run all chunks in the author's absence. The author's node has
+/// connected to them before it has opened the job again, so it has dropped what they sent at that moment.
+fn reopened_after_connecting() -> Swarm {
+    let mut swarm = Swarm { duplicators: 0, rests: true, ..Swarm::new() };
+    (0..=2).for_each(|number| swarm.join(number, Resume::default()));
+    swarm.until("the workers know each other", |swarm| swarm.now >= Duration::from_secs(4));
+    swarm.die(0);
+    swarm.rests = false;
+    swarm.until("all chunks have run", |swarm| swarm.runs.len() == CHUNKS as usize);
+    let members = vec![node(1), node(2)];
+    members.iter().for_each(|member| swarm.give(*member, Input::Up(node(0))));
+    let dropped_at = swarm.now + 2 * STEP;
+    swarm.until("their messages are dropped", |swarm| swarm.now >= dropped_at);
+    swarm.open(0, Resume { again: true, members: members.clone(), ..Resume::default() });
+    members.iter().for_each(|member| swarm.give(node(0), Input::Up(*member)));
+    swarm
+}
+
+#[test]
+fn a_returning_author_gives_no_chunk_away_before_all_its_former_members_have_reported() {
+    let mut swarm = reopened_after_connecting();
+    swarm.late = Some((node(1), swarm.now + Duration::from_millis(1_900)));
+    swarm.until("the job is done", Swarm::everything_has_ended_well);
+    assert!(swarm.runs.values().all(|runs| *runs == 1), "{:?}", swarm.runs);
+}
+
+#[test]
+fn a_returning_author_gets_the_results_at_once_over_earlier_connections() {
+    let mut swarm = reopened_after_connecting();
+    let opened_at = swarm.now;
+    swarm.until("the job is done", Swarm::everything_has_ended_well);
+    assert!(swarm.now - opened_at <= 10 * STEP, "it took {:?}", swarm.now - opened_at);
+}
+
+#[test]
+fn a_returning_author_does_not_wait_for_ever_for_a_former_member() {
+    let mut swarm = reopened_after_connecting();
+    swarm.members.remove(&node(1));
+    swarm.until("the job is done", Swarm::everything_has_ended_well);
+    assert_eq!(swarm.sealed.len(), CHUNKS as usize);
 }

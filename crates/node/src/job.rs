@@ -315,6 +315,7 @@ impl AuthorSide {
         let is_wrong = |fatal: &FatalFailure| fatal.note.kind == FailureKind::Disagreement;
         Resume {
             again: self.again,
+            members: self.keepers.iter().copied().collect(),
             term: self.term,
             sealed: sealed.iter().map(ChunkIndex).collect(),
             strangers: self.sealed_by_strangers(me),

@@ -9,7 +9,7 @@ use essaim_jobs::{
     AuthorId, Keypair, Limits, Manifest, ManifestError, Mount, Signed, bounds, encode,
 };
 use essaim_net as net;
-use essaim_store::{CacheKey, Draft, Inputs, JobRow, SavedJob, StoreError};
+use essaim_store::{CacheKey, Draft, Inputs, JobRow, SavedJob, StoreError, read_keepers};
 use essaim_view::homecoming::{Rejection, complete_interrupted, kept};
 use essaim_view::survey::are_alike;
 use essaim_worker::{DataFile, Input, Stretch};
@@ -186,7 +186,7 @@ impl Node {
             handed: None,
             lacking: Vec::new(),
             handing: None,
-            keepers: Default::default(),
+            keepers: read_keepers(self.home.dir(), id).into_iter().map(|(node, _)| node).collect(),
             grace: Default::default(),
             collecting: Default::default(),
             observations: Default::default(),
