@@ -25,9 +25,9 @@ pub enum Origin {
     Worker,
     /// The job's program is the executable or the script.
     Job,
-    /// The command is a file in the job's environment, which is a list of archives (layers). One
-    /// process serves many chunks: it reads each input and writes each output behind its length, in
-    /// eight bytes (little-endian).
+    /// The command is an interpreter. One process serves many chunks: it reads each input and writes each output behind
+    /// its length, in eight bytes (little-endian). If it runs as here, the chunk's variables precede each input in the same
+    /// form, each as `NAME=VALUE` before a zero byte. Otherwise it is a file in a list of archives (layers).
     Environment,
 }
 
@@ -94,6 +94,12 @@ impl Native {
             step: None,
             as_here: None,
         }
+    }
+
+    /// True if one process serves many chunks.
+    #[must_use]
+    pub fn serves(&self) -> bool {
+        self.origin == Origin::Environment
     }
 
     /// Returns the fields that decide what a worker prepares for the program. Jobs that agree in

@@ -193,8 +193,8 @@ pub mod native {
 
     pub use crate::common::{Rules, Support, Usage};
     pub use crate::viewing::{
-        Act, Deed, Found, Identity, Listed, MountedRoot, Need, Observer, Obstacle, Original,
-        Presentation, Source, TracedRoot, Tree, Witness,
+        Act, Deed, Found, Grip, Holding, Holdings, Identity, Listed, MountedRoot, Need, Observer,
+        Obstacle, Original, Presentation, Source, TracedRoot, Tree, Witness,
     };
     pub use system::{
         Confined, Running, create_file, create_folder, dismiss, end_descendants,
@@ -204,8 +204,8 @@ pub mod native {
     };
     pub use system::{
         Server, account_number, announce_leaving, can_use_device, expect_leaving, hold_inode,
-        in_copy, is_leaving, mount_view, own_mounts, set_umask, socket_pair, split,
-        terminate_descendants,
+        holdings, in_copy, is_leaving, mount_view, own_mounts, set_mode_without_links, set_umask,
+        socket_pair, split, terminate_descendants,
     };
 }
 

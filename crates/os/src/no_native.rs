@@ -201,6 +201,16 @@ pub fn is_leaving() -> bool {
     false
 }
 
+/// Returns nothing.
+pub fn holdings() -> crate::viewing::Holdings {
+    crate::viewing::Holdings::default()
+}
+
+/// Sets the permissions of an entry.
+pub fn set_mode_without_links(path: &Path, mode: u16) -> io::Result<()> {
+    crate::attributes::set_mode(path, mode)
+}
+
 /// Returns no files.
 pub fn files_being_written() -> Vec<PathBuf> {
     Vec::new()

@@ -11,6 +11,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::attributes::{Attributes, Form, Inode, Lock};
 
+/// Way in which a process has a file or a folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Grip {
+    /// The file is open or mapped only for reading.
+    Reads,
+    /// The folder is open, or is the working folder.
+    Enters,
+    /// The file is locked, or is open or mapped for writing.
+    Changes,
+}
+
+/// File or folder that a process has.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Holding {
+    /// Absolute path under which the process has got it.
+    pub path: OsString,
+    /// False if the entry has lost that name.
+    pub is_named: bool,
+    /// Way in which the process has it.
+    pub grip: Grip,
+}
+
+/// All that the processes of a program keep between two chunks.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Holdings {
+    /// Files and folders.
+    pub entries: Vec<Holding>,
+    /// True if a process has a socket of the internet.
+    pub has_connection: bool,
+}
+
 /// Way in which a machine shows a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Presentation {

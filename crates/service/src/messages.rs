@@ -185,8 +185,8 @@ pub struct StepOrder {
     pub receipt: Option<essaim_node::Receipt>,
     /// True if this machine runs the step only if it is dropped.
     pub is_for_others: bool,
-    /// True if the client divides the step after a failure, and runs the parts. The failed run must then change nothing.
-    pub is_divisible: bool,
+    /// True if no other machine gets the step, provided that this one can run it.
+    pub stays_here: bool,
     /// With a claim, a long step outlives a client that dies without a last word.
     pub claim: Option<Claim>,
 }

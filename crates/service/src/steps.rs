@@ -227,7 +227,7 @@ impl Checked {
     pub(super) async fn run(
         self,
         host: &Arc<Host>,
-        StepOrder { name, group, awaited, run, receipt, is_for_others, is_divisible, .. }: StepOrder,
+        StepOrder { name, group, awaited, run, receipt, is_for_others, stays_here, .. }: StepOrder,
         cores: u16,
         news: mpsc::Sender<StepNews>,
         is_attended: watch::Receiver<bool>,
@@ -268,7 +268,7 @@ impl Checked {
                     run,
                     receipt: receipt.clone(),
                     is_for_others,
-                    is_divisible,
+                    stays_here,
                     is_attended: is_attended.clone(),
                     folder,
                     news: to,

@@ -57,6 +57,8 @@ pub enum Reason {
     Learning,
     /// The chunk reads a long file that is being changed in place.
     Rewritten(RawPath),
+    /// The program of the chunk goes on, and could change this file between two chunks.
+    Held(RawPath),
 }
 
 /// Returns the narrowest path with which `--serve` allows the use of `path`, if there is one.
@@ -111,6 +113,10 @@ impl Reason {
             Reason::Rewritten(path) => (
                 format!("it reads {}, which is being changed here", name(path)),
                 "run it when that file is complete, or give it a copy".to_owned(),
+            ),
+            Reason::Held(path) => (
+                format!("it leaves {} locked, or open or mapped for writing", name(path)),
+                "let it close that file".to_owned(),
             ),
             Reason::Locked(path) => (
                 format!("it locks {}, which a program here has locked, too", name(path)),

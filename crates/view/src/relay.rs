@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::locked;
 use crate::reason::{Reason, Text};
-use crate::sight::{Fault, Sight};
+use crate::sight::{Fault, Pass, Sight};
 use crate::window::{AtHand, Window};
 use crate::wire::{FolderEntry, Ground, Name, PIECE_BYTES, Question, RawPath, Refusal, Use};
 
@@ -34,6 +34,7 @@ enum Call {
     Open(RawPath, Attributes),
     Digest(RawPath, Attributes),
     Connect,
+    WasCommitted,
     Observe(RawPath, Act),
 }
 
@@ -124,9 +125,26 @@ pub struct Desk {
     shown: Mutex<Option<(Weak<Sight>, BlobId)>>,
     /// First fault of the running chunk for which its machine may be to blame.
     fault: Mutex<Option<String>>,
+    /// Latest chunk that the process has run, with the view that keeps its sight alive.
+    previous: Mutex<Option<Pass>>,
 }
 
 impl Desk {
+    /// True if the process has the facts about software with which a window begins.
+    pub fn has_view_of(&self, window: &Window) -> bool {
+        locked(&self.shown).as_ref().is_some_and(|(sight, shape)| {
+            *shape == window.ground.shape()
+                && std::ptr::eq(sight.as_ptr(), Arc::as_ptr(&window.sight))
+        })
+    }
+
+    /// Keeps what a program needs that goes on after the running chunk.
+    pub fn keep_pass(&self) {
+        if let Some(Ok(window)) = &*locked(&self.window) {
+            *locked(&self.previous) = Some(window.pass());
+        }
+    }
+
     /// Lets the next calls go to another window.
     pub fn begin(&self, window: Result<Window, Refusal>) {
         // Nobody checks the facts of a window that was not closed.
@@ -189,11 +207,8 @@ impl Desk {
         };
         let encoded = match call {
             Call::Begin => {
-                let shape = window.ground.shape();
-                let before = locked(&self.shown).replace((Arc::downgrade(&window.sight), shape));
-                let is_other_view = before.is_none_or(|(sight, of_run)| {
-                    of_run != shape || !std::ptr::eq(sight.as_ptr(), Arc::as_ptr(&window.sight))
-                });
+                let is_other_view = !self.has_view_of(window);
+                *locked(&self.shown) = Some((Arc::downgrade(&window.sight), window.ground.shape()));
                 let ground = window.ground.clone();
                 encode(&Beginning {
                     ground,
@@ -219,6 +234,11 @@ impl Desk {
             Call::Digest(file, attributes) => encode(&window.digest(&file, attributes)?),
             Call::Connect => {
                 window.ask("the network".as_ref(), Question::Connect).map(|()| Vec::new())?
+            }
+            Call::WasCommitted => {
+                let previous = locked(&self.previous).as_ref().and_then(|pass| pass.link.chunk());
+                let question = previous.map(|(job, chunk)| Question::Committed(job, chunk));
+                encode(&question.is_some_and(|question| window.link.confirms(question)))
             }
             Call::Observe(path, act) => {
                 window.link.observe(&path, act);
@@ -306,6 +326,11 @@ impl Relay {
         attributes: Attributes,
     ) -> Result<Option<BlobId>, Trouble> {
         self.call(&Call::Digest(file.into(), attributes))
+    }
+
+    /// True if the author has made the changes of the process's previous chunk. Waits for that decision.
+    pub(crate) fn was_committed(&self) -> bool {
+        self.call(&Call::WasCommitted).unwrap_or(false)
     }
 
     /// Tells the author that the chunk is about to connect to another machine.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use essaim_jobs::{BlobRef, NodeId, printable_line};
+use essaim_jobs::{BlobRef, ChunkIndex, JobId, NodeId, printable_line};
 use essaim_os::native::Act;
 
 use crate::locked;
@@ -24,6 +24,16 @@ pub trait Link: Send + Sync {
     /// Asks a question once. Returns true if the author has agreed.
     fn tell(&self, _: Question) -> bool {
         true
+    }
+
+    /// Works as [`Link::tell`] does, and waits for some time if the author cannot answer yet.
+    fn confirms(&self, _: Question) -> bool {
+        false
+    }
+
+    /// Returns the chunk, if the author's node knows it.
+    fn chunk(&self) -> Option<(JobId, ChunkIndex)> {
+        None
     }
 
     /// Sends a question whose answer does not matter.

@@ -128,6 +128,10 @@ impl Window {
         Ok(window)
     }
 
+    pub(crate) fn pass(&self) -> Pass {
+        Pass { view: Arc::clone(&self.view), link: Arc::clone(&self.link) }
+    }
+
     /// Takes the facts in an answer. The first `asked` ones are those that the chunk waits for.
     fn add(&self, facts: Vec<Fact>, asked: usize) {
         let mut offers = Vec::new();

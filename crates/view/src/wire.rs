@@ -136,6 +136,8 @@ pub enum Question {
     Keep(u64, Uses, BlobId),
     /// Tells which other paths an ended chunk has used.
     Used(Uses),
+    /// Asks if the changes of an earlier chunk have been made. Its program is to serve this one, too.
+    Committed(JobId, ChunkIndex),
 }
 
 impl std::fmt::Display for Question {
@@ -143,6 +145,7 @@ impl std::fmt::Display for Question {
         match self {
             Question::Enter(..) => write!(f, "enter"),
             Question::Again(Uses(all)) => write!(f, "{} uses again", all.len()),
+            Question::Committed(_, chunk) => write!(f, "was chunk {} committed", chunk.0),
             Question::Connect => write!(f, "connect"),
             Question::Look(path) => write!(f, "look at {:?}", path.0),
             Question::List(folder) => write!(f, "list {:?}", folder.0),

@@ -1,7 +1,6 @@
 //! Sandbox process that runs the chunks of one program or compiles one program. The process can do
 //! nothing else.
 
-use std::ffi::OsString;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
@@ -63,19 +62,8 @@ pub(super) enum Message {
     /// The sandbox process keeps much memory that a chunk has used, and should end. Precedes the
     /// reports about this chunk.
     NeedsRestart,
-    /// The sandbox process is ready, for a native program whose environment can grow.
-    Serving(Folders),
     /// The chunks of the sandbox process have views. The connection for their calls comes along.
     Viewing,
-}
-
-/// Folders of a sandbox process, as it reports them before it runs any program.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Folders {
-    pub(super) tree: OsString,
-    /// Identity of the tree. The folder around it belongs to the user of the programs.
-    pub(super) identity: (u64, u64),
-    pub(super) temporary: OsString,
 }
 
 /// Returns the engine configuration of a sandbox process. It is the same for compiling and for

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use essaim_jobs::native::Origin;
+use essaim_jobs::native::Native;
 use essaim_os::channel::{FILES, ToChild};
 use essaim_os::file::is_regular;
 use essaim_wasi::{Handle, ProgramSpec};
@@ -14,8 +14,7 @@ use essaim_wasi::{Handle, ProgramSpec};
 use super::child;
 use super::frame::{self, Reader};
 use super::handle::Clock;
-use super::native::growth::Environment;
-use super::native::viewing::Viewing;
+use super::native::viewing::{Entry, Viewing};
 use super::queue::{Batch, Item, Service, WorkerState};
 use super::shared::failed;
 use crate::error::Failure;
@@ -53,8 +52,6 @@ pub(super) struct Process {
     /// True if the process's program serves many chunks. Its start is too costly to repeat for
     /// each job.
     pub(super) serves: bool,
-    /// Environment of such a program.
-    pub(super) environment: Option<Environment>,
     /// Files of the author that the process shows to its chunks.
     pub(super) viewing: Viewing,
     /// True if the process keeps much memory that a chunk has used. It gets no more chunks.
@@ -100,7 +97,6 @@ impl Process {
             jobs: HashMap::new(),
             data_job: None,
             serves: false,
-            environment: None,
             viewing: Viewing::default(),
             needs_restart: false,
             since: Instant::now(),
@@ -113,20 +109,10 @@ impl Process {
         }
     }
 
-    /// Lets the process serve the program of a batch, if only its environment has to grow. Returns false if the batch needs
-    /// a new process.
-    pub(super) fn adapt_to(&mut self, batch: &Batch) -> bool {
-        let is_related =
-            self.service.author == batch.service.author && batch.spec.program.is_native();
-        if self.service != batch.service
-            && is_related
-            && let Some(grown) =
-                self.environment.take().and_then(|environment| environment.grown(&batch.compiled))
-        {
-            self.service = batch.service;
-            self.environment = Some(grown);
-        }
-        self.service == batch.service
+    /// True if the process can run a batch that has some `entry`. A program that serves many chunks keeps its view.
+    pub(super) fn can_run(&self, batch: &Batch, entry: &Entry) -> bool {
+        let keeps_view = self.serves && !batch.spec.has_real_files();
+        self.service == batch.service && !(keeps_view && self.viewing.differs_from(entry))
     }
 }
 
@@ -137,8 +123,7 @@ pub(super) fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
     let to = process.node.get_ref();
     let say = |request: &Request| send_with(to, request, []);
     if process.jobs.get(&job).is_none_or(|sent| sent.as_ptr() != Arc::as_ptr(&spec)) {
-        process.serves =
-            spec.program.native().is_some_and(|native| native.origin == Origin::Environment);
+        process.serves = spec.program.native().is_some_and(Native::serves);
         let has_data = !spec.data.files().is_empty();
         if has_data || process.data_job.is_some() || process.jobs.len() >= KNOWN_JOBS {
             process.jobs.drain().try_for_each(|(job, _)| say(&Request::ForgetJob { job }))?;
@@ -148,8 +133,6 @@ pub(super) fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
         send_with(to, &request, spec.data.files().iter().map(|data| &data.file))?;
         process.jobs.insert(job, Arc::downgrade(&spec));
     }
-    // A process for native programs gets its chunks one by one.
-    chunks.first().into_iter().for_each(|chunk| process.viewing.begin(&spec, chunk));
     let inputs = chunks.iter().flat_map(essaim_wasi::Chunk::inputs);
     let files: Vec<_> = inputs.filter_map(|input| Some(input.stretch()?.file.clone())).collect();
     send_with(to, &Request::Run { job, role, chunks }, &files)

@@ -14,8 +14,8 @@ use super::child::{self, Broken, Message};
 use super::conversation::{Process, Sorted, StartedChunk, now_under_way, send, sort};
 use super::frame::{self, Reader};
 use super::handle::Handle;
-use super::native::growth::Environment;
 use super::native::runner;
+use super::native::viewing::Entry;
 use super::queue::{
     Batch, Core, Item, KeptGpus, Next, Queue, SHORT_MICROS, SPARE, WorkerState, is_memory_short,
 };
@@ -87,7 +87,9 @@ fn serve(shared: &Arc<Shared>, worker: usize) {
         };
         let kept = KeptGpus::after(&batch);
         let has_other_gpus = shared.queue().workers[worker].kept != kept;
-        if has_other_gpus || !process.as_mut().is_some_and(|process| process.adapt_to(&batch)) {
+        // A process for native programs gets its chunks one by one.
+        let entry = Entry::of(&batch.spec, batch.chunks.first());
+        if has_other_gpus || !process.as_ref().is_some_and(|old| old.can_run(&batch, &entry)) {
             end_process(shared, worker, process.as_ref());
             process = None;
             match start(shared, worker, &batch) {
@@ -104,7 +106,7 @@ fn serve(shared: &Arc<Shared>, worker: usize) {
         }
         shared.queue().workers[worker].kept = kept;
         if let Some(running) = &mut process
-            && let Err(error) = begin_batch(shared, worker, running, batch)
+            && let Err(error) = begin_batch(shared, worker, running, batch, entry)
                 .and_then(|()| receive(shared, worker, running))
         {
             settle_dead(shared, worker, running, &error);
@@ -155,9 +157,8 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
     let mut node = Reader::new(ours, frame::REPORTS_BYTES);
     node.get_ref().set_read_timeout(START_WITHIN).map_err(cannot)?;
     let first = node.next::<Message>();
-    let environment = match first {
-        Ok(Message::Ready) => None,
-        Ok(Message::Serving(folders)) if is_native => Environment::open(&folders, &batch.compiled),
+    match first {
+        Ok(Message::Ready) => {}
         other => {
             let status = child.end();
             return Err(match other {
@@ -167,11 +168,9 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
                 _ => failed(&format!("it {}", describe_exit(status))),
             });
         }
-    };
+    }
     shared.queue().workers[worker].attach(child);
-    let mut process = Process::new(clock, service, node, charged);
-    process.environment = environment;
-    Ok(process)
+    Ok(Process::new(clock, service, node, charged))
 }
 
 /// Sends a batch of chunks to an idle sandbox process.
@@ -180,10 +179,12 @@ fn begin_batch(
     worker: usize,
     process: &mut Process,
     batch: Batch,
+    entry: Entry,
 ) -> io::Result<()> {
     let started = now_under_way(&shared.queue().workers[worker], process);
     // The node makes room on its disk before the program can write.
     shared.report(started.into_iter().collect());
+    process.viewing.begin(entry);
     send(process, batch)
 }
 
@@ -233,7 +234,7 @@ fn handle_reports(
     };
     // Both this and the clock can wait for the node's runtime, so the queue is locked after them.
     if reports.iter().any(follows_program) {
-        process.viewing.stop_reading();
+        process.viewing.stop_reading(process.serves);
     }
     let mut sorted = Sorted::default();
     let cpu = process.clock.read();

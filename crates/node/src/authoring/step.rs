@@ -38,8 +38,8 @@ pub struct NewStep {
     pub receipt: Option<Receipt>,
     /// True if this machine runs the step only if it is dropped.
     pub is_for_others: bool,
-    /// True if its client divides the step after a failure, and runs the parts. The failed run must then change nothing.
-    pub is_divisible: bool,
+    /// True if no other machine gets the step, provided that this one can run it.
+    pub stays_here: bool,
     /// True while the step has a client. Its changes wait for one.
     pub is_attended: watch::Receiver<bool>,
     /// Folder for the output.

@@ -3,14 +3,19 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use essaim_base::blob::Blob;
 use essaim_jobs::ChunkIndex;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
 use crate::authoring::step::{NewStep, StepNews};
 use crate::views::{Audience, Settled, Settling};
+
+/// Interval between two looks for an awaited input.
+const LOOK: Duration = Duration::from_millis(5);
 
 /// Commit that waits for an output.
 pub(super) struct Commit {
@@ -25,6 +30,8 @@ struct Client {
     news: mpsc::Sender<StepNews>,
     /// File that the client keeps locked.
     token: Option<PathBuf>,
+    /// Input of the step that was still on its way here. If that never comes, the step does not count.
+    awaited: Option<PathBuf>,
 }
 
 fn is_free(token: &Path) -> bool {
@@ -40,6 +47,9 @@ impl Client {
 
     /// Waits until the step has a client. Returns false if none will come.
     async fn arrival(&mut self) -> bool {
+        while self.awaited.as_ref().is_some_and(|input| !input.exists()) && self.is_waiting() {
+            sleep(LOOK).await;
+        }
         if !*self.is_there.borrow() {
             let _ = self.news.send(StepNews::Held).await;
         }
@@ -56,7 +66,7 @@ impl Commit {
         receipt: PathBuf,
     ) -> Commit {
         Commit {
-            settling: Settling::begin(audience, chunk, is_own, Some(receipt), false).into(),
+            settling: Settling::begin(audience, chunk, is_own, Some(receipt)).into(),
             client: None,
         }
     }
@@ -70,8 +80,13 @@ impl Commit {
     ) -> Commit {
         let (receipt, token) =
             step.receipt.clone().map(|receipt| (receipt.path.into(), receipt.token.into())).unzip();
-        let client = Client { is_there: step.is_attended.clone(), news: step.news.clone(), token };
-        let settling = Settling::begin(audience, chunk, is_own, receipt, step.is_divisible);
+        let client = Client {
+            is_there: step.is_attended.clone(),
+            news: step.news.clone(),
+            token,
+            awaited: step.awaited.as_ref().map(|(_, path)| path.clone()),
+        };
+        let settling = Settling::begin(audience, chunk, is_own, receipt);
         Commit { settling: settling.into(), client: (!is_own).then_some(client) }
     }
 

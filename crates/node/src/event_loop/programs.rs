@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use essaim_base::blob::Pieces;
 use essaim_base::machine::Memory;
-use essaim_jobs::native::Origin;
 use essaim_jobs::{BlobRef, NodeId};
 use essaim_worker::{Input, ProgramId, ProgramSpec, Request};
 use tokio::time::Instant;
@@ -84,8 +83,7 @@ impl Programs {
     pub(super) fn release(&mut self, ctx: &Context, state: &JobState) {
         let native = state.manifest.description.program.native();
         // An idle process would keep the memory of a GPU that is booked for another.
-        let serves =
-            native.is_some_and(|native| native.origin == Origin::Environment && native.gpus == 0);
+        let serves = native.is_some_and(|native| native.serves() && native.gpus == 0);
         if self.loaded.remove(&state.number) && serves {
             self.warm.insert(state.program, (state.location.node, Instant::now()));
         }

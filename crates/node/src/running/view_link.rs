@@ -31,6 +31,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(5);
 /// Time in which another host must be reached, and that in which it must send a piece, which may still be on its way to it.
 const REACHED: Duration = Duration::from_secs(1);
 const LENT: Duration = Duration::from_secs(4);
+/// Longest wait for the author's decision on an earlier chunk.
+const DECIDED: Duration = Duration::from_secs(30);
 /// Number of the slow answers after which another host counts as far.
 const GREETINGS: u32 = 12;
 
@@ -180,6 +182,14 @@ impl Link for ViewLink {
 
     fn tell(&self, question: Question) -> bool {
         matches!(self.wait(self.clone().ask_author(question, 0, Duration::ZERO)), Some(Ok(_)))
+    }
+
+    fn confirms(&self, question: Question) -> bool {
+        matches!(self.wait(self.clone().ask_author(question, 0, DECIDED)), Some(Ok(_)))
+    }
+
+    fn chunk(&self) -> Option<(JobId, ChunkIndex)> {
+        Some((self.of.job, self.chunk))
     }
 
     fn post(&self, question: Question) {

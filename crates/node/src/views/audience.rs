@@ -123,6 +123,11 @@ impl Audience {
         let chunk = asker.chunk;
         let source = self.source()?;
         match question {
+            // The chunk is running again.
+            Question::Committed(job, earlier) if (*job, *earlier) == (self.job, chunk) => {
+                return Err(Refusal::NoRun);
+            }
+            Question::Committed(job, earlier) => return self.views.confirm_commit(*job, *earlier),
             Question::Connect => self.fates.locked().connected.add(chunk),
             Question::Enter(..) => {
                 self.may_begin(chunk)?;

@@ -8,7 +8,7 @@ mod settling;
 #[cfg(all(test, unix))]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Instant;
@@ -27,6 +27,9 @@ pub use self::returned::Returned;
 pub(crate) use self::returned::copy;
 pub use self::settling::{Settled, Settling};
 
+/// Number of the latest commits that a worker can ask about.
+const COMMITS: usize = 4_096;
+
 /// Job, and one of its chunks if that is a step.
 type Key = (JobId, Option<ChunkIndex>);
 
@@ -40,6 +43,8 @@ pub struct Views {
     runs: Mutex<HashMap<BlobId, (Arc<ServedRun>, usize)>>,
     /// Habits of the commands, by their [keys](Source::command).
     habits: Mutex<HashMap<BlobId, Habits>>,
+    /// Latest chunks of other machines whose outputs have counted, the latest first.
+    commits: Mutex<VecDeque<(JobId, ChunkIndex)>>,
     /// Files of each author as this node gets at them, while it has a job of that author.
     shown: Mutex<HashMap<AuthorId, Weak<View>>>,
 }
@@ -91,6 +96,7 @@ impl Views {
             audiences: Mutex::default(),
             runs: Mutex::default(),
             habits: Mutex::default(),
+            commits: Mutex::default(),
             shown: Mutex::default(),
         })
     }
@@ -150,6 +156,24 @@ impl Views {
     pub fn audience(&self, job: JobId, chunk: ChunkIndex) -> Option<Arc<Audience>> {
         let all = self.audiences.locked();
         all.get(&(job, Some(chunk))).or_else(|| all.get(&(job, None))).cloned()
+    }
+
+    fn on_commit(&self, job: JobId, chunk: ChunkIndex) {
+        let mut commits = self.commits.locked();
+        commits.truncate(COMMITS - 1);
+        commits.push_front((job, chunk));
+    }
+
+    /// Answers the question if a chunk of another machine was committed.
+    fn confirm_commit(&self, job: JobId, chunk: ChunkIndex) -> Answer {
+        let is_open = |audience: Arc<Audience>| audience.fates.locked().began.contains_key(&chunk);
+        if self.audience(job, chunk).is_some_and(is_open) {
+            Err(Refusal::Later)
+        } else if self.commits.locked().contains(&(job, chunk)) {
+            Ok(Facts::default())
+        } else {
+            Err(Refusal::NoRun)
+        }
     }
 
     /// Returns the source of the files of the run `id`. Blocks.

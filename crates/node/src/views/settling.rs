@@ -36,8 +36,6 @@ pub struct Settling {
     is_own: bool,
     /// Path that the output gets, without its files, together with its changes.
     receipt: Option<PathBuf>,
-    /// True if only the changes of a step that has succeeded count.
-    needs_success: bool,
 }
 
 impl Drop for Settling {
@@ -62,10 +60,9 @@ impl Settling {
         chunk: ChunkIndex,
         is_own: bool,
         receipt: Option<PathBuf>,
-        needs_success: bool,
     ) -> Settling {
         *audience.fates.locked().arriving.entry(chunk).or_default() += 1;
-        Settling { audience: Arc::clone(audience), chunk, is_own, receipt, needs_success }
+        Settling { audience: Arc::clone(audience), chunk, is_own, receipt }
     }
 
     /// Settles an output that has arrived. `is_wanted` is asked at the last moment. Blocks.
@@ -84,8 +81,6 @@ impl Settling {
             return Ok(self.reject(&source, &returned, &reason));
         } else if audience.fates.locked().committed.contains(chunk) {
             return Ok(Settled::Unwanted);
-        } else if self.needs_success && output.ending()?.is_some_and(|(status, _)| status != 0) {
-            return Ok(Settled::Done(output.bytes));
         }
         let home = &audience.views.home;
         let failure = returned.transaction.failure.take();
@@ -131,6 +126,9 @@ impl Settling {
     /// Notes the end of a run that counts. No other one follows if it `is_final`.
     fn on_end(&self, source: &Source, is_final: bool) {
         let Settling { ref audience, chunk, is_own, .. } = *self;
+        if !is_own {
+            audience.views.on_commit(audience.job, chunk);
+        }
         {
             let mut fates = audience.fates.locked();
             fates.began.remove(&chunk);

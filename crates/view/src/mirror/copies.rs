@@ -13,10 +13,12 @@ use std::sync::Arc;
 
 use essaim_jobs::BlobId;
 use essaim_os::file::{
-    AtOffset, Attributes, FileId, Form, Inode, Moment, identity_of, open_without_links, set_mode,
+    AtOffset, Attributes, FileId, Form, Inode, Moment, identity_of, open_without_links,
     set_mode_of, set_modified, symlink,
 };
-use essaim_os::native::{Original, Source, hold_inode, path_of, remove_all};
+use essaim_os::native::{
+    Original, Source, hold_inode, path_of, remove_all, set_mode_without_links,
+};
 
 use super::Result;
 use super::originals::{Originals, has_holes};
@@ -399,7 +401,7 @@ impl Copies {
     pub(super) fn reset_folder(&self, path: &Path) -> io::Result<()> {
         let place = self.place(path);
         if place.symlink_metadata()?.is_dir() {
-            set_mode(&place, OPEN)
+            set_mode_without_links(&place, OPEN)
         } else {
             Err(io::ErrorKind::InvalidData.into())
         }

@@ -8,6 +8,7 @@ mod copies;
 mod intents;
 mod originals;
 mod patchy;
+mod resident;
 mod search;
 mod state;
 
@@ -20,10 +21,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use essaim_os::file::{Form, identity_of};
-use essaim_os::native::{Deed, Found, Identity, Listed, Need, Source, Tree};
+use essaim_os::native::{Deed, Found, Holdings, Identity, Listed, Need, Source, Tree};
 
 use self::originals::Originals;
+use self::resident::Resident;
 use self::state::State;
+use crate::changes::Changes;
 use crate::locked;
 use crate::reason::{Reason, Text};
 use crate::relay::{Beginning, Relay, Trouble, Wish};
@@ -57,6 +60,8 @@ pub struct Mirror {
     alarm: Box<dyn Fn() + Send + Sync>,
     /// True if the running chunk has connected to another machine.
     has_connected: AtomicBool,
+    /// Program that has paused after its latest chunk, if there is one.
+    resident: Mutex<Option<Resident>>,
 }
 
 impl std::fmt::Debug for Mirror {
@@ -82,6 +87,7 @@ impl Mirror {
             doubt: Mutex::default(),
             alarm,
             has_connected: false.into(),
+            resident: Mutex::default(),
         }
     }
 
@@ -94,6 +100,18 @@ impl Mirror {
         }
         state.originals.begin(beginning.ground, beginning.at_hand);
         state.copies.doubt(|path| state.originals.is_steady(path));
+    }
+
+    /// True if the program that has paused may serve the chunk that has begun. May wait for the fate of its previous one.
+    pub fn resumes(&self) -> bool {
+        let mut paused = locked(&self.resident);
+        let resumes = paused.as_ref().is_some_and(|resident| {
+            resident.is_current(&mut locked(&self.state))
+                && (!resident.has_changes || self.relay.was_committed())
+                && (!resident.is_connected || self.witness(Deed::Remote))
+        });
+        paused.take_if(|_| !resumes);
+        resumes
     }
 
     /// Says that each call which reads or writes a copy [prepares](Tree::prepare) that.
@@ -131,10 +149,15 @@ impl Mirror {
         })
     }
 
-    /// Finds the changes of a chunk that has ended.
-    pub fn search(&self, ended: Ended) -> Findings {
+    /// Finds the changes of a chunk that has ended. If its program has only paused, that has some `holdings`.
+    pub fn search(&self, ended: Ended, holdings: Option<Holdings>) -> Findings {
+        let earlier = locked(&self.resident).take().unwrap_or_default();
         let mut state = locked(&self.state);
-        let doubt = locked(&self.doubt).clone();
+        let resident =
+            holdings.as_ref().map(|held| Resident::of(&held.entries, &earlier, &mut state));
+        let resident = resident.transpose();
+        let doubt =
+            locked(&self.doubt).clone().or(resident.as_ref().err().cloned().map(Into::into));
         let reported = state.originals.report_use();
         let is_needless = state.originals.ground.terms.can_run_here
             && !self.has_connected.load(Ordering::Relaxed);
@@ -146,7 +169,15 @@ impl Mirror {
             doubt: Some(trouble.into()),
             ..Findings::default()
         });
-        Findings { doubt: doubt.or(found.doubt), ..found }
+        drop(state);
+        let doubt = doubt.or(found.doubt);
+        if let (Ok(Some(mut resident)), None) = (resident, &doubt) {
+            resident.has_changes = found.changes != Changes::default();
+            resident.is_connected = self.has_connected.load(Ordering::Relaxed)
+                && holdings.is_some_and(|held| held.has_connection);
+            *locked(&self.resident) = Some(resident);
+        }
+        Findings { doubt, ..found }
     }
 
     /// Undoes all changes of a chunk that has ended. After an error, the mirror is of no further use.

@@ -130,6 +130,11 @@ impl Originals {
         }
     }
 
+    /// Returns the attributes with which the chunk has first found one of the user's entries.
+    pub(super) fn first_version(&self, path: &Path) -> Option<Attributes> {
+        self.own.entries.get(path.as_os_str())?.first
+    }
+
     /// Works as [`Originals::entry`] does, for a chunk that may be waiting for a change. A folder stays as it is.
     pub(super) fn recent_entry(&mut self, path: &Path) -> Result<Option<Arc<Original>>> {
         let is_old = |known: &Answer<Option<Arc<Original>>, _>| {

@@ -1,4 +1,4 @@
-//! Comparison of the touched paths of a mirror with the author's entries, after all processes of a chunk have ended. An entry is
+//! Comparison of the touched paths of a mirror with the author's entries, after all processes of a chunk have ended or paused. An entry is
 //! known by its inode, wherever it has been moved.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -11,9 +11,8 @@ use std::time::SystemTime;
 
 use essaim_os::file::{
     AtOffset, Attributes, FileId, Form, Moment, data_ranges, has_special_mode, identity_of,
-    set_mode,
 };
-use essaim_os::native::{Original, Source};
+use essaim_os::native::{Original, Source, set_mode_without_links};
 use serde::{Deserialize, Serialize};
 
 use super::copies::{Copy, attributes_of};
@@ -107,7 +106,7 @@ fn open_up(place: &Path, now: Attributes) -> io::Result<()> {
     if now.form == Form::Link || now.mode & needed == needed {
         Ok(())
     } else {
-        set_mode(place, now.mode | needed)
+        set_mode_without_links(place, now.mode | needed)
     }
 }
 

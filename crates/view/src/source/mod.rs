@@ -227,8 +227,8 @@ impl Source {
                 Question::Fetch { pieces, shunned } => reply.fetch(asker.host, pieces, shunned)?,
                 Question::Keep(era, Uses(all), hash) => reply.keep(*era, all, *hash)?,
                 Question::Used(Uses(all)) => reply.end(all)?,
-                // The node answers this itself.
-                Question::Connect => {}
+                // The node answers these itself.
+                Question::Connect | Question::Committed(..) => {}
             }
             Ok(Facts(std::mem::take(&mut reply.facts)))
         })

@@ -47,6 +47,10 @@ pub struct Survey {
     pub served: Vec<PathBuf>,
     /// Further folders with software.
     pub software: Vec<PathBuf>,
+    /// Further paths that the run may read, and that no host keeps.
+    pub private: Vec<PathBuf>,
+    /// True if the run gets no project, but only the paths above and the software.
+    pub is_narrowed: bool,
     /// True if only other machines run the chunks.
     pub is_elsewhere: bool,
 }
@@ -97,7 +101,7 @@ impl Survey {
     /// Begins the journal of the run `id` in the home folder `of_essaim`.
     pub fn begin(&self, of_essaim: &Path, id: BlobId) -> io::Result<JournaledRun> {
         let (typed_home, home) = self.home();
-        let project = self.project(&home);
+        let project = self.project(&home).filter(|_| !self.is_narrowed);
         let mut all = grants(&typed_home, Role::Passage);
         all.extend(grants(&self.folder, Role::Passage));
         all.extend(project.map(|project| (project.into(), Role::Project)));
@@ -118,6 +122,10 @@ impl Survey {
         all.extend(software::of(self, &home));
         let of_git = git::needed(self, &home, project);
         all.extend(of_git.iter().flat_map(|path| grants(path, Role::Private)));
+        let private = self.private.iter().flat_map(|path| grants(path, Role::Private));
+        all.extend(
+            private.filter(|(path, role)| *role == Role::Passage || !is_too_wide(path, &home)),
+        );
         let setting = Setting {
             folder: (&self.folder).into(),
             home: (&home).into(),
@@ -126,12 +134,15 @@ impl Survey {
             variables: variables::of(self, typed_folder.unwrap_or(&self.folder)),
             own,
         };
-        let records = [
+        let mut records = vec![
             Record::Begun(Box::new(setting), self.kind()),
             Record::Granted(all),
             Record::Secrets(variables::secrets(self)),
             Record::Local(variables::local(self)),
         ];
+        if self.is_narrowed {
+            records.push(Record::Narrowed);
+        }
         Journal::of_run(of_essaim, id).append(&records)?;
         // One in 64 runs pays for a look at the whole folder.
         if id.0[0] < 4 {

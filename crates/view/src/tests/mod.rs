@@ -82,7 +82,7 @@ impl Author {
             ("API_TOKEN", "secret".into()),
         ];
         let survey = Survey {
-            is_elsewhere: false,
+            ..Survey::default()
             folder: self.home.join(folder).canonicalize().unwrap(),
             variables: variables.map(|(name, value)| (name.into(), value.into())).into(),
             words: words.iter().map(|word| (*word).to_owned()).collect(),

@@ -2,6 +2,7 @@
 //! keeps the view of one run at a time.
 
 mod backstage;
+mod resident;
 mod root;
 mod stage;
 mod visit;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use essaim_os::channel::{FromParent, to_parent};
 use essaim_os::native as system;
 
+use self::resident::Resident;
 use self::stage::Stage;
 use self::visit::Visit;
 use super::site::Site;
@@ -30,6 +32,7 @@ pub(super) fn run(site: Site, memory_bytes: u64) -> io::Result<()> {
     let mut connection = Some(theirs);
     let mut jobs = HashMap::new();
     let mut is_first = true;
+    let mut resident = Resident::default();
     while let Some(request) = next_request(&mut requests).map_err(io::Error::other)? {
         match request {
             Request::Job { job, spec, .. } => drop(jobs.insert(job, spec)),
@@ -49,9 +52,10 @@ pub(super) fn run(site: Site, memory_bytes: u64) -> io::Result<()> {
                         memory_bytes,
                         is_first,
                     };
-                    if !stage.is_mounted() {
-                        visit.answer()?;
-                    } else if !system::in_copy(|| visit.answer().is_ok()) {
+                    // A program that serves has one view, so this process can enter the mount for good.
+                    if !stage.is_mounted() || site.commands.native.serves() {
+                        visit.answer(&mut resident)?;
+                    } else if !system::in_copy(|| visit.answer(&mut resident).is_ok()) {
                         return Err(io::Error::other("the process for a chunk has ended early"));
                     }
                     is_first = false;

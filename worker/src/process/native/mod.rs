@@ -9,7 +9,6 @@ mod command;
 mod common;
 mod ending;
 mod gpus;
-pub(super) mod growth;
 mod host;
 mod layers;
 mod lookup;

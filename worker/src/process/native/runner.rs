@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::logs::{FIRST_FILE, Unsent};
-use essaim_jobs::native::Origin;
 use essaim_jobs::output::{MODES, archive_path};
 use essaim_jobs::step::{ENDING, NEAR_BYTES};
 use essaim_jobs::tree::Kind;
@@ -35,7 +34,7 @@ use super::{advice, as_here, losses, outputs, terminated};
 use crate::error::{Failure, bounded};
 use crate::message::{Report, Request};
 use crate::meter::Spent;
-use crate::process::child::{Broken, Folders, Message, next_request};
+use crate::process::child::{Broken, Message, next_request};
 use crate::process::frame;
 
 pub(crate) use super::host::CHECK;
@@ -83,9 +82,7 @@ pub(in crate::process) fn run(
     let mut runner = Runner::start(site, memory_bytes).map_err(broken)?;
     let words = |error: io::Error| error.to_string();
     let mut requests = frame::Reader::new(FromParent::open().map_err(words)?, frame::FRAME_BYTES);
-    let folders = Folders::of(&runner.commands).map_err(words)?;
-    frame::write(&*runner.node, &folders.map_or(Message::Ready, Message::Serving))
-        .map_err(words)?;
+    frame::write(&*runner.node, &Message::Ready).map_err(words)?;
     // The job's number and description, and the number of the job whose data files are there.
     let mut jobs = std::collections::HashMap::new();
     let mut filled = None;
@@ -227,7 +224,7 @@ impl Runner {
         let saver = Saver::begin(&job, chunk, &folder, &self.commands.temporary, &to_node)?;
         let began = watch::cpu();
         let kills = chunk.step.as_ref().map(|_| Kills::now());
-        let serves = self.commands.native.origin == Origin::Environment;
+        let serves = self.commands.native.serves();
         let command = self.commands.of(&job, &chunk.share);
         let mut command = command.ok_or_else(|| self.not_started(&ErrorKind::NotFound.into()))?;
         command.current_dir(if start.is_empty() {
@@ -294,7 +291,8 @@ impl Runner {
             logs,
             saver,
         };
-        let Some(status) = watch.follow(&mut program, input, began, &mut streams)? else {
+        let Some(status) = watch.follow(&mut program, Vec::new(), input, began, &mut streams)?
+        else {
             system::suspend_descendants(std::process::id(), true);
             self.server = Some((program, described));
             return Ok(with_archive(streams.stdout, Vec::new(), None, |_, _, _| Ok(()), &[])?);

@@ -22,15 +22,32 @@ pub(in crate::process) struct Viewing {
     is_served: bool,
 }
 
-impl Viewing {
+/// Access of a chunk to its author's files, or the author's refusal. A chunk without a view has neither.
+pub(in crate::process) struct Entry(Option<Result<Window, Refusal>>);
+
+impl Entry {
     /// Tells the author that a chunk begins, if that has a view. Waits for the author.
-    pub(in crate::process) fn begin(&self, spec: &ProgramSpec, chunk: &Chunk) {
-        let Some(job) = spec.program.as_here() else { return };
+    pub(in crate::process) fn of(spec: &ProgramSpec, chunk: Option<&Chunk>) -> Entry {
+        let Some((job, chunk)) = spec.program.as_here().zip(chunk) else { return Entry(None) };
         // The sandbox process reports values that cannot be filled in.
         let filled = with_values(spec, Role::Map, chunk).unwrap_or(Cow::Borrowed(spec));
         let words = [&job.program].into_iter().chain(&filled.argv).map(String::as_str);
         let pass = chunk.view.0.as_ref().and_then(|pass| pass.downcast_ref::<Pass>());
-        self.desk.begin(pass.ok_or(Refusal::NoRun).and_then(|pass| Window::open(pass, words)));
+        Entry(Some(pass.ok_or(Refusal::NoRun).and_then(|pass| Window::open(pass, words))))
+    }
+}
+
+impl Viewing {
+    /// True if a chunk needs other facts about software than the process has.
+    pub(in crate::process) fn differs_from(&self, entry: &Entry) -> bool {
+        matches!(entry, Entry(Some(Ok(window))) if !self.desk.has_view_of(window))
+    }
+
+    /// Lets the next calls of the process be those of a chunk.
+    pub(in crate::process) fn begin(&self, Entry(window): Entry) {
+        if let Some(window) = window {
+            self.desk.begin(window);
+        }
     }
 
     /// Begins to answer on the connection that the process has sent.
@@ -46,8 +63,11 @@ impl Viewing {
             .map(drop)
     }
 
-    /// Tells the author what the ended program of a chunk has used. May wait for the author.
-    pub(in crate::process) fn stop_reading(&self) {
+    /// Tells the author what the program of a chunk has used, which `goes_on` or has ended. May wait for the author.
+    pub(in crate::process) fn stop_reading(&self, goes_on: bool) {
+        if goes_on {
+            self.desk.keep_pass();
+        }
         self.desk.close();
     }
 

@@ -121,18 +121,20 @@ pub(super) fn cpu() -> Duration {
 }
 
 impl Watch<'_> {
-    /// Gives a program its input, and collects what it prints. Returns the program's status at its
+    /// Gives a program a `preamble` and its input, and collects what it prints. Returns the program's status at its
     /// end, or `None` as soon as a program that serves has answered. `began` is [`cpu`] before the
     /// chunk.
     pub(super) fn follow(
         &mut self,
         program: &mut Running,
+        preamble: Vec<u8>,
         input: &Input,
         began: Duration,
         streams: &mut Streams,
     ) -> Result<Option<ExitStatus>, Failure> {
         let frame = if self.serves { LENGTH } else { 0 };
-        let mut unsent = input.len().to_le_bytes()[..frame].to_vec();
+        let mut unsent = preamble;
+        unsent.extend(&input.len().to_le_bytes()[..frame]);
         // Bytes of the length that a program announces if it serves.
         let mut head = Vec::new();
         let mut piece = vec![0; PIECE];

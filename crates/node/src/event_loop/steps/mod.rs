@@ -533,7 +533,12 @@ fn inputs_of(ctx: &Context, order: &NewStep) -> Inputs {
     }
     let bytes = order.blobs.iter().map(|blob| blob.len).sum();
     held.insert(ctx.node.me, bytes);
-    let only = order.awaited.as_ref().map(|(name, _)| holdings.of(&name.id));
+    let can_run_here = || ctx.jobs.get(&order.job).is_some_and(|state| state.recourse.can_run_here);
+    let only = match &order.awaited {
+        Some((name, _)) => Some(holdings.of(&name.id)),
+        None if order.stays_here && can_run_here() => Some(vec![ctx.node.me]),
+        None => None,
+    };
     Inputs { bytes, held, only }
 }
 

@@ -161,11 +161,20 @@ pub fn remove_all(folder: &Path) -> io::Result<()> {
     fs::remove_dir_all(folder).or_else(|_| {
         let mut left = vec![folder.to_owned()];
         while let Some(folder) = left.pop() {
-            fs::set_permissions(&folder, Permissions::from_mode(0o700))?;
+            set_mode_without_links(&folder, 0o700)?;
             let entries = fs::read_dir(folder)?.flatten();
             let folders = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
             left.extend(folders.map(|entry| entry.path()));
         }
         fs::remove_dir_all(folder)
     })
+}
+
+/// Sets the permissions of an entry, unless its absolute path leads through a link. A program can put one there at any time.
+pub fn set_mode_without_links(path: &Path, mode: u16) -> io::Result<()> {
+    let held = hold_inode(path)?;
+    if fs::read_link(path_of(&held))? != path || held.metadata()?.is_symlink() {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
+    fs::set_permissions(path_of(&held), Permissions::from_mode(mode.into()))
 }

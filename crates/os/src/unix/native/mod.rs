@@ -7,6 +7,7 @@ mod devices;
 mod files;
 mod filter;
 mod fuse;
+mod holdings;
 mod keeper;
 mod landlock_calls;
 mod leaving;
@@ -22,9 +23,11 @@ pub use confinement::Confined;
 pub use devices::can_use_device;
 pub use files::{
     create_file, create_folder, hand_over, hold_inode, is_private, list_unnoticed, open_scratch,
-    path_of, remove_all, scratch_path, send_file, set_umask, share_new_files, socket_pair, stamp,
+    path_of, remove_all, scratch_path, send_file, set_mode_without_links, set_umask,
+    share_new_files, socket_pair, stamp,
 };
 pub use fuse::Server;
+pub use holdings::holdings;
 pub use keeper::{dismiss, in_copy, keep, split, support, was_terminated};
 pub use landlock_calls::why_no_landlock;
 pub use leaving::{announce_leaving, expect_leaving, is_leaving};

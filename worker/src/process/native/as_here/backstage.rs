@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use essaim_os::native::{Deed, Rules, Server, Tree};
+use essaim_os::native::{Deed, Holdings, Rules, Server, Tree};
 use essaim_view::mirror::{self, Ended, Findings, Mirror};
 use essaim_view::reason::{Reason, Text};
 use essaim_view::relay::{Line, Relay};
@@ -47,6 +47,8 @@ pub(super) struct Scene {
     pub(super) is_other_view: bool,
     /// True if the author's node wants to hear of the paths that the chunk uses on its machine.
     pub(super) is_observed: bool,
+    /// True if the program that has served the previous chunk may serve this one.
+    pub(super) resumes: bool,
 }
 
 /// Way in which a chunk asks for this work.
@@ -55,8 +57,8 @@ pub(super) trait Crew {
     fn begin(&self) -> Result<Scene, Reason>;
     /// Returns the space that the chunk has taken on the disk, in bytes.
     fn written_bytes(&self) -> u64;
-    /// Finds the changes of a chunk that has ended.
-    fn search(&self, ended: Ended) -> Findings;
+    /// Works as [`Mirror::search`] does.
+    fn search(&self, ended: Ended, holdings: Option<Holdings>) -> Findings;
     /// Removes what a chunk has left. After false, the process is of no further use.
     fn restore(&self) -> bool;
 }
@@ -124,7 +126,7 @@ impl Backstage {
                 })),
                 Cue::Witness(deed) => line.send(&self.mirror.witness(deed)),
                 Cue::Measure => line.send(&self.written_bytes()),
-                Cue::Search(ended) => line.send(&self.search(ended)),
+                Cue::Search(ended, holdings) => line.send(&self.search(ended, holdings)),
                 Cue::Restore => line.send(&(self.restore() && server.forget(false).is_ok())),
             }?;
         }
@@ -150,7 +152,13 @@ impl Crew for Backstage {
         };
         let prepared = is_other_view.then(prepare).transpose().map_err(of_host)?;
         self.mirror.begin(beginning, prepared);
-        Ok(Scene { ground, shown: self.shown.borrow().clone(), is_other_view, is_observed: false })
+        Ok(Scene {
+            ground,
+            shown: self.shown.borrow().clone(),
+            is_other_view,
+            is_observed: false,
+            resumes: self.mirror.resumes(),
+        })
     }
 
     fn written_bytes(&self) -> u64 {
@@ -158,8 +166,8 @@ impl Crew for Backstage {
             .saturating_sub(self.mirror.copied_bytes())
     }
 
-    fn search(&self, ended: Ended) -> Findings {
-        let mut found = self.mirror.search(ended);
+    fn search(&self, ended: Ended, holdings: Option<Holdings>) -> Findings {
+        let mut found = self.mirror.search(ended, holdings);
         let mut left = fs::read_dir(&self.temporary)
             .into_iter()
             .flatten()
@@ -190,7 +198,7 @@ enum Cue {
     Begin,
     Witness(Deed),
     Measure,
-    Search(Ended),
+    Search(Ended, Option<Holdings>),
     Restore,
 }
 
@@ -217,8 +225,8 @@ impl Crew for Intercom {
         self.call(&Cue::Measure).unwrap_or(0)
     }
 
-    fn search(&self, ended: Ended) -> Findings {
-        self.call(&Cue::Search(ended))
+    fn search(&self, ended: Ended, holdings: Option<Holdings>) -> Findings {
+        self.call(&Cue::Search(ended, holdings))
             .unwrap_or_else(|error| Findings { doubt: Some(of_host(error)), ..Findings::default() })
     }
 

@@ -7,8 +7,8 @@ use std::process::Command;
 use std::sync::Arc;
 
 use essaim_os::native::{
-    self as system, Confined, MountedRoot, Need, Presentation, Rules, Running, TracedRoot, Tree,
-    path_of,
+    self as system, Confined, Holdings, MountedRoot, Need, Presentation, Rules, Running,
+    TracedRoot, Tree, path_of,
 };
 use essaim_view::places::{LOCAL, below};
 use essaim_view::reason::Reason;
@@ -26,7 +26,7 @@ const MOUNT: &str = "view";
 pub(super) enum Stage {
     /// This is the author's machine.
     Real(Confined, Arc<Relay>),
-    /// Each chunk runs in a copy of this process, which confines itself to the mount.
+    /// Each program runs in a copy of this process, or in this one, which confines itself to the mount.
     Mounted(Arc<Intercom>, Alarm),
     /// This process is confined, and traces its chunks.
     Traced(Confined, Box<Backstage>, Alarm),
@@ -114,6 +114,7 @@ impl Stage {
                     shown: Vec::new(),
                     is_other_view: false,
                     is_observed: beginning.is_observed,
+                    resumes: true,
                 })
             }
             Stage::Mounted(intercom, _) => intercom.begin(),
@@ -180,6 +181,26 @@ impl Stage {
 impl Room<'_> {
     pub(super) fn is_real(&self) -> bool {
         matches!(self, Room::Real(..))
+    }
+
+    /// True if a program that has started here can serve a chunk. One that is to be observed needs an observer from its start.
+    pub(super) fn can_resume(&self, scene: &Scene) -> bool {
+        scene.resumes && !(scene.is_observed && matches!(self, Room::Real(_, None)))
+    }
+
+    /// Returns what the suspended program holds, by the paths of its author's machine.
+    pub(super) fn holdings(&self) -> Holdings {
+        let mut holdings = system::holdings();
+        if let Room::Traced(_, root) = self {
+            holdings.entries.retain_mut(|held| {
+                let Ok(inner) = Path::new(&held.path).strip_prefix(&root.folder) else {
+                    return false;
+                };
+                held.path = Path::new("/").join(inner).into();
+                true
+            });
+        }
+        holdings
     }
 
     pub(super) fn confined(&self) -> &Confined {

@@ -2,10 +2,11 @@
 
 mod verdict;
 
+use std::borrow::Cow;
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,9 +15,9 @@ use essaim_jobs::Role;
 use essaim_jobs::logs::Unsent;
 use essaim_os::channel::ToParent;
 use essaim_os::file::Moment;
-use essaim_os::native::{self as system};
+use essaim_os::native::{self as system, Running};
 use essaim_view::wire::Setting;
-use essaim_wasi::{Chunk, Collector, Input, ProgramSpec, Tail, with_values};
+use essaim_wasi::{Chunk, Collector, Given, Input, ProgramSpec, Tail, with_values};
 
 use self::verdict::{Trial, Verdict};
 use super::super::checkpoint::{self, Saver};
@@ -26,6 +27,8 @@ use super::super::host::has_authors_software;
 use super::super::site::Site;
 use super::super::terminated;
 use super::super::watch::{self, Streams, THREADS, Watch};
+use super::backstage::{MEMORY, Scene};
+use super::resident::{self, INPUTS, INPUTS_VARIABLE, Resident};
 use super::root::DRIVER;
 use super::stage::{Room, Stage};
 use crate::error::{Failure, bounded};
@@ -35,10 +38,10 @@ use crate::process::child::Message;
 use crate::process::frame;
 
 /// Chunk with all that it needs.
-pub(super) struct Visit<'a> {
+pub(super) struct Visit<'a, 's> {
     pub(super) site: &'a Site,
     pub(super) node: &'a Arc<ToParent>,
-    pub(super) stage: &'a Stage,
+    pub(super) stage: &'s Stage,
     pub(super) job: &'a ProgramSpec,
     pub(super) chunk: &'a Chunk,
     /// Maximum memory of one chunk on this machine, in bytes.
@@ -55,15 +58,17 @@ fn unprepared(error: &io::Error) -> Failure {
     }
 }
 
-impl Visit<'_> {
+impl<'s> Visit<'_, 's> {
     /// Runs the chunk, and reports its result.
-    pub(super) fn answer(&self) -> io::Result<()> {
+    pub(super) fn answer(&self, resident: &mut Resident<'s>) -> io::Result<()> {
         let ticket = self.chunk.ticket;
         let at = Instant::now();
         let cpu = watch::cpu();
         let mut logs = Unsent::default();
-        let mut verdict = self.run(&mut logs, cpu);
-        system::end_descendants();
+        let mut verdict = self.run(resident, &mut logs, cpu);
+        if resident.program.is_none() {
+            resident.end_program();
+        }
         if ending::is_void(verdict.as_ref().err()) {
             verdict = Err(terminated());
         }
@@ -93,10 +98,55 @@ impl Visit<'_> {
     }
 
     /// Returns the present time by the clock of the chunk's disk.
-    fn now(&self) -> io::Result<Moment> {
+    fn now(&self, room: &Room<'_>) -> io::Result<Moment> {
+        Ok(tempfile::tempfile_in(room.temporary(self.site))?.metadata()?.modified()?.into())
+    }
+
+    /// Prepares the files of the chunk, unless those of the previous one serve it.
+    fn enter(
+        &self,
+        resident: &mut Resident<'s>,
+        scene: &Scene,
+        job: &ProgramSpec,
+        devices: &[PathBuf],
+    ) -> io::Result<Room<'s>> {
+        if resident.room.as_ref().is_some_and(|room| !room.can_resume(scene)) {
+            resident.end_program();
+        }
+        let goes_on = resident.program.is_some();
+        // A process cannot leave a mount.
+        if let Some(room) = resident.room.take().filter(|_| goes_on || self.stage.is_mounted()) {
+            return Ok(room);
+        }
         let rules = &self.site.rules;
         [&rules.work, &rules.temporary].into_iter().try_for_each(fs::create_dir_all)?;
-        Ok(tempfile::tempfile_in(&rules.temporary)?.metadata()?.modified()?.into())
+        self.stage.enter(self.site, scene, job, devices)
+    }
+
+    /// Starts the program of the chunk, or resumes the one that is `paused`. Returns it with the preamble of its input.
+    fn start(
+        &self,
+        paused: Option<Running>,
+        mut command: Command,
+        room: &Room<'_>,
+        devices: &[PathBuf],
+    ) -> io::Result<(Running, Vec<u8>)> {
+        let Visit { site, chunk, .. } = *self;
+        if !site.commands.native.serves() {
+            command
+                .env("ESSAIM_CHUNK", chunk.chunk.to_string())
+                .env("ESSAIM_SLOT", chunk.share.slot.to_string());
+            return Ok((room.start(command, self.program(), devices)?, Vec::new()));
+        } else if !room.is_real() {
+            let given = Given::of_chunk(&chunk.tree, &mut Cow::Borrowed(self.job));
+            let given = given.map_err(io::Error::other)?;
+            resident::write_inputs(&room.temporary(site).join(INPUTS), &given)?;
+            command.env(INPUTS_VARIABLE, Path::new(MEMORY).join(INPUTS));
+            system::suspend_descendants(std::process::id(), false);
+        }
+        let preamble = resident::preamble(&command);
+        let start = || room.start(command, self.program(), devices);
+        Ok((paused.map_or_else(start, Ok)?, preamble))
     }
 
     /// Returns the command of the chunk, whose values are among the arguments of `job`.
@@ -142,7 +192,12 @@ impl Visit<'_> {
     }
 
     /// Runs the chunk. `cpu` is the CPU time of earlier ones.
-    fn run(&self, logs: &mut Unsent, cpu: Duration) -> Result<Verdict, Failure> {
+    fn run(
+        &self,
+        resident: &mut Resident<'s>,
+        logs: &mut Unsent,
+        cpu: Duration,
+    ) -> Result<Verdict, Failure> {
         let Visit { site, chunk, stage, .. } = *self;
         let host = &site.commands.host;
         let ticket = chunk.ticket;
@@ -161,15 +216,16 @@ impl Visit<'_> {
         let node = Arc::clone(self.node);
         // The chunk's last report meets the same error.
         let say = move |report| drop(frame::write(&*node, &Message::Reports(vec![report])));
-        let began = self.now().map_err(|error| unprepared(&error))?;
-        let room = stage.enter(site, &scene, &job, &devices).map_err(|error| unprepared(&error))?;
+        let room = self.enter(resident, &scene, &job, &devices);
+        let paused = resident.program.take();
+        let room = &*resident.room.insert(room.map_err(|error| unprepared(&error))?);
         let is_real = room.is_real();
         let trial = Trial {
             visit: self,
             job: &job,
             ground: &scene.ground,
-            room: &room,
-            began,
+            room,
+            began: self.now(room).map_err(|error| unprepared(&error))?,
             at: Instant::now(),
             kills: Kills::now(),
         };
@@ -180,12 +236,8 @@ impl Visit<'_> {
         } else {
             Saver::begin(&job, chunk, &folder, room.temporary(site), self.node)?
         };
-        let started = self.command(&job, setting, &room).and_then(|mut command| {
-            command
-                .env("ESSAIM_CHUNK", chunk.chunk.to_string())
-                .env("ESSAIM_SLOT", chunk.share.slot.to_string());
-            room.start(command, self.program(), &devices)
-        });
+        let command = self.command(&job, setting, room);
+        let started = command.and_then(|command| self.start(paused, command, room, &devices));
         let pass = say.clone();
         let drain = Box::new(move |at, bytes| pass(Report::Part { ticket, at, bytes }));
         let mut streams = Streams {
@@ -201,16 +253,25 @@ impl Visit<'_> {
             written_bytes: &|| stage.crew().map_or(0, |crew| crew.written_bytes()),
             is_stopped: &|| stage.is_alarmed(),
             disk_bytes: host.disk_bytes,
-            serves: false,
+            serves: site.commands.native.serves(),
             asked: job.limits.first_memory_bytes,
             ticket,
             say: &say,
             logs,
             saver,
         };
-        let ended = started
-            .map_err(|error| ending::not_started(self.program(), &error))
-            .and_then(|mut program| watch.follow(&mut program, input, cpu, &mut streams));
-        trial.judge(ended.map(Option::unwrap_or_default), streams)
+        let (mut program, preamble) = match started {
+            Ok(started) => started,
+            Err(error) => {
+                return trial.judge(Err(ending::not_started(self.program(), &error)), streams);
+            }
+        };
+        let ended = watch.follow(&mut program, preamble, input, cpu, &mut streams);
+        let has_answered = matches!(ended, Ok(None));
+        let verdict = trial.judge(ended, streams);
+        if has_answered && matches!(verdict, Ok(Verdict::Done(_))) {
+            resident.program = Some(program);
+        }
+        verdict
     }
 }

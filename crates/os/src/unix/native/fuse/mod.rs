@@ -67,7 +67,7 @@ impl Server {
         Ok(Server { files, kernel })
     }
 
-    /// Lets the kernel forget what may be different for the next program: everything if that has another view. No program may run.
+    /// Lets the kernel forget what may be different for the next program: everything if that has another view. No program may be at work.
     pub fn forget(&self, is_other_view: bool) -> io::Result<()> {
         let Outdated { slots, inodes } = match &mut self.files.state().nodes {
             nodes if is_other_view => nodes.end_view(),

@@ -30,6 +30,12 @@ pub(super) struct Node {
     pub(super) copy: Option<Arc<File>>,
 }
 
+impl Node {
+    fn is_open(&self) -> bool {
+        self.readers > 0 || self.file.strong_count() > 0
+    }
+}
+
 /// All inodes, by the numbers that programs see.
 #[derive(Default)]
 pub(super) struct Nodes {
@@ -93,10 +99,8 @@ impl Nodes {
             self.take(&slot);
         }
         // The disk gives the number of a removed inode to a new one.
-        let is_gone = |node: &Node| {
-            node.told.kind != told.kind
-                || node.names.is_empty() && node.readers == 0 && node.file.strong_count() == 0
-        };
+        let is_gone =
+            |node: &Node| node.told.kind != told.kind || node.names.is_empty() && !node.is_open();
         if self.all.get(&told.ino).is_none_or(is_gone) {
             self.generations += 1;
             let generation = Generation(self.generations);
@@ -155,6 +159,9 @@ impl Nodes {
             if is_lasting(&inode, &self.all) {
                 self.all.get_mut(&inode).into_iter().for_each(|node| node.source = None);
                 outdated.inodes.push(inode);
+            } else if self.all.get(&inode).is_some_and(Node::is_open) {
+                // A program that serves many chunks keeps it.
+                self.passing.insert(inode);
             } else {
                 self.all.remove(&inode);
             }

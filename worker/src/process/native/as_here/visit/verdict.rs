@@ -52,7 +52,7 @@ enum Mishap {
 
 /// Chunk whose program has been started.
 pub(super) struct Trial<'a> {
-    pub(super) visit: &'a Visit<'a>,
+    pub(super) visit: &'a Visit<'a, 'a>,
     /// Job, with the values of the chunk.
     pub(super) job: &'a ProgramSpec,
     pub(super) ground: &'a Ground,
@@ -72,18 +72,26 @@ pub(super) fn refused(reason: Reason) -> Result<Verdict, Failure> {
 }
 
 impl Trial<'_> {
-    /// Judges a program that has ended with a status, or could not go on.
+    /// Judges a program that has ended with a status, has answered without one, or could not go on.
     pub(super) fn judge(
         &self,
-        ended: Result<ExitStatus, Failure>,
+        ended: Result<Option<ExitStatus>, Failure>,
         mut streams: Streams,
     ) -> Result<Verdict, Failure> {
         let Visit { stage, chunk, site, .. } = *self.visit;
-        let unfinished = system::files_being_written();
-        self.room.confined().end_program();
+        let mut unfinished = Vec::new();
+        let mut holdings = None;
+        if !matches!(ended, Ok(None)) {
+            unfinished = system::files_being_written();
+            self.room.confined().end_program();
+        } else if !self.room.is_real() {
+            system::suspend_descendants(std::process::id(), true);
+            holdings = Some(self.room.holdings());
+        }
         let is_stopped = stage.is_alarmed();
         let code = match ended {
-            Ok(status) => self.code(status, &mut streams),
+            Ok(Some(status)) => self.code(status, &mut streams),
+            Ok(None) => self.check_room().map(|()| None),
             Err(failure @ Failure::Native { .. }) => Err(Mishap::Host(failure)),
             Err(failure) => Err(Mishap::Cut(failure)),
         };
@@ -91,7 +99,7 @@ impl Trial<'_> {
             Ended { began: self.began, has_checkpoints: !self.job.program.checkpoint().is_empty() };
         let Findings { changes, parts, mut doubt } = match (&code, stage.crew()) {
             (Err(Mishap::Cut(_)), _) if !is_stopped => Findings::default(),
-            (_, crew) => crew.map(|crew| crew.search(ended)).unwrap_or_default(),
+            (_, crew) => crew.map(|crew| crew.search(ended, holdings)).unwrap_or_default(),
         };
         let is_live = self.job.program.as_here().is_some_and(|job| job.is_live());
         if self.ground.terms.can_run_here && doubt.is_none() {
@@ -171,14 +179,16 @@ impl Trial<'_> {
             let is_full = || status.code().is_none() || crew.written_bytes() >= host.disk_bytes;
             if shell_status(status) == Some(watch::TOO_LONG) && is_full() {
                 return Err(Mishap::Host(watch::no_room(host.disk_bytes, streams.stderr.text())));
-            } else if free_bytes(self.room.temporary(site)).is_ok_and(|free| free < FULL_BYTES) {
-                // The program may have ignored an error that it would not have had at home.
-                return Err(Mishap::Cut(Failure::of_disk(&ErrorKind::StorageFull.into())));
-            } else if self.kills.explain(status) {
+            }
+            self.check_room()?;
+            if self.kills.explain(status) {
                 return Err(Mishap::Host(failure(streams)));
             }
         }
-        if chunk.step.is_some()
+        if site.commands.native.serves() {
+            // Such a program reports the failures of its own in its answer.
+            return Err(Mishap::Host(failure(streams)));
+        } else if chunk.step.is_some()
             && let Some(code) =
                 ending::of_step(job, host, status, self.kills, streams).map_err(Mishap::Cut)?
         {
@@ -190,6 +200,15 @@ impl Trial<'_> {
             .iter()
             .for_each(|hint| streams.remark(hint));
         Ok(None)
+    }
+
+    /// Checks that the disk of a view is not full. The program may have ignored an error that it would not have had at home.
+    fn check_room(&self) -> Result<(), Mishap> {
+        let free = || free_bytes(self.room.temporary(self.visit.site));
+        if !self.room.is_real() && free().is_ok_and(|free| free < FULL_BYTES) {
+            return Err(Mishap::Cut(Failure::of_disk(&ErrorKind::StorageFull.into())));
+        }
+        Ok(())
     }
 
     /// Checks that none of the files that were `unfinished` when the last processes were killed has changed.
@@ -225,7 +244,8 @@ impl Trial<'_> {
         let ending = status.map(|status| (ENDING, streams.ending(status)));
         let in_memory: Vec<(&str, Vec<u8>)> = encoded.into_iter().chain(ending).collect();
         let Streams { stdout, stderr, .. } = streams;
-        let stderr = if transaction.doubt.is_some() { Tail::default() } else { stderr };
+        let is_needless = transaction.doubt.is_some() || self.visit.site.commands.native.serves();
+        let stderr = if is_needless { Tail::default() } else { stderr };
         let add = |output: &mut Collector, path: &str, _| {
             let part = path
                 .strip_prefix(CHANGED)

@@ -1,0 +1,60 @@
+//! Program that serves many chunks as on its author's machine. On another one, it is suspended between them.
+
+use std::path::Path;
+use std::process::Command;
+use std::{fs, io};
+
+use essaim_jobs::manifest::check_names;
+use essaim_jobs::tree::Kind;
+use essaim_os::native::{self as system, Running};
+use essaim_wasi::Given;
+
+use super::super::scratch::write_file;
+use super::stage::Room;
+
+/// Variable with the folder of the files that have come with a chunk. It is missing on the author's machine, which has them.
+pub(super) const INPUTS_VARIABLE: &str = "ESSAIM_INPUTS";
+/// Name of this folder among the chunk's temporary files.
+pub(super) const INPUTS: &str = "tmp-inputs";
+
+/// State that outlasts a chunk.
+#[derive(Default)]
+pub(super) struct Resident<'a> {
+    /// Files of the latest chunk.
+    pub(super) room: Option<Room<'a>>,
+    /// Program, if that waits for a further input.
+    pub(super) program: Option<Running>,
+}
+
+impl Resident<'_> {
+    /// Ends all processes of the latest chunk.
+    pub(super) fn end_program(&mut self) {
+        self.program = None;
+        match &self.room {
+            Some(room) => room.confined().end_program(),
+            None => system::end_descendants(),
+        }
+    }
+}
+
+/// Returns the variables of a command in the form in which they precede an input.
+pub(super) fn preamble(command: &Command) -> Vec<u8> {
+    let mut variables = Vec::new();
+    for (name, value) in command.get_envs() {
+        let value = value.unwrap_or_default();
+        variables.extend([name.as_encoded_bytes(), b"=", value.as_encoded_bytes(), b"\0"].concat());
+    }
+    [&(variables.len() as u64).to_le_bytes(), &variables[..]].concat()
+}
+
+/// Writes the files that have come with a chunk into a new folder.
+pub(super) fn write_inputs(folder: &Path, given: &[Given]) -> io::Result<()> {
+    check_names(given.iter().map(|entry| entry.path.as_str())).map_err(io::Error::other)?;
+    for Given { path, kind, .. } in given {
+        let Kind::File(content, _) = kind else { continue };
+        let file = folder.join(path);
+        file.parent().map_or(Ok(()), fs::create_dir_all)?;
+        write_file(&file, std::slice::from_ref(content), false, 0)?;
+    }
+    Ok(())
+}
