@@ -5,6 +5,8 @@ from __future__ import annotations
 import abc
 import functools
 import hashlib
+import itertools
+import math
 import os
 import pickle
 from collections import deque
@@ -24,9 +26,12 @@ from ._options import Options
 from ._pack import Packed, Packer
 from ._paths import Snapshot
 from ._results import Results
-from ._sizer import Sizer, StartSizer
+from ._sizer import PoolSizer, Sizer
 from ._unpack import Outcome, Unpacker
 from ._values import Value
+
+# Numbers that rise with the arrival of maps, and of calls with futures.
+_arrivals = itertools.count()
 
 
 @dataclass(frozen=True, eq=False)
@@ -41,7 +46,7 @@ class Settings:
     grows: bool = False
     # True if the results of the calls are meant for further calls.
     is_graph: bool = False
-    # With `as_here`, the paths of `files` and `outputs`, which these options then lack.
+    # In the pool, the paths of `files` and `outputs`, which these options then lack.
     served: tuple[str, ...] | None = None
 
 
@@ -51,11 +56,13 @@ class Context(NamedTuple):
     filters: tuple[Filter, ...] = ()
     folder: str = "/"
     settings: tuple = ()
+    # Environment variables for the pool. The node keeps the secret ones here.
+    variables: tuple[tuple[str, str], ...] = ()
 
-    def places(self, options: Options, doubted: Sequence[str] = (), own: Sequence[str] = ()) -> tuple:
+    def places(self, options: Options, own: Sequence[str] = ()) -> tuple:
         files, outputs = (tuple(map(_system.guest_path, paths)) for paths in [[*options.files, *own], options.outputs])
         folder, home = (self.folder, _system.guest_path(os.path.expanduser("~"))) if files or outputs else ("/", "")
-        return tuple(Places(_system.guest_path(folder), home, files, outputs, tuple(options.data), doubted))
+        return tuple(Places(_system.guest_path(folder), home, files, outputs, tuple(options.data)))
 
 
 class Batch(NamedTuple):
@@ -64,14 +71,14 @@ class Batch(NamedTuple):
     calls: Calls
     numbers: Sequence[int]
     items: list
-    # Outputs for which the batch must find out if machine code appends to them; see `_outputs.Doubt`.
-    doubted: tuple[str, ...] = ()
+
+    def part(self, positions: slice) -> Batch:
+        return Batch(self.calls, self.numbers[positions], self.items[positions])
 
     def split(self, count: int) -> list[Batch]:
         """Splits the batch into at most `count` parts."""
         size = -(-len(self.numbers) // count)
-        parts = [slice(at, at + size) for at in range(0, len(self.numbers), size)]
-        return [Batch(self.calls, self.numbers[part], self.items[part], self.doubted) for part in parts]
+        return [self.part(slice(at, at + size)) for at in range(0, len(self.numbers), size)]
 
 
 class Calls(abc.ABC):
@@ -81,15 +88,16 @@ class Calls(abc.ABC):
         self.name, self.settings, self.context, self._seed = name, settings, context, seed
         # Absolute paths below which the files of the calls are saved.
         self.outputs = settings.options.outputs
-        fixed = size or (1 if settings.options.cache else None)
-        self.sizer = Sizer(fixed) if settings.served is None else StartSizer(fixed, lambda: self.running)
-        # Parts of failed batches, which are sent again.
+        is_native = settings.served is not None
+        # A limit ends the whole process, and the pool makes no call twice.
+        is_limited = is_native and (settings.options.timeout < math.inf or not settings.grows)
+        self.sizer = (PoolSizer if is_native else Sizer)(size or (1 if settings.options.cache or is_limited else None))
+        # Parts of batches that are sent again.
         self.retried: list[Batch] = []
         # Number of batches that were taken, and have not ended.
         self.running = 0
         # A native process keeps the state of a map for its next batch. Two maps can have the same seed and function.
-        is_native = settings.packer.modules.interpreter.name == "native"
-        self._identity = os.urandom(8) if is_native and not settings.options.cache else b""
+        self._identity = os.urandom(8) if is_native else b""
 
     @abc.abstractmethod
     def waiting(self) -> int:
@@ -98,6 +106,29 @@ class Calls(abc.ABC):
     @abc.abstractmethod
     def take(self, size: int, count: int) -> list[Batch]:
         """Forms `count` batches of `size` waiting calls. The last ones may be smaller."""
+
+    @abc.abstractmethod
+    def since(self) -> int:
+        """Returns the place of the first waiting call among those of all maps and futures."""
+
+    @abc.abstractmethod
+    def begin(self, processes: int) -> Batch:
+        """Forms the next batch of a pool with some processes. Its calls count as running. It may be empty."""
+
+    @abc.abstractmethod
+    def measure(self, batch: Batch, seconds: float) -> None:
+        """Notes the time of a batch of the pool."""
+
+    @abc.abstractmethod
+    def words_of(self, batch: Batch) -> list[str]:
+        """Returns the arguments of a batch that may be paths."""
+
+    @abc.abstractmethod
+    def is_stopped(self, batch: Batch) -> bool:
+        """True if a batch of the pool is to end at once. Otherwise it runs to its end, even if nobody needs its results."""
+
+    def name_of(self, batch: Batch) -> str:
+        return self.name
 
     @abc.abstractmethod
     def pack(self, batch: Batch) -> list[Packed]:
@@ -119,8 +150,8 @@ class Calls(abc.ABC):
         """True if the dispatcher can forget these calls."""
         return not (self.running or self.retried or self.waiting())
 
-    def encode(self, batch: Batch, packed: list[Packed]) -> list[bytes]:
-        """Returns the input of a batch's chunk, in parts."""
+    def encode(self, batch: Batch, packed: list[Packed], order: object = None) -> list[bytes]:
+        """Returns the input of a batch's chunk, in parts. One of the pool has an `order` instead of the places of files."""
         seed, numbers, parts = self._seed, batch.numbers, [one.data for one in packed]
         if self.settings.options.cache:
             # The seed is the same in each run, and different calls need different numbers.
@@ -128,7 +159,7 @@ class Calls(abc.ABC):
         options, context = self.settings.options, self.context
         is_repeatable = options.seed is not None or options.cache
         own = sorted({file.path for one in packed for file in one.files if type(file) is OwnFile})
-        places = context.places(options, batch.doubted, own)
+        places = order or context.places(options, own)
         settings = seed, numbers, context.settings, options.allow_pickle, context.filters, places, is_repeatable, self._identity
         parts.insert(0, pickle.dumps(settings, 5))
         return [*parts, sections.trailer(parts)]
@@ -153,6 +184,9 @@ class Mapped(Calls):
         self._first = 0
         # True if calls may be taken from the end, because no further ones follow.
         self._is_whole = False
+        self._since = next(_arrivals)
+        # Possible paths in the function, and in the arguments of the calls by their numbers.
+        self.words: dict[int | None, tuple[str, ...]] = {}
 
     def extend(self, items: list[Arguments], is_whole: bool, blocked: int) -> None:
         """Adds the arguments of further calls, of which `blocked` wait for futures. `is_whole` is true if these are all."""
@@ -182,6 +216,21 @@ class Mapped(Calls):
             batches.append(Batch(self, range(first, first + length), items))
         return batches
 
+    def since(self) -> int:
+        return self._since
+
+    def begin(self, processes: int) -> Batch:
+        return self.take(self.sizer.size(itertools.repeat(None), len(self._waiting), processes), 1)[0]
+
+    def measure(self, batch: Batch, seconds: float) -> None:
+        self.sizer.measure([None], seconds / len(batch.numbers))
+
+    def words_of(self, batch: Batch) -> list[str]:
+        return [word for key in [None, *batch.numbers] for word in self.words.get(key, ())] if self.words else []
+
+    def is_stopped(self, batch: Batch) -> bool:
+        return self.results.is_stopped
+
     def pack(self, batch: Batch) -> list[Packed]:
         return [self._function, _copies.batch_of(batch.items, self.settings.packer.values)]
 
@@ -200,6 +249,14 @@ class Mapped(Calls):
         return self.results.is_closed and not self.running
 
 
+class About(NamedTuple):
+    """Facts about a call with a future: a key of its function, the name of that, and the arguments that may be paths."""
+
+    key: object = None
+    name: str = ""
+    words: tuple[str, ...] = ()
+
+
 class Item(NamedTuple):
     """Call with a future: its pickled function and arguments, and its name and outcome if it has also run here."""
 
@@ -208,6 +265,7 @@ class Item(NamedTuple):
     native: tuple[str, Outcome] | None
     # The user's future, if the call is an early attempt; see `_early.py`.
     stands_for: Future | None = None
+    about: About = About()
 
 
 class Submitted(Calls):
@@ -215,10 +273,11 @@ class Submitted(Calls):
 
     def __init__(self, name: str, settings: Settings, context: Context, seed: bytes) -> None:
         super().__init__(name, settings, context, seed, None)
-        self._waiting: deque[tuple[int, Item]] = deque()
+        # Number, item and arrival of each call.
+        self._waiting: deque[tuple[int, Item, int]] = deque()
 
     def add(self, number: int, item: Item) -> None:
-        self._waiting.append((number, item))
+        self._waiting.append((number, item, next(_arrivals)))
 
     def waiting(self) -> int:
         return len(self._waiting)
@@ -227,8 +286,31 @@ class Submitted(Calls):
         batches = []
         for _ in range(count):
             taken = [self._waiting.popleft() for _ in range(min(size, len(self._waiting)))]
-            batches.append(Batch(self, [number for number, _ in taken], [item for _, item in taken]))
+            batches.append(Batch(self, [number for number, *_ in taken], [item for _, item, _ in taken]))
         return batches
+
+    def since(self) -> int:
+        return self._waiting[0][2]
+
+    def begin(self, processes: int) -> Batch:
+        # A call with large values goes to their holders, and an attempt may wait for ever. So both have batches of their own.
+        items = (item for _, item, _ in self._waiting)
+        keys = (None if item.stands_for or Value in map(type, item.call.files) else item.about.key for item in items)
+        (taken,) = self.take(self.sizer.size(keys, self.waiting(), processes), 1)
+        begun = [at for at, item in enumerate(taken.items) if (item.stands_for or item.future)._begin()]
+        return Batch(self, [taken.numbers[at] for at in begun], [taken.items[at] for at in begun])
+
+    def measure(self, batch: Batch, seconds: float) -> None:
+        self.sizer.measure((item.about.key for item in batch.items), seconds / len(batch.items))
+
+    def words_of(self, batch: Batch) -> list[str]:
+        return [word for item in batch.items for word in item.about.words]
+
+    def is_stopped(self, batch: Batch) -> bool:
+        return not self.is_wanted(batch)
+
+    def name_of(self, batch: Batch) -> str:
+        return batch.items[0].about.name
 
     def pack(self, batch: Batch) -> list[Packed]:
         return [Packed(b"", frozenset(), frozenset()), *(item.call for item in batch.items)]

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from . import _hints, _system
-from ._errors import BrokenSwarm, CallFailed, SwarmError
+from ._errors import ENDED, BrokenSwarm, CallFailed, SwarmError
 from ._files import DataFile
 
 # Version of this package, and the number of its protocol, as in `jobs/src/version.rs`.
@@ -51,7 +51,7 @@ class JobRequest:
     argv: Sequence[str] = ()
     # True if peers continue the job after the end of this process.
     keep: bool = False
-    # Command and environment that take the place of `program`; see `_native/environment.py`.
+    # Interpreter that takes the place of `program`; see `_native/interpreter.py`.
     native: dict | None = None
     # Further files of each chunk, if any has some, and true if the option `memory` is only a first guess.
     trees: Sequence[Sequence[tuple[str, str]]] = ()
@@ -73,13 +73,11 @@ def command() -> str:
     return found
 
 
-def failure(event: dict, is_native: bool = False, is_here: bool = False) -> SwarmError:
-    """Converts the event `failure` or `error` into an exception. `is_here` is true for calls with `as_here`."""
+def failure(event: dict, is_native: bool = False) -> SwarmError:
+    """Converts the event `failure` or `error` into an exception."""
     if event["event"] == "error":
         return SwarmError(event["message"], event["hint"])
-    ended = "the call has ended its interpreter, for example by `os._exit` or by deep recursion in C"
-    # As here, the end of an interpreter has no hint, and the other failures have a fitting one.
-    hint = (_NATIVE_HINTS if is_native else _HINTS).get(event["limit"], is_here and event.get("hint") or ended)
+    hint = (_NATIVE_HINTS if is_native else _HINTS).get(event["limit"], is_native and event.get("hint") or ENDED)
     return CallFailed(f"on {event['peer']}: {event['message']}", hint, event["limit"], event["peer"])
 
 

@@ -13,30 +13,23 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError, Future
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from . import _early, _outputs
-from ._calls import Batch, Calls, Context, Item, Mapped, Settings, Submitted
+from ._calls import About, Batch, Calls, Context, Item, Mapped, Settings, Submitted
 from ._connection import Connection, JobRequest, failure
 from ._copies import Withheld
-from ._errors import BrokenSwarm, CannotSend, SwarmError, printable, tell
+from ._errors import BrokenSwarm, CannotSend, SwarmError, tell
 from ._files import DataFile, OwnFile, check_length
 from ._images import Images
 from ._inputs import Inputs
 from ._journal import Journal
-from ._native import status
 from ._pack import Packed
 from ._paths import Snapshot, Snapshots
-from ._values import Value, Values, content
-
-if TYPE_CHECKING:
-    from ._native.environment import Environment
-    from ._native.here import Here
+from ._values import Value, Values
 
 # Limit on the processor time of a batch whose size was estimated, in seconds. A batch that exceeds it is split.
 _BATCH_SECONDS = 10
-# The same per core for a native batch, which may have to start the interpreter and to run the initializer.
-_NATIVE_BATCH_SECONDS = 60
 # Number of parts into which a failed batch is split.
 _PARTS = 8
 # Length of the input from which on a batch is split, and from which on a job is full, in bytes.
@@ -47,8 +40,6 @@ _OWN_BYTES = _BATCH_BYTES // 64
 _JOB_CHUNKS, _JOB_FILES = 100_000, 16
 # Seconds by which each running job delays the next one, so that more calls share a job. A peer works on 16 at once.
 _GATHER_SECONDS = 0.002
-# Number of the unfinished requests from which on no batch becomes a step. Each step keeps some files of the node open.
-_STEPS = 512
 # Seconds between two looks at calls that wait for a wave.
 _TICK_SECONDS = 0.25
 # Seconds without any output after which the user learns the reason, unless it is one of `_USUAL`.
@@ -68,7 +59,7 @@ class _Kind(NamedTuple):
 
 
 @dataclass
-class _Job:
+class Job:
     """Job of the node."""
 
     # Batches without a result, by the number of their chunk.
@@ -78,13 +69,12 @@ class _Job:
     is_attached: bool = False
     # Archives of the option `files`, which exist as long as this object.
     snapshot: Snapshot | None = None
-    # Modules of this process that a native job lacks.
-    unsent: frozenset[str] = frozenset()
     # Large arguments, whose files exist as long as this object.
     values: Sequence[set[Value | OwnFile]] = ()
-    is_step: bool = False
     # Outputs that are on their way. Their files must not be deleted as they arrive.
     awaited: list[Value] = field(default_factory=list)
+    # End of what a step has printed so far.
+    unfinished_line: bytes = b""
 
 
 @dataclass
@@ -101,15 +91,15 @@ class _Map:
 
 
 class Dispatcher:
-    """Node, with the thread that sends it calls. `options` are those of the node's command line."""
+    """Node, with the thread that sends it calls. Those for WebAssembly go as jobs; `_native/dispatcher.py` sends the others."""
 
-    def __init__(self, options: Sequence[str], snapshots: Snapshots, values: Values, is_native: bool) -> None:
+    def __init__(self, connection: Connection, snapshots: Snapshots, values: Values) -> None:
         self._inbox: queue.SimpleQueue[functools.partial] = queue.SimpleQueue()
-        self._connection = Connection(options)
+        self._connection = connection
         self._connection.listen(lambda event: self.post(self._handle, event))
         self.node = self._connection.node
-        self.images: Images | Environment | Here | None = None
-        self._is_native, self._values = is_native, values
+        self.images: Images | None = None
+        self._values = values
         # Line that says how many batches have run here instead of on another machine, and why.
         self._drops = ""
         # Folder for long outputs. Those of strangers pass through memory, which bounds them.
@@ -125,7 +115,7 @@ class Dispatcher:
         self.ended: Future[bool] = Future()
         self._submitted: dict[object, Submitted] = {}
         self._maps: dict[Mapped, _Map] = {}
-        self._jobs: dict[int, _Job] = {}
+        self._jobs: dict[int, Job] = {}
         # Functions that enter a submitted job into its journal, when its identifier is known.
         self._unnoted: dict[int, Callable[[str], None]] = {}
         self._questions: dict[int, Callable[[dict], object]] = {}
@@ -141,15 +131,11 @@ class Dispatcher:
 
     # The following methods are for `post`.
 
-    def submit(
-        self, key: object, name: str, settings: Settings, context: Context, seed: bytes, number: int, item: Item
-    ) -> None:
-        """Adds a call with a future. Calls with the same `key`, settings and needs share batches."""
-        # An early attempt may wait for ever, so no other call shares its batch.
-        key = item.future if item.stands_for else (key, settings, context, item.call.files, item.call.modules)
-        if key not in self._submitted:
-            self._submitted[key] = Submitted(name, settings, context, seed)
-        self._submitted[key].add(number, item)
+    def submit(self, about: About, settings: Settings, context: Context, seed: bytes, number: int, item: Item) -> None:
+        """Adds a call with a future."""
+        if (key := self._queue_of(about.key, settings, context, item)) not in self._submitted:
+            self._submitted[key] = Submitted(about.name, settings, context, seed)
+        self._submitted[key].add(number, item._replace(about=about))
 
     def add_map(self, calls: Mapped, journal: Journal | None) -> None:
         self._maps[calls] = _Map(journal)
@@ -159,9 +145,7 @@ class Dispatcher:
         self.add_map(calls, journal)
         for id, batches in jobs:
             chunks = {chunk: Batch(calls, numbers, []) for chunk, numbers in enumerate(batches)}
-            self._add_job(
-                self._connection.request("attach", job=id, folder=self._folder), _Job(chunks, calls, is_attached=True)
-            )
+            self._add_job(self._connection.request("attach", job=id, folder=self._folder), Job(chunks, calls, is_attached=True))
             calls.running += len(chunks)
         self._fill_gaps(calls)
 
@@ -177,7 +161,9 @@ class Dispatcher:
 
     def explain(self, calls: Mapped | None, answer: Callable[[dict], object]) -> None:
         """Asks the node why the oldest unfinished job of a map, or of any calls, has not ended."""
-        tags = [tag for tag, job in self._jobs.items() if calls in (None, job.owner)]
+        tags = [
+            tag for tag, job in self._jobs.items() if calls is None or any(one.calls is calls for one in job.batches.values())
+        ]
         self._questions[self._connection.request("explain", job=min(tags, default=0))] = answer
 
     def finish(self) -> None:
@@ -200,6 +186,14 @@ class Dispatcher:
             self.broken.__cause__ = error
         finally:
             self._end()
+
+    def _queue_of(self, key: object, settings: Settings, context: Context, item: Item) -> object:
+        """Returns what the calls with futures have in common that may share a batch. `key` stands for the function."""
+        return key, settings, context, item.call.files, item.call.modules
+
+    def _is_needed(self, batch: Batch) -> bool:
+        """True if a batch that was sent is to go on."""
+        return batch.calls.is_wanted(batch)
 
     def _all_calls(self) -> list[Calls]:
         return [*self._submitted.values(), *self._maps]
@@ -228,7 +222,7 @@ class Dispatcher:
         if self._has_cancelled:
             self._has_cancelled = False
             for tag, job in list(self._jobs.items()):
-                if not any(batch.calls.is_wanted(batch) for batch in job.batches.values()):
+                if not any(map(self._is_needed, job.batches.values())):
                     self._end_job(tag, CancelledError())
         self._submitted = {key: calls for key, calls in self._submitted.items() if not calls.is_over()}
         for calls in [calls for calls in self._maps if calls.is_over()]:
@@ -252,15 +246,8 @@ class Dispatcher:
             batches, calls.retried = calls.retried, []
             if calls.waiting():
                 batches += calls.take(*calls.sizer.plan(calls.waiting(), self.cores, now))
-            for kind, batch, packed in self._packed(batches):
-                parts, values = calls.encode(batch, packed), _values_of(packed)
-                is_early = any(type(one) is Value and one.is_awaited for one in values)
-                if kind.settings.served is not None:
-                    self._submit_here(kind, batch, parts, values)
-                    continue
-                if is_early or ((values or kind.settings.is_graph) and self._may_be_step(kind)):
-                    self._submit(kind, [(batch, parts, values)], is_step=True)
-                    continue
+            for batch, packed in self._packed(batches):
+                kind, parts, values = _kind(batch, packed), calls.encode(batch, packed), _values_of(packed)
                 jobs.setdefault(kind, []).append((batch, parts, values))
                 lengths[kind] = lengths.get(kind, 0) + sum(map(len, parts))
                 if lengths[kind] >= _JOB_BYTES or len(jobs[kind]) == _JOB_CHUNKS:
@@ -269,13 +256,7 @@ class Dispatcher:
         for kind, chunks in jobs.items():
             self._submit(kind, chunks)
 
-    def _may_be_step(self, kind: _Kind) -> bool:
-        """True if a batch needs nothing that only a job has. Steps begin sooner, and find the holders of smaller files."""
-        options = kind.settings.options
-        needs_job = kind.owner or options.cache or options.speculate or options.live or len(self._jobs) >= _STEPS
-        return bool(self._is_native and self._folder and not needs_job)
-
-    def _packed(self, batches: list[Batch]) -> Iterator[tuple[_Kind, Batch, list[Packed]]]:
+    def _packed(self, batches: list[Batch]) -> Iterator[tuple[Batch, list[Packed]]]:
         """Pickles batches. Splits those that are too long, or contain a call that cannot be sent."""
         for batch in batches:
             if not batch.calls.is_wanted(batch):
@@ -285,10 +266,9 @@ class Dispatcher:
                 packed = batch.calls.pack(batch)
                 length = sum(len(one.data) for one in packed)
                 check_length(length + (1 << 16), "the input of a call")
-                kind, own = _kind(batch, packed, self._is_native), _values_of(packed)
-                length += sum(len(one) if type(one) is Value else _OWN_BYTES for one in own)
-                if len(batch.numbers) == 1 or (length <= _BATCH_BYTES and len(kind.files) <= _JOB_FILES // 2):
-                    yield kind, batch, packed
+                length += sum(len(one) if type(one) is Value else _OWN_BYTES for one in _values_of(packed))
+                if len(batch.numbers) == 1 or (length <= _BATCH_BYTES and len(_kind(batch, packed).files) <= _JOB_FILES // 2):
+                    yield batch, packed
                     continue
             except (CannotSend, Withheld) as error:
                 if len(batch.numbers) == 1:
@@ -297,17 +277,11 @@ class Dispatcher:
                     continue
             yield from self._packed(batch.split(_PARTS))
 
-    def _submit(
-        self, kind: _Kind, chunks: list[tuple[Batch, list[bytes], set[Value | OwnFile]]], is_step: bool = False
-    ) -> None:
+    def _submit(self, kind: _Kind, chunks: list[tuple[Batch, list[bytes], set[Value | OwnFile]]]) -> None:
         (batches, inputs, values), options = zip(*chunks), kind.settings.options
         try:
             snapshot = kind.owner.snapshot if kind.owner else self._snapshots.take(options.files, options.outputs)
-            if self._is_native:
-                runner = self.images.runner(kind.modules, options, kind.owner)
-            else:
-                runner = {"program": str(self.images.program), "data": self.images.having(kind.modules).data}
-            data = runner.pop("data").union(kind.files, snapshot.archives)
+            program, data = str(self.images.program), self.images.having(kind.modules).data.union(kind.files, snapshot.archives)
             if len(data) > _JOB_FILES:
                 most = _JOB_FILES - len(data) + len(kind.files)
                 message = f"a call uses {len(kind.files)} files and objects of `put`; the maximum is {most}"
@@ -324,15 +298,15 @@ class Dispatcher:
         journal = self._maps[kind.owner].journal if kind.owner else None
         job = JobRequest(
             batches[0].calls.name,
+            program,
             data=data,
             options=dataclasses.replace(options, timeout=kind.seconds, retries=retries).of_job(),
             keep=bool(journal),
             trees=[sorted({one.name: one.path for one in own}.items()) for own in values] if any(values) else [],
             grows=kind.settings.grows,
             values={one.name: one.facts() for own in values for one in own if type(one) is Value},
-            **runner,
         )
-        tag = self._connection.submit(job, inputs, self._folder, "step" if is_step else "submit")
+        tag = self._connection.submit(job, inputs, self._folder)
         if options.live:
             self._connection.request("watch", tag=tag)
         if journal:
@@ -340,23 +314,12 @@ class Dispatcher:
             self._unnoted[tag] = lambda id: journal.add(id, numbers, tokens)
         for batch in batches:
             batch.calls.running += 1
-        unsent = self.images.unsent if self._is_native else frozenset()
-        self._add_job(tag, _Job(dict(enumerate(batches)), kind.owner, False, snapshot, unsent, values, is_step))
+        self._next_job = time.monotonic() + _GATHER_SECONDS * len(self._jobs)
+        self._add_job(tag, Job(dict(enumerate(batches)), kind.owner, False, snapshot, values))
 
-    def _submit_here(self, kind: _Kind, batch: Batch, parts: list[bytes], values: set[Value | OwnFile]) -> None:
-        """Submits a batch as a step that fetches its files itself."""
-        calls, settings = batch.calls, kind.settings
-        runner, order = self.images.step(settings.options, calls.context.folder, settings.served, [*kind.files, *values])
-        job = JobRequest(calls.name, options=settings.options.of_job(), grows=settings.grows, **runner)
-        tag = self._connection.submit(job, [[order, *parts]], str(self._values.store.folder), "step")
-        calls.running += 1
-        self._add_job(tag, _Job({0: batch}, kind.owner, values=[values], is_step=True))
-
-    def _add_job(self, tag: int, job: _Job) -> None:
+    def _add_job(self, tag: int, job: Job) -> None:
         if not self._jobs:
             self._last_news = time.monotonic()
-        if not job.is_step:
-            self._next_job = time.monotonic() + _GATHER_SECONDS * sum(not one.is_step for one in self._jobs.values())
         self._jobs[tag] = job
         if job.owner and self._maps[job.owner].journal:
             self._maps[job.owner].tags.append(tag)
@@ -377,17 +340,21 @@ class Dispatcher:
             self.bound = event["bound"]
             if event["warning"]:
                 tell(str(SwarmError(**event["warning"])))
+        elif name == "cores":
+            self.cores = max(self.node["cores"] + event["cores"], 1)
         elif name == "dropped":
             self._drops = event["line"]
         elif name == "warning":
             tell(str(SwarmError(event["message"], event["hint"])))
         elif tag in self._questions:
             self._questions.pop(tag)(event)
-        elif tag not in self._jobs:
-            # The job was cancelled.
+        elif tag not in self._jobs or name == "started":
+            # The job was cancelled, or its start is noted.
             pass
-        elif name == "started":
-            self.cores = max(self.node["cores"] + event["cores"], 1)
+        elif name == "echo":
+            job = self._jobs[tag]
+            *lines, job.unfinished_line = (job.unfinished_line + event["data"]).split(b"\n")
+            job.batches[0].calls.settings.unpacker.printer.show([line.decode(errors="replace") for line in lines])
         elif name == "printed":
             if batch := self._jobs[tag].batches.get(event["chunk"]):
                 batch.calls.settings.unpacker.printer.show(event["lines"])
@@ -402,52 +369,36 @@ class Dispatcher:
                 self._end_job(tag, None)
             self._end_batch(job, batch, event)
 
-    def _foresee(self, job: _Job, event: dict) -> None:
+    def _foresee(self, job: Job, event: dict) -> None:
         """Takes the ends of a step's output that is on its way, so that a call that needs it can start."""
         (batch,) = job.batches.values()
         calls, items = batch.calls, batch.items
-        if calls.settings.served is None and len(items) == 1 and not (calls.outputs or items[0].native):
+        if isinstance(calls, Submitted) and len(items) == 1:
             job.awaited.append(file := self._values.adopt(event["path"], event["blob"], awaited=event["bytes"]))
             head, tail = event["data"][: event["head"]], event["data"][event["head"] :]
             if preview := _early.preview(file, head, tail, calls.settings):
                 self.inputs.foresee(items[0].stands_for or items[0].future, preview)
 
-    def _end_batch(self, job: _Job, batch: Batch, event: dict) -> None:
+    def _end_batch(self, job: Job, batch: Batch, event: dict) -> None:
         calls, count = batch.calls, len(batch.numbers)
-        is_here = calls.settings.served is not None
         calls.running -= 1
         # A label gains the name of the machine when the node learns it.
         peer, own = (label.partition("@")[0] for label in [event["peer"], self.node["peer"]])
         is_trusted = calls.settings.options.trust == "own" or peer == own
-        seconds, lacking = event["cpu"] if event["event"] == "output" else None, []
-        if self._is_native and event["event"] == "output":
-            seconds, lacking = status.read(content(event["data"]), None if job.is_attached else job.unsent)
-        calls.sizer.record(count, seconds, "" if is_trusted else peer)
-        if lacking and job.is_attached:
-            error = SwarmError(
-                f"the call needs the module {printable(lacking[0][1])}, which was not sent", "run this call again"
-            )
-            self._maps[calls].errors.append((batch.numbers, error))
-        elif lacking:
-            self.images.add_lacking(lacking)
-            calls.retried.append(batch)
-        elif event["event"] == "output":
-            output = self._saved(batch, event["data"], event["peer"])
-            is_doubted = self._is_native and isinstance(output, _outputs.Doubt)
-            if is_doubted and job.is_attached:
-                self._maps[calls].errors.append((batch.numbers, output))
-            elif is_doubted and not {*output.paths} <= {*batch.doubted}:
-                calls.retried.append(batch._replace(doubted=(*batch.doubted, *output.paths)))
-            else:
-                calls.deliver(batch, output, event["peer"])
+        calls.sizer.record(count, event["cpu"] if event["event"] == "output" else None, "" if is_trusted else peer)
+        if event["event"] == "output":
+            calls.deliver(batch, self._saved(batch, event["data"], event["peer"]), event["peer"])
         elif job.is_attached:
-            self._maps[calls].errors.append((batch.numbers, failure(event, self._is_native)))
+            self._maps[calls].errors.append((batch.numbers, self._failure(event)))
         elif count > 1:
             calls.retried += batch.split(_PARTS)
         else:
-            calls.deliver(batch, failure(event, self._is_native, is_here), event["peer"])
+            calls.deliver(batch, self._failure(event), event["peer"])
         if job.is_attached:
             self._fill_gaps(calls)
+
+    def _failure(self, event: dict) -> SwarmError:
+        return failure(event, self.node["native"])
 
     def _saved(self, batch: Batch, output: bytes, peer: str) -> bytes | SwarmError:
         """Saves the files that a batch has written. Returns its output, or the error."""
@@ -540,11 +491,11 @@ def _values_of(packed: list[Packed]) -> set[Value | OwnFile]:
     return {file for one in packed for file in one.files if type(file) is not DataFile}
 
 
-def _kind(batch: Batch, packed: list[Packed], is_native: bool) -> _Kind:
+def _kind(batch: Batch, packed: list[Packed]) -> _Kind:
     calls = batch.calls
     seconds = calls.settings.options.timeout
     if len(batch.numbers) > 1 and not calls.sizer.fixed:
-        seconds = min(seconds, _NATIVE_BATCH_SECONDS * calls.settings.options.cores if is_native else _BATCH_SECONDS)
+        seconds = min(seconds, _BATCH_SECONDS)
     files = calls.settings.files.union(file for one in packed for file in one.files if type(file) is DataFile)
     modules = frozenset().union(*(one.modules for one in packed))
     return _Kind(calls.settings, calls if isinstance(calls, Mapped) else None, files, modules, seconds)

@@ -12,6 +12,8 @@ from concurrent.futures import BrokenExecutor
 _UNPRINTABLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 # Maximum number of characters of a peer's text. An honest guest cuts what it has printed a little earlier.
 _TEXT_LENGTH = (1 << 20) + 100
+# Hint for a call that has no result and no exception.
+ENDED = "the call has ended its interpreter, for example by `os._exit` or by deep recursion in C"
 
 
 def printable(text: str, length: int = _TEXT_LENGTH) -> str:

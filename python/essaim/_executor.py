@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeAlias, TypeVar, overload
 
 from . import _check, _copies, _secrets
-from ._calls import Item, Mapped, Settings
+from ._calls import About, Item, Mapped, Settings
 from ._check import Outcome
 from ._copies import Copy
 from ._early import Dependent
@@ -25,7 +25,8 @@ from ._future import Future
 from ._guest import rebuild
 from ._job import Job, Reading
 from ._journal import Journal
-from ._options import HereOptions, Options
+from ._native import words
+from ._options import Options
 from ._pack import Packed
 from ._results import Results
 from ._session import Session
@@ -63,7 +64,7 @@ def _name(function: Callable) -> str:
 
 
 def _withheld(own: str, named: frozenset[str], peer: str) -> str:
-    """Returns a remark on the variables that a failed call with `as_here` has lacked on a peer. `own` is this machine."""
+    """Returns a remark on the variables that a failed call of the pool has lacked on a peer. `own` is this machine."""
     if peer.partition("@")[0] == own.partition("@")[0]:
         return ""
     names = sorted(name for name in _secrets.among_variables(os.environ) - named if not name.startswith("ESSAIM_"))
@@ -82,13 +83,14 @@ class Executor(concurrent.futures.Executor):
         is_private = session.dispatcher.node["private"]
         trust = options.trust or session.dispatcher.node["options"]["trust"]
         trust = "audit" if trust == "own" and (options.wrong_below or 1) < 1 else trust
+        trust = "own" if session.is_native else trust
         allow_pickle = is_private and trust == "own" if options.allow_pickle is None else options.allow_pickle
         memory = options.memory or session.interpreter.memory
         options = dataclasses.replace(options, trust=trust, memory=memory, allow_pickle=allow_pickle)
         served = None
-        if isinstance(options, HereOptions):
-            served = (*options.files, *options.outputs)
-            options = dataclasses.replace(options, files=(), outputs=())
+        if session.is_native:
+            served = (*options.files, *options.outputs, *map(os.path.abspath, options.data))
+            options = dataclasses.replace(options, files=(), outputs=(), data={}, check=0)
         # Volunteers may run the calls of the sandbox, in any swarm.
         has_pickles, has_graphs = allow_pickle and session.is_native, allow_pickle and not session.is_native
         unpacker = Unpacker(session.packer.classes, has_pickles, session.notices, options.files, has_graphs, options.discard)
@@ -106,9 +108,8 @@ class Executor(concurrent.futures.Executor):
         """Returns an executor for the same swarm whose calls have other options. `Options` describes them."""
         changed = self._options.changed(options)
         if self._session.is_native and self._session.initializer:
-            # Any job may start a process, whose initializer reads the files of the `Swarm`.
-            files, data = tuple(sorted({*self._options.files, *changed.files})), {**self._options.data, **changed.data}
-            changed = dataclasses.replace(changed, files=files, data=data)
+            # Any batch may start a process, whose initializer reads the files of the `Swarm`.
+            changed = dataclasses.replace(changed, files=tuple(sorted({*self._options.files, *changed.files})))
         executor = Executor(self._session, changed, self)
         if "seed" not in options and changed.seed is not None:
             executor._maps, executor._calls = self._maps, self._calls
@@ -142,7 +143,7 @@ class Executor(concurrent.futures.Executor):
         Raises
         ------
         CannotSend
-            If the function or an argument cannot run in the sandbox.
+            If the function or an argument cannot be sent to another process.
         RuntimeError
             If the swarm was shut down.
         """
@@ -154,7 +155,8 @@ class Executor(concurrent.futures.Executor):
             native = self._run_here(f"a call of {name}", _check.native(fn, args, kwargs), call)
         with session.open() as dispatcher:
             session.watch(future)
-            how = key, name, settings, session.context(settings.options), self._seed, next(self._calls)
+            about = About(key, name, words.among((fn, args, kwargs)) if session.is_native else ())
+            how = about, settings, session.context(settings.options), self._seed, next(self._calls)
             if not call.futures:
                 dispatcher.post(dispatcher.submit, *how, Item(future, call, native))
                 return future
@@ -250,7 +252,7 @@ class Executor(concurrent.futures.Executor):
         Raises
         ------
         CannotSend
-            If the function cannot run in the sandbox. For an argument, the iteration raises it.
+            If the function cannot be sent to another process. For an argument, the iteration raises it.
         RuntimeError
             If the swarm was shut down.
         """
@@ -290,6 +292,8 @@ class Executor(concurrent.futures.Executor):
         results = Results(settings.unpacker, is_stream=bool(buffersize))
         calls = Mapped(_name(fn), settings, session.context(settings.options), seed, chunksize, function, results)
         calls.snapshot = session.snapshots.take(settings.options.files, settings.options.outputs)
+        if session.is_native and (found := words.among(fn)):
+            calls.words[None] = found
         read = functools.partial(self._read, calls, fn, function, iter(inputs))
         id, items = secrets.token_hex(4), [] if buffersize else read(None)
         with session.open() as dispatcher:
@@ -298,7 +302,7 @@ class Executor(concurrent.futures.Executor):
             about |= {name: getattr(settings.options, name) for name in ["files", "outputs"]}
             about |= {"allow_pickle": settings.unpacker.allows_pickle, "graphs": settings.unpacker.allows_graphs}
             about |= {"keeps_files": not settings.unpacker.discards}
-            journal = Journal.create(id, about) if items and settings.served is None else None
+            journal = Journal.create(id, about) if items and not session.is_native else None
             if journal:
                 # The map may outlive this process.
                 calls.snapshot.keep()
@@ -318,7 +322,13 @@ class Executor(concurrent.futures.Executor):
             native.append(_check.native(fn, args, {}))
             return args
 
+        def naming(number: int, args: tuple) -> tuple:
+            if found := words.among(args):
+                calls.words[number] = found
+            return args
+
         taken = itertools.islice(inputs, count)
+        taken = map(naming, itertools.count(first), taken) if self._session.is_native else taken
         checked = map(noting, itertools.islice(taken, max(calls.settings.options.check - first, 0)))
         items = _copies.arguments_of(itertools.chain(checked, taken), self._session.packer, self._shrunk)
         for number, call, args in zip(itertools.count(first), native, items):
@@ -378,8 +388,6 @@ class Executor(concurrent.futures.Executor):
         executor = self.options()
         executor._settings = dataclasses.replace(executor._settings, is_graph=True)
         has_parts = executor._settings.unpacker.allows_pickle and self._session.packer.values.is_private
-        # A step that runs as here reads whole files.
-        has_parts = has_parts and self._settings.served is None
         return compute(executor, self._session.dispatcher.cores, graph, keys, keywords, has_parts)
 
     def __reduce__(self) -> tuple:

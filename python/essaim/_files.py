@@ -40,6 +40,10 @@ class OwnFile(DataFile):
     """File that only the chunks get which name it, at the path that it has here."""
 
 
+class SharedFile(OwnFile):
+    """File that this process has mapped for writing. Only its own machine sees the changes of both sides."""
+
+
 @dataclass(frozen=True, repr=False)
 class Reference(Generic[T]):
     """Stands for an object or a file that each machine receives only once.

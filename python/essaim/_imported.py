@@ -215,20 +215,19 @@ def records() -> dict[str, Record]:
     return _records
 
 
-def _present() -> Iterator[tuple[str, Record]]:
+def present() -> Iterator[tuple[str, Record]]:
+    """Returns the records of the user's modules that are still imported, with their names."""
     return ((name, record) for name, record in list(records().items()) if sys.modules.get(name) is record.module)
 
 
 def namespaces() -> dict[str, dict[str, Any]]:
     """Returns the global variables of the main module, and of the user's other modules."""
-    return {"__main__": vars(sys.modules["__main__"])} | {name: vars(record.module) for name, record in _present()}
+    return {"__main__": vars(sys.modules["__main__"])} | {name: vars(record.module) for name, record in present()}
 
 
 def sources() -> dict[str, bytes]:
     """Returns the text with which each of the user's modules was imported, by the absolute path of its file."""
-    return {
-        os.path.abspath(str(record.module.__file__)): record.source for _, record in _present() if record.source is not None
-    }
+    return {os.path.abspath(str(record.module.__file__)): record.source for _, record in present() if record.source is not None}
 
 
 def _on_import(spec: importlib.machinery.ModuleSpec) -> bool:
@@ -238,7 +237,7 @@ def _on_import(spec: importlib.machinery.ModuleSpec) -> bool:
 
 def install() -> None:
     """Remembers the modules that are imported by now, and lets each later import remember its module."""
-    # A native worker imports this package, too.
-    if "ESSAIM_TMPDIR" not in os.environ:
+    # A process of the pool imports this package, too.
+    if not hasattr(sys, "_is_of_pool"):
         records()
         imports.Hook(lambda _: True, _load, _on_import)

@@ -52,6 +52,7 @@ class Job(Generic[T]):
     """Results of `Swarm.map`, as an iterator. It also supports ``async for``; ``await job`` returns a list.
 
     If the iteration raises an exception of a call, or if the job is dropped half read, the other calls are cancelled.
+    As in a pool, those that have begun in your own interpreter come to their end.
     Ctrl-C while it waits cancels nothing: the iteration can go on, and `Swarm.attach` returns the job again.
 
     Attributes
@@ -156,7 +157,8 @@ class Job(Generic[T]):
         """Ends the iteration after an error. The map remains if another attempt to read it may succeed."""
         is_of_swarm = isinstance(error, SwarmError) and not isinstance(error, (BadResult, CallFailed, CannotSend))
         if self._buffer or not (is_of_swarm or self._results.is_kept):
-            return self.cancel()
+            self._outcomes.clear()
+            return self._end()
         self._results.outlive_reader()
         self._outcomes.clear()
         self._is_ended = self._results.is_kept = True
@@ -194,6 +196,7 @@ class Job(Generic[T]):
 
     def cancel(self) -> None:
         """Stops the unfinished calls on all machines, and ends the iteration."""
+        self._results.is_stopped = True
         self._outcomes.clear()
         self._end()
 

@@ -32,7 +32,6 @@ _OF_TEMPFILE = re.compile(r"/tmp/tmp\w{8}")
 _SEND = "name it in Swarm(files=[…])"
 _FETCH = "name it, or its folder, in Swarm(outputs=[…])"
 _SEND_OR_FETCH = "if the call reads your file, name it in Swarm(files=[…]); to save changes, in Swarm(outputs=[…])"
-_UNSEEN = f"if a call does, {_SEND}; a machine can tell if its essaim is new, and its --scratch has no `noatime`"
 _TOO_LATE = "the calls of one map do not see the files of other calls; write what they share, such as a heading, before it"
 # Text and hint for each kind of note about a path.
 _PATHS = {
@@ -41,7 +40,6 @@ _PATHS = {
     "removed": ("a call has deleted or renamed {}, but only in the sandbox", "do that after the call has ended"),
     "missed": ("a call has looked for {}, which exists only on this machine", _SEND),
     "listed": ("a call has listed the folder {}, which has more in it on this machine", _SEND),
-    "maybe-listed": ("essaim cannot tell if machine code has listed {}, which has more in it on this machine", _UNSEEN),
 }
 
 
@@ -82,7 +80,7 @@ def _matters(kind: str, path: str, sent: Sequence[str], own: Set[str]) -> bool:
         return True
     if not _system.is_local(here := _system.host_path(path)):
         return False
-    if kind in ("listed", "maybe-listed"):
+    if kind == "listed":
         roots = list(map(_system.guest_path, sent))
         with contextlib.suppress(OSError, ValueError), os.scandir(os.path.abspath(here)) as entries:
             return not all(is_below(one := _system.guest_path(entry.path), roots) or one in own for entry in entries)
@@ -113,8 +111,6 @@ class Notices:
         self._is_native = is_native
         # Files and folders under `outputs` that did not exist when they were last saved.
         self.created: set[str] = set()
-        # Checksum and names of the files that the native initializer has read in its first process.
-        self._initial: str | None = None
         self._told: set[str] = set()
         self._per_folder: Counter[tuple[str, str]] = Counter()
         self._registry: dict[Any, Any] = {}
@@ -181,12 +177,6 @@ class Notices:
             module, _, name = subject.partition(" ")
             if name in getattr(sys.modules.get(module), "__dict__", ()):
                 yield list(calls), functools.partial(self.differs, lookups.UNSENT.format(name))
-        for read, calls in list(report.get("notes", {}).get("initial", {}).items())[:1]:
-            self._initial = self._initial or read[:_LENGTH]
-            if read[:_LENGTH] != self._initial:
-                names = printable(read.partition(" ")[2], _LENGTH)
-                text = f"the initializer has run again in a new process, and the files that it reads have changed: {names}"
-                yield list(calls), functools.partial(self.differs, f"{text}\n  hint: create a new Swarm after such a change")
         own = self.created.intersection(path for path, *_ in report.get("files", ()))
         for kind in ["differs", *_PATHS]:
             for subject, calls in list(report.get("notes", {}).get(kind, {}).items())[:MOST]:
@@ -216,8 +206,6 @@ class Notices:
             hint = f"name the folder of the model: Swarm(files=[{model[0]!r}])"
         elif kind == "lost" and _system.is_local(name) and os.path.isfile(os.path.expanduser(name)):
             hint = _SEND_OR_FETCH
-        if self._is_native and kind != "maybe-listed":
-            hint += "; or let calls use your files as they do here, with Swarm(as_here=True)"
         return text.format(repr(name)), hint
 
     def _of_path(self, kind: str, path: str, sent: Sequence[str]) -> None:

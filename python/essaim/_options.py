@@ -91,6 +91,8 @@ class Options:
 
     # Maximum of `memory`, in GiB.
     _MOST_GIB: ClassVar[int] = 4
+    # True if calls get the project beside the paths in `files` and `outputs`.
+    keeps_project: ClassVar[bool] = False
 
     timeout: float = 3_600
     memory: int | str | None = None
@@ -153,9 +155,11 @@ class Options:
         """Returns the options that concern the node, with the names and the values of `essaim run`."""
         bound = {"wrong-below": f"{100 * self.wrong_below}%"} if self.wrong_below else {}
         limit = {"timeout": f"{max(1, round(self.timeout * 1_000))}ms"} if self.timeout < math.inf else {}
+        # This fixes the clock of the sandbox. The calls get their random numbers from their input.
+        seed = {} if self.seed is None else {"seed": str(int(self.seed) % 2**256)}
         return {
             **bound,
-            **self._seed_of_job(),
+            **seed,
             **limit,
             "memory": self.memory,
             "retries": min(int(self.retries), _MOST_RETRIES),
@@ -163,10 +167,6 @@ class Options:
             "copies": int(self.copies),
             "no-cache": not self.cache,
         }
-
-    def _seed_of_job(self) -> dict[str, object]:
-        """Returns the option that fixes the clock of the sandbox. The calls get their random numbers from their input."""
-        return {} if self.seed is None else {"seed": str(int(self.seed) % 2**256)}
 
     def _refuse_foreign(self) -> None:
         """Raises `ValueError` if an option is set that only the other kind of interpreter has."""
@@ -183,39 +183,37 @@ class NativeOptions(Options):
 
     timeout: float = math.inf
 
-    def of_job(self) -> dict[str, object]:
+    def of_step(self, calls: int) -> dict[str, object]:
+        """Works as `of_job` does, for a batch of some calls."""
+        limit = {"timeout": f"{max(1, round(self.timeout * calls * 1_000))}ms"} if self.timeout < math.inf else {}
+        # With retries of its own, the node would repeat a call that has connected to another machine.
+        retries = {} if self.retries == Options.retries else {"retries": min(int(self.retries), _MOST_RETRIES)}
         machine = {"cores": int(self.cores), "needs": self.needs, "gpus": float(self.gpus)}
-        return super().of_job() | machine | {"native": True, "speculate": self.speculate, "cache": bool(self.cache)}
-
-    def _seed_of_job(self) -> dict[str, object]:
-        return {}
+        return {**limit, **retries, **machine, **({"memory": self.memory} if self.memory else {}), "native": True}
 
     def _refuse_foreign(self) -> None:
-        unequal = "native results can differ from run to run, so they are never compared"
+        unequal = "its results can differ from run to run, so they are never compared"
+        are_in_place = [not isinstance(path, bytes) and _is_same_file(name, path) for name, path in self.data.items()]
         for name, is_set, reason in [
             ("trust", self.trust not in (None, "own"), unequal),
             ("copies", self.copies != 1, unequal),
-            ("wrong_below", self.wrong_below is not None, unequal),
-            ("check", self.check, "the calls run in a copy of this interpreter"),
+            ("data", not all(are_in_place), "calls open your files themselves, at the paths that these have here"),
+            ("cache", self.cache, "essaim cannot tell if an earlier result still holds"),
+            ("discard", self.discard, "what a call writes stays"),
         ]:
             if is_set:
-                raise ValueError(f'the option `{name}` does not go with python="native": {reason}\n  hint: leave it out')
+                hint = 'leave it out, or use WebAssembly, with Swarm(python="plain")'
+                raise ValueError(f"the option `{name}` does not go with your own interpreter: {reason}\n  hint: {hint}")
 
 
 class HereOptions(NativeOptions):
-    """Options of calls that run as here."""
+    """Options of a swarm with `as_here`."""
 
-    def _refuse_foreign(self) -> None:
-        super()._refuse_foreign()
-        for name, reason in [
-            ("data", "calls open your files themselves"),
-            ("cache", "essaim cannot tell if an earlier result still holds"),
-            ("speculate", "a batch runs only once at a time"),
-            ("live", "what a call prints comes with its result"),
-            ("discard", "what a call writes comes home"),
-        ]:
-            if getattr(self, name):
-                raise ValueError(f"the option `{name}` does not go with `as_here`: {reason}\n  hint: leave it out")
+    keeps_project = True
+
+
+def _is_same_file(name: str, path: str | os.PathLike) -> bool:
+    return os.path.realpath(name) == os.path.realpath(path)
 
 
 def only_native(option: str) -> ValueError:

@@ -18,22 +18,15 @@ from pathlib import Path
 
 from . import _files, _system
 from ._errors import BadResult, SwarmError, printable
-from ._guest.paths import UNKNOWN, is_below
+from ._guest.paths import is_below
 from ._unpack import split_report
 
+# Way of a file that machine code has written, in a stored map of the release d315d5d0.
+UNKNOWN = "unknown"
 # Maximum number of files and folders of one chunk.
 _MOST = 100_000
 # Beginnings of the formats to which nothing can be appended: Parquet, Arrow, ORC, NumPy, ZIP, PDF, and images.
 _WHOLE = (b"PAR1", b"ARROW", b"ORC", b"\x93NUMPY", b"PK\3", b"%PDF", b"\x89PNG", b"\xff\xd8", b"II*", b"RIFF")
-
-
-class Doubt(SwarmError):
-    """Machine code may have appended to the files `paths`, which exist here. A second run of the batch can tell."""
-
-    def __init__(self, paths: list[str]) -> None:
-        message = f"machine code may have appended to {paths[0]!r}, so the files of its batch were not saved"
-        super().__init__(message, "run this call again")
-        self.paths = paths
 
 
 def _is_doubtful(path: str, content: memoryview) -> bool:
@@ -67,7 +60,8 @@ def save(output: bytes, roots: Sequence[str], peer: str, created: set[str]) -> N
         raise BadResult(message, "if a link leads out of a folder, name its target in `outputs`, too") from None
     unknown = [(path, content) for path, way, content in files if way == UNKNOWN and content is not None]
     if doubted := [path for path, content in unknown if _is_doubtful(_system.host_path(path), content)]:
-        raise Doubt(doubted)
+        message = f"machine code may have appended to {doubted[0]!r}, so the files of its batch were not saved"
+        raise SwarmError(message, "run this call again")
     listings: dict[str, set[str]] = {}
     for path, way, content in files:
         here = _system.host_path(path)

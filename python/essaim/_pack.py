@@ -173,7 +173,7 @@ class Packer:
             return self._tokens[id(kind)]
 
 
-def _is_named(value: object, module: str) -> bool:
+def is_named(value: object, module: str) -> bool:
     """True if a function or a class can be found by its name."""
     try:
         return operator.attrgetter(value.__qualname__)(sys.modules[module]) is value
@@ -208,6 +208,8 @@ class Pickler(pickle.Pickler):
         self.function = ""
         # Random generators that `send` has met, by their identities, and the variables and classes that may hold them.
         self._generators: set[int] = set()
+        # Those among them that go on from call to call.
+        self.lasting: set[int] = set()
         self._holders: list[tuple[str, object]] = []
 
     def send(self, value: object) -> None:
@@ -221,7 +223,7 @@ class Pickler(pickle.Pickler):
             hint = "create such an object inside the function, or in Swarm(initializer=…)"
             raise CannotSend(f"an object cannot be sent to other machines{user}: {error}", hint) from error
         finally:
-            generators, holders, self._generators, self._holders = self._generators, self._holders, set(), []
+            generators, holders, self._generators, self._holders = self._generators - self.lasting, self._holders, set(), []
         for name, holder in holders if generators else ():
             if _reaches(holder, generators):
                 warn_of_generator(name)
@@ -278,7 +280,7 @@ class Pickler(pickle.Pickler):
             if (reduced := reduce(value)) is not NotImplemented:
                 return reduced
         if issubclass(kind, (type, types.FunctionType)):
-            if (public := _PUBLIC_MODULES.get(str(getattr(value, "__module__", "")))) and _is_named(value, public):
+            if (public := _PUBLIC_MODULES.get(str(getattr(value, "__module__", "")))) and is_named(value, public):
                 return operator.attrgetter(value.__qualname__), (sys.modules[public],)
         if kind is types.FunctionType:
             return NotImplemented if self._is_sent_by_name(value) else self._reduce_function(value)
@@ -298,7 +300,7 @@ class Pickler(pickle.Pickler):
             return copies.result, (len(self.futures) - 1,)
         if kind is CACHED_FUNCTION and not self._is_sent_by_name(value):
             return rebuild.cached_function, (value.__wrapped__, value.cache_parameters()), _contents.added_to(value)
-        if rebuild.is_generator(value) and not _is_global_generator(value):
+        if rebuild.is_generator(value) and not rebuild.is_global_generator(value):
             self._generators.add(id(value))
         if kind is types.BuiltinFunctionType:
             self._way(value.__module__ or "builtins")
@@ -308,10 +310,14 @@ class Pickler(pickle.Pickler):
         # In the types of Cython, this attribute is no text.
         if (package := str(kind.__module__).partition(".")[0]) in ("numpy", "pandas"):
             self._way(package)
-            if is_writable_memmap(value) and reduced is not NotImplemented:
+            if is_writable_memmap(value) and reduced is not NotImplemented and not self._is_shared(reduced):
                 warnings.warn(_MEMMAP, DifferenceWarning)
                 return rebuild.read_only_array, (Call(reduced[0], *reduced[1]),)
         return reduced
+
+    def _is_shared(self, reduced: tuple) -> bool:
+        """True if an array is rebuilt on the same memory."""
+        return False
 
     def _way(self, module: str) -> Way:
         """Returns how a module reaches the guest, and notes that the guest needs it."""
@@ -323,14 +329,14 @@ class Pickler(pickle.Pickler):
 
     def _is_sent_by_name(self, value: object) -> bool:
         module = getattr(value, "__module__", None) or "__main__"
-        if not _is_named(value, module) or self._way(module) is Way.BY_VALUE or (module, value.__qualname__) == self.variable:
+        if not is_named(value, module) or self._way(module) is Way.BY_VALUE or (module, value.__qualname__) == self.variable:
             return False
         if module in _imported.records():
             self.roots.append(Use(sys.modules[module], frozenset(value.__qualname__.split(".")[:1])))
         return True
 
     def _reduce_class(self, kind: type) -> object:
-        if kind.__module__ == "builtins" and not _is_named(kind, "builtins") and kind in _UNNAMED_TYPES:
+        if kind.__module__ == "builtins" and not is_named(kind, "builtins") and kind in _UNNAMED_TYPES:
             return getattr, (types, _UNNAMED_TYPES[kind])
         if self._is_sent_by_name(kind):
             self._packer.modules.interpreter.check_version(kind.__module__)
@@ -396,8 +402,13 @@ class Pickler(pickle.Pickler):
             owner.assigned |= _variables.names_in(function.__code__).assigned
         if "globals" in found.global_names and not is_bound and any(map(lookups.places, _source.nested(function.__code__))):
             values.setdefault("globals", lookups.watched_globals)
+        values = self._brought(variables, values)
         state = attributes, self.global_variables(function, values), contents, imported
         return build, empty, state, None, None, rebuild.fill_function
+
+    def _brought(self, variables: dict, values: dict[str, object]) -> dict[str, object]:
+        """Returns what stands for the `values` of some global variables when they are set in the guest."""
+        return values
 
     def _is_mere_word(self, name: str, function: types.FunctionType) -> bool:
         """True if only a text in a function names a global variable, and its value cannot be sent."""
@@ -480,10 +491,6 @@ def _subclasses(function: types.FunctionType) -> list[type]:
     for base in bases:
         bases += type.__subclasses__(base)
     return bases
-
-
-def _is_global_generator(value: object) -> bool:
-    return value is random._inst or value is getattr(sys.modules.get("numpy.random.mtrand"), "_rand", None)
 
 
 def _reaches(holder: object, wanted: set[int]) -> bool:

@@ -48,6 +48,8 @@ class Results:
         self.by_peer: Counter[str] = Counter()
         # True if no further output is needed.
         self.is_closed = False
+        # True if the running calls are to end at once, too.
+        self.is_stopped = False
         # True if the outputs stay on the disk after a shutdown, unless they have all been read.
         self.is_kept = False
         # Finalizer of the iterator that reads the outputs. It closes them.

@@ -14,9 +14,11 @@ from concurrent.futures import Future, InvalidStateError
 
 from . import _files, _notices, _settings, _system
 from ._calls import Context, Mapped
+from ._connection import Connection
 from ._dispatcher import Dispatcher
 from ._errors import BrokenSwarm, CannotSend, tell
 from ._files import DataFile, Store
+from ._future import Stopped
 from ._notices import Notices
 from ._options import Options
 from ._pack import Packer
@@ -29,28 +31,36 @@ _HOME_SECONDS = 20
 _sessions: set[Session] = set()
 
 
+def _dispatcher(options: Sequence[str], snapshots: Snapshots, values: Values) -> Dispatcher:
+    """Starts a node, and the dispatcher for its kind of interpreter."""
+    connection = Connection(options)
+    if not connection.node["native"]:
+        return Dispatcher(connection, snapshots, values)
+    # Only Linux has the modules of the pool.
+    from ._native.dispatcher import PoolDispatcher
+
+    return PoolDispatcher(connection, snapshots, values)
+
+
 class Session:
     """Node with the command line `options`, and everything that lives as long as it does."""
 
-    def __init__(self, options: Sequence[str], home: str | None, packer: Packer) -> None:
-        self._options, self.interpreter = options, packer.modules.interpreter
-        self.packer, self.store = packer, Store()
-        packer.store, packer.values = self.store, Values()
-        # Initializer, until the option `check` has run it in this interpreter.
-        self.initializer: Callable[[], object] | None = None
-        self.is_native = self.interpreter.name == "native"
-        self.notices, self.snapshots = Notices(self.is_native), Snapshots(self.store.folder)
+    def __init__(self, options: Sequence[str], home: str | None, packer_for: Callable[[bool], Packer]) -> None:
+        """Starts the node. `packer_for` gets true if that runs the user's own interpreter."""
+        self._options, self.store, values = options, Store(), Values()
         try:
-            self.dispatcher = Dispatcher(
-                [*options, *(["--home", home] if home else [])], self.snapshots, self.packer.values, self.is_native
-            )
+            self.snapshots = Snapshots(self.store.folder)
+            self.dispatcher = _dispatcher([*options, *(["--home", home] if home else [])], self.snapshots, values)
         except BaseException:
             self.store.close(keep=False)
             raise
-        packer.values.is_private = self.dispatcher.node["private"]
         node = self.dispatcher.node
-        is_alone = bool(node["offline"] or (self.is_native and node.get("alone")))
-        self._reader = _settings.Reader(packer, self.is_native, node["private"], is_alone)
+        self.is_native, self.packer = node["native"], packer_for(node["native"])
+        self.interpreter, self.notices = self.packer.modules.interpreter, Notices(self.is_native)
+        self.packer.store, self.packer.values, values.is_private = self.store, values, node["private"]
+        # Initializer, until the option `check` has run it in this interpreter.
+        self.initializer: Callable[[], object] | None = None
+        self._reader = _settings.Reader(self.packer, self.is_native, node["private"], node["offline"])
         # Dispatchers by their homes. A job can be attached only in the home that has submitted it.
         self._dispatchers = {self.dispatcher.node["home"]: self.dispatcher}
         self._futures: weakref.WeakSet[Future] = weakref.WeakSet()
@@ -77,10 +87,10 @@ class Session:
         try:
             folder = os.getcwd()
         except FileNotFoundError:
-            if options.files or options.outputs:
+            if options.files or options.outputs or self.is_native:
                 raise CannotSend("the working folder was deleted", "go to another one with os.chdir") from None
             folder = "/"
-        return Context(_notices.filters(), folder, self._reader.now(options))
+        return Context(_notices.filters(), folder, self._reader.now(options), _settings.variables() if self.is_native else ())
 
     def data_files(self, options: Options) -> frozenset[DataFile]:
         """Returns the files of the option `data`."""
@@ -105,9 +115,7 @@ class Session:
         deadline = time.monotonic() + _HOME_SECONDS
         while home not in self._dispatchers:
             try:
-                self._dispatchers[home] = Dispatcher(
-                    [*self._options, "--home", home], self.snapshots, self.packer.values, self.is_native
-                )
+                self._dispatchers[home] = _dispatcher([*self._options, "--home", home], self.snapshots, self.packer.values)
             except BrokenSwarm:
                 if time.monotonic() > deadline:
                     raise
@@ -122,6 +130,7 @@ class Session:
     def _on_done(self, future: Future) -> None:
         if future.cancelled():
             future.set_running_or_notify_cancel()
+        if future.cancelled() or isinstance(future._exception, Stopped):
             self.dispatcher.post(self.dispatcher.cancel_unwanted)
 
     def remember(self, description: dict, dispatcher: Dispatcher, calls: Mapped) -> None:
@@ -162,7 +171,7 @@ class Session:
             self.is_shut_down = True
             futures = list(self._futures)
         for future in futures:
-            future.cancel()
+            future._stop()
         for dispatcher in self._dispatchers.values():
             dispatcher.post(dispatcher.leave)
         self._join()
@@ -186,10 +195,10 @@ class Session:
 
 @atexit.register
 def _end_all() -> None:
-    """Waits for the calls with futures, as `concurrent.futures` does. Unread maps remain, as when a kernel restarts."""
+    """Waits for the calls, as `concurrent.futures` does. Unread maps of WebAssembly remain, as when a kernel restarts."""
     is_interrupted = isinstance(getattr(sys, "last_value", None), KeyboardInterrupt)
     for session in list(_sessions):
-        if not is_interrupted and (session.is_shut_down or session.has_futures()):
+        if not is_interrupted and (session.is_shut_down or session.is_native or session.has_futures()):
             session.shut_down(wait=True, cancel=False)
         else:
             session.leave()

@@ -16,6 +16,7 @@ from . import _contents, _secrets
 from ._errors import CannotSend
 from ._guest import settings
 from ._guest.settings import Values
+from ._native.words import is_text
 from ._options import Options
 from ._pack import Packer
 
@@ -49,6 +50,24 @@ def _set_variables(_key: object, keeps_secrets: bool) -> Values:
     return {name: value for name, value in found.items() if name not in withheld}
 
 
+def _key_of_variables() -> tuple[object, ...]:
+    """Returns something that changes with the environment variables. To decode them takes longer than to submit a call."""
+    return tuple(vars(os.environ).get("_data", os.environ).items())
+
+
+@functools.lru_cache(maxsize=1)
+def _all_variables(_key: object, has_managers: bool) -> tuple[tuple[str, str], ...]:
+    present = {name: value for name, value in os.environ.items() if is_text(name + value) and name != "ESSAIM_INPUTS"}
+    # The proxies of a manager work only with its key.
+    key = {"ESSAIM_AUTHKEY": sys.modules["multiprocessing"].current_process().authkey.hex()} if has_managers else {}
+    return tuple((present | key).items())
+
+
+def variables() -> tuple[tuple[str, str], ...]:
+    """Returns the environment variables for the processes of the pool."""
+    return _all_variables(_key_of_variables(), "multiprocessing.managers" in sys.modules)
+
+
 def _is_numpy_seeded() -> bool:
     """True if the program has called `numpy.random.seed`, which drops the seed that came from the system."""
     generator = getattr(sys.modules.get("numpy.random.mtrand"), "_rand", None)
@@ -74,7 +93,7 @@ class _Known(NamedTuple):
 class Reader:
     """Settings for one `Swarm`.
 
-    Only the user's own machines get the environment variables that the program has set, and the secrets among them stay here.
+    In WebAssembly, only the user's own machines get the environment variables that the program has set, without secrets.
     `is_alone` is true if no other machine can run a call.
     """
 
@@ -104,19 +123,16 @@ class Reader:
         return _Known(present, mutable, _contents.survey(mutable).digest, sent)
 
     def _present(self, env: Mapping[str, str]) -> Iterator[tuple[str, Values]]:
-        # To decode all variables takes longer than to submit a call.
-        key = tuple(vars(os.environ).get("_data", os.environ).items()) if self._is_trusted else None
-        variables = _set_variables(key, self._is_alone) if self._is_trusted else {}
-        variables = {name: value for name, value in variables.items() if name not in env}
-        # A native process starts with `env`.
-        yield "os", variables if self._is_native else variables | dict(env)
-        if not self._is_native and (time.timezone or time.altzone):
-            yield "time", {"has_zone": True}
+        if not self._is_native:
+            yield "os", (_set_variables(_key_of_variables(), self._is_alone) if self._is_trusted else {}) | dict(env)
+            if time.timezone or time.altzone:
+                yield "time", {"has_zone": True}
         for name, library in settings.LIBRARIES.items():
             if name in sys.modules and name not in ("os", "time"):
                 # Another thread may be importing the module, or it may be one of the user's with that name.
                 with contextlib.suppress(AttributeError, KeyError):
                     has_arguments = name == "sys" and len(sys.argv) > 1 and "ipykernel" not in sys.modules
+                    has_arguments = has_arguments and not self._is_native
                     yield name, library.read(sys.modules[name]) | ({"has_arguments": True} if has_arguments else {})
 
     def _packed(self, values: Values) -> bytes | str:

@@ -11,8 +11,9 @@ a second machine confirms it, unless no other machine reports.
 from __future__ import annotations
 
 import heapq
+import itertools
 import math
-from collections.abc import Callable
+from collections.abc import Iterable
 
 # Range of the processor time that a batch should take, in seconds.
 _SHORTEST, _LONGEST = 0.020, 0.100
@@ -39,9 +40,8 @@ _OVERDUE_SECONDS, _GROWTH, _OVERDUE_WAVE = 1.0, 4, 2_048
 _MOST_CALLS = 50_000
 # Number of machines whose last claims are kept after the waves.
 _WITNESSES = 8
-# Range of the cost of a batch that starts an interpreter, in such starts, and the maximum number of these batches at once.
-_LEAST_STARTS, _MOST_STARTS = 2, 20
-_STARTING = 256
+# Time that a batch of the pool takes at least, if all processes still get one, and at most, in seconds.
+_POOL_LEAST, _POOL_MOST = 0.005, 0.100
 
 
 class Sizer:
@@ -140,38 +140,34 @@ class Sizer:
             self.is_probing, self._seconds = False, self._confirmed()
 
 
-class StartSizer:
-    """Batch size for calls of which each batch starts an interpreter. Costs are in such starts.
+class PoolSizer:
+    """Batch size for the calls of the pool, whose processes measure them, and leave a batch that takes too long.
 
-    Each batch takes half of a core's share of the waiting calls (factoring: Hummel, Schonberg and Flynn, 1992), but no
-    less than is worth its start. `running` returns the number of unfinished batches.
+    Each batch takes half of a process's share of the waiting calls (factoring: Hummel, Schonberg and Flynn, 1992).
     """
 
     is_probing = False
 
-    def __init__(self, fixed: int | None, running: Callable[[], int]) -> None:
-        self.fixed, self._running = fixed, running
-        # Cost of one call, once a batch has shown it.
-        self._cost: float | None = None
-        self._silent_since = math.inf
+    def __init__(self, fixed: int | None) -> None:
+        self.fixed = fixed
+        # Seconds per call of each function that has been measured.
+        self._seconds: dict[object, float] = {}
 
-    def plan(self, waiting: int, cores: int, now: float) -> tuple[int, int]:
-        """Returns the size and the number of the batches that are to be sent now, of `waiting` calls."""
-        self._silent_since = min(self._silent_since, now)
-        share = math.ceil(waiting / cores)
+    def size(self, functions: Iterable[object], waiting: int, processes: int) -> int:
+        """Returns the length of the next batch. `functions` has a key for each of the `waiting` calls, in their order."""
         if self.fixed:
-            size = self.fixed
-        elif self._cost is None:
-            size = 2 if share > 4 else 1
-        else:
-            starts = min(max(share / 2 * self._cost, _LEAST_STARTS), _MOST_STARTS)
-            size = max(1, min(int(starts / self._cost), _MOST_CALLS))
-        # Machines may have come of which nothing is known yet.
-        most = min((cores if self._cost is None else 2 * cores) + int(now - self._silent_since), _STARTING)
-        return size, max(0, min(math.ceil(waiting / size), most - self._running()))
+            return min(self.fixed, waiting)
+        share, count, seconds = math.ceil(waiting / processes), 0, 0.0
+        for function in itertools.islice(functions, min(share, _MOST_CALLS)):
+            seconds += self._seconds.get(function, math.inf)
+            if seconds > (_POOL_LEAST if 2 * count >= share else _POOL_MOST):
+                break
+            count += 1
+        return max(count, 1)
 
-    def record(self, calls: int, cost: float | None, stranger: str = "") -> None:
-        """Notes that a batch has ended, with its cost if that is known."""
-        self._silent_since = math.inf
-        if cost is not None:
-            self._cost = cost / calls if self._cost is None else (self._cost + cost / calls) / 2
+    def measure(self, functions: Iterable[object], seconds: float) -> None:
+        """Notes the time that each call of a batch with some functions has taken on average."""
+        self._seconds.update(dict.fromkeys(functions, seconds))
+
+    def record(self, calls: int, seconds: float | None, stranger: str = "") -> None:
+        """Does nothing: a batch that has failed shows no cost."""

@@ -31,12 +31,14 @@ from ._unpack import Unpacker
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-    from ._native.environment import Environment
-    from ._native.here import Here
+    from ._guest.native.program import Top
+    from ._native.interpreter import Interpreter
     from ._typing import ReadingOptions, SwarmOptions
 
 # Swarms whose `with` blocks are running, the innermost last.
 entered: list[Swarm] = []
+# Options for the rights of native calls.
+_RIGHTS = ["allow_read", "allow_write", "allow_network", "scratch"]
 
 
 class Peer(NamedTuple):
@@ -63,55 +65,80 @@ def _names(names: Iterable[str]) -> list[str]:
     return [names] if isinstance(names, str) else list(names)
 
 
-def _allowances(options: dict[str, Any], is_native: bool) -> list[str]:
-    """Removes the options for this machine's native calls from `options`, and returns them as those of the node."""
-    given = {name: options.pop(name) for name in ["allow_read", "allow_write", "allow_network", "scratch"] if name in options}
-    if not is_native:
-        for name in given:
-            raise only_native(name)
-        return []
-    if not isinstance(has_network := given.pop("allow_network", False), bool):
+def _allowances(given: dict[str, Any]) -> list[str]:
+    """Returns the options that concern the rights of native calls as those of the node."""
+    if not isinstance(has_network := given.get("allow_network", False), bool):
         raise ValueError(f"the option `allow_network` must be True or False, and not {has_network!r:.200}")
-    arguments = ["--native", *["--allow-network"] * has_network]
-    for name, paths in given.items():
+    arguments = ["--allow-network"] * has_network
+    for name in sorted(given.keys() - {"allow_network"}):
         try:
+            paths = given[name]
             paths = list(map(os.fsdecode, [paths] if isinstance(paths, (str, bytes, os.PathLike)) else paths))
         except TypeError:
-            raise ValueError(f"the option `{name}` must name paths, and not {paths!r:.200}") from None
+            raise ValueError(f"the option `{name}` must name paths, and not {given[name]!r:.200}") from None
         arguments += [f"--{name.replace('_', '-')}={os.path.expanduser(path)}" for path in paths]
     return arguments
 
 
-def _packer(python: str, sent: list[str]) -> Packer:
-    if python != "native":
-        return Packer(Modules(INTERPRETERS[python], sent))
-    # Only this mode needs cloudpickle.
-    from ._native import pickling
+def _chosen(python: str | None, public: bool, asking: Iterable[str]) -> str | None:
+    """Returns the interpreter, or `None` if the node decides. `asking` has the given options that need the user's own."""
+    if python not in (*INTERPRETERS, "native", None):
+        raise ValueError(f'python must be "plain", "scientific" or "native", and not {python!r}')
+    for option in asking:
+        if python in INTERPRETERS and option in ("native", "as_here"):
+            raise ValueError(f'{option}=True means python="native"\n  hint: leave out python="{python}"')
+        if python in INTERPRETERS:
+            raise only_native(option)
+        python = "native"
+    if python == "native" and not _system.HAS_NATIVE:
+        hint = 'leave it out, or use python="scientific"; both run on all systems'
+        raise ValueError(f'python="native" works only on Linux\n  hint: {hint}')
+    return "plain" if python is None and (public or not _system.HAS_NATIVE) else python
 
-    return pickling.packer()
+
+def _top(python: str | None) -> Top | None:
+    """Returns the top of the script, if the calls may run in this interpreter."""
+    if python in INTERPRETERS:
+        return None
+    from ._native import script
+
+    return script.top()
+
+
+def _packer(python: str | None, sent: list[str], top: Top | None, is_native: bool) -> Packer:
+    if not is_native:
+        return Packer(Modules(INTERPRETERS[python or "plain"], sent))
+    # Only the pool needs cloudpickle.
+    from ._native import pickling, script
+
+    return pickling.Packer(script.names_of(top) if top else frozenset())
 
 
 class Swarm(Executor):
     """Runs Python functions on this machine and on its peers. It is a `concurrent.futures.Executor`.
 
-    Functions run in a sandbox, in an interpreter that travels with them. Other machines need only ``essaim join``, and can
-    read the functions and their arguments.
+    On Linux, it is a process pool: calls run in this interpreter, with your packages, files and variables, in processes that
+    last. Your other machines see the same, and need nothing installed. For strangers, and on other systems, calls run in a
+    sandbox, in an interpreter that travels with them.
 
     Parameters
     ----------
-    swarm : str or path-like, optional
+    swarm : str, path-like or int, optional
         Key file of a private swarm, or with `public` the name of a swarm. The default is that of the command `essaim`: after
         ``essaim pair`` your own machines, and else none, so that calls stay on this machine and on the hosts of `ssh`.
+        A number is `max_workers`.
     public : bool, default False
         If true, strangers take part, as with ``--public``: all in this network who run ``essaim join --public``. Without it,
         only ``ESSAIM_PUBLIC=1`` or your settings let them.
-    python : {"plain", "scientific", "native"}, default "plain"
-        Interpreter: CPython 3.13 with the standard library, or CPython 3.15 with numpy, pandas, scipy, scikit-learn and
-        more. The latter needs the extra ``scientific`` of this package. Both are WebAssembly. With "native", a copy of this
-        interpreter and of its packages runs at full speed, on this machine and on those of a private swarm that run
-        ``essaim join --native``. It needs Linux. ``native=True`` means the same.
-    cpus : int, optional
+    python : {"native", "plain", "scientific"}, optional
+        Interpreter. "native" is this one; it runs on this machine, on the hosts of `ssh`, and on the machines of a private
+        swarm that run ``essaim join --native``. It is the default on Linux, unless strangers or volunteers take part.
+        The others are WebAssembly, and run anywhere: CPython 3.13 with the standard library, which is the default otherwise,
+        or CPython 3.15 with numpy, pandas, scipy, scikit-learn and more. Both are extras of this package.
+    cpus, max_workers : int, optional
         Number of this machine's cores that run calls; by default all. With 0, only peers do.
+    mp_context : multiprocessing context, optional
+        Has no effect, and is there for programs that were written for a process pool.
     peers : iterable of str
         Addresses of machines in other networks, as HOST:PORT.
     home : path-like, optional
@@ -120,9 +147,9 @@ class Swarm(Executor):
         Further options of ``essaim serve``, such as ``["--internet"]``. With ``["--lend"]``, this machine also works for
         others. On Windows and macOS, that needs a private swarm, or ``["--lend", "--unconfined"]``.
     initializer : callable, optional
-        Function that runs once, in the sandbox of this machine. Each batch of calls starts with the global variables that
-        it has left. Its result is cached, so its random numbers depend only on `seed`. The native Python runs it in each
-        of its processes instead, as a process pool does.
+        Function that runs once in each process, as in a process pool. In WebAssembly, it runs once, on this machine, and each
+        batch of calls starts with the global variables that it has left. Its result is then cached, so its random numbers
+        depend only on `seed`.
     initargs : tuple
         Arguments of the initializer.
     preload : iterable of str
@@ -132,11 +159,9 @@ class Swarm(Executor):
         indirectly. All files in their folders are sent, with the modules that they import.
     **options
         Default options of the calls; see `Options`. In addition, ``ssh=["n1", "n2"]`` names hosts on which workers are started
-        until the swarm is shut down, as with ``essaim run -S``. With ``python="native"``, the calls on this machine and on
-        those hosts can also read the paths in `allow_read`, write those in `allow_write`, and use the network with
-        ``allow_network=True``. On this machine, they work in the folder `scratch`. With ``as_here=True``, which implies
-        ``python="native"``, calls find your project, your packages and your models by themselves, and their changes come
-        home. `files` and `outputs` then name further paths that they can read and change.
+        until the swarm is shut down, as with ``essaim run -S``. ``native=True`` and ``as_here=True`` mean
+        ``python="native"``; with the latter, other machines get your project beside `files` and `outputs`. `scratch` names
+        the folder for essaim's own files. `allow_read`, `allow_write` and `allow_network` are the options of ``essaim serve``.
 
     Raises
     ------
@@ -154,11 +179,13 @@ class Swarm(Executor):
 
     def __init__(
         self,
-        swarm: str | os.PathLike | None = None,
+        swarm: str | os.PathLike | int | None = None,
         *,
         public: bool = False,
-        python: Literal["plain", "scientific", "native"] = "plain",
+        python: Literal["plain", "scientific", "native"] | None = None,
         cpus: int | None = None,
+        max_workers: int | None = None,
+        mp_context: object = None,
         peers: Iterable[str] = (),
         home: str | os.PathLike | None = None,
         node_options: Iterable[str] = (),
@@ -169,51 +196,44 @@ class Swarm(Executor):
         modules: Iterable[str] = (),
         **options: Unpack[SwarmOptions],
     ) -> None:
-        is_as_here = bool(options.pop("as_here", False))
-        if options.pop("native", False) or is_as_here:
-            if python == "scientific":
-                option = "as_here" if is_as_here else "native"
-                raise ValueError(f'{option}=True means python="native"\n  hint: leave out python="scientific"')
-            python = "native" if python == "plain" else python
-        if python not in (*INTERPRETERS, "native"):
-            raise ValueError(f'python must be "plain", "scientific" or "native", and not {python!r}')
-        if python == "native" and not _system.HAS_NATIVE:
-            hint = 'leave it out, or use python="scientific"; both run on all systems'
-            raise ValueError(f'python="native" works only on Linux\n  hint: {hint}')
-        if isinstance(swarm, int):
-            raise TypeError(
-                f"the first argument is the name of a swarm\n  hint: for a number of cores, write Swarm(cpus={swarm})"
-            )
+        asking = [name for name in ["as_here", "native"] if options.pop(name, False)]
+        rights = {name: options.pop(name) for name in _RIGHTS if name in options}
         if not isinstance(public, bool):
             raise ValueError(f"the option `public` must be True or False, and not {public!r:.200}")
+        python = _chosen(python, public, [*asking, *rights])
+        if isinstance(swarm, int):
+            swarm, max_workers = None, swarm
+        if max_workers is not None:
+            if not isinstance(max_workers, int) or max_workers < 1 or cpus not in (None, max_workers):
+                raise ValueError("max_workers must be greater than 0\n  hint: it is another name for `cpus`, which can be 0")
+            cpus = max_workers
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
-        ssh, is_native = options.pop("ssh", ()), python == "native"
-        arguments = _allowances(options, is_native)
-        defaults = HereOptions() if is_as_here else NativeOptions() if is_native else Options()
-        checked, sent, preload = defaults.changed(options), _names(packages) + _names(modules), _names(preload)
-        # These may have been iterators.
-        options |= {"files": checked.files, "outputs": checked.outputs, "needs": checked.needs}
-        packer = _packer(python, sent)
-        known = packer.modules
-        for name in sent + preload:
-            if known.way(name) is not Way.BUILT_IN and not _modules.exists(name.partition(".")[0]):
-                raise ModuleNotFoundError(
-                    f"No module named {name!r}\n  hint: only what is installed here can be sent", name=name
-                )
-        preload = [name for name in preload if known.way(name) is not Way.BY_VALUE]
+        sent, preload, top = _names(packages) + _names(modules), _names(preload), _top(python)
+        arguments = {"native": ["--native", *_allowances(rights)], None: ["--native-if-private"]}.get(python, [])
         arguments += [f"--peer={peer}" for peer in _names(peers)] + _names(node_options)
-        arguments += [f"--sshlogin={host}" for host in _names(ssh)]
+        arguments += [f"--sshlogin={host}" for host in _names(options.pop("ssh", ()))]
         arguments += ["--public"] * public
         arguments += [f"--{name}={value}" for name, value in [("swarm", swarm), ("cpus", cpus)] if value is not None]
-        session = Session(arguments, home and os.fspath(home), packer)
+        session = Session(arguments, home and os.fspath(home), functools.partial(_packer, python, sent, top))
         try:
+            known, settings = session.packer.modules, session.dispatcher.node["options"]
+            for name in sent + preload:
+                if known.way(name) is not Way.BUILT_IN and not _modules.exists(name.partition(".")[0]):
+                    hint = "only what is installed here can be sent"
+                    raise ModuleNotFoundError(f"No module named {name!r}\n  hint: {hint}", name=name)
+            preload = [name for name in preload if known.way(name) is not Way.BY_VALUE]
+            defaults = Options()
+            if session.is_native:
+                defaults = HereOptions() if "as_here" in asking else NativeOptions()
+                settings = settings | {"trust": "own", "copies": 1, "wrong_below": None}
             # The user's settings, and the kind of the swarm, decide what the caller leaves open.
-            unchecked = {"trust": "own", "copies": 1, "wrong_below": None} if is_native else {}
-            settings = session.dispatcher.node["options"] | unchecked
             super().__init__(session, defaults.changed({**settings, **options}))
             session.initializer = functools.partial(initializer, *initargs) if initializer else None
-            session.dispatcher.images = (self._environment if is_native else self._images)(sent, preload)
+            if session.is_native:
+                session.dispatcher.interpreter = self._interpreter(top, preload)
+            else:
+                session.dispatcher.images = self._images(sent, preload)
         except BaseException:
             session.leave()
             raise
@@ -235,20 +255,16 @@ class Swarm(Executor):
         images.having(needed, call, self._settings.files.union(snapshot.archives), options.files)
         return images
 
-    def _environment(self, sent: list[str], preload: list[str]) -> Environment | Here:
-        """Prepares the copy of this interpreter."""
-        from ._native.environment import Environment
-        from ._native.here import Here
+    def _interpreter(self, top: Top | None, preload: list[str]) -> Interpreter:
+        """Prepares this interpreter."""
+        from ._native.interpreter import Interpreter
 
-        session, options = self._session, self._settings.options
-        if session.dispatcher.node.get("alone"):
+        session = self._session
+        if session.dispatcher.node["alone"]:
             hint = 'for more machines, use `essaim pair` and run `essaim join --native`, or use ssh=["host"]'
             tell(str(SwarmError("native calls run only on this machine, because your swarm is public", hint)))
-        session.snapshots.take(options.files, options.outputs)
         initializer = session.initializer and _initializer.pack(session.initializer, session.packer)
-        if self._settings.served is not None:
-            return Here(session.store, preload, initializer)
-        return Environment(session.store, sent, preload, initializer)
+        return Interpreter(str(session.store.folder), session.packer.values, top, preload, initializer)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Leaves the swarm when all calls have ended. Their results can still be read.
@@ -258,7 +274,7 @@ class Swarm(Executor):
         wait : bool, default True
             False if the method is to return at once.
         cancel_futures : bool, default False
-            True if all unfinished calls are cancelled, also those that are running.
+            True if the calls that have not begun are cancelled; in WebAssembly, also those that are running.
         """
         self._session.shut_down(wait, cancel_futures)
 
@@ -313,9 +329,9 @@ class Swarm(Executor):
         return sorted(maps, key=lambda one: one.submitted)
 
     def attach(self, job: str | Unfinished | Job | None = None, **reading: Unpack[ReadingOptions]) -> Job[Any]:
-        """Returns all results of a map again, after Ctrl-C or after the end of the process that has submitted it.
+        """Returns all results of a map again, after Ctrl-C, or in WebAssembly after the end of its process.
 
-        Peers have continued the map in the meantime. Classes of results must be defined again, with the same names.
+        Peers have then continued the map. Classes of results must be defined again, with the same names.
         A call that had not been sent when its process ended has an error as its result. A map with `buffersize` cannot be
         attached.
 
@@ -346,9 +362,9 @@ class Swarm(Executor):
                     f"the map belongs to the swarm {about['swarm']!r}", "attach it from a Swarm with that name or key"
                 )
             if about["native"] != session.is_native:
-                mode = "without" if session.is_native else "with"
+                python = "plain" if session.is_native else "native"
                 raise SwarmError(
-                    "the map runs in another kind of interpreter", f'attach it from a Swarm {mode} python="native"'
+                    "the map runs in another kind of interpreter", f'attach it from a Swarm with python="{python}"'
                 )
             if about["allow_pickle"] and not session.is_native and not self._options.allow_pickle:
                 raise SwarmError(

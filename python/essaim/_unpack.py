@@ -19,7 +19,7 @@ from typing import IO, Any, NamedTuple
 from . import _check, _system
 from ._check import Outcome
 from ._decode import Decoder
-from ._errors import BadResult, RemoteError, RemoteTraceback, printable, tell
+from ._errors import ENDED, BadResult, CallFailed, RemoteError, RemoteTraceback, printable, tell
 from ._graphs import Graph
 from ._guest import data, rebuild, sections, streams
 from ._notices import Notices
@@ -158,6 +158,8 @@ class Unpacker:
                     text = f"on {peer}\n{printable(frames).rstrip()}{self.remark(peer)}"
                     object.__setattr__(error, "__cause__", RemoteTraceback(text))
                     return Outcome(None, error)
+                case ["ended", str(words)]:
+                    return Outcome(None, CallFailed(f"on {peer}: {printable(words).rstrip()}", ENDED, None, peer))
                 case ["refused", str(name)]:
                     message = f"a result contains a `{printable(name, 100)}`, which can travel only as a pickle"
                     return Outcome(None, BadResult(message, _PICKLE_HINT))
@@ -265,4 +267,5 @@ class _Unpickler(streams.PathUnpickler):
             return self._sent_class
         if (module, name) == (rebuild.__name__, "path"):
             return _system.path_of_result
-        return super().find_class(module, name)
+        # The top of a script has run under this name.
+        return super().find_class("__main__" if module == "__mp_main__" else module, name)

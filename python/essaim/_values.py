@@ -35,7 +35,7 @@ class Value:
 
     def __init__(self, owner: Values, name: str, path: str, length: int, whole: Value | None = None, offset: int = 0) -> None:
         self.owner, self.name, self.path, self._length = owner, f"essaim/values/{name}", path, length
-        self._whole, self._offset = whole, offset
+        self._whole, self.offset = whole, offset
         # Hash by which the nodes know the value, if one of them has told it.
         self.blob: str | None = None
         # True while the file is on its way here.
@@ -52,7 +52,7 @@ class Value:
 
     def facts(self) -> dict[str, object]:
         """Describes the value to the node."""
-        return {"offset": self._offset, "len": self._length, "blob": self.blob, "is_awaited": self.is_awaited}
+        return {"offset": self.offset, "len": self._length, "blob": self.blob, "is_awaited": self.is_awaited}
 
     def has(self, parts: Sequence[bytes | memoryview]) -> bool:
         """True if the file consists of these bytes. A comparison costs a fraction of a hash."""

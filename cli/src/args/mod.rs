@@ -336,6 +336,9 @@ pub struct Serve {
     /// Use no swarm, whatever the settings are. The Python package prepares its interpreters so.
     #[arg(long, hide = true)]
     pub offline: bool,
+    /// Work as with --native, unless strangers or volunteers take part. It is the default of the Python package.
+    #[arg(long, hide = true)]
+    pub native_if_private: bool,
     #[command(flatten)]
     pub http: HttpArgs,
     #[command(flatten)]

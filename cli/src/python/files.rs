@@ -61,15 +61,14 @@ impl KnownFiles {
             draft.push_copy(input).map_err(unwritten)?;
         }
         let named = |(name, path): (String, _)| kind_of(&name).map(|kind| (kind, path));
-        let mut files: Vec<_> = job.data.into_iter().map(named).collect::<Result<_, _>>()?;
+        let files: Vec<_> = job.data.into_iter().map(named).collect::<Result<_, _>>()?;
         let native = job.native.as_ref().map(NativeRequest::program);
         let program = match job.native {
             Some(native) => {
                 run.env.extend(native.variables);
-                for (layer, parts) in (0..).zip(native.environment) {
-                    files.extend(parts.into_iter().map(|part| (MountKind::Layer(layer), part)));
-                }
-                Code::Bytes(native.command.into())
+                // A call that has run on the real files has done its work, however it has ended.
+                run.retries.get_or_insert(0);
+                Code::Bytes(native.kind.into())
             }
             None => Code::File(job.program.clone(), self.program(&job.program)?),
         };

@@ -17,6 +17,7 @@ use essaim_run::Options;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::here::Surroundings;
 use crate::console::event;
 use crate::fail::Fail;
 use crate::stdio::StdWriter;
@@ -34,7 +35,7 @@ pub enum Request {
     Hello { release: String, protocol: u16 },
     /// Submits a job. The inputs of its chunks follow the object. Long outputs become files in `folder`.
     Submit { tag: u64, job: Box<JobRequest>, folder: Option<PathBuf> },
-    /// Submits a native job of one chunk as a step, which goes to the holder of its files.
+    /// Submits a batch for the client's own interpreter as a step, which goes to the holder of its files.
     Step { tag: u64, job: Box<JobRequest>, folder: PathBuf },
     /// Asks for the lines that the chunks of the request `tag` print while they run.
     Watch { tag: u64 },
@@ -44,6 +45,11 @@ pub enum Request {
     Release { tag: u64 },
     /// Asks why the job of the request `job` has not ended.
     Explain { tag: u64, job: u64 },
+    /// Asks for a new estimate of the cores that peers lend. The event `cores` follows if it differs.
+    Cores {
+        #[serde(rename = "tag")]
+        _tag: u64,
+    },
     /// Asks for the peers that lend cores.
     Peers { tag: u64 },
     /// Asks for the address of the node's web page.
@@ -99,49 +105,33 @@ impl ValueFacts {
     }
 }
 
-/// Native program that serves many chunks ([`Origin::Environment`]).
+/// Batch for the client's own interpreter, of which one process serves many.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NativeRequest {
-    /// Path of the program in the environment.
-    pub command: String,
-    /// Layers of the environment, each as the paths of its parts on this machine.
-    pub environment: Vec<Vec<PathBuf>>,
+    /// Text that batches have in common if one process may serve them.
+    pub kind: String,
+    /// Variables that the user has named.
     pub variables: Vec<(String, String)>,
-    /// Surroundings of the client, if the program is one of this machine and finds its files on demand. Only a step has them.
-    pub as_here: Option<HereRequest>,
-}
-
-/// Surroundings in which a step runs as here.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct HereRequest {
-    /// Working folder.
-    pub folder: PathBuf,
-    /// Environment variables, of which the secret ones stay here.
-    pub variables: Vec<(String, String)>,
-    /// Folder of the interpreter's environment.
-    pub prefix: String,
-    /// Paths that the step can read and change, beside the project.
-    pub served: Vec<PathBuf>,
-    /// Paths that it can read.
-    pub read: Vec<PathBuf>,
+    pub surroundings: Surroundings,
+    /// Arguments of the calls that may be paths.
+    pub words: Vec<String>,
+    /// True if the calls share memory with the client.
+    pub stays_here: bool,
+    /// True if the client wants what the calls print while they run.
+    pub is_live: bool,
 }
 
 impl NativeRequest {
     /// Describes the program, without the options of its job.
     pub fn program(&self) -> Native {
-        let Some(request) = &self.as_here else {
-            return Native::new(Origin::Environment, self.command.clone());
-        };
-        // No other interpreter can take the place of one that runs as here.
-        let as_here = Some(AsHere {
-            program: self.command.clone(),
+        let as_here = AsHere {
+            program: self.surroundings.program.clone(),
             platform: platform(),
-            unsent: Some(request.prefix.clone()),
+            needs_view: true,
             ..AsHere::default()
-        });
-        Native { requires: Vec::new(), as_here, ..Native::new(Origin::Worker, "python".to_owned()) }
+        };
+        Native { as_here: Some(as_here), ..Native::new(Origin::Environment, "python".to_owned()) }
     }
 }
 

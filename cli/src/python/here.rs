@@ -1,60 +1,95 @@
-//! Batch of a client that runs as here: its interpreter ends with it, and its changes come home.
+//! Runs of a client whose calls are made by its own interpreter. Batches with the same surroundings share one.
 
-use std::path::Path;
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
-use essaim_jobs::output::STDERR_BYTES;
-use essaim_jobs::{BlobId, printable};
+use essaim_base::locking::Locking;
 use essaim_run::{Survey, Trace};
-use essaim_store::SealedOutput;
-use serde_json::{Value, json};
+use serde::Deserialize;
 
-use super::followed::unread;
-use super::frames::HereRequest;
 use crate::fail::Fail;
 
-/// Run of a batch.
-pub struct Here {
-    trace: Trace,
+/// Number of the runs that stay open without a batch.
+const IDLE_RUNS: usize = 8;
+/// Number of the words from which on a run gets no further batch. Its journal grows with each.
+const WORDS_PER_RUN: usize = 1_000;
+
+/// Surroundings in which a batch runs as here.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Surroundings {
+    /// Path of the interpreter.
+    pub program: String,
+    /// Working folder.
+    folder: PathBuf,
+    /// Environment variables, of which the secret ones stay here.
+    variables: Vec<(String, String)>,
+    /// Folders of the interpreter and of its packages.
+    software: Vec<PathBuf>,
+    /// Further paths that calls can read.
+    read: Vec<PathBuf>,
+    /// Paths that they can read and change.
+    served: Vec<PathBuf>,
+    /// True if they do not get the project.
+    is_narrowed: bool,
 }
 
-impl Here {
-    /// Begins the run of the interpreter `program` in the home folder of a node.
-    pub fn begin(home: &Path, program: &str, request: &HereRequest) -> Result<Here, Fail> {
-        let folder = request.folder.canonicalize().map_err(|error| {
-            Fail::new(
-                format!("cannot find the working folder: {error}"),
-                "change to one that exists",
-            )
+/// Run whose journal exists as long as this value.
+pub type Run = Arc<Mutex<Trace>>;
+
+struct OpenRun {
+    surroundings: Surroundings,
+    run: Run,
+    /// Number of the words that its batches have named.
+    words: usize,
+}
+
+/// Latest runs of a client, the latest first.
+#[derive(Default)]
+pub struct Runs(VecDeque<OpenRun>);
+
+impl Surroundings {
+    fn survey(&self) -> Result<Survey, Fail> {
+        let folder = self.folder.canonicalize().map_err(|error| {
+            let message = format!("cannot find the working folder: {error}");
+            Fail::new(message, "change to one that exists")
         })?;
-        let variables = request.variables.iter().map(|(name, value)| (name.into(), value.into()));
-        let survey = Survey {
+        let variables = self.variables.iter().map(|(name, value)| (name.into(), value.into()));
+        Ok(Survey {
             folder,
             variables: variables.collect(),
-            words: vec![program.to_owned()],
-            served: request.served.clone(),
-            software: request.read.clone(),
+            words: vec![self.program.clone()],
+            served: self.served.clone(),
+            software: self.software.clone(),
+            private: self.read.clone(),
+            is_narrowed: self.is_narrowed,
             is_elsewhere: false,
+        })
+    }
+}
+
+impl Runs {
+    /// Returns the run for a batch, which gets the paths among some `words`. `home` is that of the node. Blocks.
+    pub fn for_batch(
+        &mut self,
+        home: &Path,
+        surroundings: &Surroundings,
+        words: &[String],
+    ) -> Result<Run, Fail> {
+        let known = self.0.iter().position(|open| open.surroundings == *surroundings);
+        let mut open = match known.and_then(|index| self.0.remove(index)) {
+            Some(open) if open.words < WORDS_PER_RUN => open,
+            _ => {
+                let run = Arc::new(Mutex::new(Trace::begin(home, &surroundings.survey()?)?));
+                OpenRun { surroundings: surroundings.clone(), run, words: 0 }
+            }
         };
-        Ok(Here { trace: Trace::begin(home, &survey)? })
-    }
-
-    /// Returns the identifier by which the node knows the run.
-    pub fn id(&self) -> BlobId {
-        self.trace.id()
-    }
-
-    /// Returns false if the interpreter of the batch has failed, and then adds the `fields` of a failure. Blocks.
-    pub fn end(self, output: &SealedOutput, fields: &mut Value) -> Result<bool, Fail> {
-        let (status, errors) =
-            output.ending().map_err(unread)?.ok_or_else(|| unread("it has no status"))?;
-        if status != 0 {
-            let start = errors.len().saturating_sub(STDERR_BYTES as u64);
-            let errors = errors.read(start, STDERR_BYTES).map_err(unread)?;
-            let errors = printable(&String::from_utf8_lossy(&errors));
-            let message = format!("the program has exited with status {status}\n{errors}");
-            fields["message"] = json!(message.trim_end());
-            fields["limit"] = Value::Null;
-        }
-        Ok(status == 0)
+        open.words += words.len();
+        open.run.locked().name(words.iter().map(String::as_str))?;
+        let run = Arc::clone(&open.run);
+        self.0.truncate(IDLE_RUNS - 1);
+        self.0.push_front(open);
+        Ok(run)
     }
 }

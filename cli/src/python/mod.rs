@@ -22,7 +22,7 @@ use essaim_node::NewJob;
 use essaim_run::{Given, Held, JobSpec, Jobs, Lane, Settings};
 use essaim_service::control::Connection;
 use essaim_service::report::Reporter;
-use essaim_service::{Continuing, Opened, Service, StepOrder};
+use essaim_service::{Continuing, Opened, Service};
 use essaim_worker::native::Gpu;
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
@@ -32,7 +32,7 @@ use tracing::{Instrument, debug_span};
 use self::cores::PeerCores;
 use self::files::KnownFiles;
 use self::frames::{Client, Frame, JobRequest, Request};
-use self::here::Here;
+use self::here::Runs;
 use self::step::{Addressee, PushedStep, order_of};
 use crate::args::Serve;
 use crate::args::http::HttpArgs;
@@ -58,7 +58,10 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     // Any call may ask for a GPU. If there is none, a running node without --gpus serves as well.
     let may_have_gpus = !hosts.is_empty() || machine.cpus > 0 && Gpu::is_any_installed();
     let rights = &serve.machine.native;
-    let options = &options.with_native(rights.native.then(|| rights.terms_for(may_have_gpus)));
+    let is_public = !options.is_offline() && !options.swarm.is_private();
+    let has_strangers = is_public || serve.invite.terms().is_some();
+    let is_native = rights.native || serve.native_if_private && !has_strangers;
+    let options = &options.with_native(is_native.then(|| rights.terms_for(may_have_gpus)));
     let settings = settings(&options.swarm_with(&hosts))?;
     let listener = Listener::bind_if_wanted(&serve.http).await?;
     let is_alone = options.native.is_some() && hosts.is_empty() && !options.swarm.is_private();
@@ -92,14 +95,15 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         "swarm": options.swarm.to_string(),
         "private": options.swarm.is_private(),
         "offline": options.is_offline(),
-        "alone": is_alone,
+        "native": is_native,
+        "alone": is_alone && is_public,
         "cores": service.cores(),
         "options": settings,
     });
     client.send("ready", 0, ready, &[]);
     let (lane, run) = Jobs::start(&service, Reporter(Arc::new(client.clone())));
     let mut server = Server {
-        cores: PeerCores::start(service.clone()),
+        cores: PeerCores::start(service.clone(), client.clone()),
         service,
         options: options.clone(),
         is_alone,
@@ -109,13 +113,14 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         visit: None,
         jobs: BTreeMap::new(),
         pushed: BTreeMap::new(),
+        runs: Runs::default(),
         drops: Default::default(),
         lane,
     };
     let served = server.serve(&mut requests, &mut interrupts).await;
     server.service.dismiss_hosts().await;
     // The jobs are left, or cancelled if they are not to outlive the client.
-    drop((server.jobs, server.pushed, server.lane));
+    drop((server.jobs, server.pushed, server.runs, server.lane));
     tokio::select! {
         _ = run => {}
         () = interrupts.insisted() => return served,
@@ -182,6 +187,7 @@ struct Server {
     /// Jobs by the tag of the request that has submitted or attached them.
     jobs: BTreeMap<u64, Held>,
     pushed: BTreeMap<u64, PushedStep>,
+    runs: Runs,
     drops: std::sync::Arc<std::sync::Mutex<essaim_run::Drops>>,
     /// Lane of the run that these jobs belong to.
     lane: Lane,
@@ -216,7 +222,7 @@ impl Server {
                 (tag, folder, lane.add(false, self.attach(&job)).await)
             }
             Request::Step { tag, job, folder } => {
-                let pushed = self.push(tag, *job, &inputs, folder);
+                let pushed = block_in_place(|| self.push(tag, *job, &inputs, folder));
                 return pushed.unwrap_or_else(|fail| self.client.refuse(tag, &fail));
             }
             Request::Watch { tag } => {
@@ -234,6 +240,7 @@ impl Server {
                 return drop(lane.release(job).await);
             }
             Request::Explain { tag, job } => return self.explain(tag, job).await,
+            Request::Cores { .. } => return self.cores.search(),
             Request::Peers { tag } => return self.list_peers(tag),
             Request::Page { tag } => return self.show_page(tag).await,
         };
@@ -242,8 +249,8 @@ impl Server {
             Ok(job) => job,
             Err(fail) => return self.client.refuse(tag, &fail),
         };
-        let started = json!({ "job": job.id.to_string(), "cores": self.cores.known() });
-        self.client.send("started", tag, started, &[]);
+        self.cores.search();
+        self.client.send("started", tag, json!({ "job": job.id.to_string() }), &[]);
         let segment = job.segment.clone();
         let client = self.client.clone();
         self.jobs.insert(tag, job);
@@ -260,8 +267,7 @@ impl Server {
 
     fn work(&mut self, job: JobRequest, inputs: &[Vec<u8>]) -> Result<NewJob, Fail> {
         let home = self.service.home();
-        let work =
-            block_in_place(|| self.files.submission(&home, &self.options.swarm, job, inputs))?;
+        let work = self.files.submission(&home, &self.options.swarm, job, inputs)?;
         if self.is_alone
             && let Some(node) = self.service.node()
             && let Some(native) = work.description.program.native()
@@ -278,24 +284,23 @@ impl Server {
         inputs: &[Vec<u8>],
         folder: PathBuf,
     ) -> Result<(), Fail> {
-        let here = job.native.as_ref().and_then(|native| {
-            let request = native.as_here.as_ref()?;
-            Some(block_in_place(|| {
-                Here::begin(self.service.home().dir(), &native.command, request)
-            }))
-        });
-        let here = here.transpose()?;
-        let order = StepOrder { run: here.as_ref().map(Here::id), ..order_of(&mut job) };
+        let lacking = || Fail::new("a step has no interpreter", "install the package again");
+        let native = job.native.as_ref().ok_or_else(lacking)?;
+        let home = self.service.home();
+        let run = self.runs.for_batch(home.dir(), &native.surroundings, &native.words)?;
+        let client = self.client.clone();
+        let to =
+            Addressee { client, tag, folder, is_live: native.is_live, drops: self.drops.clone() };
+        let order = order_of(&mut job);
         let work = self.work(job, inputs)?;
-        self.client.send("started", tag, json!({ "cores": self.cores.known() }), &[]);
-        let to = Addressee { client: self.client.clone(), tag, folder, drops: self.drops.clone() };
-        self.pushed.insert(tag, PushedStep::start(self.service.clone(), work, order, here, to));
+        self.cores.search();
+        self.pushed.insert(tag, PushedStep::start(self.service.clone(), work, order, run, to));
         Ok(())
     }
 
     async fn submit(&mut self, job: JobRequest, inputs: Vec<Vec<u8>>) -> Result<Opened, Fail> {
         let rule = if job.keep { Continuing::Never } else { Continuing::Transient };
-        let work = self.work(job, &inputs)?;
+        let work = block_in_place(|| self.work(job, &inputs))?;
         drop(inputs);
         self.service.open(work, rule).await
     }

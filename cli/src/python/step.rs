@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
+use essaim_jobs::logs::STDERR;
 use essaim_jobs::step::{Preview, Step};
-use essaim_jobs::{BlobId, BlobRef, Diagnostic, encode};
+use essaim_jobs::{BlobRef, Diagnostic};
 use essaim_node::{NewJob, OutputFile, StepEnd, StepNews, save_output};
 use essaim_run::Drops;
 use essaim_service::{Service, StepOrder};
@@ -17,7 +18,7 @@ use tokio::task::JoinSet;
 
 use super::followed::{send_failure, send_output, unread};
 use super::frames::{Client, JobRequest};
-use super::here::Here;
+use super::here::Run;
 use crate::fail::Fail;
 
 /// Step of a client. Dropping it cancels the step.
@@ -34,14 +35,14 @@ pub struct Addressee {
     pub tag: u64,
     /// Folder in which a long output becomes a file.
     pub folder: PathBuf,
+    /// True if it wants what the step prints while that runs.
+    pub is_live: bool,
     /// Its batches that have run here instead of on another machine.
     pub drops: Arc<Mutex<Drops>>,
 }
 
 /// Removes from a request what its step does not share with others.
 pub fn order_of(job: &mut JobRequest) -> StepOrder {
-    // An open job reads its data at their first paths, which the client deletes some time.
-    let group = Some(BlobId::of(&encode(&(&job.argv, &job.data))));
     let step = Step { argv: std::mem::take(&mut job.argv), ..Step::default() };
     job.trees.resize(1, Vec::new());
     let name = std::mem::replace(&mut job.name, "python".to_owned());
@@ -49,28 +50,37 @@ pub fn order_of(job: &mut JobRequest) -> StepOrder {
         let value = job.values.get(name).filter(|value| value.is_awaited)?;
         Some((value.name()?, path.clone()))
     });
-    StepOrder { name, step, group, awaited, is_divisible: true, ..StepOrder::default() }
+    let stays_here = job.native.as_ref().is_some_and(|native| native.stays_here);
+    StepOrder { name, step, awaited, stays_here, ..StepOrder::default() }
 }
 
 impl PushedStep {
-    /// Starts a step, which may run as `here`.
+    /// Starts a step of a run.
     pub fn start(
         service: Service,
         mut work: NewJob,
         order: StepOrder,
-        here: Option<Here>,
-        Addressee { client, tag, folder, drops }: Addressee,
+        run: Run,
+        Addressee { client, tag, folder, is_live, drops }: Addressee,
     ) -> PushedStep {
         work.draft.close_files();
         let mut task = JoinSet::new();
         let waiting = Arc::<Mutex<_>>::default();
         let (to, mut news) = mpsc::channel(1);
         let latest = Arc::clone(&waiting);
+        let order = StepOrder { run: Some(run.locked().id()), ..order };
         task.spawn(async move {
             let follow = async {
                 while let Some(next) = news.recv().await {
                     if let StepNews::Made(preview) = &next {
                         send_preview(preview, &folder, tag, &client);
+                    }
+                    if let StepNews::Printed(_, pieces) | StepNews::Tentative(_, pieces) = &next
+                        && is_live
+                    {
+                        for piece in pieces.0.iter().filter(|piece| piece.stream == STDERR) {
+                            client.send("echo", tag, json!({}), &piece.bytes);
+                        }
                     }
                     if let StepNews::Dropped(reason) = &next {
                         let mut drops = drops.locked();
@@ -80,12 +90,10 @@ impl PushedStep {
                     *latest.locked() = on_news(next, &client);
                 }
             };
-            let run =
-                service.run_step(work, order, to, |end| send(end, here, &folder, tag, &client));
-            tokio::join!(run, follow)
-                .0
-                .flatten()
-                .unwrap_or_else(|error| client.refuse(tag, &error));
+            let step = service.run_step(work, order, to, |end| send(end, &folder, tag, &client));
+            let (ended, ()) = tokio::join!(step, follow);
+            ended.flatten().unwrap_or_else(|error| client.refuse(tag, &error));
+            drop(run);
         });
         PushedStep { _task: task, waiting }
     }
@@ -131,24 +139,12 @@ fn send_preview(
     client.send("made", tag, fields, &[&head[..], tail].concat());
 }
 
-fn send(
-    end: StepEnd,
-    here: Option<Here>,
-    folder: &Path,
-    tag: u64,
-    client: &Client,
-) -> Result<(), Fail> {
+fn send(end: StepEnd, folder: &Path, tag: u64, client: &Client) -> Result<(), Fail> {
     let fields = |peer| json!({ "chunk": 0, "peer": peer, "cpu": null });
     match end {
         StepEnd::Output(peer, OutputFile { path, name }) => {
             let output = SealedOutput::of_step(path.as_ref()).map_err(unread)?;
             let mut fields = fields(peer);
-            if let Some(here) = here
-                && !here.end(&output, &mut fields)?
-            {
-                client.send("failure", tag, fields, &[]);
-                return Ok(());
-            }
             let printed = output.printed().map_err(unread)?;
             let whole = name.filter(|name| name.len == printed.len());
             fields["blob"] = json!(whole.map(|name| name.id.to_string()));

@@ -24,16 +24,16 @@ _MOST_BYTES = 64 << 20
 _copied: dict[str, dict[str, object]] = {}
 
 
-class _Digest(pickle.Pickler):
+class Digest(pickle.Pickler):
     """Pickler that hashes any object. An object that cannot be pickled counts by its identity."""
 
-    def __init__(self) -> None:
-        self.hash, self._length = hashlib.sha256(), 0
+    def __init__(self, most_bytes: int = _MOST_BYTES) -> None:
+        self.hash, self._room = hashlib.sha256(), most_bytes
         super().__init__(types.SimpleNamespace(write=self._write), 5)
 
     def _write(self, data: Any) -> None:
-        self._length += memoryview(data).nbytes
-        if self._length > _MOST_BYTES:
+        self._room -= memoryview(data).nbytes
+        if self._room < 0:
             raise OverflowError
         self.hash.update(data)
 
@@ -59,7 +59,7 @@ class _Digest(pickle.Pickler):
 def _digest(value: object) -> object:
     """Returns something that is equal for two states of an object only if they are the same."""
     try:
-        (pickler := _Digest()).dump(value)
+        (pickler := Digest()).dump(value)
     except Exception:
         return object()
     return pickler.hash.digest()

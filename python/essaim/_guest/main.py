@@ -187,15 +187,15 @@ def run():
     # The input may be large, and these views keep it in memory.
     del head, function, rest
     output = Output(False, as_graphs=as_graphs)
-    values = make(call, arguments, seed, numbers, output)
+    values = list(make(call, arguments, seed, numbers, output))
     generators.report()
     _write({"values": values, **output.notices(tree)}, output.buffers)
     os._exit(0)
 
 
 def make(call, arguments, seed, numbers, output):
-    """Makes the calls of a batch, and returns the tree of each result."""
-    values, state = [], notices.State
+    """Makes the calls of a batch, and yields the tree of each result."""
+    state = notices.State
     for state.call, number in enumerate(numbers):
         seeds.begin(seed, number)
         rebuild.rewind()
@@ -211,11 +211,11 @@ def make(call, arguments, seed, numbers, output):
             if not state.call:
                 generators.check()
             is_plain = type(value) in data.PLAIN or (type(value) is int and value.bit_length() <= data.DECIMAL_BITS)
-            values.append(value if is_plain else output.value(value, number == numbers[-1]))
+            value = value if is_plain else output.value(value, number == numbers[-1])
         except BaseException as error:
-            values.append(output.error(error))
+            value = output.error(error)
+        yield value
     state.call = -1
-    return values
 
 
 @_ending

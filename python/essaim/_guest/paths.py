@@ -30,8 +30,6 @@ PASSING, MAIN = ("genericpath", "glob", "pathlib", "posixpath"), "essaim._guest.
 # Audit events that change the path in their first argument, and the way in which they do.
 EVENTS = dict.fromkeys(["os.mkdir", "os.remove", "os.rename", "os.rmdir", "shutil.rmtree"], "replace")
 EVENTS |= dict.fromkeys(["open", "os.truncate", "sqlite3.connect"], "update")
-# Way of a file that machine code has written, which may have replaced it or appended to it.
-UNKNOWN = "unknown"
 # Functions that are not watched.
 _stat, _scandir = os.stat, os.scandir
 
@@ -44,8 +42,6 @@ class Places(NamedTuple):
     files: Sequence[str] = ()
     outputs: Sequence[str] = ()
     data: Sequence[str] = ()
-    # Outputs for which the host must learn if machine code appends to them.
-    doubted: Sequence[str] = ()
 
 
 def is_below(path: str, roots: Iterable[str]) -> bool:

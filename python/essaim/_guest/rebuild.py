@@ -11,7 +11,6 @@ import dataclasses
 import functools
 import io
 import linecache
-import os
 import pathlib
 import pickle
 import sys
@@ -26,6 +25,7 @@ from . import notices, quiet
 Source = collections.namedtuple("Source", "text file line free owner lazy")
 
 CACHED_FUNCTION = type(functools.lru_cache(len))
+_GLOBAL_GENERATORS = ("random", "_inst"), ("numpy.random.mtrand", "_rand")
 
 # Classes that the host has sent by value, by the name that the host has given them (token), and the other way round.
 classes = {}
@@ -58,10 +58,35 @@ _given = {}
 _refreshed = set()
 # Folder that has the data files of the job, without a slash at its end.
 root = ""
+# Path and offset of those that lie elsewhere, by their names.
+places = {}
+# Notes of `Brought` about the variables that it has set.
+_received = {}
 
 
 class Absent:
     """Stands for the value of a variable that does not exist."""
+
+
+class Brought:
+    """Stands for the host's value of a variable, and decides if that replaces the present one."""
+
+    def settle(self, present, before):
+        """Returns the value, and a note that is `before` at the next time, unless the host has set the variable otherwise."""
+        raise NotImplementedError
+
+
+def settled(key, present, value):
+    """Returns the value that a variable gets from the host."""
+    before = _received.pop(key, None)
+    if isinstance(value, Brought):
+        value, _received[key] = value.settle(present, before)
+    return value
+
+
+def place(name):
+    """Returns the path of a data file, and the offset at which its content begins there."""
+    return places.get(name.lstrip("/")) or (f"{root}/{name.lstrip('/')}", 0)
 
 
 @functools.cache
@@ -185,7 +210,7 @@ def set_globals(variables, values):
             if not (is_of_module and (key in pinned or key in written)):
                 variables.setdefault(name, value)
         elif key not in pinned and (key not in written or name not in variables):
-            variables[name] = value
+            variables[name] = settled(key, variables.get(name, Absent), value)
             written.add(key)
 
 
@@ -216,6 +241,11 @@ def is_generator(value):
     """True if a value is a generator of random numbers with a state of its own."""
     name = str(type(value).__module__).partition(".")[0], type(value).__name__
     return name in [("random", "Random"), ("numpy", "Generator"), ("numpy", "RandomState")]
+
+
+def is_global_generator(value):
+    """True if a value is the generator behind the functions of `random` or of `numpy.random`."""
+    return any(value is getattr(sys.modules.get(module), name, Absent) for module, name in _GLOBAL_GENERATORS)
 
 
 def cell(number=None):
@@ -406,13 +436,13 @@ def reduce_common(value):
 def stored(name):
     """Returns the object of `put` in a data file of the job."""
     if name not in _stored:
-        # A native process outlives its jobs.
-        for earlier in [one for one in _stored if root and not os.path.exists(root + one)]:
+        # A process of the pool keeps only the objects that its batch names.
+        for earlier in [one for one in _stored if places and one.lstrip("/") not in places]:
             del _stored[earlier]
             _given.clear()
         _loading_stored.append(name)
         try:
-            with open(root + name, "rb") as file:
+            with open(place(name)[0], "rb") as file:
                 unpickler = pickle.Unpickler(file)
                 _stored[name] = unpickler.load(), unpickler.load()
         finally:
@@ -446,6 +476,7 @@ def _give(owner, name, value):
         remove(owner, [name])
     elif key not in pinned and key not in written and not (key in _given and _given[key] is value):
         _given[key] = value
+        _received.pop(key, None)
         _check_age(variables, name)
         if owner is not variables:
             _brought[owner].add(name)
@@ -459,7 +490,7 @@ def _give(owner, name, value):
 
 def loaded(name):
     """Returns the object in a data file of the job."""
-    with open(root + name, "rb") as file:
+    with open(place(name)[0], "rb") as file:
         return pickle.load(file)
 
 
@@ -480,7 +511,7 @@ class _Text(io.TextIOWrapper):
 
 def opened(name, encoding):
     """Returns an open data file of the job. Without an encoding, it yields bytes."""
-    file = _Binary(io.FileIO(root + name))
+    file = _Binary(io.FileIO(place(name)[0]))
     file = _Text(file, encoding) if encoding else file
     _files.add(weakref.ref(file, _files.discard))
     return file

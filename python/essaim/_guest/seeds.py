@@ -37,10 +37,11 @@ def urandom(size):
     return drawn
 
 
-def begin_batch(seed, is_used=False):
-    """Starts the stream for the unpickling of a batch's function. `is_used` is true if `install` has not run."""
+def begin_batch(seed, is_used=None):
+    """Starts the stream for the unpickling of a batch's function. Without `install`, `is_used` says if calls get seeds."""
     _Stream.is_preparing = False
-    _Stream.is_used |= is_used
+    if is_used is not None:
+        _Stream.is_used = is_used
     begin(seed, -1)
 
 

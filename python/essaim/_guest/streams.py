@@ -54,6 +54,12 @@ class Written:
                 return
 
 
+def _opened(name: str, position: int) -> io.FileIO:
+    path, offset = rebuild.place(name)
+    (file := io.FileIO(path)).seek(offset + position)
+    return file
+
+
 class _Joined(io.RawIOBase):
     def __init__(self, pieces: Sequence[Piece]) -> None:
         self._pieces = iter(pieces)
@@ -65,8 +71,7 @@ class _Joined(io.RawIOBase):
     def readinto(self, buffer: Any) -> int:
         while not (count := self._file.readinto(buffer)) and (piece := next(self._pieces, None)) is not None:
             self._file.close()
-            self._file = io.BytesIO(piece) if isinstance(piece, bytes) else io.FileIO(f"{rebuild.root}/{piece[0]}")
-            self._file.seek(0 if isinstance(piece, bytes) else piece[1])
+            self._file = io.BytesIO(piece) if isinstance(piece, bytes) else _opened(*piece)
         return count
 
     def close(self) -> None:
@@ -74,7 +79,7 @@ class _Joined(io.RawIOBase):
 
 
 class PathUnpickler(pickle.Unpickler):
-    """Reader of a result, in which `native/results.py` may have changed paths."""
+    """Reader of a result, in which a map that was stored by the release d315d5d0 may have persistent paths."""
 
     def persistent_load(self, path: object) -> object:
         return path

@@ -1,4 +1,4 @@
-"""The mode `Swarm(python="native")`: sends the user's own interpreter, and pickles calls for it.
+"""The pool: calls that the user's own interpreter makes, in processes that last, as on this machine.
 
-`_guest/native/` is the half that runs on the workers. Batches, jobs and results are those of the other modes.
+`_guest/native/` is the half that runs in these processes.
 """

@@ -1,66 +1,116 @@
-"""Lists the files of this interpreter."""
+"""Describes this interpreter to the node, as a command that runs as here, and to the processes that this starts."""
 
 from __future__ import annotations
 
-import contextlib
-import functools
-import importlib
+import hashlib
 import os
-import re
+import pickle
+import secrets
+import subprocess
 import sys
-import zoneinfo
-from collections.abc import Iterator
-from pathlib import Path
+from collections.abc import Iterable, Sequence
+from typing import Any
 
-from .._errors import SwarmError
-from . import layers
-from .layers import File
+from .. import _imported
+from .._calls import Context, Settings
+from .._errors import CannotSend
+from .._files import DataFile, OwnFile, SharedFile
+from .._guest.native.batches import Order
+from .._guest.native.program import Program, Top
+from .._pack import Packed
+from .._values import Value, Values
+from .words import is_text
 
-# Folders of the standard library.
-STANDARD = [os.path.dirname(os.__file__), *(folder for folder in sys.path if folder.endswith("/lib-dynload"))]
-# Parts of the standard library that no call needs. Tk alone would bring a dozen libraries of X11.
-_UNUSED = re.compile(r"(site|dist)-packages|test|idlelib|ensurepip|turtledemo|config-.*|_tkinter\..*|sitecustomize\.py")
-MACHINE_CODE = re.compile(r"\.so(\.\d+)*$")
+# Folder in which this package lies.
+_FOLDER = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+# Script that starts a process. It leaves no variable in the main module, and imports nothing from the working folder.
+_START = (
+    "import sys\n"
+    "sys.path[:], sys._is_of_pool = [*filter(None, sys.path), sys.argv[1]], True\n"
+    "del sys\n"
+    "__import__('essaim._guest.native.serve', fromlist=['run']).run()"
+)
 
 
-def executable() -> str:
-    """Returns the path of the interpreter, here and in the tree."""
-    if sys.platform != "linux" or not os.path.isfile(sys.executable) or not os.path.isfile(os.__file__):
-        raise SwarmError('python="native" needs an ordinary installation of Python on Linux', "use another interpreter")
-    return os.path.realpath(sys.executable)
+def _is_installed(folder: str) -> bool:
+    """True if a folder of `sys.path` has packages or the standard library, and not the user's own code."""
+    is_in_prefix = any(folder.startswith(f"{prefix}/lib") for prefix in [sys.prefix, sys.base_prefix])
+    return is_in_prefix or folder.endswith(("/site-packages", "/dist-packages")) or folder == _FOLDER
 
 
-@functools.cache
-def data() -> dict[str, str]:
-    """Returns the paths of this interpreter's time zones and certificates, by the environment variables that name them.
+class Interpreter:
+    """Interpreter of one `Swarm`. Each process runs the `top` of the script, imports `preload`, and calls the `initializer`.
 
-    The interpreter would look for them at the paths that it has here, which in conda are below its own folder.
+    The pickles name files in the folder `objects`, and among the `values`.
     """
-    found = dict.fromkeys(["PYTHONTZPATH", "TZDIR"], next(filter(os.path.isdir, zoneinfo.TZPATH), None))
-    with contextlib.suppress(ImportError):
-        found["SSL_CERT_FILE"] = importlib.import_module("ssl").get_default_verify_paths().cafile
-    return {name: os.path.abspath(path) for name, path in found.items() if path}
 
+    def __init__(
+        self, objects: str, values: Values, top: Top | None, preload: Sequence[str], initializer: Packed | None
+    ) -> None:
+        self._objects, self._values, self._identity = objects, values, secrets.token_hex(8)
+        self._first = Program(list(sys.argv), [], [], {}, top, preload, initializer.data if initializer else None)
+        self._files = initializer.files if initializer else frozenset()
+        self._flags: list[str] = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]
+        # State of the imports for which the fields below hold.
+        self._imports: object = None
+        self._program = self._first
+        # Files with the descriptions of the program so far. A batch that is on its way may name an earlier one.
+        self._described: list[Value] = []
+        # Files and folders of the user's modules.
+        self._modules: list[str] = []
+        self._reloads = self._batches = 0
 
-def files() -> list[File]:
-    """Returns the interpreter, its standard library, the local time zone, and `data`."""
-    found = [*layers.listed(executable()), *layers.listed("/etc/localtime")]
-    for place in set(data().values()):
-        # These folders repeat all zones.
-        found += layers.listed(place, lambda path: path not in (f"{place}/posix", f"{place}/right"))
-    for folder in STANDARD:
-        found += layers.listed(folder, lambda path: not (os.path.dirname(path) in STANDARD and _is_unused(path)))
-    return sorted(set(found))
+    def _follow_imports(self) -> None:
+        """Describes the program anew if it has imported one of the user's modules, or has changed `sys.path`."""
+        records = list(_imported.present())
+        path = [os.path.abspath(folder) for folder in sys.path if isinstance(folder, str)]
+        if (imports := (path, records)) == self._imports:
+            return
+        self._imports, earlier = imports, self._program.modules
+        modules = {name: (os.path.abspath(str(one.module.__file__)), one.source) for name, one in records if one.source}
+        self._reloads += any(earlier[name] != modules[name] for name in earlier.keys() & modules.keys())
+        own = [folder for folder in path if not _is_installed(folder)]
+        self._program = self._first._replace(path=path, own_folders=own, modules={**earlier, **modules})
+        self._described.append(self._values.add([pickle.dumps(self._program, 5)]))
+        tops = (vars(one.module) for name, one in records if name.partition(".")[0] == name or name not in modules)
+        places = (one.get("__path__") or [one["__file__"], one.get("__cached__")] for one in tops)
+        self._modules = [os.path.abspath(place) for some in places for place in some if place]
 
+    def order(self, context: Context, files: Iterable[DataFile | Value], patience: float) -> Order:
+        """Returns the order for a batch whose pickles name some files."""
+        self._follow_imports()
+        self._batches += 1
+        places = {one.name: (one.path, getattr(one, "offset", 0)) for one in [*files, *self._files]}
+        return Order(self._described[-1].path, self._reloads, context.folder, places, patience, self._batches == 1)
 
-def _is_unused(path: str) -> bool:
-    return bool(_UNUSED.fullmatch(os.path.basename(path)))
-
-
-def loaded_libraries() -> Iterator[str]:
-    """Returns the libraries in the installation's folder `lib` that packages have opened by their paths, as in conda."""
-    folder = f"{os.path.realpath(sys.base_prefix)}/lib"
-    if os.path.isdir(f"{sys.base_prefix}/conda-meta"):
-        for path in sorted({line.split(maxsplit=5)[-1] for line in Path("/proc/self/maps").read_text().splitlines()}):
-            if os.path.dirname(path) == folder and MACHINE_CODE.search(path):
-                yield f"{sys.base_prefix}/lib/{os.path.basename(path)}"
+    def request(
+        self, settings: Settings, context: Context, files: Iterable[DataFile | Value], words: Iterable[str]
+    ) -> dict[str, Any]:
+        """Returns the fields of a `JobRequest` for the latest order. `words` are the arguments that may be paths."""
+        if not is_text(context.folder):
+            raise CannotSend("the name of the working folder is no UTF-8", "go to another one with os.chdir")
+        options, program, files = settings.options, self._program, [*files, *self._files]
+        stores = [self._objects, str(self._values.store.folder)]
+        opened = sorted(one.path for one in files if type(one) is DataFile and os.path.dirname(one.path) not in stores)
+        is_narrowed = bool(settings.served) and not options.keeps_project
+        surroundings = {
+            "program": sys.executable,
+            "folder": context.folder,
+            "variables": context.variables,
+            "software": [sys.prefix, sys.base_prefix, _FOLDER, *(one for one in program.path if _is_installed(one))],
+            "read": list(filter(is_text, [*stores, *opened, *self._modules, *([] if is_narrowed else program.own_folders)])),
+            "served": settings.served,
+            "is_narrowed": is_narrowed,
+        }
+        # As in a pool, all processes agree on the hash of a text.
+        variables = sorted({"PYTHONHASHSEED": os.environ.get("PYTHONHASHSEED") or "1", **options.env}.items())
+        marked = [one.path for one in files if isinstance(one, OwnFile)]
+        native = {
+            "kind": hashlib.sha256(repr((self._identity, variables)).encode()).hexdigest(),
+            "variables": variables,
+            "surroundings": surroundings,
+            "words": [*marked, *([] if is_narrowed else dict.fromkeys(words))],
+            "stays_here": any(type(one) is SharedFile for one in files),
+            "is_live": options.live,
+        }
+        return {"program": None, "argv": [*self._flags, "-u", "-c", _START, _FOLDER], "native": native, "data": ()}

@@ -1,4 +1,4 @@
-"""Pickles functions and arguments for a copy of this interpreter.
+"""Pickles functions and arguments for another process of this interpreter.
 
 cloudpickle pickles bytecode and classes. The variables of functions travel as in `_pack.py`, because cloudpickle would give
 each function global variables of its own, which the initializer could not set. Only the main module travels by value.
@@ -10,6 +10,7 @@ import dis
 import functools
 import io
 import linecache
+import os
 import pickle
 import sys
 import types
@@ -20,18 +21,22 @@ import cloudpickle
 
 from .. import _pack
 from .._classes import Call, member_steps
+from .._errors import CannotSend
+from .._files import SharedFile
 from .._guest import arrays
-from .._guest.native import definitions
+from .._guest.native import definitions, versions
 from .._modules import Way
 from .._source import GLOBAL_ACCESS, Definition, Import, nested, quoted
-from .packages import is_installed
+
+# Values that need no version: calls cannot change them, or each pickle fills them anew.
+_DEFINITIONS = (type, types.ModuleType, types.FunctionType)
 
 
 class _Interpreter:
     """Stands for `_interpreters.Interpreter`."""
 
     name = "native"
-    memory = 2 << 30
+    memory = None
 
 
 class _Modules:
@@ -70,20 +75,75 @@ def _reduce_other(value: Any) -> object:
     return NotImplemented if type(value).__module__ == "typing" else _pack.reduce_standard(value)
 
 
+class Packer(_pack.Packer):
+    """Packer of the pool. Its processes have the global variables with the names `of_top` from the top of the script."""
+
+    def __init__(self, of_top: frozenset[str]) -> None:
+        modules: Any = _Modules()
+        super().__init__(modules, Pickler)
+        self.of_top = of_top
+        # Versions with random generators that have been sent.
+        self.drawn: set[bytes] = set()
+        # Latest value of some variables of the top, with true if it can be sent.
+        self._tried: dict[str, tuple[object, bool]] = {}
+
+    def leaves_to_top(self, name: str, value: object) -> bool:
+        """True if a global variable of the main module cannot be sent, and each process has made its own."""
+        if name not in self.of_top or isinstance(value, _DEFINITIONS):
+            return False
+        if name not in self._tried or self._tried[name][0] is not value:
+            # The value may lead to a function that uses the variable.
+            self._tried[name] = value, True
+            try:
+                self.pack(value, is_lasting=True)
+            except CannotSend:
+                self._tried[name] = value, False
+        return not self._tried[name][1]
+
+
 class Pickler(_pack.Pickler):
     """Pickler for a guest with the same interpreter and the same packages."""
 
     dispatch_table = cloudpickle.Pickler.dispatch_table
+    _packer: Packer
 
-    def __init__(self, file: io.BytesIO, packer: _pack.Packer, takes_futures: bool, homes: Any = None) -> None:
+    def __init__(self, file: io.BytesIO, packer: Packer, takes_futures: bool, homes: Any = None) -> None:
         super().__init__(file, packer, takes_futures, homes)
-        self.reducers = [_reduce_other, definitions.reduce_exception]
+        self.reducers = [self._reduce_memmap, _reduce_other, definitions.reduce_exception]
 
-    def _is_sent_by_name(self, value: object) -> bool:
-        is_named = super()._is_sent_by_name(value)
-        if is_named and type(value) is types.FunctionType and not is_installed(file := value.__code__.co_filename):
-            self.modules.update(one.module for one in _definition(value.__code__, file).imports)
-        return is_named
+    def _reduce_memmap(self, value: Any) -> object:
+        """Returns how pickle maps the file of a writable array again."""
+        numpy = sys.modules.get("numpy")
+        if not (numpy and type(value) in (numpy.ndarray, numpy.memmap) and _pack.is_writable_memmap(value) and value.size):
+            return NotImplemented
+        whole = value
+        while isinstance(whole.base, numpy.ndarray):
+            whole = whole.base
+        if not (whole.filename and os.path.exists(path := os.path.abspath(whole.filename))):
+            return NotImplemented
+        self.files.add(SharedFile(path[1:], path))
+        layout = value.shape, value.dtype, value.ctypes.data - whole.ctypes.data, value.strides
+        mapped = range(whole.offset, whole.offset + whole.nbytes)
+        return definitions.shared_array, (path, mapped, layout, type(value) is numpy.memmap)
+
+    def _is_shared(self, reduced: tuple[object, ...]) -> bool:
+        return reduced[0] is definitions.shared_array
+
+    def _brought(self, variables: dict[str, Any], values: dict[str, object]) -> dict[str, object]:
+        if variables is not vars(sys.modules["__main__"]):
+            return values
+        sent = {name: value for name, value in values.items() if not self._packer.leaves_to_top(name, variables.get(name))}
+        return {name: self._versioned(variables[name], value) if name in variables else value for name, value in sent.items()}
+
+    def _versioned(self, value: object, sent: object) -> object:
+        """Returns what stands for a variable that calls may change. `sent` stands for its value."""
+        if self.state or isinstance(value, _DEFINITIONS) or not (digest := versions.Digest(value)).version:
+            return sent
+        is_new = bool(digest.generators) and digest.version not in self._packer.drawn
+        if is_new:
+            self._packer.drawn.add(digest.version)
+        self.lasting.update(map(id, digest.generators))
+        return Call(versions.Versioned, digest.version, sent, digest.generators, is_new)
 
     def _described(self, function: types.FunctionType) -> tuple[Callable[..., object], Definition, dict[str, object]]:
         try:
@@ -103,18 +163,12 @@ class Pickler(_pack.Pickler):
         build, arguments, (attributes, rest), _, _, fill = reduced
         # cloudpickle leaves out the objects that a base class has, too. Numbers and texts can be the same by chance.
         attributes |= {name: value for name, value in vars(kind).items() if type(value) in (bool, float, int, str, type(None))}
-        empty = self._packer.token(kind), Call(build, *arguments)
-        return (
-            definitions.sent_class,
-            empty,
-            (fill, attributes, rest, list(member_steps(kind))),
-            None,
-            None,
-            definitions.fill_class,
-        )
-
-
-def packer() -> _pack.Packer:
-    """Returns the packer of a native `Swarm`."""
-    modules: Any = _Modules()
-    return _pack.Packer(modules, Pickler)
+        for name, value in attributes.items() if kind.__module__ == "__main__" else ():
+            if not (name.startswith("_") and name.endswith("_") or name == "_abc_impl" or hasattr(type(value), "__get__")):
+                attributes[name] = self._versioned(value, value)
+        name, token = kind.__qualname__, self._packer.token(kind)
+        is_of_top = kind.__module__ == "__main__" and name.partition(".")[0] in self._packer.of_top
+        empty: tuple[object, ...] = definitions.sent_class, (token, Call(build, *arguments))
+        if is_of_top and _pack.is_named(kind, "__main__"):
+            empty = definitions.top_class, (token, name)
+        return *empty, (fill, attributes, rest, list(member_steps(kind))), None, None, definitions.fill_class

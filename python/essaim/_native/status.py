@@ -1,25 +1,29 @@
-"""Reads the last section of a native output, which `_guest/native/channel.py` describes. It comes from a peer."""
+"""Reads the last section of an output of the pool, which `_guest/native/channel.py` writes. It comes from a peer."""
 
 from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Set
+from typing import Any, NamedTuple
 
 from .._guest import sections
 
 # Maximum length of the section, in bytes.
-_BYTES = 1 << 14
+_BYTES = 1 << 10
 
 
-def read(output: bytes, unsent: Set[str] | None) -> tuple[float | None, list[tuple[str, str]]]:
-    """Returns the cost of the calls of a batch, if it is known, and the imports that have lacked a module.
+class Status(NamedTuple):
+    """Number of the calls that a batch has made, and their time if that is typical. The others have not begun."""
 
-    `unsent` has the modules that the job can lack, if they are known. Others would repeat the batch for ever.
-    """
+    made: int
+    seconds: float | None
+
+
+def read(output: Any, count: int) -> Status:
+    """Returns the status of a batch of `count` calls."""
     # The reader of the results reports a malformed output.
     with contextlib.suppress(IndexError, RecursionError, TypeError, ValueError):
-        seconds, imports = json.loads(bytes(sections.split(output)[1][-1][:_BYTES]))
-        lacking = [(str(importer), str(module)) for importer, module in imports if unsent is None or module in unsent]
-        return seconds if type(seconds) is float and 0 < seconds < 1e9 else None, lacking
-    return None, []
+        made, seconds = json.loads(bytes(sections.split(output)[1][-1][:_BYTES]))
+        if type(made) is int and 0 <= made <= count:
+            return Status(made, seconds if type(seconds) is float and 0 < seconds < 1e9 and made else None)
+    return Status(count, None)

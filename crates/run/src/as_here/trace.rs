@@ -60,7 +60,10 @@ impl Trace {
     }
 
     /// Lets the run have the paths among the words of a further step.
-    pub(crate) fn name<'a>(&mut self, words: impl Iterator<Item = &'a str>) -> Result<(), Error> {
+    ///
+    /// # Errors
+    /// Returns an error if its journal cannot be written.
+    pub fn name<'a>(&mut self, words: impl Iterator<Item = &'a str>) -> Result<(), Error> {
         self.home.name(words)
     }
 }

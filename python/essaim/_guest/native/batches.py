@@ -1,65 +1,120 @@
-"""Makes the calls of batches in a native process. `serve.py` and `here.py` give them their files."""
+"""Makes the calls of batches in a process of the pool."""
 
 from __future__ import annotations
 
-import abc
 import errno
 import hashlib
 import importlib
+import importlib.util
 import os
 import pickle
+import random
 import sys
 import time
 import warnings
-from typing import Any
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
 
-from .. import copies, main, notices, paths, process, rebuild, seeds, settings
-from . import libraries
+from .. import copies, initializer, main, notices, rebuild, seeds, settings
+from . import channel, definitions, libraries, program, versions
 
-# Seconds that a chunk costs beside its calls.
-_CHUNK_SECONDS = 0.001
-# Maximum number of the functions, the definitions and the lacking imports that a process remembers.
-REMEMBERED = 64
+# Maximum number of the definitions that a process remembers.
+_REMEMBERED = 64
+# Variable with the key of the host's `multiprocessing`. Only its own machine gets it.
+AUTHKEY = "ESSAIM_AUTHKEY"
+
+
+class Order(NamedTuple):
+    """Part of a batch's input that only the pool has."""
+
+    # Path of the pickled `program.Program`, and the number of the times that the host has imported a module anew.
+    program: str
+    reloads: int
+    folder: str
+    # Path and offset of each file that the pickles name.
+    files: Mapping[str, tuple[str, int]]
+    # Seconds after which the batch begins no further call. The host sends the others again.
+    patience: float
+    # True for the first batch of a swarm.
+    is_first: bool
+
+
+class _Head(NamedTuple):
+    """First section of an input."""
+
+    seed: bytes
+    numbers: list[int]
+    settings: tuple[tuple[str, bytes | str], ...]
+    as_pickles: bool
+    filters: list[notices.Filter]
+    order: Order
+    is_repeatable: bool
+    # Bytes that tell two maps with the same seed and function apart.
+    identity: bytes
 
 
 def _bits(count: int) -> int:
     return int.from_bytes(seeds.urandom(-(-count // 8)), "little") >> -count % 8
 
 
-class Process(abc.ABC):
+def _reseed_globals() -> None:
+    random.seed()
+    if module := sys.modules.get("numpy.random"):
+        module.seed()
+
+
+class Process:
     """State that lasts from batch to batch."""
 
-    def __init__(self) -> None:
-        del sys.argv[1:]
+    def __init__(self, streams: channel.Channel) -> None:
+        self._streams = streams
         warnings.showwarning = notices.record
-        for part in [libraries, process, settings]:
+        for part in [libraries, program, settings]:
             part.install()
-        self._is_started = False
-        # Exception of a module of `preload` or of the initializer, with its traceback.
+        rebuild.root = channel.INPUTS
+        self._variables = b"", {**os.environb}
+        # Order of the latest batch.
+        self._order: Order | None = None
+        # Exception of the script, of a module of `preload` or of the initializer, with its traceback.
         self._failure: tuple[BaseException, object] | None = None
         # Function of the last batch, with a key of its map.
         self._loaded: tuple[object, object] = None, None
-        # Hashes of the functions that have run. A first call may compile code or fill caches.
-        self._warm: set[bytes] = set()
         # Filters of warnings that the host has sent, and the entries for them in `warnings.filters`.
         self._filters: tuple[object, list[Any]] = None, []
+        # Source of numpy's seeds, while that of a repeatable batch has its place.
         self._entropy: object = None
+        self._is_repeatable = False
 
-    @abc.abstractmethod
-    def _enter(self, places: paths.Places, as_pickles: bool) -> main.Output:
-        """Prepares the files of a batch, and returns the place for its results."""
+    def use_variables(self, listed: bytes) -> None:
+        """Makes the changes that the host has made to its environment variables."""
+        if listed != self._variables[0]:
+            now = {name: value for name, _, value in (entry.partition(b"=") for entry in listed.split(b"\0")[:-1])}
+            for name, value in settings.changed(now, self._variables[1]).items():  # type: ignore[arg-type]
+                os.environ.pop(os.fsdecode(name), None)
+                os.environ.update({} if value is None else {os.fsdecode(name): os.fsdecode(value)})
+            self._variables = listed, now
+            if AUTHKEY in os.environ:
+                importlib.import_module("multiprocessing").current_process().authkey = bytes.fromhex(os.environ[AUTHKEY])
 
-    @abc.abstractmethod
-    def _start(self) -> None:
-        """Imports the modules of `preload`, and calls the initializer."""
+    def can_serve(self, head: memoryview) -> bool:
+        """True unless the host has imported a module anew since this process has started."""
+        return not self._order or self._order.reloads == _Head(*pickle.loads(head)).order.reloads
 
-    @abc.abstractmethod
-    def _has_numpy(self) -> bool:
-        """True if the calls may use numpy."""
-
-    @abc.abstractmethod
-    def _leave(self, values: list[Any], output: Any) -> dict[str, Any]:
-        """Returns the report of a batch with the trees of its results."""
+    def _enter(self, order: Order) -> None:
+        """Gives this process the folder, the files and the imports of a batch. Prepares it for its first one."""
+        before, self._order = self._order, order
+        os.chdir(order.folder)
+        is_sent = {name: name.startswith("essaim/values/") and channel.IS_ELSEWHERE for name in order.files}
+        rebuild.places = {name: place for name, place in order.files.items() if not is_sent[name]}
+        if before and before.program == order.program:
+            return
+        with open(order.program, "rb") as file:
+            program.use(described := pickle.load(file))
+        if not before:
+            try:
+                _start(described, order.is_first)
+            except BaseException as error:
+                self._failure = error, error.__traceback__
 
     def _use_filters(self, filters: list[notices.Filter]) -> None:
         if filters != self._filters[0]:
@@ -69,13 +124,16 @@ class Process(abc.ABC):
             notices.use_filters(filters)
             self._filters = filters, present[: len(present) - count]
 
-    def _seed_numpy(self, is_repeatable: bool) -> None:
-        """Lets numpy's new generators take their seeds from the stream of the call, or from the system."""
-        if is_repeatable and self._has_numpy():
-            importlib.import_module("numpy.random")
-        if module := sys.modules.get("numpy.random.bit_generator"):
-            self._entropy = self._entropy or vars(module)["randbits"]
-            vars(module)["randbits"] = _bits if is_repeatable else self._entropy
+    def _seed(self, seed: bytes, is_repeatable: bool) -> None:
+        """Lets the random generators take their seeds from the stream of each call, or from the system."""
+        if is_repeatable and not self._entropy and importlib.util.find_spec("numpy"):
+            self._entropy = vars(importlib.import_module("numpy.random.bit_generator"))["randbits"]
+        if self._entropy:
+            vars(sys.modules["numpy.random.bit_generator"])["randbits"] = _bits if is_repeatable else self._entropy
+        if self._is_repeatable and not is_repeatable:
+            _reseed_globals()
+        self._is_repeatable = is_repeatable
+        seeds.begin_batch(seed, is_repeatable)
 
     def _function(self, key: object, function: memoryview) -> object:
         """Returns the function of a map. Its batches in one process share their global variables, as in a pool."""
@@ -85,43 +143,65 @@ class Process(abc.ABC):
             self._loaded = key, pickle.loads(function)
         return self._loaded[1]
 
-    def _make(self, call: Any, *rest: Any) -> list[Any]:
-        """Makes the calls, as `main.make` does."""
-        return list(main.make(call, *rest))
+    def _taken(self, made: Iterator[Any], head: _Head, output: main.Output) -> list[Any]:
+        """Returns the results of the calls that begin within the patience of their batch."""
+        values, end, kept = [], time.perf_counter() + head.order.patience, 0
+        for value in made:
+            values.append(value)
+            if len(values) == len(head.numbers) or time.perf_counter() > end:
+                break
+            self._streams.keep(value, output.buffers[kept:])
+            kept = len(output.buffers)
+        notices.State.call = -1
+        return values
 
     def run(self, parts: list[memoryview]) -> tuple[dict[str, Any], list[Any], float | None]:
         """Makes the calls of a batch. Returns its report, its buffers, and its seconds. Empties `parts`."""
-        seed, numbers, state, as_pickles, filters, places, is_repeatable, identity = pickle.loads(parts.pop(0))
-        function, modules = parts.pop(0), len(sys.modules)
-        key = seed + identity, hashlib.sha256(function).digest()
-        is_warm = key[1] in self._warm
-        self._warm = {key[1], *(self._warm if len(self._warm) < REMEMBERED else ())}
-        if key != self._loaded[0] or copies.definitions.cache_info().currsize > REMEMBERED:
+        head = _Head(*pickle.loads(parts.pop(0)))
+        function, count = parts.pop(0), len(head.numbers)
+        key = head.seed + head.identity, hashlib.sha256(function).digest()
+        if key != self._loaded[0] or copies.definitions.cache_info().currsize > _REMEMBERED:
             copies.definitions.cache_clear()
             self._loaded = None, None
-        output = self._enter(paths.Places(*places), as_pickles)
-        settings.use(dict(state))
-        if not self._is_started:
-            self._is_started = True
-            try:
-                self._start()
-            except BaseException as error:
-                self._failure = error, error.__traceback__
-        self._use_filters(filters)
-        self._seed_numpy(is_repeatable)
-        seeds.begin_batch(seed, is_used=True)
+        settings.use(dict(head.settings))
+        self._enter(head.order)
+        self._use_filters(head.filters)
+        self._seed(head.seed, head.is_repeatable)
+        versions.State.is_first = not function or head.numbers[0] == 0
         if self._failure:
-            call, arguments = main.failing(len(numbers), *self._failure)
+            call, arguments = main.failing(count, *self._failure)
         else:
-            call, arguments = main.calls(len(numbers), function, parts, lambda function: self._function(key, function))
+            call, arguments = main.calls(count, function, parts, lambda function: self._function(key, function))
         del function, parts[:]
-        began = time.perf_counter()
-        values = self._make(call, arguments, seed, numbers, output)
-        seconds = time.perf_counter() - began + _CHUNK_SECONDS if is_warm and modules == len(sys.modules) else None
-        report = self._leave(values, output)
-        for value in report["values"]:
-            if type(value) is list and value[0] == "raise" and os.strerror(errno.ENETDOWN) in value[1]:
-                value[2] += "  hint: calls have a network with Swarm(allow_network=True), and `essaim join --allow-network`"
-        for warning in report.get("warnings", ()):
-            warning[3] = os.path.basename(warning[3])
+        output = main.Output(head.as_pickles, definitions.ResultPickler)
+        began, modules = time.perf_counter(), len(sys.modules)
+        values = self._taken(main.make(call, arguments, head.seed, head.numbers, output), head, output)
+        # An import takes far longer than a short call.
+        seconds = time.perf_counter() - began if modules == len(sys.modules) else None
+        report = {"values": values, **output.notices(None)}
+        _complete(report)
         return report, output.buffers, seconds
+
+
+def _start(described: program.Program, is_first: bool) -> None:
+    """Runs the top of the script, imports the modules of `preload`, and calls the initializer."""
+    sys.argv = list(described.argv)
+    if described.top:
+        program.run_top(described.top)
+        # A seed in the script would give all processes the same numbers.
+        if not is_first:
+            _reseed_globals()
+    for module in described.preload:
+        importlib.import_module(module)
+    if described.initializer:
+        versions.State.is_first = is_first
+        initializer.run(described.initializer)
+
+
+def _complete(report: dict[str, Any]) -> None:
+    """Leaves only the names of the files of warnings. Tells the worker of refused rights, which may be its machine's fault."""
+    for warning in report.get("warnings", ()):
+        warning[3] = os.path.basename(warning[3])
+    for value in report["values"] if channel.IS_ELSEWHERE else ():
+        if type(value) is list and value[0] == "raise" and value[4:] == [errno.errorcode[errno.EACCES]]:
+            notices.echo(f"{value[1]}\n")

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import builtins
+import importlib
+import operator
+import sys
 import types
 from collections.abc import Callable
 from typing import Any
@@ -33,10 +36,29 @@ def sent_class(token: str, made: type) -> type:
     return made
 
 
+def top_class(token: str, name: str) -> type:
+    """Works as `sent_class` does, for a class that the top of the script has defined in this process."""
+    return sent_class(token, operator.attrgetter(name)(sys.modules["__main__"]))
+
+
+def shared_array(path: str, mapped: range, layout: tuple[Any, ...], is_memmap: bool) -> Any:
+    """Returns an array in some `mapped` bytes of a file. `layout` has its shape, its type, its offset there and its strides."""
+    numpy = importlib.import_module("numpy")
+    shape, dtype, offset, strides = layout
+    whole = numpy.memmap(path, numpy.uint8, "r+", mapped.start, (len(mapped),))
+    array = numpy.ndarray.__new__(numpy.memmap if is_memmap else numpy.ndarray, shape, dtype, whole, offset, strides)
+    if is_memmap:
+        vars(array).update(vars(whole))
+    return array
+
+
 def fill_class(made: type, state: tuple[Callable[..., object], dict[str, object], object, object]) -> None:
     """Lets cloudpickle set the attributes of a class."""
     fill, attributes, rest, _filled_members = state
-    fill(made, ({name: value for name, value in attributes.items() if rebuild.claim(made, name)}, rest))
+    claimed = {name: value for name, value in attributes.items() if rebuild.claim(made, name)}
+    present = vars(made)
+    values = {name: rebuild.settled((made, name), present.get(name, rebuild.Absent), value) for name, value in claimed.items()}
+    fill(made, (values, rest))
     rebuild.keep_only(made, attributes)
     rebuild.filled(made, ())
 

@@ -1,4 +1,7 @@
-"""Files that stay open for writing from batch to batch, such as logs. The worker removes the files of each batch."""
+"""Files that stay open from batch to batch on another machine, such as logs. Each batch has a view of its own there.
+
+So the process lets go of its files after a batch, and opens them again under the same descriptors before the next one.
+"""
 
 from __future__ import annotations
 
@@ -6,59 +9,61 @@ import contextlib
 import fcntl
 import os
 import stat
-from collections.abc import Iterator
 from typing import NamedTuple
 
-from ..paths import is_below
+# Folders of the machine itself.
+_LOCAL = ("/dev/", "/proc/", "/sys/")
+# Flags that have their effect only at the first opening.
+_ONCE = os.O_CREAT | os.O_EXCL | os.O_TRUNC
 
 
-class _Open(NamedTuple):
-    """Open file as it was at the end of a batch. `own` is a descriptor of it that no call closes."""
+class Parked(NamedTuple):
+    """Descriptor, and the file that it had open."""
 
+    number: int
     path: str
-    appends: bool
-    own: int
-    about: os.stat_result
+    flags: int
+    offset: int
+    inode: int
 
 
-# Open files by the descriptors of the calls.
-_kept: dict[int, _Open] = {}
+def _is_locked(number: int) -> bool:
+    with open(f"/proc/self/fdinfo/{number}", "rb") as description:
+        return b"\nlock:" in description.read()
 
 
-def reopen() -> Iterator[str]:
-    """Leads the descriptors that append to the files of the present batch. Returns the paths of these files."""
-    for number, kept in _kept.items():
-        # `lost` reports a file that cannot be opened.
-        with contextlib.suppress(OSError):
-            if kept.appends and os.path.samestat(os.fstat(number), kept.about):
-                os.makedirs(os.path.dirname(kept.path), exist_ok=True)
-                new = os.open(kept.path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
-                os.dup2(new, number, os.get_inheritable(number))
-                os.close(new)
-                yield kept.path
+def _replace(number: int, path: str, flags: int) -> None:
+    new = os.open(path, flags)
+    os.dup2(new, number, os.get_inheritable(number))
+    os.close(new)
 
 
-def lost() -> Iterator[str]:
-    """Returns the paths of the removed files to which this batch has written."""
-    for kept in _kept.values():
-        now = os.fstat(kept.own)
-        if not now.st_nlink and (now.st_size, now.st_mtime_ns) != (kept.about.st_size, kept.about.st_mtime_ns):
-            yield kept.path
-
-
-def remember(root: str) -> None:
-    """Notes the files below `root` that are open for writing at the end of a batch."""
-    earlier = _kept.copy()
-    _kept.clear()
+def park() -> list[Parked]:
+    """Leaves the working folder, and leads the descriptors of files to nowhere. A lock stays, so that the node sees it."""
+    os.chdir("/")
+    parked = []
     for number in map(int, os.listdir("/proc/self/fd")):
         # The descriptor of the listing is closed by now.
         with contextlib.suppress(OSError):
-            about, flags, link = os.fstat(number), fcntl.fcntl(number, fcntl.F_GETFL), f"/proc/self/fd/{number}"
-            if stat.S_ISREG(about.st_mode) and flags & os.O_ACCMODE != os.O_RDONLY:
-                is_known = number in earlier and os.path.samestat(about, earlier[number].about)
-                path = earlier[number].path if is_known else os.readlink(link) if about.st_nlink else "/"
-                if is_below(path, [root]):
-                    appends = flags & (os.O_ACCMODE | os.O_APPEND) == os.O_WRONLY | os.O_APPEND
-                    _kept[number] = _Open(path, appends, os.open(link, os.O_PATH), about)
-    for kept in earlier.values():
-        os.close(kept.own)
+            about = os.fstat(number)
+            if about.st_nlink and (stat.S_ISREG(about.st_mode) or stat.S_ISDIR(about.st_mode)):
+                if not (path := os.readlink(f"/proc/self/fd/{number}")).startswith(_LOCAL) and not _is_locked(number):
+                    flags, offset = fcntl.fcntl(number, fcntl.F_GETFL), os.lseek(number, 0, os.SEEK_CUR)
+                    parked.append(Parked(number, path, flags & ~_ONCE, offset, about.st_ino))
+    for one in parked:
+        _replace(one.number, os.devnull, os.O_RDWR)
+    return parked
+
+
+def reopen(parked: list[Parked]) -> bool:
+    """Gives the descriptors their files back. Returns false if one is gone, or if another has replaced one that is read."""
+    try:
+        for number, path, flags, offset, inode in parked:
+            _replace(number, path, flags)
+            os.lseek(number, offset, os.SEEK_SET)
+            # A file that the process has made gets its number only at home.
+            if flags & os.O_ACCMODE == os.O_RDONLY and os.fstat(number).st_ino != inode:
+                return False
+    except OSError:
+        return False
+    return True

@@ -1,10 +1,9 @@
-"""Changes to libraries in native calls. Each is made when its module is imported."""
+"""Lets a call spawn processes for the functions of the main module, which have come by value."""
 
 from __future__ import annotations
 
 import functools
 import io
-import os
 import sys
 import types
 from typing import Any
@@ -52,21 +51,6 @@ def _send_main(spawn: Any) -> None:
     spawn.get_preparation_data = lambda name: original(name) | {"essaim": _Main()}
 
 
-def _audit_files(module: Any) -> None:
-    """Tells `paths.py` when the machine code of HDF5 opens a file in order to change it."""
-    original = module.File.__init__
-
-    @functools.wraps(original)
-    def open_file(file: object, *args: Any, **kwargs: Any) -> None:
-        path = args[0] if args else kwargs.get("name", kwargs.get("filename"))
-        if isinstance(path, (str, bytes, os.PathLike)) and (args[1:2] or [kwargs.get("mode")])[0] in ("a", "r+"):
-            sys.audit("open", path, None, os.O_RDWR)
-        original(file, *args, **kwargs)
-
-    module.File.__init__ = open_file
-
-
 def install() -> None:
-    """Lets the imports of the libraries make the changes."""
-    changes = {"h5py": _audit_files, "multiprocessing.spawn": _send_main, "tables": _audit_files}
-    imports.after(changes.__contains__, lambda module: changes[module.__name__](module))
+    """Lets the import of `multiprocessing` make the change."""
+    imports.after("multiprocessing.spawn".__eq__, _send_main)
