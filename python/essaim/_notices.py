@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import Any
 
 from . import _system
-from ._errors import DifferenceWarning, SwarmError, printable
+from ._errors import DifferenceWarning, SwarmError, differs, printable
 from ._guest import logs, lookups, quiet
 from ._guest.notices import MOST, Filter
 from ._guest.paths import is_below
@@ -77,7 +77,7 @@ def _matters(kind: str, path: str, sent: Sequence[str], own: Set[str]) -> bool:
     `sent` is the option `files`, and `own` has the paths that exist because the call's batch has written them.
     """
     if kind in ("lost", "removed"):
-        return True
+        return kind == "removed" or not _OF_TEMPFILE.match(path)
     if not _system.is_local(here := _system.host_path(path)):
         return False
     if kind == "listed":
@@ -105,7 +105,7 @@ def _log(attributes: Mapping[str, object]) -> None:
 
 
 class Notices:
-    """Warnings of one `Swarm`. Each method raises a warning of which the user's filters make an error."""
+    """Warnings of one `Swarm`. Each method raises a warning that is an error, by the user's filters or by `differs`."""
 
     def __init__(self, is_native: bool = False) -> None:
         self._is_native = is_native
@@ -116,8 +116,12 @@ class Notices:
         self._registry: dict[Any, Any] = {}
         self._lock = threading.RLock()
 
-    def differs(self, text: str) -> bool:
-        """Gives a `DifferenceWarning`, unless one with this text was given before. Returns true if it was new."""
+    def differs(self, text: str) -> None:
+        """Reports something that can change an answer. As an error it comes each time, and as a warning once."""
+        differs(text, self._is_native, self.warn)
+
+    def warn(self, text: str) -> bool:
+        """Gives a `DifferenceWarning` that fails no call, unless its text was given before. Returns true if it was new."""
         with self._lock:
             if text in self._told:
                 return False
@@ -129,12 +133,15 @@ class Notices:
             return True
 
     def compare_versions(self, modules: frozenset[str], versions: Mapping[str, object]) -> None:
-        """Warns of the packages of `modules` that have other `versions` in the sandbox than here."""
+        """Reports the packages of `modules` that have other `versions` in the sandbox than here."""
         for package in sorted({module.rstrip("?").partition(".")[0] for module in modules} & versions.keys()):
             here, there = _version(package), versions[package]
             if here and there and here != there:
                 hint = "install that version here, or compare some results with the option check=10"
-                self.differs(f"{package} has version {here} here, and {there} in the sandbox\n  hint: {hint}")
+                # Hardly any user has the very same release, and only a major version is meant to change answers.
+                is_major = str(here).partition(".")[0] != str(there).partition(".")[0]
+                report = self.differs if is_major else self.warn
+                report(f"{package} has version {here} here, and {there} in the sandbox\n  hint: {hint}")
 
     def take_losses(self, report: Mapping[str, Any]) -> dict[object, Exception]:
         """Removes the notes about files that have no way here from the report of a chunk. Returns the errors of their calls."""
@@ -168,22 +175,38 @@ class Notices:
             yield [call], functools.partial(self._repeat, warning, *place)
         for attributes in report.get("logs", ())[: logs.MOST]:
             _log(attributes)
+        values = enumerate(report.get("values", ()))
+        failed = {call for call, tree in values if type(tree) is list and tree[:1] == ["raise"]} if report.get("notes") else ()
+        for calls, text, warn in self._differences(report, sent):
+            # A call that has raised an exception keeps it, and the warning may explain it.
+            if explained := [call for call in calls if call in failed]:
+                yield explained, functools.partial(warn, text)
+            if answered := [call for call in calls if call not in failed]:
+                yield answered, functools.partial(differs, text, self._is_native, warn)
+        for path, calls in list(report.get("notes", {}).get("lost", {}).items())[:MOST]:
+            if _OF_TEMPFILE.match(path):
+                yield list(calls), functools.partial(self._warn_of_path, "lost", path, self._text("lost", path, sent))
+
+    def _differences(
+        self, report: Mapping[str, Any], sent: Sequence[str]
+    ) -> Iterator[tuple[list[object], str, Callable[[str], object]]]:
+        """Yields the calls and the text of each note that can change an answer, and the function that warns of it."""
         for name, calls in list(report.get("notes", {}).get("variable", {}).items())[:MOST]:
             if name in os.environ and not OF_MACHINE.fullmatch(name):
                 text = f"a call has read the environment variable `{name}`, which was not sent"
                 hint = f'if the machines may read it, name it: Swarm(env={{"{name}": os.environ["{name}"]}})'
-                yield list(calls), functools.partial(self.differs, f"{text}\n  hint: {hint}")
+                yield list(calls), f"{text}\n  hint: {hint}", self.warn
         for subject, calls in list(report.get("notes", {}).get("global", {}).items())[:MOST]:
             module, _, name = subject.partition(" ")
             if name in getattr(sys.modules.get(module), "__dict__", ()):
-                yield list(calls), functools.partial(self.differs, lookups.UNSENT.format(name))
+                yield list(calls), lookups.UNSENT.format(name), self.warn
         own = self.created.intersection(path for path, *_ in report.get("files", ()))
         for kind in ["differs", *_PATHS]:
             for subject, calls in list(report.get("notes", {}).get(kind, {}).items())[:MOST]:
                 if kind == "differs":
-                    yield list(calls), functools.partial(self.differs, printable(subject, _LENGTH))
+                    yield list(calls), printable(subject, _LENGTH), self.warn
                 elif _matters(kind, os.path.expanduser(subject), sent, own):
-                    yield list(calls), functools.partial(self._of_path, kind, subject, sent)
+                    yield list(calls), self._text(kind, subject, sent), functools.partial(self._warn_of_path, kind, subject)
 
     def _repeat(self, warning: Warning, file: str, line: int, module: str) -> None:
         if len(self._registry) > _REMEMBERED:
@@ -208,10 +231,12 @@ class Notices:
             hint = _SEND_OR_FETCH
         return text.format(repr(name)), hint
 
-    def _of_path(self, kind: str, path: str, sent: Sequence[str]) -> None:
+    def _text(self, kind: str, path: str, sent: Sequence[str]) -> str:
+        return "\n  hint: ".join(self._described(kind, path, sent))
+
+    def _warn_of_path(self, kind: str, path: str, text: str) -> None:
         group = kind, os.path.dirname(path)
         if self._per_folder[group] < _PER_FOLDER:
-            text, hint = self._described(kind, path, sent)
-            if self._per_folder[group] == _PER_FOLDER - 1 and f"{text}\n  hint: {hint}" not in self._told:
-                text += "; no further files of this folder are reported"
-            self._per_folder[group] += self.differs(f"{text}\n  hint: {hint}")
+            if self._per_folder[group] == _PER_FOLDER - 1 and text not in self._told:
+                text = text.replace("\n", "; no further files of this folder are reported\n", 1)
+            self._per_folder[group] += self.warn(text)

@@ -27,7 +27,7 @@ from dataclasses import dataclass, replace
 
 from . import _classes, _contents, _imported, _modules, _source, _system, _variables
 from ._classes import Call
-from ._errors import CannotSend, DifferenceWarning, warn_of_generator
+from ._errors import CannotSend, DifferenceWarning, report_generator
 from ._files import DataFile, Reference, Store
 from ._guest import arrays, copies, lookups, rebuild
 from ._guest import initializer as guest_initializer
@@ -226,7 +226,7 @@ class Pickler(pickle.Pickler):
             generators, holders, self._generators, self._holders = self._generators - self.lasting, self._holders, set(), []
         for name, holder in holders if generators else ():
             if _reaches(holder, generators):
-                warn_of_generator(name)
+                report_generator(name, self._packer.modules.interpreter.name == "native")
 
     def packed(self, data: bytes) -> Packed:
         """Returns a pickle with all that this pickler's objects need."""

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import enum
 import types
-import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from . import _classes
-from ._errors import CannotSend, DifferenceWarning
+from ._errors import CannotSend, differs
 from ._guest.rebuild import Absent
 from ._variables import Variables
 
@@ -100,7 +99,7 @@ class State:
             # A variable to which the object's own code assigns is a cache, such as that of a connection.
             elif name not in owner.assigned:
                 text = f"`{name}` has changed since `put`, but the object sees the earlier value: {refusal}"
-                warnings.warn(f"{text}\n  hint: set it in Swarm(initializer=…)", DifferenceWarning)
+                differs(f"{text}\n  hint: set it in Swarm(initializer=…)", self._variables.is_native)
 
     def _refusal(self, value: object) -> str:
         try:

@@ -11,13 +11,12 @@ import hashlib
 import importlib.util
 import sys
 import types
-import warnings
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from . import _contents, _imported
 from ._contents import Survey
-from ._errors import CannotSend, DifferenceWarning
+from ._errors import CannotSend, differs
 from ._guest.rebuild import CACHED_FUNCTION, Absent
 from ._source import GLOBAL_ACCESS, QUERYING, nested, quoted
 
@@ -189,11 +188,13 @@ class Variables:
     """Changed variables of one `Swarm`.
 
     `is_imported` tells if the guest imports a module from its file. `pack` returns the pickle of a variable's value, and
-    what must stand for it in the pickle of a call.
+    what must stand for it in the pickle of a call. `is_native` is true in the pool.
     """
 
-    def __init__(self, is_imported: Callable[[str], bool], pack: Callable[[Key, object], tuple[bytes, object]]) -> None:
-        self._is_imported, self._pack = is_imported, pack
+    def __init__(
+        self, is_imported: Callable[[str], bool], pack: Callable[[Key, object], tuple[bytes, object]], is_native: bool = True
+    ) -> None:
+        self._is_imported, self._pack, self.is_native = is_imported, pack, is_native
         # Large values with their surveys by their identities, and large values with their entries by identity and digest.
         self._surveys: dict[int, tuple[object, Survey]] = {}
         self._entries: dict[tuple[int, int], tuple[object, _Entry]] = {}
@@ -217,7 +218,7 @@ class Variables:
                 # A variable to which the call's own code assigns is a cache, such as that of a connection.
                 elif is_needed and key not in reach.assigned and _imported.records()[key[0]].was_set(key[1], values[key]):
                     text = f"`{'.'.join(key)}` has changed since its import, but calls see the value of the import: "
-                    warnings.warn(f"{text}{entry.message}\n  hint: set it in Swarm(initializer=…)", DifferenceWarning)
+                    differs(f"{text}{entry.message}\n  hint: set it in Swarm(initializer=…)", self.is_native)
 
         steps = []
         for name, record in list(_imported.records().items()):

@@ -22,7 +22,7 @@ from essaim import Swarm
 def table(name): return open(f"/proc/net/{name}").read().splitlines()
 def has_sent(): return any(int(line.split(":")[1].split()[9]) for line in table("dev")[2:])
 public = sys.argv[1] == "True"
-with Swarm(public=public, cpus=1) as swarm:
+with Swarm(public=public, python="plain", cpus=1) as swarm:
     assert list(swarm.map(abs, [-1, -2])) == [1, 2]
     sockets = sum(len(table(name)) - 1 for name in ["tcp", "udp"])
     while public and not has_sent():

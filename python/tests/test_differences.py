@@ -1,4 +1,4 @@
-"""Where the sandbox gives another answer than this interpreter, a warning says so."""
+"""Where the sandbox gives another answer than this interpreter, the call fails, unless the user accepts a warning."""
 
 import ast
 import datetime
@@ -22,7 +22,7 @@ from essaim._guest import sections
 from essaim._notices import Notices
 from essaim._unpack import Outcome, Unpacker
 
-pytestmark = pytest.mark.filterwarnings("error::essaim.DifferenceWarning")
+accepted = pytest.mark.filterwarnings("default::essaim.DifferenceWarning")
 
 
 class Own(UserWarning):
@@ -106,11 +106,58 @@ def test_filters_of_the_initializer_take_precedence():
         datetime.datetime.now,
     ],
 )
-def test_a_reading_of_the_clock_is_reported_once(swarm, function):
+def test_each_reading_of_the_clock_fails(swarm, function):
+    for _ in range(2):
+        with pytest.raises(DifferenceWarning, match="(?s)clock of the sandbox.*hint: .*simplefilter"):
+            swarm.submit(function).result()
+
+
+@pytest.mark.parametrize(
+    "filters, fails",
+    [
+        ([], True),
+        ([("ignore", "", Warning)], True),
+        ([("default", "", RuntimeWarning)], True),
+        ([("default", "", DifferenceWarning)], False),
+        ([("ignore", "", DifferenceWarning)], False),
+        ([("default", "", DifferenceWarning), ("ignore", "", Warning)], False),
+        ([("default", "", DifferenceWarning), ("error", "", DifferenceWarning)], True),
+        ([("ignore", ".*clock", DifferenceWarning)], False),
+        ([("ignore", ".*folder", DifferenceWarning)], True),
+        ([("ignore", "", DifferenceWarning, "other")], True),
+    ],
+)
+def test_only_a_filter_that_names_the_class_accepts_a_difference(swarm, filters, fails):
+    with warnings.catch_warnings(record=True):
+        warnings.resetwarnings()
+        for one in filters:
+            warnings.filterwarnings(*one)
+        assert isinstance(swarm.submit(time.time).exception(), DifferenceWarning) == fails
+
+
+def test_an_accepted_difference_warns_once_and_fails_again_when_the_filter_is_gone(swarm):
     with pytest.warns(DifferenceWarning, match="clock of the sandbox") as seen:
-        swarm.submit(function).result()
-        swarm.submit(function).result()
+        warnings.simplefilter("always", DifferenceWarning)
+        swarm.gather([swarm.submit(time.time), swarm.submit(time.time)])
     assert len(seen) == 1
+    assert isinstance(swarm.submit(time.time).exception(), DifferenceWarning)
+
+
+def test_a_difference_in_the_pool_is_a_warning():
+    with pytest.warns(DifferenceWarning, match="^other$"):
+        Notices(is_native=True).differs("other")
+
+
+def test_a_difference_in_the_initializer_fails_each_start():
+    for _ in range(2):
+        with pytest.raises(DifferenceWarning, match="clock of the sandbox"):
+            Swarm(cpus=1, python="plain", initializer=lambda: time.time())
+
+
+def test_a_map_whose_results_nobody_reads_tells_each_difference_once(capsys):
+    with Swarm(cpus=1, python="plain") as swarm:
+        swarm.map(time.gmtime, [None] * 3, chunksize=1)
+    assert capsys.readouterr().err.count("clock of the sandbox") == 1
 
 
 def test_the_last_warning_about_a_folder_says_that_no_more_follow(swarm):
@@ -119,7 +166,7 @@ def test_the_last_warning_about_a_folder_says_that_no_more_follow(swarm):
     assert ["no further" in str(one.message) for one in seen] == [False] * 9 + [True]
 
 
-def test_only_the_call_that_reads_the_clock_fails_if_that_is_an_error(swarm):
+def test_only_the_call_that_reads_the_clock_fails(swarm):
     years = swarm.map(lambda seconds: time.gmtime(seconds).tm_year, [0, None, 0], chunksize=3, return_exceptions=True)
     assert [year if year == 1970 else type(year) for year in years] == [1970, DifferenceWarning, 1970]
     assert swarm.submit(lambda: __import__("logging").makeLogRecord({}).levelno).result() is None
@@ -132,6 +179,7 @@ def search():
     return steps
 
 
+@accepted
 def test_a_loop_with_a_budget_of_time_ends(swarm):
     with pytest.warns(DifferenceWarning, match="count steps instead of seconds"):
         assert 0 < swarm.submit(search).result() <= 200
@@ -145,10 +193,8 @@ def cheapest(costs):
 def test_check_reports_the_first_calls_that_differ(swarm):
     costs = [[1], [3_000_000_000], [4_000_000_000]]
     for buffersize in [None, 1]:
-        swarm._session.notices.__init__()
-        with pytest.warns(DifferenceWarning) as seen:
-            assert len(list(swarm.map(cheapest, costs, check=2, buffersize=buffersize))) == 3
-        assert [str(one.message).splitlines()[0] for one in seen] == [
+        results = list(swarm.map(cheapest, costs, check=2, buffersize=buffersize, return_exceptions=True))
+        assert [str(one).splitlines()[0] for one in results if isinstance(one, DifferenceWarning)] == [
             "check of call 1 of cheapest: result['best'][0] is 3000000000 here, and 2147483647 in the sandbox"
         ]
     assert costs == [[1], [3_000_000_000], [4_000_000_000]]
@@ -187,9 +233,12 @@ def test_check_bears_rounding_and_nothing_else(one, equal, other):
     assert "raises ValueError" in _check.difference(Outcome(one), Outcome(None, ValueError()))
 
 
-def test_each_package_with_another_version_is_reported_once():
-    notices, versions = Notices(), {"pandas": "0.1", "numpy": np.__version__, "pytest": "0.1", "absent": "1"}
-    with pytest.warns(DifferenceWarning, match=f"pandas has version {pd.__version__} here, and 0.1 in") as seen:
+def test_another_major_version_of_a_package_fails_and_another_minor_one_warns_once():
+    notices, minor = Notices(), f"{pd.__version__.partition('.')[0]}.99"
+    versions = {"pandas": minor, "numpy": np.__version__, "pytest": "0.1", "absent": "1"}
+    with pytest.raises(DifferenceWarning, match="pytest has version .* here, and 0.1 in"):
+        notices.compare_versions(frozenset(["pytest"]), versions)
+    with pytest.warns(DifferenceWarning, match=f"pandas has version {pd.__version__} here, and {minor} in") as seen:
         for _ in range(2):
             notices.compare_versions(frozenset(["pandas.api?", "numpy", "absent", "json"]), versions)
     assert len(seen) == 1
@@ -200,6 +249,7 @@ def lied(**report):
     return Unpacker({}, False).outcomes(b"".join([*parts, sections.trailer(parts)]), 1, "liar")
 
 
+@accepted
 def test_a_peer_s_warnings_are_escaped_and_bounded():
     with pytest.warns(Warning) as seen:
         warning = [0, "\x1b[2J" * 9_000, ["exception", "builtins:SystemExit", ["tuple"], ["dict"]], "/etc/passwd", 1, "os"]

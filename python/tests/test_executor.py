@@ -350,7 +350,7 @@ def test_the_settings_bind_calls_and_forbid_cycles_unless_the_caller_decides(sta
         (items := []).append(items)
         return items
 
-    with Swarm(tmp_path / "key", cpus=1, retries=0) as swarm:
+    with Swarm(tmp_path / "key", python="plain", cpus=1, retries=0) as swarm:
         assert type(swarm.submit(ring).exception()) is essaim.BadResult
         assert swarm.submit(forever).exception().limit == "time"
         assert (items := swarm.options(trust="own").submit(ring).result())[0] is items
@@ -402,7 +402,7 @@ def test_a_hint_on_another_machine_names_the_option_of_its_command():
     ("options", "kind", "words"),
     [
         ({"python": "fast"}, ValueError, "scientific"),
-        ({"max_workers": 2}, TypeError, "no option `max_workers`"),
+        ({"workers": 2}, TypeError, "no option `workers`"),
         ({"memory": "much"}, ValueError, "2GiB"),
         ({"copies": 0}, ValueError, "1 to 8"),
         ({"data": {"../a": b""}}, ValueError, "mapping"),
@@ -411,7 +411,7 @@ def test_a_hint_on_another_machine_names_the_option_of_its_command():
         ({"cpus": -1}, BrokenSwarm, "--cpus"),
         ({"home": f"{__file__}/home"}, BrokenSwarm, "hint.*home="),
         ({"cores": 2}, ValueError, 'python="native"'),
-        ({"allow_network": True}, ValueError, 'python="native"'),
+        ({"python": "plain", "allow_network": True}, ValueError, 'python="native"'),
     ],
 )
 def test_a_wrong_option_is_named(options, kind, words):

@@ -43,6 +43,7 @@ def use_files():
 
 
 @unix("links")
+@pytest.mark.filterwarnings("ignore::essaim.DifferenceWarning")
 def test_relative_paths_and_links_work_as_here(swarm):
     assert swarm.submit(use_files).result() == use_files()
 

@@ -8,6 +8,7 @@ import queue
 import random
 import threading
 import tracemalloc
+import warnings
 
 import pytest
 from conftest import forever, until
@@ -128,7 +129,10 @@ def test_a_generator_in_an_image_gets_a_seed_for_each_call():
 def test_a_generator_with_a_chosen_seed_keeps_its_numbers_and_is_named():
     with Swarm(cpus=1, initializer=hold, initargs=(5,)) as swarm:
         assert swarm.submit(lambda: len(HELD)).result() == 1
-        with pytest.warns(DifferenceWarning, match=r"`test_independence.HELD` has a random generator"):
+        with pytest.raises(DifferenceWarning, match=r"`test_independence.HELD` has a random generator"):
+            swarm.submit(lambda: HELD["generators"][0].random()).result()
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore", DifferenceWarning)
             assert swarm.submit(lambda: HELD["generators"][0].random()).result() == random.Random(5).random()
 
 
@@ -144,7 +148,7 @@ def test_a_generator_that_travels_with_a_function_is_named(swarm):
         ("counter", lambda _: counter.count),
         ("Simulation", lambda _: Simulation()),
     ]:
-        with pytest.warns(RuntimeWarning, match=f"`{name}` is a random generator"):
+        with pytest.raises(DifferenceWarning, match=f"`{name}` is a random generator"):
             swarm.map(function, [1]).cancel()
     # A process pool copies these, too.
     assert list(swarm.map(lambda one: one.count, [counter])) == [0]

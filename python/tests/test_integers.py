@@ -168,12 +168,12 @@ def test_counts_do_not_overflow_inside_a_library(scientific):
     assert scientific.submit(pvalues).result().tolist() == pytest.approx(pvalues().tolist())
 
 
-def test_the_legacy_generator_draws_large_numbers_or_warns(scientific):
+def test_the_legacy_generator_draws_large_numbers_or_fails(scientific):
     def draw():
         generator = np.random.RandomState(1)
         return [generator.geometric(*args) for args in [(1e-10, 2), (1e-10,), ([1e-10, 0.1, 0.9], (2, 3)), (0.5, 3)]]
 
     assert described(scientific.submit(draw).result()) == described(draw())
     for name, *args in [("zipf", 1.1), ("negative_binomial", 1, 1e-9), ("logseries", 1 - 1e-12)]:
-        with pytest.warns(DifferenceWarning, match=f"`{name}` draws no numbers above"):
+        with pytest.raises(DifferenceWarning, match=f"`{name}` draws no numbers above"):
             scientific.submit(lambda: getattr(np.random.RandomState(1), name)(*args)).result()

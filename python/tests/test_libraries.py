@@ -145,16 +145,16 @@ def test_pillow_names_what_it_lacks(scientific):
     for function in [write, read]:
         with pytest.raises(OSError, match="jpeg .* the sandbox's Pillow"):
             scientific.submit(function).result()
-    with pytest.warns(DifferenceWarning, match="no FreeType"):
+    with pytest.raises(DifferenceWarning, match="no FreeType"):
         scientific.submit(label).result()
 
 
-def test_a_request_for_errors_of_floating_point_warns(scientific):
+def test_a_request_for_errors_of_floating_point_fails(scientific):
     def logarithm():
         with np.errstate(all="raise"):
             return np.log(np.array([-1.0]))
 
-    with pytest.warns(DifferenceWarning, match="no errors of floating point"):
+    with pytest.raises(DifferenceWarning, match="no errors of floating point"):
         scientific.submit(logarithm).result()
 
 

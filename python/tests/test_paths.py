@@ -12,6 +12,7 @@ import shutil
 import sqlite3
 import sys
 import tempfile
+import warnings
 import zipfile
 from os import listdir
 from pathlib import Path
@@ -238,8 +239,20 @@ def test_a_call_fails_if_what_it_writes_has_no_way_here_unless_that_is_asked(swa
     ],
 )
 def test_a_look_at_a_path_of_this_machine_is_reported(swarm, function):
-    with pytest.warns(DifferenceWarning, match=r"files=\["):
-        swarm.submit(function).exception()
+    with warnings.catch_warnings(record=True) as seen:
+        warnings.simplefilter("always")
+        error = swarm.submit(function).exception()
+    # A call that fails by itself keeps its exception, and a warning explains it.
+    (told,) = [one.message for one in seen] if isinstance(error, FileNotFoundError) else [error]
+    assert isinstance(told, DifferenceWarning) and "files=[" in str(told)
+
+
+def test_each_call_fails_that_misses_a_file_of_one_folder(swarm):
+    for path in (paths := [Path(f"in/{number}") for number in range(30)]):
+        path.touch()
+    with pytest.warns(DifferenceWarning):
+        list(swarm.map(Path.read_text, paths, return_exceptions=True))
+    assert {type(one) for one in swarm.map(os.path.exists, paths, return_exceptions=True)} == {DifferenceWarning}
 
 
 def test_a_look_at_an_output_is_reported_only_if_it_was_there_before(swarm):
@@ -263,9 +276,9 @@ def test_a_lost_write_is_reported_although_nobody_reads_the_results(capsys):
 def test_other_differences_of_files_are_reported(swarm):
     with pytest.warns(DifferenceWarning, match="could not write 'in.+new'.*\n.*outputs="), pytest.raises(FileNotFoundError):
         swarm.submit(lambda: open("in/new", "w")).result()
-    with pytest.warns(DifferenceWarning, match="deleted or renamed .*a.txt"):
+    with pytest.raises(DifferenceWarning, match="deleted or renamed .*a.txt"):
         swarm.options(files="in", outputs="in").submit(os.remove, "in/a.txt").result()
-    with pytest.warns(DifferenceWarning, match="deleted or renamed .*work.+in"):
+    with pytest.raises(DifferenceWarning, match="deleted or renamed .*work.+in"):
         swarm.options(files="in").submit(shutil.rmtree, "in").result()
     assert Path("in/a.txt").exists()
 

@@ -223,7 +223,7 @@ def test_hosts_work_through_ssh(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", os.pathsep.join([str(tmp_path), os.path.dirname(command()), os.environ["PATH"]]))
     # A home on another disk would not find the compiled interpreter.
     monkeypatch.setenv("TMPDIR", os.environ["XDG_DATA_HOME"])
-    with Swarm(cpus=0, ssh=["1/ada@n1"]) as swarm:
+    with Swarm(python="plain", cpus=0, ssh=["1/ada@n1"]) as swarm:
         assert list(swarm.map(abs, [-1, -2])) == [1, 2]
         assert [peer.cores for peer in swarm.peers()] == [1]
     assert (tmp_path / "host").read_text() == "ada@n1\n"

@@ -18,7 +18,7 @@ from essaim._guest import sections
 
 @pytest.fixture(scope="module")
 def private(key):
-    with Swarm(key, cpus=1) as swarm:
+    with Swarm(key, python="plain", cpus=1) as swarm:
         yield swarm
 
 

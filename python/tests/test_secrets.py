@@ -24,7 +24,7 @@ def test_a_swarm_gets_no_secret_that_the_program_has_set_unless_it_is_named(key,
     monkeypatch.setenv("MAX_TOKENS", "512")
     with Swarm(key, python=python, cpus=1) as swarm:
         assert swarm.submit(read, "MAX_TOKENS").result() == "512"
-        with pytest.warns(DifferenceWarning, match="API_TOKEN"):
+        with (pytest.raises if python == "plain" else pytest.warns)(DifferenceWarning, match="API_TOKEN"):
             assert swarm.submit(read, "API_TOKEN").result() is None
         assert swarm.options(env={"API_TOKEN": "named"}).submit(read, "API_TOKEN").result() == "named"
 

@@ -72,12 +72,12 @@ def test_calls_see_what_the_initializer_has_changed_inside_objects(run, tmp_path
             print(s.submit(look).result())
             print(*s.map(lambda _: shapes.look(), [0]))
             print(*s.map(lambda one: (local, other.factor, READ.factor, one.factor), [PLAIN]))
-            print(s.submit(lambda: ALL[0].factor).exception())
+            print(str(s.submit(lambda: ALL[0].factor).exception()).splitlines()[0])
 
     ALL = [HELD := State()]
     main()
     """
-    *printed, warning, _ = run(SHAPES + rest)
+    *printed, warning = run(SHAPES + rest)
     assert printed == [FILLED, FILLED.replace("10, 10", "10, 11", 1), "(10, 10, 10, 1)"]
     assert "`ALL` holds an object that the initializer has changed" in warning
 
@@ -250,11 +250,11 @@ def test_a_private_swarm_gets_the_environment_that_the_program_has_set_and_no_ot
 
 
 @pytest.mark.parametrize("read", [lambda name: os.environ.get(name), lambda name: name in os.environ, os.getenv])
-def test_strangers_get_no_environment_and_a_call_that_reads_it_warns(swarm, monkeypatch, read):
+def test_strangers_get_no_environment_and_a_call_that_reads_it_fails(swarm, monkeypatch, read):
     monkeypatch.setenv("CUTOFF", "secret")
     assert not swarm.submit(read, "ABSENT").result()
-    with pytest.warns(DifferenceWarning, match="`CUTOFF`"):
-        assert not swarm.submit(read, "CUTOFF").result()
+    with pytest.raises(DifferenceWarning, match="`CUTOFF`"):
+        swarm.submit(read, "CUTOFF").result()
 
 
 def test_settings_of_the_standard_library_travel_while_they_hold(swarm):

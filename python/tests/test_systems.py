@@ -164,6 +164,7 @@ def test_a_package_has_the_same_archive_on_all_systems(folder, monkeypatch):
     assert hashlib.sha256(_modules.archive(_modules.package_files(["jar"]))).hexdigest()[:16] == "0b0b6cbe95cc3de7"
 
 
+@pytest.mark.filterwarnings("ignore::essaim.DifferenceWarning")
 def test_functions_of_the_system_become_those_of_the_sandbox(swarm, path=os.path, getcwd=os.getcwd):
     def call():
         return join("a", "b"), path.sep, isdir("/tmp"), isdir("/proc"), getcwd(), unicodedata.name("a")

@@ -296,7 +296,7 @@ def test_a_step_with_a_retry_waits_for_a_peer_that_is_joining(key, start, tmp_pa
 
 
 def test_memory_grows_unless_it_is_given(key):
-    with Swarm(key, cpus=1) as swarm:
+    with Swarm(key, python="plain", cpus=1) as swarm:
         assert swarm.submit(lambda: len(bytes(700 * MIB))).result() == 700 * MIB
         error = swarm.options(memory="512MiB").submit(lambda: len(bytes(700 * MIB))).exception()
         assert isinstance(error, (MemoryError, CallFailed))
@@ -311,14 +311,14 @@ def test_a_call_that_asks_for_a_gpu_runs_on_no_machine_without_one():
 def test_a_map_with_large_arguments_outlives_its_process(key, script):
     text = f"""if True:
         import essaim, os
-        swarm = essaim.Swarm({key!r}, cpus=0, node_options=["--no-mdns"])
+        swarm = essaim.Swarm({key!r}, python="plain", cpus=0, node_options=["--no-mdns"])
         job = swarm.map(bytes.upper, [b"a" * {MIB}, b"b" * {MIB}], chunksize=1)
         while not swarm._session.dispatcher._jobs:
             swarm.peers()
         print(job.id)
     """
     id = script(text).communicate()[0].strip()
-    with Swarm(key, cpus=1) as swarm:
+    with Swarm(key, python="plain", cpus=1) as swarm:
         is_same = list(swarm.attach(id)) == [b"A" * MIB, b"B" * MIB]
     assert is_same
 

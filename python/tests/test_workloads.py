@@ -107,8 +107,8 @@ def draw(_):
 def test_generators_of_numpy_in_an_image_get_a_seed_for_each_call(scientific):
     with type(scientific)(python="scientific", cpus=1, initializer=hold) as swarm:
         assert len({number for numbers in swarm.map(draw, range(6), chunksize=1) for number in numbers}) == 30
-        with pytest.warns(DifferenceWarning, match="SEEDED` has a random generator"):
-            assert swarm.submit(lambda: SEEDED.random()).result() == np.random.default_rng(1).random()
+        with pytest.raises(DifferenceWarning, match="SEEDED` has a random generator"):
+            swarm.submit(lambda: SEEDED.random()).result()
 
 
 def test_filters_apply_to_a_warning_without_a_module(scientific):
@@ -123,9 +123,9 @@ def epoch():
 
 def test_another_version_of_pandas_is_reported(scientific, monkeypatch):
     monkeypatch.setattr("essaim._notices._version", {"pandas": "2.3.0"}.get)
-    with pytest.warns(DifferenceWarning, match=r"pandas has version 2\.3\.0 here, and 3\.") as seen:
-        scientific.gather([scientific.submit(epoch), scientific.submit(epoch)])
-    assert len(seen) == 1
+    for _ in range(2):
+        with pytest.raises(DifferenceWarning, match=r"pandas has version 2\.3\.0 here, and 3\."):
+            scientific.submit(epoch).result()
 
 
 def fill(out, at):

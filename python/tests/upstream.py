@@ -13,6 +13,7 @@ import io
 import os
 import secrets
 import sys
+import warnings
 import zipfile
 from pathlib import Path
 from typing import Any
@@ -20,7 +21,7 @@ from unittest import mock
 
 import pytest
 
-from essaim import Swarm
+from essaim import DifferenceWarning, Swarm
 
 
 class Recorder:
@@ -72,6 +73,8 @@ def archive(root: Path, file: Path) -> bytes:
 
 
 def main(root: Path, limit: int, patterns: list[str]) -> None:
+    # The tests read the clock, and their outcomes count all the same.
+    warnings.simplefilter("default", DifferenceWarning)
     with Swarm(secrets.token_hex(8), public=True, python="scientific", cpus=1, memory="3GiB", timeout=120, retries=0) as swarm:
         for file in sorted(path.relative_to(root) for pattern in patterns for path in root.glob(pattern)):
             # A module among the arguments becomes part of the image.

@@ -119,7 +119,7 @@ def test_a_tab_runs_a_python_map(lent):
         import essaim, hashlib, math, sys
         def work(n):
             return hashlib.sha256(str(math.factorial(n)).encode()).hexdigest(), math.sin(n), sys.platform
-        with essaim.Swarm(cpus=0, node_options=sys.argv[1:]) as swarm:
+        with essaim.Swarm(python="plain", cpus=0, node_options=sys.argv[1:]) as swarm:
             results = list(swarm.map(work, range(200), chunksize=10))
         assert [it[0] for it in results] == [work(n)[0] for n in range(200)]
         print({it[2] for it in results})
