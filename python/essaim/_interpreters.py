@@ -1,8 +1,8 @@
 """The two builds of CPython for WebAssembly that run the calls, and their conversion into programs for essaim.
 
-The plain build is made by `python/build-interpreter`. The scientific one is pinned by its hash, because the conversion knows
-the numbers of some of its functions. The converted code has no data of its own: it always starts from a memory image. It
-exports three functions:
+The plain build is made by `python/build-interpreter`, and installed by `python/sandbox` or with the wheel of a release. The
+scientific one is pinned by its hash, because the conversion knows the numbers of some of its functions. The converted code has
+no data of its own: it always starts from a memory image. It exports three functions:
 
 - `boot` starts Python in the blank image, and continues as `snapshot`;
 - `snapshot` calls `prepare` in `_guest/main.py`, and then prints the whole memory, which is the next image;
@@ -73,6 +73,13 @@ class Interpreter:
     # Rough processor time for compiling the code, in seconds.
     compile_seconds: int
 
+    def is_installed(self) -> bool:
+        try:
+            self.locate()
+        except SwarmError:
+            return False
+        return True
+
     def content_hash(self) -> str:
         """Returns the SHA-256 of the module, on which the converted code and all images depend."""
         return self.sha256 or hashlib.sha256(self.locate()[0].read_bytes()).hexdigest()
@@ -113,7 +120,8 @@ def _print_memory(module: Module) -> bytes:
 def _locate_plain() -> tuple[Path, dict[str, Path]]:
     path = Path(__file__).with_name("interpreter") / "python.wasm"
     if not path.exists():
-        raise SwarmError(f"{path} is missing", "in a clone of the repository, run python/build-interpreter")
+        message = "calls in WebAssembly need the plain Python, which is not installed"
+        raise SwarmError(message, "in a clone of essaim's repository: pip install ./python/sandbox")
     return path, {}
 
 

@@ -10,6 +10,7 @@ import sys
 
 import pytest
 
+from essaim import Swarm, SwarmError
 from essaim._connection import command
 from essaim._interpreters import PLAIN
 
@@ -152,3 +153,9 @@ def test_a_package_finds_its_own_files(swarm):
         return importlib.import_module("hive").note
 
     assert swarm.options(discard=True).submit(read).result() == "honey"
+
+
+def test_a_swarm_without_its_interpreter_names_the_line_that_installs_it(tmp_path, monkeypatch):
+    monkeypatch.setattr("essaim._interpreters.__file__", str(tmp_path / "_interpreters.py"))
+    with pytest.raises(SwarmError, match="plain Python.*\n  hint: .*pip install ./python/sandbox$"):
+        Swarm(python="plain", cpus=1)
