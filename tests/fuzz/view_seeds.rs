@@ -30,6 +30,7 @@ pub fn inquiries() -> Vec<Vec<u8>> {
         Question::Enter(Some(7), "cat\0a\0".into()),
         Question::Again(uses.clone()),
         Question::Connect,
+        Question::Resume(Some(7)),
         Question::Committed(essaim_jobs::JobId([7; 32]), essaim_jobs::ChunkIndex(3)),
         Question::Look("/usr/bin/env".into()),
         Question::Look("/a/./b/../c//d".into()),

@@ -97,18 +97,27 @@ impl Window {
     ///
     /// # Errors
     /// Returns the author's refusal.
-    pub fn open<'a>(
-        Pass { view, link }: &Pass,
-        words: impl Iterator<Item = &'a str>,
-    ) -> Result<Window, Refusal> {
+    pub fn open<'a>(pass: &Pass, words: impl Iterator<Item = &'a str>) -> Result<Window, Refusal> {
         let mut joined = String::new();
         for word in words {
             if joined.len() + word.len() < WORDS_BYTES {
                 joined.extend([word, "\0"]);
             }
         }
+        Window::after(Question::Enter(pass.view.era(), Raw::from(&joined)), pass)
+    }
+
+    /// Works as [`Window::open`] does, for a chunk whose program runs already.
+    ///
+    /// # Errors
+    /// Returns the author's refusal.
+    pub fn resume(pass: &Pass) -> Result<Window, Refusal> {
+        Window::after(Question::Resume(pass.view.era()), pass)
+    }
+
+    /// Asks the question with which a chunk begins.
+    fn after(question: Question, Pass { view, link }: &Pass) -> Result<Window, Refusal> {
         let reading = Reading::default();
-        let question = Question::Enter(view.era(), Raw::from(&joined));
         let facts = timed(view, &**link, question, reading.room(view))?;
         let [Fact::Setting(setting), Fact::Terms(terms), ..] = &facts[..] else {
             return Err(Refusal::Unreadable);

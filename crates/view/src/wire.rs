@@ -138,12 +138,15 @@ pub enum Question {
     Used(Uses),
     /// Asks if the changes of an earlier chunk have been made. Its program is to serve this one, too.
     Committed(JobId, ChunkIndex),
+    /// Works as [`Question::Enter`] does, for a chunk whose program runs already, and so needs nothing ahead.
+    Resume(Option<u64>),
 }
 
 impl std::fmt::Display for Question {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Question::Enter(..) => write!(f, "enter"),
+            Question::Resume(_) => write!(f, "resume"),
             Question::Again(Uses(all)) => write!(f, "{} uses again", all.len()),
             Question::Committed(_, chunk) => write!(f, "was chunk {} committed", chunk.0),
             Question::Connect => write!(f, "connect"),

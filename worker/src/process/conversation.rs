@@ -60,6 +60,8 @@ pub(super) struct Process {
     /// Moving average of the chunk duration, in microseconds.
     pub(super) micros: u64,
     pub(super) used: Used,
+    /// Latest result of [`Process::recent_cpu`], with its time.
+    reading: (Duration, Instant),
     /// CPU time of the sandbox process that was already charged to its author.
     pub(super) charged: Duration,
     /// Running chunk, once the process has reported its start.
@@ -101,12 +103,22 @@ impl Process {
             needs_restart: false,
             since: Instant::now(),
             micros: 0,
+            reading: (used.cpu, used.at),
             used,
             charged,
             started: None,
             under_way: None,
             parts: None,
         }
+    }
+
+    /// Returns the CPU time of the process. That of a program which serves is read only now and then, as this takes longer
+    /// than a short chunk.
+    pub(super) fn recent_cpu(&mut self) -> Duration {
+        if !self.serves || self.reading.1.elapsed() >= START_REPORT_DELAY * 2 {
+            self.reading = (self.clock.read(), Instant::now());
+        }
+        self.reading.0
     }
 
     /// True if the process can run a batch that has some `entry`. A program that serves many chunks keeps its view.

@@ -87,8 +87,10 @@ fn serve(shared: &Arc<Shared>, worker: usize) {
         };
         let kept = KeptGpus::after(&batch);
         let has_other_gpus = shared.queue().workers[worker].kept != kept;
+        let is_running =
+            process.as_ref().is_some_and(|old| old.serves && old.service == batch.service);
         // A process for native programs gets its chunks one by one.
-        let entry = Entry::of(&batch.spec, batch.chunks.first());
+        let entry = Entry::of(&batch.spec, batch.chunks.first(), is_running);
         if has_other_gpus || !process.as_ref().is_some_and(|old| old.can_run(&batch, &entry)) {
             end_process(shared, worker, process.as_ref());
             process = None;
@@ -237,7 +239,7 @@ fn handle_reports(
         process.viewing.stop_reading(process.serves);
     }
     let mut sorted = Sorted::default();
-    let cpu = process.clock.read();
+    let cpu = process.recent_cpu();
     let mut queue = shared.queue();
     charge(&mut queue, worker, process, cpu);
     let state = &mut queue.workers[worker];

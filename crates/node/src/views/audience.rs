@@ -89,7 +89,7 @@ impl Audience {
 
     /// Answers a question of a chunk on this machine. Blocks.
     pub fn answer_own(&self, chunk: ChunkIndex, question: &Question) -> Answer {
-        if !matches!(question, Question::Enter(..)) {
+        if !matches!(question, Question::Enter(..) | Question::Resume(_)) {
             return Ok(Facts::default());
         }
         self.may_begin(chunk)?;
@@ -129,7 +129,7 @@ impl Audience {
             }
             Question::Committed(job, earlier) => return self.views.confirm_commit(*job, *earlier),
             Question::Connect => self.fates.locked().connected.add(chunk),
-            Question::Enter(..) => {
+            Question::Enter(..) | Question::Resume(_) => {
                 self.may_begin(chunk)?;
                 if self.recourse.can_run_here {
                     let obstacle = self.with_habits(&source, |habits| habits.obstacle());

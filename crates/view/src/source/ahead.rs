@@ -119,11 +119,15 @@ impl Reply<'_> {
         }
     }
 
-    /// Adds all that a chunk with some words is likely to need.
+    /// Adds the entries on the way to the working folder.
+    pub(super) fn add_way_to_folder(&mut self) {
+        self.offer_entry(Path::new("/"));
+        self.offer_way(&self.run.setting.folder);
+    }
+
+    /// Adds all else that a chunk with some words is likely to need.
     pub(super) fn add_beginning(&mut self, words: &[&str]) {
         let setting = &self.run.setting;
-        self.offer_entry(Path::new("/"));
-        self.offer_way(&setting.folder);
         let paths = words.iter().flat_map(|word| paths_in(word, setting)).take(NAMED);
         for path in paths {
             // The shell looks only at the folder of a pattern.
@@ -258,6 +262,9 @@ impl Reply<'_> {
     /// Ends a chunk that has used some of the user's paths.
     pub(super) fn end(&mut self, uses: &[(RawPath, Use)]) -> Result<(), Refusal> {
         self.note_reads(uses)?;
+        if self.visit.as_ref().is_some_and(|visit| visit.is_resumed) {
+            return Ok(());
+        }
         let mut habits = Vec::new();
         for (path, how) in uses.iter().filter(|(path, _)| is_plain(path)) {
             // The next chunk looks for other names of temporary files.

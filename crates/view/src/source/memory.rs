@@ -101,10 +101,15 @@ impl Memory {
 
     /// Returns the ledger of a host on which a chunk begins, and that has the facts of an `era`. It is a new one unless all of
     /// them still hold.
-    pub(super) fn ledger(&self, host: NodeId, era: Option<u64>) -> Shared<Ledger> {
+    pub(super) fn ledger(
+        &self,
+        host: NodeId,
+        era: Option<u64>,
+        is_resumed: bool,
+    ) -> Shared<Ledger> {
         let asked = Instant::now();
         let known = locked(&self.ledgers).get(&host).map(|(ledger, _)| Arc::clone(ledger));
-        let valid = known.filter(|ledger| locked(ledger).holds_for(era, asked));
+        let valid = known.filter(|ledger| locked(ledger).holds_for(era, asked, is_resumed));
         let ledger = valid.unwrap_or_else(|| Arc::new(Mutex::new(Ledger::new())));
         let mut all = locked(&self.ledgers);
         if all.len() >= HOSTS {

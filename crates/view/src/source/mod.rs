@@ -177,7 +177,8 @@ impl Source {
     /// Answers a question of a worker.
     pub fn answer(&self, asker: Asker, question: &Question) -> Answer {
         let visit = match question {
-            Question::Enter(era, _) => Some(self.begin_visit(asker, *era)),
+            Question::Enter(era, _) => Some(self.begin_visit(asker, *era, false)),
+            Question::Resume(era) => Some(self.begin_visit(asker, *era, true)),
             // These overlap with the chunk's other questions.
             Question::Fetch { .. } | Question::Name(_) => None,
             _ => self.visit(asker, matches!(question, Question::Used(_))),
@@ -185,7 +186,7 @@ impl Source {
         self.reply(visit.as_deref(), |reply| {
             reply.room = asker.room.min(ROOM_BYTES).into();
             match question {
-                Question::Enter(_, words) => {
+                Question::Enter(..) | Question::Resume(_) => {
                     let Some(Visit { ground, ledger, .. }) = reply.visit.as_deref() else {
                         return Err(Refusal::NoRun);
                     };
@@ -193,9 +194,11 @@ impl Source {
                     let kept = self.newly_kept(ledger);
                     reply.facts.extend([Fact::Setting(setting.into()), Fact::Terms(terms.into())]);
                     kept.iter().try_for_each(|(path, found)| reply.give(path, *found))?;
-                    reply.add_beginning(&Vec::from_iter(
-                        words.0.to_string_lossy().split_terminator('\0'),
-                    ));
+                    reply.add_way_to_folder();
+                    if let Question::Enter(_, words) = question {
+                        let words = words.0.to_string_lossy();
+                        reply.add_beginning(&Vec::from_iter(words.split_terminator('\0')));
+                    }
                 }
                 Question::Again(Uses(all)) => {
                     for (path, how) in all {
@@ -235,11 +238,16 @@ impl Source {
     }
 
     /// Begins a chunk on a host that has the facts of an era.
-    fn begin_visit(&self, Asker { host, chunk, .. }: Asker, era: Option<u64>) -> Shared<Visit> {
+    fn begin_visit(
+        &self,
+        Asker { host, chunk, .. }: Asker,
+        era: Option<u64>,
+        is_resumed: bool,
+    ) -> Shared<Visit> {
         self.run_mut().refresh();
-        let ledger = self.memory.ledger(host, era);
+        let ledger = self.memory.ledger(host, era, is_resumed);
         let ground = self.ground(&self.run(), locked(&ledger).era);
-        let visit = Arc::new(Mutex::new(Visit::new(ground, ledger)));
+        let visit = Arc::new(Mutex::new(Visit::new(ground, ledger, is_resumed)));
         let mut visits = locked(&self.visits);
         visits.retain(|(at, other, _)| (*at, *other) != (host, chunk));
         visits.truncate(VISITS - 1);

@@ -31,10 +31,12 @@ pub(super) struct Visit {
     pub(super) first_names: HashMap<PathBuf, OsString>,
     /// True if it has asked for anything.
     pub(super) has_asked: bool,
+    /// True if its program has started for an earlier chunk. It then shows nothing of what a command needs.
+    pub(super) is_resumed: bool,
 }
 
 impl Visit {
-    pub(super) fn new(ground: Ground, ledger: Arc<Mutex<Ledger>>) -> Visit {
+    pub(super) fn new(ground: Ground, ledger: Arc<Mutex<Ledger>>, is_resumed: bool) -> Visit {
         Visit {
             ground,
             ledger,
@@ -45,6 +47,7 @@ impl Visit {
             backlog: Vec::new(),
             first_names: HashMap::new(),
             has_asked: false,
+            is_resumed,
         }
     }
 

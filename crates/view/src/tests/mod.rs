@@ -82,7 +82,9 @@ impl Author {
             ("API_TOKEN", "secret".into()),
         ];
         let survey = Survey {
-            ..Survey::default()
+            is_elsewhere: false,
+            private: Vec::new(),
+            is_narrowed: false,
             folder: self.home.join(folder).canonicalize().unwrap(),
             variables: variables.map(|(name, value)| (name.into(), value.into())).into(),
             words: words.iter().map(|word| (*word).to_owned()).collect(),

@@ -35,6 +35,9 @@ const SIGNALS: Duration = Duration::from_millis(200);
 pub(super) struct Kills(u64);
 
 impl Kills {
+    /// Number that explains no status.
+    pub(super) const UNKNOWN: Kills = Kills(u64::MAX);
+
     pub(super) fn now() -> Kills {
         let counts = std::fs::read_to_string("/proc/vmstat").unwrap_or_default();
         Kills(

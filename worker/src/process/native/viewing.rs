@@ -26,14 +26,19 @@ pub(in crate::process) struct Viewing {
 pub(in crate::process) struct Entry(Option<Result<Window, Refusal>>);
 
 impl Entry {
-    /// Tells the author that a chunk begins, if that has a view. Waits for the author.
-    pub(in crate::process) fn of(spec: &ProgramSpec, chunk: Option<&Chunk>) -> Entry {
+    /// Tells the author that a chunk begins, if that has a view. Its program may be `running` already. Waits for the author.
+    pub(in crate::process) fn of(
+        spec: &ProgramSpec,
+        chunk: Option<&Chunk>,
+        is_running: bool,
+    ) -> Entry {
         let Some((job, chunk)) = spec.program.as_here().zip(chunk) else { return Entry(None) };
         // The sandbox process reports values that cannot be filled in.
         let filled = with_values(spec, Role::Map, chunk).unwrap_or(Cow::Borrowed(spec));
         let words = [&job.program].into_iter().chain(&filled.argv).map(String::as_str);
         let pass = chunk.view.0.as_ref().and_then(|pass| pass.downcast_ref::<Pass>());
-        Entry(Some(pass.ok_or(Refusal::NoRun).and_then(|pass| Window::open(pass, words))))
+        let open = |pass| if is_running { Window::resume(pass) } else { Window::open(pass, words) };
+        Entry(Some(pass.ok_or(Refusal::NoRun).and_then(open)))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 use std::{fs, io};
 
 use essaim_jobs::manifest::check_names;
@@ -10,12 +11,15 @@ use essaim_os::native::{self as system, Running};
 use essaim_wasi::Given;
 
 use super::super::scratch::write_file;
+use super::super::watch;
 use super::stage::Room;
 
 /// Variable with the folder of the files that have come with a chunk. It is missing on the author's machine, which has them.
 pub(super) const INPUTS_VARIABLE: &str = "ESSAIM_INPUTS";
 /// Name of this folder among the chunk's temporary files.
 pub(super) const INPUTS: &str = "tmp-inputs";
+/// Time of chunks for which their duration stands for their CPU time. To read that of running processes costs more than a short one.
+const UNREAD: Duration = Duration::from_millis(50);
 
 /// State that outlasts a chunk.
 #[derive(Default)]
@@ -24,9 +28,28 @@ pub(super) struct Resident<'a> {
     pub(super) room: Option<Room<'a>>,
     /// Program, if that waits for a further input.
     pub(super) program: Option<Running>,
+    /// CPU time of all programs at the latest reading, and the duration of the chunks since.
+    read: Duration,
+    unread: Duration,
 }
 
 impl Resident<'_> {
+    /// Returns the CPU time of all chunks so far.
+    pub(super) fn cpu(&self) -> Duration {
+        self.read + self.unread
+    }
+
+    /// Returns the CPU time of a chunk that has lasted for some time.
+    pub(super) fn spend(&mut self, lasted: Duration) -> Duration {
+        if self.program.is_some() && self.unread + lasted < UNREAD {
+            self.unread += lasted;
+            return lasted;
+        }
+        let before = self.cpu();
+        (self.read, self.unread) = (watch::cpu(), Duration::ZERO);
+        self.read.saturating_sub(before)
+    }
+
     /// Ends all processes of the latest chunk.
     pub(super) fn end_program(&mut self) {
         self.program = None;

@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use essaim_jobs::Role;
 use essaim_jobs::logs::Unsent;
@@ -26,7 +26,7 @@ use super::super::ending::{self, Kills};
 use super::super::host::has_authors_software;
 use super::super::site::Site;
 use super::super::terminated;
-use super::super::watch::{self, Streams, THREADS, Watch};
+use super::super::watch::{Streams, THREADS, Watch};
 use super::backstage::{MEMORY, Scene};
 use super::resident::{self, INPUTS, INPUTS_VARIABLE, Resident};
 use super::root::DRIVER;
@@ -63,7 +63,7 @@ impl<'s> Visit<'_, 's> {
     pub(super) fn answer(&self, resident: &mut Resident<'s>) -> io::Result<()> {
         let ticket = self.chunk.ticket;
         let at = Instant::now();
-        let cpu = watch::cpu();
+        let cpu = resident.cpu();
         let mut logs = Unsent::default();
         let mut verdict = self.run(resident, &mut logs, cpu);
         if resident.program.is_none() {
@@ -81,7 +81,7 @@ impl<'s> Visit<'_, 's> {
             Err(failure) => (Err(failure), logs.finish(false)),
         };
         let spent = Spent {
-            cpu_micros: watch::cpu().saturating_sub(cpu).as_micros() as u64,
+            cpu_micros: resident.spend(at.elapsed()).as_micros() as u64,
             wall_micros: at.elapsed().as_micros() as u64,
         };
         if self.stage.crew().is_some_and(|crew| !crew.restore()) {
@@ -220,14 +220,17 @@ impl<'s> Visit<'_, 's> {
         let paused = resident.program.take();
         let room = &*resident.room.insert(room.map_err(|error| unprepared(&error))?);
         let is_real = room.is_real();
+        let serves = site.commands.native.serves();
+        let began = if is_real && serves { Ok(SystemTime::now().into()) } else { self.now(room) };
         let trial = Trial {
             visit: self,
             job: &job,
             ground: &scene.ground,
             room,
-            began: self.now(room).map_err(|error| unprepared(&error))?,
+            began: began.map_err(|error| unprepared(&error))?,
             at: Instant::now(),
-            kills: Kills::now(),
+            // The end of a program that serves is judged alike, whatever has caused it.
+            kills: if serves { Kills::UNKNOWN } else { Kills::now() },
         };
         system::set_umask(setting.umask);
         let folder = room.place(&setting.folder);
@@ -253,7 +256,7 @@ impl<'s> Visit<'_, 's> {
             written_bytes: &|| stage.crew().map_or(0, |crew| crew.written_bytes()),
             is_stopped: &|| stage.is_alarmed(),
             disk_bytes: host.disk_bytes,
-            serves: site.commands.native.serves(),
+            serves,
             asked: job.limits.first_memory_bytes,
             ticket,
             say: &say,
