@@ -169,7 +169,7 @@ class Executor(concurrent.futures.Executor):
         session = self._session
         if any(getattr(part, "futures", ()) or getattr(part, "references", False) for part in parts):
             text = "calls with futures, objects of `put` or files of `essaim.open` are not checked"
-            session.notices.differs(f"{text}\n  hint: check one call with the objects themselves")
+            session.notices.warn(f"{text}\n  hint: check one call with the objects themselves")
             return None
         initializer, session.initializer = session.initializer, None
         if initializer:

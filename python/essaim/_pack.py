@@ -90,7 +90,7 @@ class Packer:
         self._lock = threading.Lock()
         self.store: Store | None = None
         self.values: Values | None = None
-        self.variables = _variables.Variables(self.imports, self._pack_variable)
+        self.variables = _variables.Variables(self.imports, self._pack_variable, modules.interpreter.name == "native")
         # Module, name and value of the variables that the initializer may change, and number and object of its cells. Both
         # are by the identities of the objects.
         self.homes: dict[int, tuple] | None = None

@@ -66,6 +66,8 @@ class Unpacker:
         self.classes, self.notices, self._sent = classes, notices or Notices(), sent
         self.allows_pickle, self.allows_graphs, self.discards = allows_pickle, allows_graphs, discards
         self.printer = Printer()
+        # Errors that `tell_differences` has printed.
+        self._told: set[str] = set()
         # Returns further lines for the traceback of an exception from a peer.
         self.remark: Callable[[str], str] = lambda peer: ""
 
@@ -134,8 +136,9 @@ class Unpacker:
         with contextlib.suppress(Exception):
             has_notes = isinstance(output, Value) or b'"notes"' in output
             report = split_report(output)[1] | {"warnings": [], "logs": []} if has_notes else {}
-            for error in set(self._errors(report, lambda tree: None).values()):
-                tell(str(error))
+            for text in sorted(set(map(str, self._errors(report, lambda tree: None).values())) - self._told):
+                self._told.add(text)
+                tell(text)
 
     def _errors(self, report: Mapping[str, Any], rebuilt: Callable[[Any], object]) -> dict[object, Exception]:
         """Shows the warnings in a report. Returns the errors that its calls get, by their positions, or at -1 for all."""

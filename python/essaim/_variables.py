@@ -192,7 +192,7 @@ class Variables:
     """
 
     def __init__(
-        self, is_imported: Callable[[str], bool], pack: Callable[[Key, object], tuple[bytes, object]], is_native: bool = True
+        self, is_imported: Callable[[str], bool], pack: Callable[[Key, object], tuple[bytes, object]], is_native: bool
     ) -> None:
         self._is_imported, self._pack, self.is_native = is_imported, pack, is_native
         # Large values with their surveys by their identities, and large values with their entries by identity and digest.

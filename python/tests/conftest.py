@@ -252,6 +252,39 @@ def run(key, tmp_path):
     return run
 
 
+# Stands for `ssh`. Each host is a folder, and one whose name begins with `tracer` cannot mount.
+SSH = """#!/bin/sh
+while [ "$1" != -- ]; do shift; done
+case $2 in
+    down*) echo "ssh: connect to host $2 port 22: Connection refused" >&2; exit 255 ;;
+    tracer*) [ "$(id -u)" != 0 ] || weak="setpriv --bounding-set=-sys_admin" ;;
+esac
+home=${0%/bin/*}/$2
+mkdir -p "$home" && cd "$home" && touch used
+exec $weak env -i HOME="$home" TMPDIR="$home" ESSAIM_SCRATCH="$ESSAIM_SCRATCH" PATH="${0%/*}:/usr/bin:/bin" sh -c "$3"
+"""
+with_view = pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="needs Linux: root, who has a view")
+
+
+@pytest.fixture(scope="module")
+def hosts(_folders, tmp_path_factory):
+    """Lets `ssh` reach any host while the tests of a module run. Returns the folder around the homes of the hosts."""
+    folder = tmp_path_factory.mktemp("hosts")
+    write(folder, {"bin/ssh": SSH})
+    (folder / "bin/ssh").chmod(0o755)
+    (folder / "bin/essaim").symlink_to(command())
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", f"{folder / 'bin'}:{os.environ['PATH']}")
+        yield folder
+
+
+@pytest.fixture
+def unnamed(_own_swarm, monkeypatch):
+    """Leaves the swarms of a test without a name, as those of most users are."""
+    monkeypatch.delenv("ESSAIM_PUBLIC")
+    monkeypatch.delenv("ESSAIM_SWARM")
+
+
 def write(folder, files):
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)

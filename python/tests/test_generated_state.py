@@ -1,5 +1,7 @@
 """Generated programs set, change and delete state between calls. Each call must give the result of a newly forked pool.
 
+In the user's own interpreter, the state includes files, and what the top of the script has done. Its calls also run on hosts.
+
 `ESSAIM_CASES` is the number of programs per interpreter, and `ESSAIM_SEED` the first seed. A test's name has its seed.
 """
 
@@ -10,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from conftest import linux, write
+from conftest import linux, with_view, write
 
 FIRST = int(os.environ.get("ESSAIM_SEED", 0))
 SEEDS = range(FIRST, FIRST + int(os.environ.get("ESSAIM_CASES", 2)))
@@ -169,11 +171,41 @@ OF_LIBRARIES = {
     "xarray": setting("xarray.set_options(arithmetic_join=?)", "xarray.get_options()['arithmetic_join']", "inner", "outer"),
 }
 
+# Statements for the top of a script, which no pickle can bring, with the expressions that read their effects.
+OF_TOP = [
+    Place(["import mimetypes; mimetypes.add_type('text/x-own', '.own')"], ["mimetypes.guess_type('a.own')"]),
+    Place(["import codecs; codecs.register_error('own', lambda error: ('?!', error.end))"], ["'é'.encode('ascii', 'own')"]),
+    Place(
+        ["import sqlite3; BASE = sqlite3.connect(':memory:'); BASE.execute('create table t (a)')"], ["list(BASE.iterdump())"]
+    ),
+    Place(["import numbers; numbers.Number.register(Base)"], ["isinstance(OBJECT, numbers.Number)"]),
+    Place(
+        ["import copyreg, copy; copyreg.pickle(type(range(0).__iter__()), lambda _: (int, ()))"], ["copy.copy(iter(range(3)))"]
+    ),
+]
+NAMES = ["a", "b", "folder/c"]
+OF_FILES = Place(
+    [
+        *(f"put_text({name!r}, {text!r}, {mode!r})" for name in NAMES for text, mode in [("1", "w"), ("22", "w"), ("3", "a")]),
+        *(f"s.submit(put_text, {name!r}, 'call', {mode!r}).result()" for name in NAMES for mode in "wa"),
+        *(f"with contextlib.suppress(OSError): {move}" for move in ["os.rename('a', 'b')", "os.remove('b')"]),
+        *(f"s.submit(os.{move}).exception()" for move in ["rename, 'b', 'a'", "remove, 'folder/c'", "rmdir, 'folder'"]),
+    ],
+    ["files()", *(f"os.path.exists({name!r})" for name in NAMES)],
+)
+FILES = """
+def put_text(name, text, mode):
+    os.makedirs(os.path.dirname(name) or ".", exist_ok=True)
+    with open(name, mode) as file: file.write(text)
+
+def files(): return {name: open(name).read() for name in ["a", "b", "folder/c"] if os.path.exists(name)}, os.path.isdir("folder")
+"""
+
 
 class Program:
     """Lines of a main program and of its modules. `aliases` has imported all names of `config`."""
 
-    def __init__(self, seed: int, python: str) -> None:
+    def __init__(self, seed: int, python: str, options: str) -> None:
         self._random = random.Random(seed)
         # WebAssembly gets the modules by value, unless they are named.
         self._packages = ["config", "aliases"] if seed % 2 else []
@@ -184,9 +216,13 @@ class Program:
             library = self._random.choice(list(OF_LIBRARIES))
             pytest.importorskip(library, reason=f"needs pip install {library}")
             self.lines["main"].append(f"import {library}")
-            chosen += [(OF_LIBRARIES[library], "")] * 2
+            chosen += [(OF_LIBRARIES[library], "")] * 2 + [(OF_FILES, "")] * 3
+            top = self._random.sample(OF_TOP, 2)
+            self.lines["main"] += [FILES, *(place.changes[0] for place in top)]
+            chosen += [(Place(["pass"], place.readings), "") for place in top]
         self._places = [self._defined(place, prefix) for place, prefix in chosen]
-        self.lines["main"] += [*self._initializer(), *self._calls(python)]
+        self.lines["main"] += [*self._initializer(), "if __name__ == '__main__':"]
+        self.lines["main"] += [f"    {line}" for line in self._calls(python, options)]
 
     def _defined(self, place: Place, prefix: str) -> Place:
         """Defines functions that read a place. Returns its statements for the main program, and their names."""
@@ -212,8 +248,8 @@ class Program:
         target = self._random.choice(["NUMBER", "config.NUMBER", "Derived.weight", "config.Derived.weight"])
         yield "    " + self._random.choice(variable(target, values=["'initial'", "0"]).changes)
 
-    def _calls(self, python: str) -> Iterator[str]:
-        yield f"with swarm(python={python!r}, packages={self._packages}, initializer=start) as s:"
+    def _calls(self, python: str, options: str) -> Iterator[str]:
+        yield f"with swarm(python={python!r}, packages={self._packages}, initializer=start, {options}) as s:"
         yield "    stored = s.put([OBJECT, config.OBJECT, lambda: (NUMBER, config.NUMBER)])"
         looks = ", ".join(look for place in self._places for look in place.readings)
         yield f"    put = {{look: s.put(look) for look in [{looks}]}}"
@@ -229,11 +265,12 @@ class Program:
 
 @linux
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("python", ["plain", "native"])
+@pytest.mark.parametrize("place", ["plain", "native", *(pytest.param(host, marks=with_view) for host in ["mount", "tracer"])])
 def test_calls_see_the_state_that_a_new_pool_sees(
-    run: Callable[[str], list[str]], tmp_path: Path, python: str, seed: int
+    hosts: Path, run: Callable[[str], list[str]], tmp_path: Path, place: str, seed: int
 ) -> None:
-    texts = {f"{module}.py": "\n".join(lines) for module, lines in Program(seed, python).lines.items()}
+    python, options = (place, "") if place in ["plain", "native"] else ("native", f"cpus=0, ssh=['1/{place}']")
+    texts = {f"{module}.py": "\n".join(lines) for module, lines in Program(seed, python, options).lines.items()}
     write(tmp_path, texts)
     printed = run(texts["main.py"])
     assert printed == ["done"], "\n".join([f"ESSAIM_SEED={seed}: {tmp_path / 'main.py'}", *printed])
