@@ -6,9 +6,9 @@
         for square in swarm.map(lambda x: x * x, range(1_000)):
             print(square)
 
-Each paired machine that runs ``essaim join`` helps; with ``Swarm(public=True)``, each that runs ``essaim join --public``.
-It needs neither Python nor your packages: the interpreter is WebAssembly, and travels with the job. On machines of your own,
-``Swarm(python="native")`` sends your own interpreter and packages instead.
+On Linux, this is a process pool of your own interpreter. The hosts of ``Swarm(ssh=["n1", "n2"])`` help, and so does each paired
+machine that runs ``essaim join --native``. They need neither Python nor your packages and files. With ``Swarm(public=True)``,
+each machine that runs ``essaim join --public`` helps; the interpreter is then WebAssembly, and travels with the job.
 """
 
 from . import _imported, _joblib_hook

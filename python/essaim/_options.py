@@ -28,65 +28,72 @@ class Options:
     Parameters
     ----------
     timeout : float, optional
-        Limit on the processor time of one call, in seconds. The default is 3600 in WebAssembly, and none in the native Python.
+        Limit on the time of one call, in seconds. In WebAssembly, this is processor time, and the default is 3600. In your own
+        interpreter, sleeping counts, and there is no default.
         In `map`, this name is the time to wait for the results, as in `concurrent.futures`; write
         ``swarm.options(timeout=10).map(…)`` there.
     memory : int or str, optional
         Limit on the memory of a call, in bytes or as text such as "2GiB"; in WebAssembly at most 4 GiB. The default is
-        512 MiB, 1 GiB for the scientific Python, and 2 GiB for the native one. The interpreter's own memory counts.
-        In a private swarm, and in the native Python, the default grows as far as a call needs.
-    retries : int, default 1
+        512 MiB, and 1 GiB for the scientific Python. The interpreter's own memory counts.
+        In a private swarm, and in your own interpreter, the default grows as far as a call needs.
+    retries : int, optional
         Number of further attempts, on up to 100 other machines, after a call has failed because of its machine or its time
-        limit. An exception is a result, and would be the same again.
+        limit. The default is 1 in WebAssembly, and 0 in your own interpreter. An exception is a result, and is not retried.
     trust : {"audit", "quorum", "own"}, optional
         Results that are computed a second time and compared: some, all, or none. The default is "own" in a private swarm,
-        and "audit" elsewhere.
+        and "audit" elsewhere. Your own interpreter has only "own".
     copies : int, default 1
-        Number of machines that must return the same result, from 1 to 8.
+        Number of machines that must return the same result, from 1 to 8. Only for WebAssembly.
     wrong_below : float, optional
         Share of wrong results, such as 0.01, that those from strangers must be shown to stay below; see `Swarm.bound`. This
         machine runs a sample of the batches again before a map ends. It turns `trust` "own" into "audit".
+        It has no effect in your own interpreter.
     allow_pickle : bool, optional
-        True if the results of ``python="native"`` travel as pickles, so that they can contain any object, such as a fitted
+        True if the results of your own interpreter travel as pickles, so that they can contain any object, such as a fitted
         model. **A machine that returns a pickle can run any code on this one.** The default is true only in a private
         swarm whose results are not checked. Otherwise, and always in the sandbox, results consist of numbers, texts,
         containers, dates, arrays, tables, exceptions, and instances of your own classes. There, this option only lets them
         have cycles and shared parts.
     data : mapping of str to path-like or bytes
-        Files that each call can read, by their relative paths in the sandbox; at most 2 TiB each.
+        Files that each call can read, by their relative paths in the sandbox; at most 2 TiB each. Your own interpreter
+        accepts only files that have these paths here, too.
     env : mapping of str to str
-        Environment variables of each call. In a private swarm, and with ``python="native"``, it also gets those that your
-        program has set. Those that this process has inherited are never sent.
+        Further environment variables of each call. In your own interpreter, it has all of yours, but other machines get a
+        secret one only by this option. In WebAssembly, it has those that your program has set, and only in a private swarm.
     seed : int, optional
         Seed of `random`, `numpy.random` and, in WebAssembly, `os.urandom`. Each call gets a stream of its own, which does not
         depend on machines and batches. By default, the seed is new each time. With a seed, the clock of WebAssembly starts
         on 1 January 2020.
     cache : bool, default False
         True if a map takes results from the disk where an earlier map had the same calls at the same positions. Batches
-        then have a fixed size, and equal calls get equal random numbers. Without a `seed`, a batch in WebAssembly runs again
-        if it has read the date or written a file.
+        then have a fixed size, and equal calls get equal random numbers. Without a `seed`, a batch runs again
+        if it has read the date or written a file. Only for WebAssembly.
     files : iterable of path-like
-        Files and folders that calls find at the same relative and absolute paths as here. A folder is sent with all that
-        it contains. A map reads them when it is submitted, and a call with a future when it is sent.
+        Files and folders that calls find at the same relative and absolute paths as here. In your own interpreter, other
+        machines can read and change these and `outputs` instead of your project, and a call that needs more runs here.
+        In WebAssembly, a folder is sent with all that it contains. A map then reads them when it is submitted, and a call
+        with a future when it is sent.
     outputs : iterable of path-like
         Files and folders below which the files that calls write arrive here, each whole or not at all. **The machines
         that run the calls can write anything there.** A folder that does not exist yet needs a slash at its end.
     check : int, default 0
         Number of the first calls of each map, and of each function of `submit`, that also run in this interpreter. A
         `DifferenceWarning` reports each other result. The side effects of these calls, and of the initializer, happen twice.
+        It has no effect in your own interpreter.
     cores : int, default 1
-        Number of cores of each call, and of threads in BLAS, OpenMP and numba. Only for ``python="native"``.
+        Number of cores of each call, and of threads in BLAS, OpenMP and numba. Only for your own interpreter.
     needs : iterable of str
-        Tags that a machine must have, from ``essaim join --tag``. Only for ``python="native"``.
+        Tags that a machine must have, from ``essaim join --tag``. Only for your own interpreter.
     speculate : bool, default False
-        True if an idle machine may run a second copy of a late call. Only for ``python="native"``.
+        Has no effect, since a call in your own interpreter is never copied. WebAssembly refuses it.
     gpus : float, default 0
-        Number of GPUs of each call, or a part of one, from ``essaim join --gpus``. Only for ``python="native"``.
+        Number of GPUs of each call, or a part of one, from ``essaim join --gpus``. Only for your own interpreter.
     live : bool, default False
         True if the lines that calls print appear at once, on standard error. They are not checked, and come again if a call
         runs again. A redirected standard output still gets its text with the results.
     discard : bool, default False
         True if the files that calls write outside `outputs` are thrown away. Otherwise, such a call fails.
+        Only for WebAssembly.
     """
 
     # Maximum of `memory`, in GiB.
