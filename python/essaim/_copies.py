@@ -20,7 +20,7 @@ from ._files import DataFile, Reference
 from ._guest import copies
 from ._guest.rebuild import CACHED_FUNCTION
 from ._guest.streams import Piece
-from ._pack import Packed, Packer, Pickler
+from ._pack import Packed, Packer, Pickler, is_named
 from ._stored import State
 from ._values import Cutter, Value, Values, pickled
 from ._variables import Use
@@ -74,9 +74,11 @@ class Copy:
 Arguments = tuple[object, ...] | Copy
 
 
-def _is_constant(function: object) -> bool:
-    """True if calls cannot change a callable, apart from its global variables. An object of `put` is never copied."""
+def _is_constant(function: object, packer: Packer) -> bool:
+    """True if calls need no copies of a callable, since they can change only its global variables, or share it in a pool."""
     if isinstance(function, types.FunctionType):
+        if packer.variables.is_native and is_named(function, function.__module__):
+            return True
         defaults = [*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()]
         return not (function.__closure__ or vars(function)) and _CONSTANT.issuperset(map(type, defaults))
     if isinstance(function, types.BuiltinFunctionType):
@@ -109,7 +111,7 @@ class _Copier(Pickler):
         if type(value) is Use:
             return self._share(value, value).__reduce__()
         is_definition = issubclass(type(value), (type, types.ModuleType, types.FunctionType, CACHED_FUNCTION))
-        if is_definition and (isinstance(value, types.ModuleType) or _is_constant(value)):
+        if is_definition and (isinstance(value, types.ModuleType) or _is_constant(value, self._packer)):
             return self._share(id(value), value).__reduce__()
         return super().reducer_override(value)
 
@@ -171,7 +173,7 @@ def _copier(pickler: type) -> type[_Copier]:
 
 def callable_of(function: object, packer: Packer, shrink: Callable[[Packed], Packed]) -> Packed:
     """Pickles the callable of a map. Raises `CannotSend` if the guest could not rebuild it."""
-    if _is_constant(function):
+    if _is_constant(function, packer):
         return shrink(packer.pack(function))
     copier = _copier(packer.pickler)(packer, shrink, takes_futures=False)
     copy = copier.copy([function])

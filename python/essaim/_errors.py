@@ -92,7 +92,7 @@ class BrokenSwarm(SwarmError, BrokenExecutor):
 
 
 class CannotSend(SwarmError, pickle.PicklingError):
-    """A function or an argument cannot run in the sandbox. Nothing of it was sent."""
+    """A function or an argument cannot reach another process. Nothing of it was sent."""
 
 
 class BadResult(SwarmError, pickle.UnpicklingError):

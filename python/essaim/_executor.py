@@ -231,7 +231,7 @@ class Executor(concurrent.futures.Executor):
         timeout : float, optional
             Seconds from now on after which the iteration raises `TimeoutError` instead of waiting.
         chunksize : int, optional
-            Number of calls that travel and run together. By default, a batch takes 20 to 200 ms.
+            Number of calls that travel and run together. By default, it follows from the time of the first calls.
         buffersize : int, optional
             Maximum number of calls whose results have not been read. The iterables are then read as the iteration goes
             on, and can be endless. By default, they are read at once.
@@ -367,7 +367,7 @@ class Executor(concurrent.futures.Executor):
         -------
         Reference
             Stands for the object, as it is now, in arguments and global variables until the swarm is shut down. The calls
-            of one batch share one copy of the object. One call can use about twelve such objects and files.
+            of one batch share one copy of the object. In WebAssembly, a call can use about twelve such objects and files.
 
         Raises
         ------

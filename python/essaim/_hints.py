@@ -40,7 +40,7 @@ _OF_NODE = " (options of `essaim join` on another machine, and of Swarm(node_opt
 
 def in_python(hint: str) -> str:
     """Returns a hint with the options and methods of `Swarm`. Commands that have no method stay as they are."""
-    hint = re.sub(r"`--serve '?(.*?)'?`", lambda found: f"Swarm(files=[{found[1]!r}])", hint)
+    hint = re.sub(r"`--serve '?(.*?)'?`", lambda found: f"Swarm(as_here=True, files=[{found[1]!r}])", hint)
     text = _PART.sub(lambda found: _SPELLINGS.get(found[1] or found[2], found[0]), hint)
     return text + _OF_NODE * any(found[2] for found in _PART.finditer(text))
 

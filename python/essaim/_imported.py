@@ -144,8 +144,8 @@ def attributes(kind: type) -> Iterator[tuple[str, object]]:
 
 
 _records: dict[str, Record] = {}
-# Files of all modules that were imported since essaim, in that order. That of a reloaded module comes again.
-origins: list[object] = []
+# Names of the installed modules that were reloaded, once for each time.
+reloaded: list[str] = []
 # Number of the modules at the last look for those that the hook has missed.
 _known = [0]
 # While a thread imports a module of the user: `earlier`, and the modules that were `unseen` so far.
@@ -231,8 +231,10 @@ def sources() -> dict[str, bytes]:
 
 
 def _on_import(spec: importlib.machinery.ModuleSpec) -> bool:
-    origins.append(spec.origin)
-    return _is_own(spec.name, spec.origin)
+    is_own = _is_own(spec.name, spec.origin)
+    if not is_own and spec.name in sys.modules:
+        reloaded.append(spec.name)
+    return is_own
 
 
 def install() -> None:

@@ -189,12 +189,12 @@ class NativeOptions(Options):
     _MOST_GIB = 1 << 16
 
     timeout: float = math.inf
+    retries: int = 0
 
     def of_step(self, calls: int) -> dict[str, object]:
         """Works as `of_job` does, for a batch of some calls."""
         limit = {"timeout": f"{max(1, round(self.timeout * calls * 1_000))}ms"} if self.timeout < math.inf else {}
-        # With retries of its own, the node would repeat a call that has connected to another machine.
-        retries = {} if self.retries == Options.retries else {"retries": min(int(self.retries), _MOST_RETRIES)}
+        retries = {"retries": min(int(self.retries), _MOST_RETRIES)} if self.retries else {}
         machine = {"cores": int(self.cores), "needs": self.needs, "gpus": float(self.gpus)}
         return {**limit, **retries, **machine, **({"memory": self.memory} if self.memory else {}), "native": True}
 

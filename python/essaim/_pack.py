@@ -310,14 +310,10 @@ class Pickler(pickle.Pickler):
         # In the types of Cython, this attribute is no text.
         if (package := str(kind.__module__).partition(".")[0]) in ("numpy", "pandas"):
             self._way(package)
-            if is_writable_memmap(value) and reduced is not NotImplemented and not self._is_shared(reduced):
+            if is_writable_memmap(value) and reduced is not NotImplemented:
                 warnings.warn(_MEMMAP, DifferenceWarning)
                 return rebuild.read_only_array, (Call(reduced[0], *reduced[1]),)
         return reduced
-
-    def _is_shared(self, reduced: tuple) -> bool:
-        """True if an array is rebuilt on the same memory."""
-        return False
 
     def _way(self, module: str) -> Way:
         """Returns how a module reaches the guest, and notes that the guest needs it."""

@@ -369,7 +369,8 @@ class Swarm(Executor):
             if about["allow_pickle"] and not session.is_native and not self._options.allow_pickle:
                 raise SwarmError(
                     "the results of this map may be pickles, which can run any code here",
-                    "if no volunteer has worked on it, attach it from Swarm(allow_pickle=True); otherwise run it again",
+                    'if no volunteer has worked on it, attach it from Swarm(python="plain", allow_pickle=True), '
+                    "or otherwise run it again",
                 )
             classes, files = dict.fromkeys(about["classes"]), about["files"]
             has_graphs, discards = about["graphs"], not about["keeps_files"]

@@ -48,7 +48,7 @@ def _swarm_with(options: dict[str, object]) -> _swarm.Swarm:
 class SwarmBackend(AutoBatchingMixin, ParallelBackendBase):
     """Runs the batches of `joblib.Parallel` on a swarm."""
 
-    supports_retrieve_callback = True
+    supports_retrieve_callback = supports_inner_max_num_threads = True
     default_n_jobs = -1
 
     def __init__(self, swarm: Executor | str | None = None, **options: object) -> None:
@@ -74,7 +74,11 @@ class SwarmBackend(AutoBatchingMixin, ParallelBackendBase):
 
     def submit(self, func: Callable, callback: Callable | None = None) -> Future:
         try:
-            future = self._executor().submit(_run_batch, func.items)
+            executor = self._executor()
+            if self.inner_max_num_threads:
+                threads = dict.fromkeys(self.MAX_NUM_THREADS_VARS, str(self.inner_max_num_threads))
+                executor = executor.options(env={**executor._options.env, **threads})
+            future = executor.submit(_run_batch, func.items)
         except Exception as error:
             # joblib also submits from the callback of an earlier batch, where an exception would be lost.
             future = Future()

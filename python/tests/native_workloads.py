@@ -1,4 +1,4 @@
-"""Calls that need libraries with machine code, for `test_native_libraries.py` and `benches/native-python`.
+"""Calls that need libraries with machine code, for `test_native_libraries.py`.
 
 They run in a folder that `prepare` has filled. `size` is 1 for a test, and larger for a measurement.
 """

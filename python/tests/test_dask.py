@@ -2,8 +2,6 @@
 
 import operator
 import os
-import sys
-from pathlib import Path
 
 import numpy as np
 import pandas as pd
@@ -11,6 +9,7 @@ import pytest
 from conftest import linux
 
 from essaim import Executor, Swarm
+from essaim._connection import Connection
 
 dask = pytest.importorskip("dask", reason="needs pip install dask[dataframe]")
 for part in ["array", "bag", "callbacks", "dataframe"]:
@@ -46,16 +45,17 @@ def test_a_task_that_takes_a_part_of_a_block_is_no_call_and_its_user_gets_only_t
         return {name: name.encode() * length for name in "abc"}
 
     def size(*parts):
-        values = Path(sys.modules["essaim._guest.rebuild"].root, "essaim/values")
-        return b"".join(part[:1] for part in parts), sum(one.stat().st_size for one in values.glob("*")) // MIB
+        return b"".join(part[:1] for part in parts)
 
     graph = {("block", n): (block, n) for n in range(2)}
     graph |= {("part", n, name): (operator.getitem, ("block", n), name) for n in range(2) for name in "abc"}
     graph |= {("size", name): (size, ("part", 0, name), ("part", 1, name)) for name in "abc"}
-    calls, submit = [], Executor.submit
+    calls, submit, jobs, send = [], Executor.submit, [], Connection.submit
+    monkeypatch.setattr(Connection, "submit", lambda *args: jobs.append(args[1]) or send(*args))
     monkeypatch.setattr(Executor, "submit", lambda *args: calls.append(args) or submit(*args))
     sizes = native(graph, [("size", name) for name in "abc"])
-    assert list(sizes) == [(name * 2, 2 * length // MIB) for name in [b"a", b"b", b"c"]]
+    assert list(sizes) == [b"aa", b"bb", b"cc"]
+    assert max(sum(value["len"] for value in job.values.values()) for job in jobs) // MIB == 2 * length // MIB
     assert len(calls) == 2 + 3
     with pytest.raises(KeyError):
         native(graph | {("part", 0, "a"): (operator.getitem, ("block", 0), "absent")}, [("size", name) for name in "abc"])

@@ -198,7 +198,7 @@ def put_text(name, text, mode):
     os.makedirs(os.path.dirname(name) or ".", exist_ok=True)
     with open(name, mode) as file: file.write(text)
 
-def files(): return {name: open(name).read() for name in ["a", "b", "folder/c"] if os.path.exists(name)}, os.path.isdir("folder")
+def files(): return {one: open(one).read() for one in ["a", "b", "folder/c"] if os.path.exists(one)}, os.path.isdir("folder")
 """
 
 

@@ -218,8 +218,8 @@ def test_joblib_uses_the_swarm(native):
 
 def test_joblib_takes_the_options_of_a_swarm_and_refuses_others(unnamed):
     joblib = pytest.importorskip("joblib")
-    with joblib.parallel_config("essaim", cpus=1, env={"COLOUR": "red"}):
-        assert joblib.Parallel(2)(joblib.delayed(os.getenv)("COLOUR") for _ in range(2)) == ["red"] * 2
+    with joblib.parallel_config("essaim", cpus=1, env={"COLOUR": "red"}, inner_max_num_threads=3):
+        assert joblib.Parallel(2)(map(joblib.delayed(os.getenv), ["COLOUR", "OMP_NUM_THREADS"])) == ["red", "3"]
     with pytest.raises(TypeError, match="no option `shh`"):
         joblib.parallel_config("essaim", shh=["n1"])
 

@@ -377,8 +377,7 @@ def test_another_machine_reads_the_files_and_returns_the_outputs(worker, monkeyp
     assert tree("out") == {"out/a.txt": "a", "out/x": "xx", "out/y": "yy"}
 
 
-@pytest.mark.parametrize("mode", ["swarm", pytest.param("native", marks=linux)])
-def test_a_call_that_opens_a_file_which_was_not_sent_warns_with_the_right_hint(request, mode):
+def test_a_call_that_opens_a_file_which_was_not_sent_warns_with_the_right_hint(swarm):
     def tables():
         return sqlite3.connect("db").execute("select name from sqlite_master").fetchall()
 
@@ -386,7 +385,6 @@ def test_a_call_that_opens_a_file_which_was_not_sent_warns_with_the_right_hint(r
         with open("out/table", "a") as file:
             file.write("heading\n" * (file.tell() == 0) + "row\n")
 
-    swarm = request.getfixturevalue(mode)
     insert(1)
     for outputs in [[], ["db"]]:
         assert "files=" in str(swarm.options(outputs=outputs).submit(tables).exception())

@@ -110,7 +110,7 @@ def test_a_model_in_the_cache_arrives_and_its_neighbours_stay(here, tmp_path, mo
 def test_a_file_outside_the_project_is_named_with_the_option_that_serves_it(here, tmp_path):
     write(tmp_path, {"far/a": "far"})
     error = here.submit(lambda: os.path.exists(tmp_path / "far/a")).exception()
-    assert isinstance(error, CallFailed) and f"Swarm(files=['{tmp_path}/far'])" in str(error)
+    assert isinstance(error, CallFailed) and f"Swarm(as_here=True, files=['{tmp_path}/far'])" in str(error)
     assert here.options(files=[tmp_path / "far"]).submit(lambda: text_of(tmp_path / "far/a")).result() == "far"
     assert here.submit(text_of, essaim.file(tmp_path / "far/a")).result() == "far"
     here.options(outputs=[tmp_path / "new"]).submit(Path.write_text, tmp_path / "new", "made").result()
@@ -215,7 +215,8 @@ def test_files_that_stay_open_are_those_of_each_later_call(here):
         results.append(here.submit(note, line).result())
         with contextlib.closing(sqlite3.connect("rows.db")) as base:
             base.executescript("insert into t values (2)")
-    assert results == [(results[0][0], count) for count in [1, 3, 5]]
+    # The first process has made the database, which is another file at home.
+    assert [count for _, count in results] == [1, 3, 5] and results[1][0] == results[2][0]
     assert text_of("log") == "user\na A\nuser\nb B\nuser\nc C\n"
 
 

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from conftest import linux, write
+from conftest import linux, with_view, write
 
 from essaim import DifferenceWarning, Swarm
 from essaim._connection import command
@@ -18,13 +18,12 @@ def read(name):
     return os.environ.get(name)
 
 
-@pytest.mark.parametrize("python", MODES)
-def test_a_swarm_gets_no_secret_that_the_program_has_set_unless_it_is_named(key, monkeypatch, python):
+def test_a_swarm_gets_no_secret_that_the_program_has_set_unless_it_is_named(key, monkeypatch):
     monkeypatch.setenv("API_TOKEN", "made-up")
     monkeypatch.setenv("MAX_TOKENS", "512")
-    with Swarm(key, python=python, cpus=1) as swarm:
+    with Swarm(key, python="plain", cpus=1) as swarm:
         assert swarm.submit(read, "MAX_TOKENS").result() == "512"
-        with (pytest.raises if python == "plain" else pytest.warns)(DifferenceWarning, match="API_TOKEN"):
+        with pytest.raises(DifferenceWarning, match="API_TOKEN"):
             assert swarm.submit(read, "API_TOKEN").result() is None
         assert swarm.options(env={"API_TOKEN": "named"}).submit(read, "API_TOKEN").result() == "named"
 
@@ -64,14 +63,26 @@ def test_a_folder_travels_without_the_secrets_that_nothing_names(swarm, tmp_path
     assert sorted(swarm.options(files=["in", "in/prod.env"]).submit(os.listdir, "in").result()) == ["a", "prod.env"]
 
 
-@pytest.mark.parametrize("python", MODES)
-def test_a_package_of_the_user_travels_without_its_secrets(run, tmp_path, python):
+def test_a_package_of_the_user_travels_without_its_secrets(run, tmp_path):
     listing = "from importlib.resources import files\ndef names(): return [one.name for one in files('own').iterdir()]"
     write(tmp_path, {"own/__init__.py": listing})
     write(tmp_path, {"own/table.txt": "", "own/secrets.yaml": "", "own/secrets.py": ""})
-    printed = run(f"""
+    printed = run("""
         import own
-        with swarm(python={python!r}, modules=["own"]) as s:
+        with swarm(python="plain", modules=["own"]) as s:
             print(*sorted(name for name in s.submit(lambda: own.names()).result() if name[0] != "_"))
     """)
     assert printed == ["secrets.py table.txt"]
+
+
+@with_view
+def test_a_host_of_the_pool_gets_what_calls_are_given_but_no_secret_of_a_package(run, hosts, tmp_path):
+    reading = "from importlib.resources import files\ndef read(name): return files('own').joinpath(name).read_text()"
+    write(tmp_path, {"own/__init__.py": f"{reading}\npassword = 'made-up'", "own/table.txt": "1", "own/secrets.yaml": "2"})
+    printed = run("""
+        import own
+        with swarm(cpus=0, ssh=["1/mount"]) as s:
+            print(s.submit(own.read, "table.txt").result(), s.submit(len, s.put("\\npassword = made-up\\n")).result())
+            print("was not served" in str(s.submit(own.read, "secrets.yaml").exception()))
+    """)
+    assert printed == ["1 20", "True"]

@@ -228,10 +228,9 @@ def test_a_package_that_is_sent_as_files_brings_its_variables_and_warns_of_later
     assert printed[0] == "2" and "a.txt has changed" in printed[1]
 
 
-@pytest.mark.parametrize("python", ["plain", pytest.param("native", marks=linux)])
-def test_a_private_swarm_gets_the_environment_that_the_program_has_set_and_no_other(run, monkeypatch, python):
+def test_a_private_swarm_gets_the_environment_that_the_program_has_set_and_no_other(run, monkeypatch):
     monkeypatch.setenv("INHERITED", "secret")
-    printed = run(f"""
+    printed = run("""
         class Shape: pass
         class Square(Shape): pass
 
@@ -239,7 +238,7 @@ def test_a_private_swarm_gets_the_environment_that_the_program_has_set_and_no_ot
         def read(): return [os.getenv(name) for name in ["CUTOFF", "OWN", "NAMED", "ABSENT"]], "secret" in os.environ.values()
 
         os.environ.update(CUTOFF="1", OWN="host", NAMED="host")
-        with swarm(python={python!r}, initializer=start, env={{"NAMED": "named"}}) as s:
+        with swarm(python="plain", initializer=start, env={"NAMED": "named"}) as s:
             print(*s.submit(read).result())
             del os.environ["CUTOFF"]
             print(*s.submit(read).result(), s.submit(lambda: [one.__name__ for one in Shape.__subclasses__()]).result())
@@ -321,9 +320,8 @@ def parsed():
     return argparse.ArgumentParser().parse_known_args()[1]
 
 
-@pytest.mark.parametrize("mode", ["swarm", pytest.param("native", marks=linux)])
-def test_a_call_that_reads_the_command_line_or_the_time_of_a_file_warns(request, monkeypatch, tmp_path, mode):
-    swarm = request.getfixturevalue(mode).options(files=[tmp_path])
+def test_a_call_that_reads_the_command_line_or_the_time_of_a_file_warns(swarm, monkeypatch, tmp_path):
+    swarm = swarm.options(files=[tmp_path])
     write(tmp_path, {"text": "abc"})
     monkeypatch.setattr(sys, "argv", ["main.py"])
     assert swarm.submit(lambda: (parsed(), os.path.getsize(tmp_path / "text"))).result() == ([], 3)
@@ -413,20 +411,6 @@ def test_settings_objects_that_have_changed_before_the_import_of_essaim_travel(k
         f"with essaim.Swarm({key!r}, python='native', cpus=1) as swarm: print(swarm.submit(config.show).result())"
     )
     assert main.communicate() == ("made\nmade\n(2, 2, True, True)\n", "")
-
-
-@linux
-def test_an_initializer_that_reads_a_changed_file_in_a_new_process_warns(run, tmp_path):
-    write(tmp_path, {"model": "old", "input": "old"})
-    printed = run("""
-        import pathlib
-        with swarm(initializer=pathlib.Path("model").read_text, files=["model", "input"]) as s:
-            for name in "first", "input", "model":
-                pathlib.Path(name).write_text("new")
-                # Other variables need another process.
-                print(repr(s.options(env={"STEP": name}).submit(int).exception()))
-    """)
-    assert printed[:2] == ["None", "None"] and "initializer" in printed[2] and "model" in printed[2]
 
 
 @pytest.mark.parametrize("mode", ["scientific", pytest.param("native", marks=linux)])

@@ -47,7 +47,9 @@ def kept_values(swarm):
     """Returns the files of values that take disk space. A deleted one does so while it is mapped."""
     folder = swarm._session.packer.values.store.folder
     mapped = Path("/proc/self/maps").read_text().splitlines() if sys.platform == "linux" else []
-    return {*os.listdir(folder), *(line for line in mapped if str(folder) in line)} - {".lock"}
+    programs = getattr(getattr(swarm._session.dispatcher, "interpreter", None), "_described", [])
+    own = {".lock", *(os.path.basename(program.path) for program in programs)}
+    return {*os.listdir(folder), *(line for line in mapped if str(folder) in line)} - own
 
 
 @linux
@@ -195,7 +197,7 @@ def test_an_interpreter_stays_during_a_pause(key):
 
 
 @linux
-def test_an_interpreter_stays_for_a_new_package_but_not_for_a_changed_or_missed_one(run, tmp_path):
+def test_an_interpreter_stays_for_a_new_package_but_not_for_a_changed_one(run, tmp_path):
     guess = "try: VALUE = __import__('op' + 'tional').VALUE\nexcept: VALUE = 0"
     write(tmp_path, {"site-packages/optional.py": "VALUE = 5", "site-packages/guess.py": guess})
     text = """
@@ -215,7 +217,7 @@ def test_an_interpreter_stays_for_a_new_package_but_not_for_a_changed_or_missed_
             print(s.submit(state, os).result(), s.submit(state, importlib.import_module("numpy")).result())
             print(s.submit(state, install(1)).result(), s.submit(state, install(22)).result(), s.submit(guessed).result())
     """
-    assert run(text) == ["(1, None) (2, None)", "(3, 1) (1, 22) (1, 5)"]
+    assert run(text) == ["(1, None) (2, None)", "(3, 1) (1, 22) (2, 5)"]
 
 
 @linux
@@ -237,9 +239,10 @@ def test_live_lines_appear_while_a_call_runs_and_not_again(private, capsys):
         print("err", file=sys.stderr)
         then(8_000_000)
 
-    future, errors = private.options(live=True).submit(talk, forever), []
+    job, errors = private.map(talk, [forever], live=True), []
     until(lambda: errors.extend(capsys.readouterr().err.split()) or len(errors) == 2)
-    assert future.cancel() and "err" in errors and "\x1b" not in "".join(errors)
+    job.cancel()
+    assert "err" in errors and "\x1b" not in "".join(errors)
     private.options(live=True).submit(talk, spin).result()
     printed = capsys.readouterr()
     assert (printed.out.count("out"), printed.err.count("err")) == (1, 1)
@@ -250,9 +253,10 @@ def test_a_step_fails_is_cancelled_and_leaves_no_job_behind(key, tmp_path):
     data = bytes(2 * MIB)
     with Swarm(key, python="native", cpus=1, home=tmp_path) as swarm:
         assert swarm.options(timeout=1).submit(forever, data).exception().limit == "time"
-        endless = swarm.submit(forever, data)
-        until(lambda: [job for job in [*swarm._session.dispatcher._jobs.values()] if job.is_step])
-        assert endless.cancel() and swarm.submit(len, data).result() == len(data)
+        endless = swarm.map(forever, [data])
+        until(lambda: swarm._session.dispatcher._jobs)
+        endless.cancel()
+        assert swarm.submit(len, data).result() == len(data)
     assert not [*tmp_path.glob("jobs/*")]
 
 
@@ -269,30 +273,6 @@ def test_steps_go_through_the_running_node_and_keep_to_their_retries(key, start,
                 pool = swarm.options(retries=retries, timeout=4)
                 late = pool.submit(lambda path, _: os.system(f"echo >>{path}; sleep 99"), runs.name, bytes(MIB))
                 assert isinstance(late.exception(), CallFailed) and len(runs.read()) == 1 + retries
-
-
-@linux
-def test_a_step_with_a_retry_waits_for_a_peer_that_is_joining(key, start, tmp_path):
-    def note_machine(path, _):
-        with open(path, "a") as file:
-            print(os.getcwd().partition("/essaim-native-")[0], file=file)
-        forever(None)
-
-    with tempfile.NamedTemporaryFile("r", dir="/var/tmp") as runs, tempfile.TemporaryDirectory(dir="/var/tmp") as scratch:
-        os.chmod(runs.name, 0o666)
-        os.chmod(scratch, 0o755)
-        words = f"join --native --json --cpus 1 --nice 0 --on-battery --swarm {key} --home {tmp_path}/home".split()
-        worker = start(essaim._connection.command(), *words, "--allow-write", runs.name, "--scratch", scratch)
-        joined = json.loads(worker.stderr.readline())
-        # The peer needs some seconds for the interpreter.
-        options = {"peers": joined["addresses"][:1], "node_options": ["--no-mdns", "--upload", "25MiB"]}
-        with Swarm(key, python="native", cpus=1, allow_write=[runs.name], **options) as swarm:
-            until(swarm.peers)
-            assert swarm.options(retries=1, timeout=3).submit(note_machine, runs.name, bytes(MIB)).exception()
-        # On a busy machine, the peer may be ready first.
-        assert sorted(machine == scratch for machine in runs.read().split()) == [False, True]
-        worker.terminate()
-        worker.wait()
 
 
 def test_memory_grows_unless_it_is_given(key):

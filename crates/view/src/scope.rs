@@ -159,7 +159,12 @@ impl Scope {
     pub fn is_secret(&self, path: &Path) -> bool {
         path.file_name().is_some_and(is_secret_file) && !path.is_dir()
             || path.iter().any(is_secret_folder)
-            || path.ancestors().any(|above| self.secrets.contains(above))
+            || self.is_of_essaim(path)
+    }
+
+    /// True if a path is in one of essaim's own folders. A run reaches only what its client has put there for it.
+    pub fn is_of_essaim(&self, path: &Path) -> bool {
+        path.ancestors().any(|above| self.secrets.contains(above))
     }
 
     /// True if something at or below a path is guarded by its place, which it would lose or gain if the path were renamed.

@@ -9,12 +9,13 @@ from __future__ import annotations
 import math
 import time
 from collections import Counter
-from typing import Any
+from typing import Any, cast
 
 from .._calls import Batch, Calls, Settings
 from .._connection import JobRequest
 from .._dispatcher import Dispatcher, Job
 from .._errors import SwarmError
+from .._options import NativeOptions
 from .._pack import Packed
 from .._values import Value, content
 from . import status
@@ -50,8 +51,9 @@ class PoolDispatcher(Dispatcher):
             running[calls.settings] += calls.running
 
         def has_room(calls: Calls) -> bool:
-            settings = calls.settings
-            return running[settings] < max(_PER_CORE * self._processes(settings), _OF_GRAPH * settings.is_graph)
+            # Steps can overtake each other, and a single process makes its calls in their order.
+            settings, processes = calls.settings, self._processes(calls.settings)
+            return running[settings] < max(_PER_CORE * processes if processes > 1 else 1, _OF_GRAPH * settings.is_graph)
 
         waiting = [calls for calls in everyone if calls.retried or calls.waiting()]
         ready = list(filter(has_room, waiting))
@@ -80,7 +82,7 @@ class PoolDispatcher(Dispatcher):
         order = self.interpreter.order(calls.context, files, math.inf if calls.sizer.fixed or self.cores == 1 else _PATIENCE)
         job = JobRequest(
             calls.name_of(batch),
-            options=settings.options.of_step(len(batch.numbers)),
+            options=cast(NativeOptions, settings.options).of_step(len(batch.numbers)),
             trees=[sorted({one.name: one.path for one in values}.items())],
             grows=settings.grows,
             values={one.name: one.facts() for one in values},

@@ -81,7 +81,8 @@ class Interpreter:
         self._follow_imports()
         self._batches += 1
         places = {one.name: (one.path, getattr(one, "offset", 0)) for one in [*files, *self._files]}
-        return Order(self._described[-1].path, self._reloads, context.folder, places, patience, self._batches == 1)
+        reloads = self._reloads + len(_imported.reloaded)
+        return Order(self._described[-1].path, reloads, context.folder, places, patience, self._batches == 1)
 
     def request(
         self, settings: Settings, context: Context, files: Iterable[DataFile | Value], words: Iterable[str]

@@ -19,7 +19,7 @@ from typing import Any
 
 import cloudpickle
 
-from .. import _pack
+from .. import _imported, _pack
 from .._classes import Call, member_steps
 from .._errors import CannotSend
 from .._files import SharedFile
@@ -30,6 +30,7 @@ from .._source import GLOBAL_ACCESS, Definition, Import, nested, quoted
 
 # Values that need no version: calls cannot change them, or each pickle fills them anew.
 _DEFINITIONS = (type, types.ModuleType, types.FunctionType)
+_NAMED = (type, types.FunctionType, types.BuiltinFunctionType)
 
 
 class _Interpreter:
@@ -109,7 +110,15 @@ class Pickler(_pack.Pickler):
 
     def __init__(self, file: io.BytesIO, packer: Packer, takes_futures: bool, homes: Any = None) -> None:
         super().__init__(file, packer, takes_futures, homes)
-        self.reducers = [self._reduce_memmap, _reduce_other, definitions.reduce_exception]
+        self.reducers = [_reduce_other, definitions.reduce_exception]
+
+    def reducer_override(self, value: Any) -> Any:
+        # A short cut for installed packages: a table of pandas names dozens of their classes and functions.
+        if issubclass(type(value), _NAMED) and (module := str(getattr(value, "__module__", "__main__"))) != "__main__":
+            if module not in _imported.records() and _pack.is_named(value, module):
+                return NotImplemented
+        reduced = self._reduce_memmap(value)
+        return super().reducer_override(value) if reduced is NotImplemented else reduced
 
     def _reduce_memmap(self, value: Any) -> object:
         """Returns how pickle maps the file of a writable array again."""
@@ -125,9 +134,6 @@ class Pickler(_pack.Pickler):
         layout = value.shape, value.dtype, value.ctypes.data - whole.ctypes.data, value.strides
         mapped = range(whole.offset, whole.offset + whole.nbytes)
         return definitions.shared_array, (path, mapped, layout, type(value) is numpy.memmap)
-
-    def _is_shared(self, reduced: tuple[object, ...]) -> bool:
-        return reduced[0] is definitions.shared_array
 
     def _brought(self, variables: dict[str, Any], values: dict[str, object]) -> dict[str, object]:
         if variables is not vars(sys.modules["__main__"]):

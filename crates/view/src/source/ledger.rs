@@ -1,4 +1,4 @@
-//! Facts about software that one host keeps from one chunk to the next. The author checks all of them before each chunk.
+//! Facts about software that one host keeps from one chunk to the next. The author checks them before a program starts.
 
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;

@@ -288,7 +288,7 @@ impl<'a> Reply<'a> {
             _ => Refusal::Unreadable,
         })?;
         check(&file, found)?;
-        if access != Access::System && !scope.is_served(path) {
+        if access != Access::System && !scope.is_served(path) && !scope.is_of_essaim(path) {
             let has_settings =
                 is_hidden(scope, path) && scope.is_learned(path) && found.len <= SETTINGS_BYTES;
             let start = start_of(

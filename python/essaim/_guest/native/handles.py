@@ -61,8 +61,8 @@ def reopen(parked: list[Parked]) -> bool:
         for number, path, flags, offset, inode in parked:
             _replace(number, path, flags)
             os.lseek(number, offset, os.SEEK_SET)
-            # A file that the process has made gets its number only at home.
-            if flags & os.O_ACCMODE == os.O_RDONLY and os.fstat(number).st_ino != inode:
+            # A file that the process has made gets another number at home. A log bears that, and SQLite does not.
+            if flags & os.O_ACCMODE != os.O_WRONLY and os.fstat(number).st_ino != inode:
                 return False
     except OSError:
         return False

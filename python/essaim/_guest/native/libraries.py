@@ -1,9 +1,10 @@
-"""Lets a call spawn processes for the functions of the main module, which have come by value."""
+"""Adapts libraries to the pool. Above all, a call can spawn processes for functions of the main module that came by value."""
 
 from __future__ import annotations
 
 import functools
 import io
+import os
 import sys
 import types
 from typing import Any
@@ -11,6 +12,7 @@ from typing import Any
 import cloudpickle
 
 from .. import imports, rebuild
+from .channel import IS_ELSEWHERE
 
 _FILL = "import __main__, contextlib, pickle\nwith contextlib.suppress(Exception): vars(__main__).update(pickle.loads(data))"
 
@@ -52,5 +54,8 @@ def _send_main(spawn: Any) -> None:
 
 
 def install() -> None:
-    """Lets the import of `multiprocessing` make the change."""
+    """Lets the import of each library make its change."""
+    if IS_ELSEWHERE:
+        # ONNX Runtime would keep a database for its telemetry locked, and so all its calls would run at home.
+        os.environ.setdefault("ORT_DISABLE_TELEMETRY", "1")
     imports.after("multiprocessing.spawn".__eq__, _send_main)

@@ -187,7 +187,7 @@ impl NativeMachine {
         } else if job.needs_view {
             return Some(Diagnostic::new(
                 foreign,
-                "install the programs there, and name the host with -S",
+                "name only hosts of this kind, or install the programs there and use -S",
             ));
         }
         let lacking = job.requires.iter().find(|command| self.find(command, variables).is_none());

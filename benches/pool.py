@@ -1,4 +1,4 @@
-"""Author's side of `benches/values`. The systems take turns, and a wrong result ends the run."""
+"""Author's side of `benches/pool`. The systems take turns, and a wrong result ends the run."""
 
 import contextlib
 import functools
@@ -21,6 +21,7 @@ import onnx
 import pandas as pd
 import ray
 from distributed import Client
+from sklearn import datasets, model_selection, svm
 
 from essaim import Swarm
 
@@ -76,7 +77,36 @@ def compare(case: Callable[[Any, Any], None], make: Callable[[], Any], systems: 
         runs[name].append(np.subtract([ended, *moved], before))
     for name, figures in runs.items():
         seconds, sent, received = map(statistics.median, zip(*figures[1:]))
-        print(f"{case.__name__}, {name}: {seconds:.2f} s; {sent / MB:.1f} MB sent, {received / MB / HOSTS:.1f} MB per worker")
+        print(f"{case.__name__}, {name}: {seconds:.3f} s; {sent / MB:.1f} MB sent, {received / MB / HOSTS:.1f} MB per worker")
+
+
+def submit(place: str, swarm: Swarm) -> None:
+    """Prints the median time of a call with a small table, in a process that has imported pandas."""
+    table, times = pd.DataFrame({"a": range(100)}), []
+    for _ in range(500):
+        began = time.perf_counter()
+        assert swarm.submit(lambda table: int(table.a.sum()), table).result() == 4_950
+        times.append(time.perf_counter() - began)
+    print(f"submit, {place}: {statistics.median(times[100:]) * 1e3:.1f} ms")
+
+
+def short(system: Any, first: int) -> None:
+    def pause(number: int) -> int:
+        time.sleep(0.001)
+        return number
+
+    numbers = range(first, first + 2_000)
+    assert system.gather([system.submit(pause, number) for number in numbers]) == list(numbers)
+
+
+def grid(backend: str, digits: Any) -> None:
+    search = model_selection.GridSearchCV(svm.SVC(), {"C": [0.1, 1, 10, 100], "gamma": [1e-4, 1e-3]}, n_jobs=-1)
+    with joblib.parallel_config(backend):
+        assert search.fit(*digits).best_params_["gamma"] == 1e-3
+
+
+def empty(call: Callable[[range], Any], numbers: range) -> None:
+    assert list(call(numbers)) == list(numbers)
 
 
 def shared(system: Any, data: Any) -> None:
@@ -189,15 +219,18 @@ def memory(swarm: Swarm) -> None:
 
 
 warnings.filterwarnings("ignore", "Sending large graph")
-wanted = sys.argv[1:] or ["shared", "chain", "model", "memory", "join", "power", "array"]
+wanted = sys.argv[1:] or "submit short shared chain model memory join power grid empty array".split()
 with Client("10.42.0.254:8786", timeout=120) as client:
     client.wait_for_workers(HOSTS)
     peers = [f"10.42.0.{host + 1}:4001" for host in range(HOSTS)]
-    with Swarm("key", python="native", cpus=0, peers=peers, node_options=["--no-mdns"]) as swarm:
+    with Swarm("key", cpus=0, peers=peers, node_options=["--no-mdns"]) as swarm:
         await_hosts(swarm)
         systems = {"essaim": swarm, "distributed": client}
-        with Ray() if {"shared", "chain", "model"} & {*wanted} else contextlib.nullcontext() as third:
-            for case, make in [(shared, lambda: noise(20)), (chain, lambda: noise(40))]:
+        if "submit" in wanted:
+            submit("on a host", swarm)
+        with Ray() if {"short", "shared", "chain", "model"} & {*wanted} else contextlib.nullcontext() as third:
+            # Dask would recognize the same calls.
+            for case, make in [(short, time.time_ns), (shared, lambda: noise(20)), (chain, lambda: noise(40))]:
                 if case.__name__ in wanted:
                     compare(case, make, systems | {"Ray": third})
             if "model" in wanted:
@@ -211,10 +244,20 @@ with Client("10.42.0.254:8786", timeout=120) as client:
             power("distributed", client)
             await_hosts(swarm)
             power("essaim", swarm)
-if "array" in wanted:
-    with Swarm(python="native", node_options=["--no-mdns"]) as swarm, joblib.Parallel(2) as parallel:
+with Swarm() as swarm, joblib.Parallel(2) as parallel:
+    if "submit" in wanted:
+        submit("here", swarm)
+    if "empty" in wanted:
+        maps = {
+            "essaim": lambda numbers: swarm.map(abs, numbers),
+            "joblib": lambda numbers: parallel(map(joblib.delayed(abs), numbers)),
+        }
+        compare(empty, lambda: range(10_000), maps)
+    if "array" in wanted:
         calls = {
             "essaim": lambda data: swarm.submit(np.negative, data).result(),
             "joblib": lambda data: parallel([joblib.delayed(np.negative)(data)])[0],
         }
         compare(array, lambda: noise(100), calls)
+if "grid" in wanted:
+    compare(grid, lambda: datasets.load_digits(return_X_y=True), {"essaim": "essaim", "joblib": "loky"})
