@@ -378,7 +378,7 @@ class Pickler(pickle.Pickler):
         if is_bound := module and module.__name__ in self.bound:
             self.roots.append(function)
         known = (name for name in found.global_names if name in variables and not is_bound)
-        values = {name: used(name, variables[name]) for name in known if not self._is_mere_word(name, function)}
+        values = {name: used(name, variables[name]) for name in known if not self._stays(name, function)}
         values.pop("__builtins__", None)
         if any(one.module.startswith(".") for one in found.imports) and not is_bound:
             values["__package__"] = variables.get("__package__")
@@ -406,8 +406,8 @@ class Pickler(pickle.Pickler):
         """Returns what stands for the `values` of some global variables when they are set in the guest."""
         return values
 
-    def _is_mere_word(self, name: str, function: types.FunctionType) -> bool:
-        """True if only a text in a function names a global variable, and its value cannot be sent."""
+    def _stays(self, name: str, function: types.FunctionType) -> bool:
+        """True if a global variable is left out: only a text in the function names it, and its value cannot be sent."""
         value = function.__globals__[name]
         is_function = callable(value) and not isinstance(value, Executor)
         if is_function or any(name in code.co_names for code in _source.nested(function.__code__)):

@@ -135,11 +135,14 @@ class Pickler(_pack.Pickler):
         mapped = range(whole.offset, whole.offset + whole.nbytes)
         return definitions.shared_array, (path, mapped, layout, type(value) is numpy.memmap)
 
+    def _stays(self, name: str, function: types.FunctionType) -> bool:
+        is_of_main = function.__globals__ is vars(sys.modules["__main__"])
+        return is_of_main and self._packer.leaves_to_top(name, function.__globals__[name]) or super()._stays(name, function)
+
     def _brought(self, variables: dict[str, Any], values: dict[str, object]) -> dict[str, object]:
         if variables is not vars(sys.modules["__main__"]):
             return values
-        sent = {name: value for name, value in values.items() if not self._packer.leaves_to_top(name, variables.get(name))}
-        return {name: self._versioned(variables[name], value) if name in variables else value for name, value in sent.items()}
+        return {name: self._versioned(variables[name], value) if name in variables else value for name, value in values.items()}
 
     def _versioned(self, value: object, sent: object) -> object:
         """Returns what stands for a variable that calls may change. `sent` stands for its value."""
