@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import multiprocessing
 import os
 import statistics
 import subprocess
@@ -10,6 +11,7 @@ import threading
 import time
 import warnings
 from collections.abc import Callable
+from concurrent.futures import Executor, ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -80,12 +82,16 @@ def compare(case: Callable[[Any, Any], None], make: Callable[[], Any], systems: 
         print(f"{case.__name__}, {name}: {seconds:.3f} s; {sent / MB:.1f} MB sent, {received / MB / HOSTS:.1f} MB per worker")
 
 
-def submit(place: str, swarm: Swarm) -> None:
+def total_of(table: Any) -> int:
+    return int(table.a.sum())
+
+
+def submit(place: str, pool: Executor) -> None:
     """Prints the median time of a call with a small table, in a process that has imported pandas."""
     table, times = pd.DataFrame({"a": range(100)}), []
     for _ in range(500):
         began = time.perf_counter()
-        assert swarm.submit(lambda table: int(table.a.sum()), table).result() == 4_950
+        assert pool.submit(total_of, table).result() == 4_950
         times.append(time.perf_counter() - began)
     print(f"submit, {place}: {statistics.median(times[100:]) * 1e3:.1f} ms")
 
@@ -247,6 +253,8 @@ with Client("10.42.0.254:8786", timeout=120) as client:
 with Swarm() as swarm, joblib.Parallel(2) as parallel:
     if "submit" in wanted:
         submit("here", swarm)
+        with ProcessPoolExecutor(2, multiprocessing.get_context("fork")) as pool:
+            submit("in a process pool", pool)
     if "empty" in wanted:
         maps = {
             "essaim": lambda numbers: swarm.map(abs, numbers),

@@ -9,6 +9,7 @@ import itertools
 import math
 import os
 import pickle
+import time
 from collections import deque
 from collections.abc import Sequence
 from concurrent.futures import Future, InvalidStateError
@@ -32,6 +33,8 @@ from ._values import Value
 
 # Numbers that rise with the arrival of maps, and of calls with futures.
 _arrivals = itertools.count()
+# Seconds without a call that end a stream of them, and the longest time for which a batch waits for more of a stream.
+PAUSE_SECONDS, _GATHERING_SECONDS = 0.003, 0.1
 
 
 @dataclass(frozen=True, eq=False)
@@ -126,6 +129,10 @@ class Calls(abc.ABC):
     @abc.abstractmethod
     def is_stopped(self, batch: Batch) -> bool:
         """True if a batch of the pool is to end at once. Otherwise it runs to its end, even if nobody needs its results."""
+
+    def is_gathering(self, processes: int) -> bool:
+        """True if the next batch of a pool should wait a moment for further calls."""
+        return False
 
     def name_of(self, batch: Batch) -> str:
         return self.name
@@ -275,9 +282,19 @@ class Submitted(Calls):
         super().__init__(name, settings, context, seed, None)
         # Number, item and arrival of each call.
         self._waiting: deque[tuple[int, Item, int]] = deque()
+        # Times at which the latest call has come, and at which the latest batch of the pool was formed.
+        self._added = self._begun = 0.0
 
     def add(self, number: int, item: Item) -> None:
         self._waiting.append((number, item, next(_arrivals)))
+        self._added = time.monotonic()
+
+    def is_gathering(self, processes: int) -> bool:
+        now = time.monotonic()
+        is_streaming = now < self._added + PAUSE_SECONDS and now < self._begun + _GATHERING_SECONDS
+        if not (is_streaming and self.running and self._waiting) or self.retried:
+            return False
+        return self.sizer.is_brief(self._waiting[0][1].about.key, len(self._waiting) / processes)
 
     def waiting(self) -> int:
         return len(self._waiting)
@@ -296,6 +313,7 @@ class Submitted(Calls):
         # A call with large values goes to their holders, and an attempt may wait for ever. So both have batches of their own.
         items = (item for _, item, _ in self._waiting)
         keys = (None if item.stands_for or Value in map(type, item.call.files) else item.about.key for item in items)
+        self._begun = time.monotonic()
         (taken,) = self.take(self.sizer.size(keys, self.waiting(), processes), 1)
         begun = [at for at, item in enumerate(taken.items) if (item.stands_for or item.future)._begin()]
         return Batch(self, [taken.numbers[at] for at in begun], [taken.items[at] for at in begun])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import operator
 import os
 import re
 import sys
@@ -25,6 +26,8 @@ OF_MACHINE = re.compile(
     r"(ESSAIM|LC_|LD_|PYTHON|XDG_|NO_COLOR|FORCE_COLOR|CLICOLOR).*|COLORTERM|COLUMNS|HOME|LANG|LINES|MPLBACKEND|PATH"
     r"|SSL_CERT_FILE|TERM|TMPDIR|TZ|TZDIR"
 )
+# Places of the settings of libraries that nest them. To compare them with a copy takes a tenth of the time to read them.
+_NESTED = {"dask": operator.attrgetter("config.config"), "pandas": operator.attrgetter("_config.config._global_config")}
 
 
 def _inherited() -> dict[str, str]:
@@ -74,6 +77,10 @@ def _is_numpy_seeded() -> bool:
     return getattr(getattr(generator, "_bit_generator", None), "_seed_seq", True) is None
 
 
+def _copy(nested: dict[object, object]) -> dict[object, object]:
+    return {key: _copy(value) if type(value) is dict else value for key, value in list(nested.items())}
+
+
 class _Known(NamedTuple):
     """Settings of a module at the last look."""
 
@@ -101,6 +108,8 @@ class Reader:
         self._packer, self._is_native, self._is_alone = packer, is_native, is_alone
         self._is_trusted = is_native or is_private or is_alone
         self._known: dict[str, _Known] = {}
+        # Copy of the nested settings of a library at the last look, and their values.
+        self._nested: dict[str, tuple[object, Values]] = {}
 
     def now(self, options: Options) -> tuple[tuple[str, bytes | str], ...]:
         """Returns the argument of `settings.use`, as pairs."""
@@ -127,13 +136,21 @@ class Reader:
             yield "os", (_set_variables(_key_of_variables(), self._is_alone) if self._is_trusted else {}) | dict(env)
             if time.timezone or time.altzone:
                 yield "time", {"has_zone": True}
-        for name, library in settings.LIBRARIES.items():
+        for name in settings.LIBRARIES:
             if name in sys.modules and name not in ("os", "time"):
                 # Another thread may be importing the module, or it may be one of the user's with that name.
                 with contextlib.suppress(AttributeError, KeyError):
                     has_arguments = name == "sys" and len(sys.argv) > 1 and "ipykernel" not in sys.modules
                     has_arguments = has_arguments and not self._is_native
-                    yield name, library.read(sys.modules[name]) | ({"has_arguments": True} if has_arguments else {})
+                    yield name, self._read(name) | ({"has_arguments": True} if has_arguments else {})
+
+    def _read(self, name: str) -> Values:
+        module, read = sys.modules[name], settings.LIBRARIES[name].read
+        if name not in _NESTED:
+            return read(module)
+        if name not in self._nested or not settings.is_same(self._nested[name][0], _NESTED[name](module)):
+            self._nested[name] = _copy(_NESTED[name](module)), read(module)
+        return self._nested[name][1]
 
     def _packed(self, values: Values) -> bytes | str:
         try:

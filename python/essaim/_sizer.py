@@ -41,7 +41,7 @@ _MOST_CALLS = 50_000
 # Number of machines whose last claims are kept after the waves.
 _WITNESSES = 8
 # Time that a batch of the pool takes at least, if all processes still get one, and at most, in seconds.
-_POOL_LEAST, _POOL_MOST = 0.005, 0.100
+_POOL_LEAST, _POOL_MOST = 0.025, 0.100
 
 
 class Sizer:
@@ -164,6 +164,10 @@ class PoolSizer:
                 break
             count += 1
         return max(count, 1)
+
+    def is_brief(self, function: object, calls: float) -> bool:
+        """True if a batch of some calls of a function is known to be too short to be worth its step."""
+        return not self.fixed and self._seconds.get(function, math.inf) * calls < 2 * _POOL_LEAST
 
     def measure(self, functions: Iterable[object], seconds: float) -> None:
         """Notes the time that each call of a batch with some functions has taken on average."""

@@ -11,7 +11,7 @@ import time
 from collections import Counter
 from typing import Any, cast
 
-from .._calls import Batch, Calls, Settings
+from .._calls import PAUSE_SECONDS, Batch, Calls, Settings
 from .._connection import JobRequest
 from .._dispatcher import Dispatcher, Job
 from .._errors import SwarmError
@@ -35,7 +35,10 @@ class PoolDispatcher(Dispatcher):
     """Node whose calls run in the user's own interpreter."""
 
     interpreter: Interpreter
-    _asked = 0.0
+    _asked, _is_gathering = 0.0, False
+
+    def _patience(self) -> float | None:
+        return PAUSE_SECONDS if self._is_gathering else super()._patience()
 
     def _queue_of(self, key: object, settings: Settings, context: object, item: Any) -> object:
         return settings, context
@@ -60,7 +63,9 @@ class PoolDispatcher(Dispatcher):
         if waiting and not ready and time.monotonic() > self._asked + _ASKING_SECONDS:
             self._asked = time.monotonic()
             self._connection.request("cores")
-        return min(ready, key=lambda calls: -1 if calls.retried else calls.since(), default=None)
+        due = [calls for calls in ready if not calls.is_gathering(self._processes(calls.settings))]
+        self._is_gathering = len(due) < len(ready)
+        return min(due, key=lambda calls: -1 if calls.retried else calls.since(), default=None)
 
     def _processes(self, settings: Settings) -> int:
         return max(self.cores // settings.options.cores, 1)
