@@ -23,7 +23,7 @@ import onnx
 import pandas as pd
 import ray
 from distributed import Client
-from sklearn import datasets, model_selection, svm
+from sklearn import datasets, model_selection, tree
 
 from essaim import Swarm
 
@@ -106,9 +106,9 @@ def short(system: Any, first: int) -> None:
 
 
 def grid(backend: str, digits: Any) -> None:
-    search = model_selection.GridSearchCV(svm.SVC(), {"C": [0.1, 1, 10, 100], "gamma": [1e-4, 1e-3]}, n_jobs=-1)
+    search = model_selection.GridSearchCV(tree.DecisionTreeClassifier(random_state=0), {"max_depth": range(1, 31)}, n_jobs=2)
     with joblib.parallel_config(backend):
-        assert search.fit(*digits).best_params_["gamma"] == 1e-3
+        assert search.fit(*digits).best_score_ > 0.75
 
 
 def empty(call: Callable[[range], Any], numbers: range) -> None:

@@ -410,7 +410,7 @@ class Pickler(pickle.Pickler):
         """True if a global variable is left out: only a text in the function names it, and its value cannot be sent."""
         value = function.__globals__[name]
         is_function = callable(value) and not isinstance(value, Executor)
-        if is_function or any(name in code.co_names for code in _source.nested(function.__code__)):
+        if is_function or value is None or any(name in code.co_names for code in _source.nested(function.__code__)):
             return False
         try:
             self._packer.pack(value, is_lasting=True)
