@@ -105,10 +105,10 @@ def short(system: Any, first: int) -> None:
     assert system.gather([system.submit(pause, number) for number in numbers]) == list(numbers)
 
 
-def grid(backend: str, digits: Any) -> None:
+def grid(backend: str, data: Any) -> None:
     search = model_selection.GridSearchCV(tree.DecisionTreeClassifier(random_state=0), {"max_depth": range(1, 31)}, n_jobs=2)
     with joblib.parallel_config(backend):
-        assert search.fit(*digits).best_score_ > 0.75
+        assert search.fit(*data).best_score_ > 0.75
 
 
 def empty(call: Callable[[range], Any], numbers: range) -> None:
@@ -268,4 +268,5 @@ with Swarm() as swarm, joblib.Parallel(2) as parallel:
         }
         compare(array, lambda: noise(100), calls)
 if "grid" in wanted:
-    compare(grid, lambda: datasets.load_digits(return_X_y=True), {"essaim": "essaim", "joblib": "loky"})
+    for load in [datasets.load_iris, datasets.load_digits]:
+        compare(grid, functools.partial(load, return_X_y=True), {f"{name}, {load.__name__}": name for name in ["essaim", "loky"]})

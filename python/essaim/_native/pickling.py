@@ -142,7 +142,8 @@ class Pickler(_pack.Pickler):
     def _brought(self, variables: dict[str, Any], values: dict[str, object]) -> dict[str, object]:
         if variables is not vars(sys.modules["__main__"]):
             return values
-        return {name: self._versioned(variables[name], value) if name in variables else value for name, value in values.items()}
+        own = (name for name in values if name in variables and name != "__package__")
+        return values | {name: self._versioned(variables[name], values[name]) for name in own}
 
     def _versioned(self, value: object, sent: object) -> object:
         """Returns what stands for a variable that calls may change. `sent` stands for its value."""
