@@ -269,4 +269,5 @@ with Swarm() as swarm, joblib.Parallel(2) as parallel:
         compare(array, lambda: noise(100), calls)
 if "grid" in wanted:
     for load in [datasets.load_iris, datasets.load_digits]:
-        compare(grid, functools.partial(load, return_X_y=True), {f"{name}, {load.__name__}": name for name in ["essaim", "loky"]})
+        backends = {f"{name}, {load.__name__}": name for name in ["essaim", "loky"]}
+        compare(grid, functools.partial(load, return_X_y=True), backends)

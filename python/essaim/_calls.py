@@ -34,7 +34,7 @@ from ._values import Value
 # Numbers that rise with the arrival of maps, and of calls with futures.
 _arrivals = itertools.count()
 # Seconds without a call that end a stream of them, and the longest time for which a batch waits for more of a stream.
-PAUSE_SECONDS, _GATHERING_SECONDS = 0.003, 0.1
+PAUSE_SECONDS, _GATHERING_SECONDS = 0.008, 0.1
 
 
 @dataclass(frozen=True, eq=False)
@@ -292,7 +292,7 @@ class Submitted(Calls):
     def is_gathering(self, processes: int) -> bool:
         now = time.monotonic()
         is_streaming = now < self._added + PAUSE_SECONDS and now < self._begun + _GATHERING_SECONDS
-        if not (is_streaming and self.running and self._waiting) or self.retried:
+        if not (is_streaming and len(self._waiting) > (not self.running)) or self.retried:
             return False
         return self.sizer.is_brief(self._waiting[0][1].about.key, len(self._waiting) / processes)
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import importlib.util
 import inspect
+import math
 import threading
 from collections.abc import Callable
 
@@ -26,6 +27,8 @@ from ._typing import SwarmOptions
 
 # Arguments of joblib's backends themselves.
 _OF_BACKEND = ["nesting_level", "inner_max_num_threads"]
+# Seconds below which a batch grows faster than joblib would let it, and the highest factor.
+_LEAST_SECONDS, _MOST_GROWTH = 0.15, 8
 # Options of the swarm that this module has started last, and that swarm.
 _started: list = []
 _lock = threading.Lock()
@@ -97,6 +100,15 @@ class SwarmBackend(AutoBatchingMixin, ParallelBackendBase):
 
     def get_nested_backend(self) -> tuple[ParallelBackendBase, None]:
         return SequentialBackend(nesting_level=(self.nesting_level or 0) + 1), None
+
+    def compute_batch_size(self) -> int:
+        # joblib only doubles the size, and a batch costs more here than in its own processes.
+        seconds, size = self._smoothed_batch_duration, self._effective_batch_size
+        if 0 < seconds < _LEAST_SECONDS:
+            self._effective_batch_size = size * min(math.ceil(_LEAST_SECONDS / seconds), _MOST_GROWTH)
+            self._smoothed_batch_duration = self._DEFAULT_SMOOTHED_BATCH_DURATION
+            return self._effective_batch_size
+        return super().compute_batch_size()
 
     def terminate(self) -> None:
         self.reset_batch_stats()

@@ -175,8 +175,6 @@ pub struct StepOrder {
     /// Name of the step for people.
     pub name: String,
     pub step: Step,
-    /// Key that all steps of an open job have in common, beside their [`NewJob`].
-    pub group: Option<BlobId>,
     /// File of the step that is the output of another one, and will have this path once it has arrived.
     pub awaited: Option<(BlobRef, PathBuf)>,
     /// Identifier under which the home has the journal of a step with `--as-here`.

@@ -227,7 +227,7 @@ impl Checked {
     pub(super) async fn run(
         self,
         host: &Arc<Host>,
-        StepOrder { name, group, awaited, run, receipt, is_for_others, stays_here, .. }: StepOrder,
+        StepOrder { name, awaited, run, receipt, is_for_others, stays_here, .. }: StepOrder,
         cores: u16,
         news: mpsc::Sender<StepNews>,
         is_attended: watch::Receiver<bool>,
@@ -239,7 +239,7 @@ impl Checked {
                 &work.description,
                 work.program.blob(),
                 work.draft.wrong_below(),
-                (cores, group, is_for_others),
+                (cores, is_for_others),
             )));
             let job = {
                 let jobs = Arc::clone(&host.open_jobs).lock_owned().await;
