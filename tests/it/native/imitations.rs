@@ -95,8 +95,17 @@ fn a_host_that_can_show_no_view_gets_no_command_and_is_named_once() {
         let mut line = with_path(line, pipeline.world.dir.path().join("client/bin"));
         line.current_dir(pipeline.path("")).args(["--native", "--as-here", "-S", "1/:,host"]);
         let values = ["1", "2", "3", "4", "5"];
-        let ran = run(with_script(&mut line, "sleep 1; echo $1", &values), b"").well();
-        assert_eq!(ran.stdout, b"1\n2\n3\n4\n5\n");
-        assert_eq!(ran.stderr.matches(reason).count(), 1, "{}", ran.stderr);
+        // The job must not end before the host has answered.
+        let script =
+            format!("until grep -qF '{reason}' said; do sleep 0.1; done; sleep 1; echo $1");
+        line.stderr(fs::File::create(pipeline.path("said")).unwrap());
+        let ran = with_script(&mut line, &script, &values).output().unwrap();
+        let said = pipeline.read("said");
+        assert_eq!(
+            (ran.status.success(), &ran.stdout[..]),
+            (true, &b"1\n2\n3\n4\n5\n"[..]),
+            "{said}"
+        );
+        assert_eq!(said.matches(reason).count(), 1, "{said}");
     }
 }
