@@ -208,6 +208,7 @@ def test_files_that_stay_open_are_those_of_each_later_call(here):
         return process(), base.execute("select count(*) from t").fetchone()[0]
 
     results = []
+    Path("rows.db").touch()
     for line in "abc":
         with open("lines", "a") as lines, open("log", "a") as log:
             lines.write(line.upper())
@@ -215,9 +216,17 @@ def test_files_that_stay_open_are_those_of_each_later_call(here):
         results.append(here.submit(note, line).result())
         with contextlib.closing(sqlite3.connect("rows.db")) as base:
             base.executescript("insert into t values (2)")
-    # The first process has made the database, which is another file at home.
-    assert [count for _, count in results] == [1, 3, 5] and results[1][0] == results[2][0]
+    assert results == [(results[0][0], count) for count in [1, 3, 5]]
     assert text_of("log") == "user\na A\nuser\nb B\nuser\nc C\n"
+
+
+def test_a_database_that_a_call_has_made_and_keeps_open_takes_further_rows(here):
+    def add_row():
+        base = kept("made base", lambda: sqlite3.connect("made.db"))
+        base.executescript("create table if not exists t (a); insert into t values (1)")
+        return base.execute("select count(*) from t").fetchone()[0]
+
+    assert [here.submit(add_row).result() for _ in range(3)] == [1, 2, 3]
 
 
 def test_a_process_goes_on_with_a_mapped_file_until_that_changes(here):

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use essaim_jobs::JobId;
+use essaim_jobs::{Diagnostic, JobId};
 use essaim_net::SwarmName;
 use essaim_node::NewJob;
 use essaim_run::{Given, Held, JobSpec, Jobs, Lane, Settings};
@@ -26,7 +26,7 @@ use essaim_service::{Continuing, Opened, Service};
 use essaim_worker::native::Gpu;
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
-use tokio::task::block_in_place;
+use tokio::task::{JoinSet, block_in_place};
 use tracing::{Instrument, debug_span};
 
 use self::cores::PeerCores;
@@ -101,6 +101,8 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         "options": settings,
     });
     client.send("ready", 0, ready, &[]);
+    let mut watching = JoinSet::new();
+    watching.spawn(tell_if_hosts_fail(service.clone(), client.clone()));
     let (lane, run) = Jobs::start(&service, Reporter(Arc::new(client.clone())));
     let mut server = Server {
         cores: PeerCores::start(service.clone(), client.clone()),
@@ -118,6 +120,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         lane,
     };
     let served = server.serve(&mut requests, &mut interrupts).await;
+    watching.shutdown().await;
     server.service.dismiss_hosts().await;
     // The jobs are left, or cancelled if they are not to outlive the client.
     drop((server.jobs, server.pushed, server.runs, server.lane));
@@ -128,6 +131,15 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     drop((server.cores, server.page));
     interrupts.shut_down(server.service).await;
     served
+}
+
+/// Tells the client if all its hosts have failed. Each has had a line of its own by then.
+async fn tell_if_hosts_fail(service: Service, client: Client) {
+    if service.have_hosts_failed().await {
+        let message = "essaim has started on no host, so the calls run without them";
+        let warning = Diagnostic::new(message, "see the messages about the hosts");
+        block_in_place(|| client.send("warning", 0, json!(warning), &[]));
+    }
 }
 
 /// Returns the options of calls, by their names in Python, that the swarm or the user's settings

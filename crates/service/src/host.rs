@@ -479,6 +479,12 @@ impl Host {
         lock(&self.hosts).push(hosts);
     }
 
+    /// Waits for the first worker of the latest hosts. Returns true if none of them can start.
+    pub async fn have_hosts_failed(&self) -> bool {
+        let Some(first) = lock(&self.hosts).last().map(Hosts::first) else { return false };
+        !first.await
+    }
+
     /// True if a worker that this node starts may still join.
     pub fn expects_hosts(&self) -> bool {
         lock(&self.hosts).iter().any(Hosts::is_starting)

@@ -143,6 +143,12 @@ impl Service {
         Ok(())
     }
 
+    /// Waits for the first worker of [`Service::add_hosts`]. Returns true if all hosts have failed.
+    pub async fn have_hosts_failed(&self) -> bool {
+        let Some(host) = &self.host else { return false };
+        host.have_hosts_failed().await
+    }
+
     /// Ends the workers of [`Service::add_hosts`]. A command does so before it leaves its jobs, which
     /// would otherwise be handed over to them. Those that are to keep its jobs stay. Returns true if there were any.
     pub async fn dismiss_hosts(&self) -> bool {

@@ -88,7 +88,6 @@ pub struct JournaledRun {
     pub local: Vec<Variable>,
     /// Lessons of the project, if the scope is to have them.
     pub(crate) lessons: Option<Lessons>,
-    is_narrowed: bool,
     pub returned: HashSet<PathBuf>,
     pub settled: HashSet<u32>,
 }
@@ -107,7 +106,6 @@ impl JournaledRun {
             secrets: Vec::new(),
             local: Vec::new(),
             lessons: None,
-            is_narrowed: false,
             returned: HashSet::new(),
             settled: HashSet::new(),
         };
@@ -118,7 +116,7 @@ impl JournaledRun {
     /// Adds what essaim has learned for the project to the scope, now and at each refresh.
     #[must_use]
     pub fn with_lessons(mut self, home: &Path) -> JournaledRun {
-        self.lessons = (!self.is_narrowed).then(|| Lessons::of(home, self.project()));
+        self.lessons = self.scope.narrowed.is_none().then(|| Lessons::of(home, self.project()));
         self.refresh();
         self
     }
@@ -148,7 +146,7 @@ impl JournaledRun {
             Record::Begun(..) | Record::Reserved(_) => {}
             Record::Granted(grants) => grants.into_iter().for_each(|grant| self.scope.add(grant)),
             Record::Secrets(secrets) => self.secrets = secrets,
-            Record::Narrowed => self.is_narrowed = true,
+            Record::Narrowed => self.scope.narrowed = Some(self.setting.folder.to_path_buf()),
             Record::Local(local) => self.local = local,
             Record::Returned(paths) => self.returned.extend(paths.into_iter().map(PathBuf::from)),
             Record::Settled(chunk) => _ = self.settled.insert(chunk),

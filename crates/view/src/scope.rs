@@ -81,6 +81,8 @@ pub struct Scope {
     /// Home folder of the user, without links.
     pub home: PathBuf,
     project: Option<PathBuf>,
+    /// Working folder of a run that is denied its project.
+    pub(crate) narrowed: Option<PathBuf>,
     named: HashSet<PathBuf>,
     served: HashSet<PathBuf>,
     software: HashSet<PathBuf>,
@@ -173,14 +175,19 @@ impl Scope {
         of_git.iter().chain(&self.secrets).any(|guarded| guarded.starts_with(path))
     }
 
+    /// Returns the folder in which the run works.
+    fn workplace(&self) -> &Path {
+        self.project().or(self.narrowed.as_deref()).unwrap_or(&self.home)
+    }
+
     /// Works as [`places::is_idle_probe`] does.
     pub fn is_idle_probe(&self, path: &Path) -> bool {
-        places::is_idle_probe(path, &self.home, self.project().unwrap_or(&self.home))
+        places::is_idle_probe(path, &self.home, self.workplace())
     }
 
     /// Works as [`places::is_routine_write`] does.
     pub fn is_routine_write(&self, path: &Path) -> bool {
-        places::is_routine_write(path, &self.home, self.project().unwrap_or(&self.home))
+        places::is_routine_write(path, &self.home, self.workplace())
     }
 
     /// True if a path is in the project.

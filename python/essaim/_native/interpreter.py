@@ -94,12 +94,14 @@ class Interpreter:
         stores = [self._objects, str(self._values.store.folder)]
         opened = sorted(one.path for one in files if type(one) is DataFile and os.path.dirname(one.path) not in stores)
         is_narrowed = bool(settings.served) and not options.keeps_project
+        # Imports look into each folder of `sys.path`. A name in it opens the way there, and serves nothing else.
+        folders = [os.path.join(one, ".essaim") for one in program.own_folders] if is_narrowed else program.own_folders
         surroundings = {
             "program": sys.executable,
             "folder": context.folder,
             "variables": context.variables,
             "software": [sys.prefix, sys.base_prefix, _FOLDER, *(one for one in program.path if _is_installed(one))],
-            "read": list(filter(is_text, [*stores, *opened, *self._modules, *([] if is_narrowed else program.own_folders)])),
+            "read": list(filter(is_text, [*stores, *opened, *self._modules, *folders])),
             "served": settings.served,
             "is_narrowed": is_narrowed,
         }

@@ -22,6 +22,8 @@ def _serve(streams: channel.Channel) -> None:
         parts = sections.split(batch[1])[1]
         del batch
         if not (handles.reopen(parked) and process.can_serve(parts[0])):
+            if parked:
+                handles.park()
             return streams.answer({"values": []}, [], None)
         report, buffers, seconds = process.run(parts)
         if channel.IS_ELSEWHERE:
