@@ -49,12 +49,12 @@ class _Printed:
         # Number of the bytes that `echo` has passed on.
         self._echoed = _shared_number()
 
-    def echo(self) -> None:
+    def echo(self, worker: int) -> None:
         """Passes the end of the new text to the worker, which shows it live, or if the batch fails."""
         start = max(self._echoed[0], os.fstat(self.file.fileno()).st_size - _LAST_BYTES)
         if text := os.pread(self.file.fileno(), _LAST_BYTES, start):
             self._echoed[0] = start + len(text)
-            os.write(2, text)
+            os.write(worker, text)
 
     def take(self) -> str:
         if not (length := self.file.seek(0, os.SEEK_END)):
@@ -70,7 +70,9 @@ class Channel:
 
     def __init__(self) -> None:
         self._printed = {"stdout": _Printed(), "stderr": _Printed()}
-        self._crash = _Printed()
+        # Records of `logging`, which otherwise travel only with the results, and the traceback of a crash.
+        self._logged, self._crash = _Printed(), _Printed()
+        self._worker = os.dup(2)
         # Results of the running batch so far, as pickles.
         self._results = _unnamed_file()
         self._state = _shared_number()
@@ -85,7 +87,7 @@ class Channel:
         while child := os.fork():
             self._end_batch(self._wait_for(child))
         signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])
-        self._pid, notices.State.last_words = os.getpid(), os.dup(2)
+        self._pid, notices.State.last_words = os.getpid(), self._logged.file.fileno()
         with open(os.devnull, "rb") as nothing:
             for number, file in enumerate([nothing, self._printed["stdout"].file, self._printed["stderr"].file]):
                 os.dup2(file.fileno(), number)
@@ -96,8 +98,8 @@ class Channel:
         while True:
             signal.sigtimedwait([signal.SIGCHLD], _ECHO_SECONDS)
             has_ended, status = os.waitpid(child, os.WNOHANG)
-            for stream in self._printed.values():
-                stream.echo()
+            for stream in [*self._printed.values(), self._logged]:
+                stream.echo(self._worker)
             if has_ended:
                 return os.waitstatus_to_exitcode(status)
 
@@ -120,7 +122,7 @@ class Channel:
         printed = {name: stream.take() for name, stream in self._printed.items()}
         # The innermost frames come first.
         frames = self._crash.take().partition("\nExtension modules")[0].splitlines(True)[:_CRASH_LINES]
-        words = "".join(text[-_LAST_BYTES:] for text in printed.values()) + "".join(frames)
+        words = "".join(text[-_LAST_BYTES:] for text in [*printed.values(), self._logged.take()]) + "".join(frames)
         self._send({"values": [*values, ["ended", f"its process has ended with {cause}\n{words}"]], **printed}, buffers, None)
 
     def receive(self) -> tuple[bytes, bytes] | None:
@@ -147,6 +149,8 @@ class Channel:
             with contextlib.suppress(AttributeError, OSError, ValueError):
                 stream.flush()
         printed = {name: stream.take() for name, stream in self._printed.items()}
+        self._logged.echo(self._worker)
+        self._logged.take()
         # A process that a call has forked may have crashed.
         printed["stderr"] += self._crash.take()
         self._send(report | printed, buffers, seconds)
