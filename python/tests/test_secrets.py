@@ -47,11 +47,11 @@ def test_a_call_as_here_has_secrets_only_here_and_its_failure_elsewhere_names_th
     with Swarm(key, as_here=True, cpus=0, peers=peers) as swarm:
         error = swarm.submit(subprocess.check_call, "printenv API_TOKEN", shell=True).exception()
         assert "API_TOKEN" in str(error.__cause__).partition("secret variables:")[2]
-        assert swarm.options(env={"API_TOKEN": "named"}).submit(read, "API_TOKEN").result() == "named"
+        assert swarm.options(env={"API_TOKEN": "named"}).submit(os.getenv, "API_TOKEN").result() == "named"
     monkeypatch.delenv("ESSAIM_SWARM")
     monkeypatch.delenv("ESSAIM_PUBLIC", raising=False)
     with Swarm(as_here=True, cpus=1) as swarm:
-        assert swarm.submit(read, "API_TOKEN").result() == "made-up"
+        assert swarm.submit(os.getenv, "API_TOKEN").result() == "made-up"
 
 
 @pytest.mark.filterwarnings("ignore::essaim.DifferenceWarning")

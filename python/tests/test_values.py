@@ -144,16 +144,19 @@ def test_a_value_reaches_a_machine_once_and_outlives_it(run, key):
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_calls_start_before_their_input_is_here_and_run_again_if_it_is_made_anew(run, key, is_lost):
     text = f"""
-        import ctypes, pathlib, subprocess, tempfile, time
+        import contextlib, ctypes, pathlib, subprocess, time
         assert ctypes.CDLL(None).unshare(0x40000000) == 0 == os.system("ip link set lo up mtu 1500")
-        signs = pathlib.Path(tempfile.mkdtemp(dir="/var/tmp"))
-        signs.chmod(0o777)
+        mark = os.urandom(4).hex()
         def join(port):
             words = f"join --native --no-mdns --cpus 1 --nice 0 --swarm {key} --listen 127.0.0.1:{{port}} --home {{port}}"
-            command = [essaim._connection.command(), *words.split(), "--allow-write", signs]
-            return subprocess.Popen(command, stderr=subprocess.DEVNULL)
+            return subprocess.Popen([essaim._connection.command(), *words.split()], stderr=subprocess.DEVNULL)
+        def has_begun(name):
+            with contextlib.suppress(OSError):
+                return any(path.read_text() == f"{{mark}}{{name}}\\n" for path in pathlib.Path("/proc").glob("[0-9]*/comm"))
         def grow(data, name):
-            (signs / f"{{name}}{{time.time_ns()}}").touch()
+            # The name of the process shows at once, unlike a file.
+            ctypes.CDLL(None).prctl(15, f"{{mark}}{{name}}".encode())
+            vars(sys).setdefault("runs", []).append(name)
             print(name)
             return data + (os.urandom(8) if name != "a" else os.urandom(20_000_000))
         worker = join(7001)
@@ -162,7 +165,7 @@ def test_calls_start_before_their_input_is_here_and_run_again_if_it_is_made_anew
             assert os.system("tc qdisc add dev lo root tbf rate 2mbit burst 16k latency 20ms") == 0
             a = s.submit(lambda _: grow(b"", "a"), bytes(2 << 20))
             c = s.submit(grow, b := s.submit(grow, a, "b"), "c")
-            while not (any(signs.glob("c*")) or a.done()):
+            while not (has_begun("c") or a.done()):
                 time.sleep(0.05)
             print(a.done(), b.done(), c.done())
             if {is_lost}:
@@ -170,11 +173,10 @@ def test_calls_start_before_their_input_is_here_and_run_again_if_it_is_made_anew
                 worker = join(7002)
             assert os.system("tc qdisc del dev lo root") == 0
             print(c.result()[:-8] == b.result(), b.result()[:-8] == a.result())
+            print(*s.submit(lambda: sys.runs).result())
         worker.terminate()
-        print(*(len(list(signs.glob(f"{{name}}*"))) for name in "abc"))
-        subprocess.run(["rm", "-r", signs])
     """
-    assert run(text) == ["warm", "False False False", "a", "b", "c", "True True", "2 2 2" if is_lost else "1 1 1"]
+    assert run(text) == ["warm", "False False False", "a", "b", "c", "True True", "a b c" if is_lost else "warm a b c"]
 
 
 def test_a_value_that_is_passed_again_is_hashed_once_and_a_changed_one_is_noticed(private, monkeypatch):
@@ -261,18 +263,15 @@ def test_a_step_fails_is_cancelled_and_leaves_no_job_behind(key, tmp_path):
 
 
 @linux
-def test_steps_go_through_the_running_node_and_keep_to_their_retries(key, start, tmp_path):
-    with tempfile.NamedTemporaryFile("r", dir="/var/tmp") as runs:
-        os.chmod(runs.name, 0o666)
-        words = f"join --native --json --cpus 1 --nice 0 --on-battery --swarm {key} --allow-write {runs.name}".split()
-        nodes = [start(essaim._connection.command(), *words, "--home", tmp_path / name) for name in "ab"]
-        first, _ = (json.loads(node.stderr.readline())["peer"][:8] for node in nodes)
-        with Swarm(key, python="native", cpus=1, home=tmp_path / "a", allow_write=[runs.name]) as swarm:
-            assert first in repr(swarm) and swarm.submit(bump, bytearray(2 * MIB)).result()[0] == 1
-            for retries in [0, 1]:
-                pool = swarm.options(retries=retries, timeout=4)
-                late = pool.submit(lambda path, _: os.system(f"echo >>{path}; sleep 99"), runs.name, bytes(MIB))
-                assert isinstance(late.exception(), CallFailed) and len(runs.read()) == 1 + retries
+def test_steps_go_through_the_running_node_and_keep_to_their_retries(key, start, tmp_path, capsys):
+    words = f"join --native --json --cpus 1 --nice 0 --on-battery --swarm {key}".split()
+    nodes = [start(essaim._connection.command(), *words, "--home", tmp_path / name) for name in "ab"]
+    first, _ = (json.loads(node.stderr.readline())["peer"][:8] for node in nodes)
+    with Swarm(key, python="native", cpus=1, home=tmp_path / "a") as swarm:
+        assert first in repr(swarm) and swarm.submit(bump, bytearray(2 * MIB)).result()[0] == 1
+        for retries in [0, 1]:
+            late = swarm.options(retries=retries, timeout=8, live=True).submit(os.system, "echo begun; sleep 99")
+            assert isinstance(late.exception(), CallFailed) and capsys.readouterr().err.count("begun") == 1 + retries
 
 
 def test_memory_grows_unless_it_is_given(key):

@@ -52,6 +52,8 @@ class PoolDispatcher(Dispatcher):
         running = Counter[Settings]()
         for calls in everyone:
             running[calls.settings] += calls.running
+        # A step whose output is on its way has freed its process.
+        running.subtract(job.batches[0].calls.settings for job in self._jobs.values() if job.awaited and job.batches)
 
         def has_room(calls: Calls) -> bool:
             # Steps can overtake each other, and a single process makes its calls in their order.
