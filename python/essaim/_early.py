@@ -85,7 +85,7 @@ class Dependent:
         attempt, last, file = self._attempt or (None, None, None)
         self._attempt = None
         if any(one.cancelled() for one in results):
-            future.cancel()
+            future._stop()
         elif copy.error is not None:
             with suppress(concurrent.futures.InvalidStateError):
                 future.set_exception(copy.error)

@@ -359,7 +359,9 @@ def test_calls_get_the_gpus_of_a_worker(key, start, tmp_path):
         time.sleep(1)
         return os.environ.get("CUDA_VISIBLE_DEVICES")
 
-    with Swarm(key, python="native", cpus=0, peers=json.loads(worker.stderr.readline())["addresses"][:1]) as swarm:
+    peers = json.loads(worker.stderr.readline())["addresses"][:1]
+    # The folder of the mock devices must exist in the view.
+    with Swarm(key, as_here=True, files=[tmp_path], cpus=0, peers=peers) as swarm:
         assert set(swarm.map(devices, range(4), gpus=1, chunksize=1)) == {"GPU-0", "GPU-1"}
         assert swarm.options(gpus=2).submit(devices, bytes(MIB)).result() == "GPU-0,GPU-1"
         assert not swarm.submit(devices, 0).result()

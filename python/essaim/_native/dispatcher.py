@@ -52,8 +52,10 @@ class PoolDispatcher(Dispatcher):
         running = Counter[Settings]()
         for calls in everyone:
             running[calls.settings] += calls.running
-        # A step whose output is on its way has freed its process.
-        running.subtract(job.batches[0].calls.settings for job in self._jobs.values() if job.awaited and job.batches)
+        # A step whose output is on its way has freed its process, and an early attempt may wait for ever.
+        for job in self._jobs.values():
+            for batch in () if job.is_attached else job.batches.values():
+                running[batch.calls.settings] -= bool(job.awaited or getattr(batch.items[0], "stands_for", None))
 
         def has_room(calls: Calls) -> bool:
             # Steps can overtake each other, and a single process makes its calls in their order.
