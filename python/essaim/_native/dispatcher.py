@@ -48,28 +48,37 @@ class PoolDispatcher(Dispatcher):
 
     def _next(self) -> Calls | None:
         """Returns the calls that have waited longest, among those for which the node has room."""
-        everyone = self._all_calls()
+        running = self._running_steps()
+        waiting = [calls for calls in self._all_calls() if calls.retried or calls.waiting()]
+        ready = [calls for calls in waiting if running[calls.settings] < self._window(calls.settings)]
+        if waiting and not ready:
+            self._ask_for_cores()
+        due = [calls for calls in ready if not calls.is_gathering(self._processes(calls.settings))]
+        self._is_gathering = len(due) < len(ready)
+        return min(due, key=lambda calls: -1 if calls.retried else calls.since(), default=None)
+
+    def _running_steps(self) -> Counter[Settings]:
+        """Counts the steps at the node that need a process."""
         running = Counter[Settings]()
-        for calls in everyone:
+        for calls in self._all_calls():
             running[calls.settings] += calls.running
         # A step whose output is on its way has freed its process, and an early attempt may wait for ever.
         for job in self._jobs.values():
             for batch in () if job.is_attached else job.batches.values():
                 running[batch.calls.settings] -= bool(job.awaited or getattr(batch.items[0], "stands_for", None))
+        return running
 
-        def has_room(calls: Calls) -> bool:
-            # Steps can overtake each other, and a single process makes its calls in their order.
-            settings, processes = calls.settings, self._processes(calls.settings)
-            return running[settings] < max(_PER_CORE * processes if processes > 1 else 1, _OF_GRAPH * settings.is_graph)
+    def _window(self, settings: Settings) -> int:
+        """Returns the number of the steps that the node may have at once."""
+        processes = self._processes(settings)
+        # Steps can overtake each other, and a single process makes its calls in their order.
+        return max(_PER_CORE * processes if processes > 1 else 1, _OF_GRAPH * settings.is_graph)
 
-        waiting = [calls for calls in everyone if calls.retried or calls.waiting()]
-        ready = list(filter(has_room, waiting))
-        if waiting and not ready and time.monotonic() > self._asked + _ASKING_SECONDS:
+    def _ask_for_cores(self) -> None:
+        """Asks the node now and then if further machines have come."""
+        if time.monotonic() > self._asked + _ASKING_SECONDS:
             self._asked = time.monotonic()
             self._connection.request("cores")
-        due = [calls for calls in ready if not calls.is_gathering(self._processes(calls.settings))]
-        self._is_gathering = len(due) < len(ready)
-        return min(due, key=lambda calls: -1 if calls.retried else calls.since(), default=None)
 
     def _processes(self, settings: Settings) -> int:
         return max(self.cores // settings.options.cores, 1)
