@@ -95,3 +95,22 @@ move_far() {
     tc -n "$host" qdisc add dev eth0 root tbf rate 100mbit burst 256k latency 50ms
     tc -n "$head" qdisc add dev "to-$1" root tbf rate 100mbit burst 256k latency 50ms
 }
+
+# Makes the inputs of seven programs on the head. `commands` gets a line for each, which writes the file `result`.
+prepare_programs() {
+    need convert:imagemagick gs:ghostscript pandoc:pandoc tesseract:tesseract-ocr ffmpeg:ffmpeg java:default-jdk-headless
+    type_in $work 'convert -size 600x200 xc:white -font DejaVu-Sans -pointsize 48 -annotate +30+110 "A swarm of bees" page.png
+        echo "%!PS /Times-Roman findfont 40 scalefont setfont 72 700 moveto (bee) show showpage" | sed "s/ /\n/" >a.ps
+        printf "# Bees\n\nA *swarm*.\n" >a.md; printf "1\n00:00:00,000 --> 00:00:01,000\nBees\n" >a.srt
+        echo "class A { public static void main(String[] a) { System.out.println(java.util.List.of(1, 2)); } }" >A.java'
+    # shellcheck disable=SC2034
+    declare -gA commands=(
+        [ImageMagick]='convert -font DejaVu-Sans -annotate +9+9 Hello page.png -strip png:result'
+        [Ghostscript]='gs -q -dBATCH -dNOPAUSE -sDEVICE=ppmraw -o result a.ps'
+        [pandoc]='pandoc a.md -t docx -o result'
+        [tesseract]='tesseract page.png - >result'
+        [Perl]='perl -MJSON::PP -MDigest::SHA=sha1_hex -e "print encode_json([sha1_hex(1)])" >result'
+        [Java]='java A.java >result'
+        [ffmpeg]='ffmpeg -v error -y -f lavfi -i color=d=1 -vf subtitles=a.srt -f rawvideo result'
+    )
+}

@@ -184,6 +184,8 @@ pub struct Tuning {
     /// True if a run at this member changes the author's real files. A chunk that the worker has got then goes to no other
     /// member, except for a retry.
     pub are_runs_binding: bool,
+    /// True if this member is the author's, and has left the job to the others. It runs only the chunks that they drop.
+    pub is_last_resort: bool,
     /// Way in which the job gets its chunks, and in which they reach its members.
     pub supply: Supply,
 }
@@ -271,6 +273,7 @@ impl Default for Tuning {
             duplicators: 2,
             is_reproducible: true,
             are_runs_binding: false,
+            is_last_resort: false,
             supply: Supply::Table,
         }
     }

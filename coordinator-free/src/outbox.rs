@@ -83,6 +83,11 @@ impl Outbox {
         self.kept_bytes + self.leaves.len() * size_of::<Kept>()
     }
 
+    /// Returns all results kept for the author.
+    pub(crate) fn results(&self) -> impl Iterator<Item = (ChunkIndex, &Leaf)> {
+        self.leaves.iter().map(|(chunk, kept)| (*chunk, &kept.leaf))
+    }
+
     /// Returns the chunks in `chunks` whose results are still kept for the author.
     pub(crate) fn kept(&self, chunks: &ChunkSet) -> ChunkSet {
         self.leaves_of(chunks).map(|(chunk, _)| *chunk).collect()

@@ -13,6 +13,18 @@ pub const CHANGED: &str = "/dev/changed/";
 /// Length of the pieces in which a view names, sends and keeps a file, in bytes. The last one may be shorter.
 pub const PIECE_BYTES: u32 = 1 << 20;
 
+/// Way in which the chunks on other machines get their author's files. Stored jobs contain its number.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Files {
+    /// The chunks ask their author's node.
+    #[default]
+    Live,
+    /// A [pack](crate::MountKind::Pack) has the user's files, and the chunks run the software of their machines.
+    Project,
+    /// A pack has the user's files and software. A chunk that needs more runs on its author's machine.
+    Snapshot,
+}
+
 /// Facts by which a worker decides if it can run a job as on the author's machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AsHere {
@@ -30,17 +42,23 @@ pub struct AsHere {
     pub unsent: Option<String>,
     /// True if only the author's software may run, so that a worker must show all of the author's files.
     pub needs_view: bool,
-    /// True if the files are among the job's data, as a [pack](crate::MountKind::Pack).
-    pub has_pack: bool,
+    /// Way in which the chunks get the files.
+    pub files: Files,
     /// Identifier of the run in the author's home. Each step of an open job has one of its own instead.
     pub run: Option<BlobId>,
 }
 
 impl AsHere {
-    /// True if the chunks ask their author for its files, and have the real ones on its machine.
+    /// True if the chunks ask their author for its files.
     #[must_use]
     pub fn is_live(&self) -> bool {
-        !self.has_pack
+        self.files == Files::Live
+    }
+
+    /// True if the chunks run their author's software where they can, and have the real files on its machine.
+    #[must_use]
+    pub fn shows_software(&self) -> bool {
+        self.files != Files::Project
     }
 
     /// True if all fields are within their bounds.

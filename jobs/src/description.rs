@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::as_here::AsHere;
+use crate::as_here::{AsHere, Files};
 use crate::bounds::{self, TooLong};
 use crate::id::{BlobId, BlobRef, JobId};
 use crate::manifest_error::ManifestError;
@@ -218,7 +218,13 @@ impl Program {
     /// True if the program runs as here, with the files in a [pack](MountKind::Pack).
     #[must_use]
     pub fn has_pack(&self) -> bool {
-        self.as_here().is_some_and(|as_here| as_here.has_pack)
+        self.as_here().is_some_and(|as_here| !as_here.is_live())
+    }
+
+    /// True if that pack is a [snapshot](Files::Snapshot).
+    #[must_use]
+    pub fn has_snapshot(&self) -> bool {
+        self.as_here().is_some_and(|as_here| as_here.files == Files::Snapshot)
     }
 
     /// Returns [`Native::gpus`]. WebAssembly has none.
@@ -394,7 +400,9 @@ impl Description {
             MountKind::Image => !self.is_native(),
             MountKind::Pack => self.program.has_pack(),
         };
-        let is_part = |mount: &&Mount| matches!(mount.kind, MountKind::Tree | MountKind::Layer(_));
+        let is_part = |mount: &&Mount| {
+            matches!(mount.kind, MountKind::Tree | MountKind::Layer(_) | MountKind::Pack)
+        };
         let parts = self.data.iter().filter(is_part).count().min(bounds::ENVIRONMENT_PARTS);
         let paths = self.data.iter().filter_map(|mount| mount.kind.path());
         ManifestError::unless_all(&[

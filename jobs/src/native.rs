@@ -106,7 +106,7 @@ impl Native {
     /// them, and in their blobs, can share processes.
     #[must_use]
     pub fn preparation(&self) -> impl Serialize + PartialEq {
-        let view = self.as_here.as_ref().map(|as_here| (&as_here.platform, as_here.has_pack));
+        let view = self.as_here.as_ref().map(|as_here| (&as_here.platform, as_here.files));
         let worker = (&self.requires, &self.platform, &self.tags, self.cores, self.gpus > 0);
         (self.origin, &self.command, &self.software, worker, view)
     }

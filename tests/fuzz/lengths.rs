@@ -47,6 +47,7 @@ fn lengths(message: &mut Direct) -> Lengths<'_> {
         | Direct::Standby { job: _, reason: _, message: _, hint: _ }
         | Direct::Fellows { job: _, fellows: _ }
         | Direct::Watch { job: _ }
+        | Direct::Tallied { job: _, tally: _ }
         | Direct::Logs { job: _, excerpts: _ }
         | Direct::Brought { job: _, chunk: _, output: _ }
         | Direct::Stepping { job: _, chunk: _, pieces: _ }

@@ -23,7 +23,7 @@ use essaim_jobs::{
 };
 use essaim_net::{Advert, decoders};
 use essaim_node::wire::{
-    Announcement, AuthorLocation, Bundle, Collected, Direct, Fellow, Ownership,
+    Announcement, AuthorLocation, Bundle, Collected, Direct, Fellow, Ownership, Tally,
 };
 
 use super::targets::TARGETS;
@@ -356,6 +356,10 @@ fn directs() -> Vec<Direct> {
         Direct::Stepping { job: JOB, chunk: ChunkIndex(1), pieces },
         Direct::Brought { job: JOB, chunk: ChunkIndex(1), output: "abc".into() },
         Direct::Made { job: JOB, chunk: ChunkIndex(1), preview },
+        Direct::Tallied {
+            job: JOB,
+            tally: Tally { failed: (0..2).into(), waiting: (3..4).into() },
+        },
     ];
     directs.extend(messages().into_iter().step_by(3).map(member));
     directs

@@ -1,5 +1,7 @@
 //! Tests of commands that are left to hosts, and of checkpoints.
 
+mod snapshots;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -177,7 +179,7 @@ fn a_detached_command_finds_the_project_as_it_was_and_its_changes_come_home() {
     assert!(!bench.project.join("old").exists());
     script(bench.project.join("work"), "#!/bin/sh\ncat .env || echo no key\n");
     let job = text(bench.run("exec", &["-n", "--detach", "--as-here", "-S", "a", "--", "./work"]));
-    let ran = bench.run("attach", &[job.trim()]);
+    let ran = bench.run("attach", &["--cpus", "0", job.trim()]);
     assert!(
         ran.status != 0 && ran.stderr.contains("it needs .env, which was not served"),
         "{}",

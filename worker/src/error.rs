@@ -322,6 +322,14 @@ pub enum Failure {
         /// Description of the error in the worker or its machine.
         message: String,
     },
+    /// The chunk of a detached job needs something that only its author's machine has.
+    #[error("{message}")]
+    Dropped {
+        /// Description of the need.
+        message: String,
+        /// Advice on how other machines could run the chunk.
+        hint: String,
+    },
 }
 
 impl Failure {
@@ -339,6 +347,7 @@ impl Failure {
             | Failure::OutFile { .. }
             | Failure::StackOverflow { .. }
             | Failure::NoFunction { .. }
+            | Failure::Dropped { .. }
             | Failure::Arguments { .. } => true,
             Failure::TimedOut { .. }
             | Failure::Slept { .. }
@@ -387,7 +396,10 @@ impl Failure {
             Failure::Trap { .. } | Failure::Exit { .. } if self.stderr().is_empty() => {
                 "it wrote nothing to stderr: run it alone on this chunk's input to see why"
             }
-            Failure::Trap { .. } | Failure::Exit { .. } | Failure::Native { .. } => "",
+            Failure::Trap { .. }
+            | Failure::Exit { .. }
+            | Failure::Native { .. }
+            | Failure::Dropped { .. } => "",
             Failure::TimedOut { .. } => {
                 "allow more time (--timeout), or make the chunks smaller (--block)"
             }
@@ -460,7 +472,10 @@ impl Failure {
             message.truncate(message.trim_end().len());
         }
         let (kind, limit) = self.kind();
-        let hint = if let Failure::Native { hint, .. } = self { hint } else { self.hint() };
+        let hint = match self {
+            Failure::Native { hint, .. } | Failure::Dropped { hint, .. } => hint,
+            _ => self.hint(),
+        };
         FailureNote {
             deterministic: self.is_deterministic(),
             limit,
@@ -489,6 +504,7 @@ impl Failure {
                 (FailureKind::PeerMemory, Some(limit))
             }
             Failure::NoRoom { .. } => (FailureKind::DiskFull, None),
+            Failure::Dropped { .. } => (FailureKind::Dropped, None),
             Failure::Stopped
             | Failure::Sink { .. }
             | Failure::NotLoaded

@@ -34,7 +34,7 @@ const ROWS: [(&str, &str); 17] = [
     ),
     ("env", "Set an environment variable, or pass that of your shell (can be repeated)"),
     ("with", "Send a folder with software, or a command with its libraries (can be repeated)"),
-    ("no-software", "Send no venv or conda environment unless --with names it"),
+    ("no-software", "Send no software unless --with names it"),
     ("needs", "Use only machines that have joined with `--tag TAG` (can be repeated)"),
     ("seed", "Repeat the random numbers and the clock of WebAssembly, as `essaim run` does"),
     ("strict", "Make the floating-point results of WebAssembly identical on all processors"),

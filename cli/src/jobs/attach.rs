@@ -73,11 +73,12 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
                         at_peers = kept.map_or(0, |kept| kept.report(console));
                     }
                     match left_to {
-                        // The user has left the job to the hosts, and not to this machine.
+                        // The user has left the job to the hosts. This machine runs only the chunks that they drop.
                         Some(left_to) if hosts.is_empty() => {
-                            let service = options
-                                .embed(console, home, Machine { cpus: 0, ..machine })
-                                .await?;
+                            let may_drop = manifest.description.program.has_snapshot();
+                            let cpus = if may_drop { machine.cpus } else { 0 };
+                            let machine = Machine { cpus, lends: false, ..machine };
+                            let service = options.embed(console, home, machine).await?;
                             left_to.add_to(console, &service).await?;
                             service
                         }

@@ -1,6 +1,6 @@
 //! `essaim jobs`: lists the unfinished jobs of this user, and those that ended last.
 
-use essaim_jobs::printable_line;
+use essaim_jobs::{ChunkSet, printable_line};
 use essaim_node::{SurveyPurpose, SurveyedJob};
 use essaim_service::control::JobSummary;
 use serde_json::{Value, json};
@@ -24,6 +24,9 @@ struct Listed {
     peers: Option<u64>,
     /// Number of chunks whose results are only at these peers.
     at_peers: u64,
+    /// Numbers of those among them that have failed, and of the further ones that wait for this machine.
+    failed_at_peers: u64,
+    waiting: u64,
 }
 
 /// Asks the peers how far the jobs are that no command follows.
@@ -44,7 +47,11 @@ async fn add_progress(console: Console, options: &NodeOptions, jobs: &mut [Liste
         ask(console, options, hosts.as_ref(), SurveyPurpose::Listing, &mut surveyed).await;
         for (listed, found) in asked.into_iter().zip(surveyed) {
             listed.peers = Some(found.members().count() as u64);
-            listed.at_peers = found.run().difference(&listed.job.here).len();
+            let tally = found.tally();
+            let elsewhere = |chunks: &ChunkSet| chunks.difference(&listed.job.here).len();
+            listed.failed_at_peers = elsewhere(&tally.failed);
+            listed.waiting = elsewhere(&tally.waiting);
+            listed.at_peers = elsewhere(&found.run().difference(&tally.waiting));
         }
     }
 }
@@ -57,8 +64,10 @@ async fn add_progress(console: Console, options: &NodeOptions, jobs: &mut [Liste
 pub async fn list(console: Console, options: &NodeOptions) -> Result<(), Fail> {
     let Catalog { jobs, silences } = Catalog::read(&options.homes()?, "").await?;
     silences.iter().for_each(|silence| console.warn(silence, "no-answer"));
-    let mut jobs: Vec<_> =
-        jobs.into_iter().map(|job| Listed { job, peers: None, at_peers: 0 }).collect();
+    let mut jobs: Vec<_> = jobs
+        .into_iter()
+        .map(|job| Listed { job, peers: None, at_peers: 0, failed_at_peers: 0, waiting: 0 })
+        .collect();
     add_progress(console, options, &mut jobs).await;
     if console.is_json() {
         return jobs.iter().try_for_each(|listed| print(listed.as_json()));
@@ -84,9 +93,14 @@ impl Listed {
         (u64::from(self.job.summary.sealed) + self.at_peers).min(self.job.summary.chunks.into())
     }
 
+    /// Returns the number of those among them that have failed.
+    fn failed(&self) -> u64 {
+        u64::from(self.job.summary.failed) + self.failed_at_peers
+    }
+
     fn as_json(&self) -> Value {
         let JobRecord {
-            summary: JobSummary { job, name, chunks, sealed, failed, created_ms, .. },
+            summary: JobSummary { job, name, chunks, sealed, created_ms, .. },
             home,
             ..
         } = &self.job;
@@ -97,21 +111,22 @@ impl Listed {
             }),
             _ => json!({
                 "name": printable_line(name), "done": self.done(), "peers": self.peers,
-                "created_ms": created_ms,
+                "created_ms": created_ms, "waiting": self.waiting,
             }),
         };
         (fields["job"], fields["home"]) = (json!(job.to_string()), json!(home.to_string_lossy()));
         fields["seed"] = json!(self.job.summary.seed);
         (fields["chunks"], fields["sealed"]) = (json!(chunks), json!(sealed));
-        (fields["failed"], fields["state"]) = (json!(failed), json!(self.job.state().name()));
+        (fields["failed"], fields["state"]) =
+            (json!(self.failed()), json!(self.job.state().name()));
         fields
     }
 
     /// Describes the state of the job, for the line that begins with its identifier and name.
     fn as_text(&self) -> String {
-        let JobSummary { chunks, sealed, failed, created_ms, .. } = &self.job.summary;
+        let JobSummary { chunks, sealed, created_ms, .. } = &self.job.summary;
         let state = self.job.state();
-        let counts = |done, place| counts((*chunks).into(), done, (*failed).into(), place);
+        let counts = |done, place| counts((*chunks).into(), done, self.failed(), place);
         let progress = match (self.job.end(), self.peers) {
             (Some(end), _) if state == State::Ended => return ending(end),
             (_, Some(peers @ 1..)) => {
@@ -130,6 +145,12 @@ impl Listed {
             }
             _ => counts((*sealed).into(), "here"),
         };
-        format!("{}  {progress}, submitted {}", state.name(), age(*created_ms))
+        let waiting = match self.waiting {
+            0 => String::new(),
+            chunks => {
+                format!(", {} waiting for your machine (`essaim attach`)", count(chunks, "chunk"))
+            }
+        };
+        format!("{}  {progress}{waiting}, submitted {}", state.name(), age(*created_ms))
     }
 }

@@ -2,6 +2,7 @@
 
 use essaim_run::{Series, SeriesCommand};
 
+use super::job_log;
 use super::jobs::Job;
 use super::options::{Grouping, Options, path};
 use super::plan::Plan;
@@ -26,7 +27,7 @@ fn needs_this_process(options: &Options) -> Option<&'static str> {
         (options.tag.is_some(), "--tag"),
         (options.prints_commands || options.traces_commands, "--verbose"),
         (options.shows_progress, "--bar, --eta or --progress"),
-        (options.job_log.is_some(), "--joblog"),
+        (options.resumes, "--resume"),
         (options.results.is_some(), "--results"),
         (options.is_on_all, "--onall"),
     ];
@@ -66,9 +67,20 @@ pub async fn leave(
     step.detach = true;
     let hosts = step.machine.ssh.hosts()?;
     let options = global.node_options().with_native(Some(step.machine.native.terms_for(false)));
-    let run = step.run_options(&options.swarm_with(&hosts))?;
-    let series =
-        Series::new(run, remote.typical_words(), !options.swarm.is_private(), console.reporter())?;
+    let mut run = step.run_options(&options.swarm_with(&hosts))?;
+    if plan.options.uses_hosts_software {
+        run.installed.push("/".into());
+    }
+    if let Some((path, appends)) = job_log::place(&plan.options) {
+        run.output.job_log = Some(path);
+        run.output.appends_log = appends;
+    }
+    let mut words = remote.typical_words();
+    if plan.options.command.is_empty() {
+        // Each value is a command, and the first one names the job.
+        words.push(commands[0].script.clone());
+    }
+    let series = Series::new(run, words, !options.swarm.is_private(), console.reporter())?;
     let leaver = Leaver::start(console, &options, step.machine.resolved(console), &hosts).await?;
     let interrupts = Interrupts::listen();
     let shell = plan.shell.path.to_string_lossy();

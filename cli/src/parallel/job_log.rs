@@ -52,7 +52,7 @@ fn unwritten(path: &Path, error: &io::Error) -> Fail {
 }
 
 /// Returns the path of the log, and true if it is to be continued.
-fn place(options: &Options) -> Option<(PathBuf, bool)> {
+pub fn place(options: &Options) -> Option<(PathBuf, bool)> {
     let name = options.job_log.as_deref()?;
     Some((path(name.strip_prefix(b"+").unwrap_or(name)), options.resumes || name.starts_with(b"+")))
 }

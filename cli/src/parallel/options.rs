@@ -137,6 +137,8 @@ pub struct Options {
     pub filters_hosts: bool,
     /// True if all jobs are left to other machines.
     pub detaches: bool,
+    /// True if detached jobs run the programs of their hosts.
+    pub uses_hosts_software: bool,
     /// Options for the steps on other machines, as words of `essaim exec`.
     pub of_steps: Vec<Word>,
 }
@@ -269,6 +271,7 @@ const ROWS: &[(&str, Effect)] = &[
     ("detach", Switch(|all| all.detaches = true)),
     ("serve", Value(TEXT, |all, word| filled(word).map(|name| all.of_steps.push([b"--serve=", &name[..]].concat())))),
     ("with", Value(TEXT, |all, word| filled(word).map(|name| all.of_steps.push([b"--with=", &name[..]].concat())))),
+    ("nosoftware", Switch(|all| all.uses_hosts_software = true)),
 
     // Without --onall, files, functions and all variables but secrets travel by themselves, and a host that is down gets no jobs.
     ("env", Value(TEXT, |all, word| filled(word).map(|names| all.variables.push(names)))),
@@ -437,6 +440,7 @@ impl Options {
                 self.is_on_all && self.tag.as_ref().is_some_and(|tag| !tag.is_empty()),
                 "--onall or --nonall with --tagstring",
             ),
+            (self.uses_hosts_software && !self.detaches, "--no-software without --detach"),
             (self.has_no_values && !self.sources.is_empty(), "--nonall with values"),
         ];
         match mistakes.into_iter().find(|(is_made, _)| *is_made) {

@@ -23,6 +23,8 @@ use worker::{InFlight, Pace};
 #[derive(Clone, Debug)]
 pub(crate) struct Chunks {
     threads: u16,
+    /// Number of further threads, which only run urgent chunks. Other members do not hear of them.
+    pub(crate) spare_threads: u16,
     /// All chunks assigned to this member whose outputs are not final yet. They are waiting,
     /// granted, at the worker, or run.
     held: ChunkSet,
@@ -72,6 +74,7 @@ impl Chunks {
     pub(crate) fn new(config: &Config) -> Chunks {
         Chunks {
             threads: config.threads,
+            spare_threads: 0,
             held: ChunkSet::new(),
             queue: ChunkSet::new(),
             deferred: ChunkSet::new(),

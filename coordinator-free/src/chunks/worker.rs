@@ -86,8 +86,8 @@ impl Chunks {
         let free = window.saturating_sub(self.flight.len() as u32);
         let urgent = self.urgent.intersection(&self.queue);
         let least = if urgent.is_empty() { (window / 4).max(1) } else { 1 };
-        let waiting = if self.is_placing { &urgent } else { &self.queue };
-        if self.threads == 0 || waiting.is_empty() || free < least {
+        let waiting = if self.is_placing || self.threads == 0 { &urgent } else { &self.queue };
+        if window == 0 || waiting.is_empty() || free < least {
             return Vec::new();
         }
         let chunks = if !urgent.is_empty() {
@@ -281,7 +281,7 @@ impl Chunks {
 
     /// Returns the maximum number of unfinished chunks at the worker.
     fn window(&self) -> u32 {
-        let threads = self.threads.into();
+        let threads = u32::from(self.threads) + u32::from(self.spare_threads);
         if self.are_runs_binding { threads } else { self.window_of(threads) }
     }
 

@@ -39,6 +39,12 @@ impl Member {
         }
     }
 
+    /// True if a failure stays with its worker until the author returns, because this node is about to leave the job.
+    pub(super) fn leaves_for_later(&self, note: &FailureNote) -> bool {
+        let config = &self.ctx.config;
+        note.kind == FailureKind::Dropped && config.tuning.is_last_resort && !config.resume.again
+    }
+
     /// Lets this node run a chunk that has failed at a peer, unless it would fail here, too. Returns true if it does.
     pub(super) fn take_home(
         &mut self,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use essaim_jobs::{ChunkIndex, ChunkSet, NodeId};
+use essaim_jobs::{ChunkIndex, ChunkSet, Leaf, NodeId};
 
 use super::Member;
 use crate::author::Author;
@@ -156,6 +156,17 @@ impl Member {
     #[must_use]
     pub fn own_threads(&self) -> u16 {
         self.chunks.threads() - self.helpers
+    }
+
+    /// Returns the number of the latest [`Input::Threads`](crate::Input::Threads).
+    #[must_use]
+    pub fn given_threads(&self) -> u16 {
+        self.own_threads() + self.chunks.spare_threads
+    }
+
+    /// Returns the results that this member keeps for the author.
+    pub fn kept_results(&self) -> impl Iterator<Item = (ChunkIndex, &Leaf)> {
+        self.outbox.results()
     }
 
     /// True if this node's run of a chunk decides about the results of others. No helper may run

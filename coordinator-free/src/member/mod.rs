@@ -223,6 +223,9 @@ impl Member {
                     author.verification.exempt(peer);
                 }
             }
+            Input::Threads(threads) if self.ctx.config.tuning.is_last_resort => {
+                self.chunks.spare_threads = threads;
+            }
             Input::Threads(threads) => {
                 self.set_threads(threads, self.helpers);
                 self.gossip.lease_moved();
@@ -512,6 +515,7 @@ impl Member {
     fn leave(&mut self) {
         if self.ctx.is_author() {
             self.set_threads(0, 0);
+            self.chunks.spare_threads = 0;
         } else {
             self.chunks.leave();
             self.hand_back();

@@ -144,7 +144,7 @@ impl Member {
     /// If results are checked, the word of one peer does not end a job: the chunk must fail at the
     /// author's own node. If that node runs nothing, several peers must agree.
     pub(super) fn on_failure(&mut self, worker: NodeId, chunk: ChunkIndex, note: &FailureNote) {
-        if self.take_home(worker, chunk, note) {
+        if self.leaves_for_later(note) || self.take_home(worker, chunk, note) {
             return;
         } else if worker == self.ctx.config.me && note.deterministic {
             self.author.iter_mut().for_each(|author| author.verification.on_own_failure(chunk));

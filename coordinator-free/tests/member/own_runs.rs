@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator_free::{Config, Member, Message, Notice, Output, Tuning};
+use coordinator_free::{Config, Input, Member, Message, Notice, Output, Resume, Tuning};
 use essaim_jobs::{ChunkIndex, ChunkSet, FailureKind, FailureNote, Leaf, Trust};
 
 use super::support::{
@@ -29,6 +29,42 @@ fn a_binding_run_never_waits_in_a_queue_and_is_given_to_nobody_else() {
     say(&mut author, MS, 1, results(1, &set(&[(1, 2)]), right));
     let outputs = say(&mut author, 900 * MS, 1, split(6));
     assert_eq!(granted(&outputs), None, "{outputs:?}");
+}
+
+/// Returns the author's member of a job that it has left to others, and what it does when the first of them drops a chunk.
+fn last_resort(again: bool) -> (Member, ChunkIndex, Vec<Output>) {
+    let tuning = Tuning { is_last_resort: true, are_runs_binding: again, ..Tuning::default() };
+    let resume = Resume { again, ..Resume::default() };
+    let mut author = Member::new(Config { tuning, resume, ..config(0, 0, 3) }, Duration::ZERO);
+    author.handle(Duration::ZERO, Input::Threads(2));
+    // A returning author takes the chunks that nobody holds.
+    for second in 1..=20 {
+        author.tick(second * 1_000 * MS);
+        assert_eq!(own_runs(&drain(&mut author)), []);
+    }
+    let now = 20_000 * MS;
+    let (_, chunks) = granted(&say(&mut author, now, 1, split(5))).expect("a share");
+    let chunk = chunks.first().expect("a chunk");
+    let dropped = |_| Leaf::Failed(FailureNote::new(FailureKind::Dropped, "it needs more", ""));
+    let outputs = say(&mut author, now, 1, results(1, &ChunkSet::of(chunk), dropped));
+    (author, chunk, outputs)
+}
+
+#[test]
+fn an_author_that_has_left_its_job_to_others_runs_only_what_they_drop() {
+    let (mut author, chunk, outputs) = last_resort(true);
+    assert_eq!((own_runs(&outputs), author.load().threads), (vec![chunk], 0));
+    assert_eq!(own_runs(&finish(&mut author, 21_000 * MS, chunk, right(chunk))), []);
+}
+
+#[test]
+fn a_dropped_chunk_stays_with_its_worker_while_the_author_is_about_to_leave() {
+    let (_, _, outputs) = last_resort(false);
+    let is_reaction = |output: &Output| {
+        matches!(output, Output::Run(_) | Output::Notice(_) | Output::Collect { .. })
+            || matches!(output, Output::Send { message: Message::Refused { .. }, .. })
+    };
+    assert!(!outputs.iter().any(is_reaction), "{outputs:?}");
 }
 
 #[test]

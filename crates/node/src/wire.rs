@@ -10,8 +10,8 @@ use essaim_jobs::bounds::{self, Text};
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::{Preview, StepEntry};
 use essaim_jobs::{
-    AuthorId, BlobRef, ChunkIndex, JobId, JobOptions, Manifest, ManifestError, NodeId, Signable,
-    Signed, Verified, WireError, decode, encode,
+    AuthorId, BlobRef, ChunkIndex, ChunkSet, JobId, JobOptions, Manifest, ManifestError, NodeId,
+    Signable, Signed, Verified, WireError, decode, encode,
 };
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +29,8 @@ pub const BUNDLES: usize = 65_536;
 pub const BUNDLED: usize = 4_096;
 /// Maximum number of blobs that one message can ask a peer to keep.
 pub const KEPT: usize = 1_024;
+/// Number of the empty [`Direct::Keep`] by which an absent author asks how far a job is.
+pub(crate) const SURVEY: u32 = 0;
 /// Maximum length of the short reason for declining a job, in bytes.
 pub const REASON_BYTES: usize = 32;
 /// Maximum length of the explanation for declining a job, in bytes.
@@ -362,6 +364,22 @@ pub enum Direct {
         #[serde(deserialize_with = "bounds::blob::<_, BROUGHT_BYTES>")]
         output: Bytes,
     },
+    /// Fates of the native chunks whose results the sender keeps. It precedes the answer to a survey.
+    Tallied {
+        /// Identifier of the job.
+        job: JobId,
+        /// Chunks that have not succeeded.
+        tally: Tally,
+    },
+}
+
+/// Chunks of a job that have ended on other machines without success.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tally {
+    /// Chunks whose commands have failed.
+    pub failed: ChunkSet,
+    /// Chunks that wait for their author's machine, because they need something of it.
+    pub waiting: ChunkSet,
 }
 
 /// Member of a job, with its network addresses.
@@ -391,6 +409,7 @@ impl Direct {
             Direct::Stepping { .. } => "stepping",
             Direct::Made { .. } => "made",
             Direct::Brought { .. } => "brought",
+            Direct::Tallied { .. } => "tallied",
         }
     }
 
@@ -415,6 +434,7 @@ impl Direct {
             | Direct::Step { job, .. }
             | Direct::Stepping { job, .. }
             | Direct::Made { job, .. }
+            | Direct::Tallied { job, .. }
             | Direct::Brought { job, .. } => Some(*job),
             Direct::Owner(_) => None,
         }

@@ -30,6 +30,7 @@ use super::template::JobTemplate;
 use super::trees::Listing;
 use super::trial::{Threads, Trial};
 use super::{as_here, writes};
+use crate::as_here::Packing;
 use crate::named_paths::name_values;
 use crate::options::{OutputOptions, ReducePlace, RunOptions, is_dash};
 use crate::used_files::{Purpose, UsedFiles};
@@ -197,16 +198,25 @@ impl Plan {
             let survey = as_here::survey(words, options)?;
             let survey = crate::Survey { is_elsewhere: options.detach, ..survey };
             let mut run = as_here::begin(home.dir(), id, &survey)?;
-            essaim_view::source::note_script(home.dir(), id, &survey.words)
-                .map_err(|error| not_stored(home.dir(), &error))?;
-            if options.detach && !options.dry_run {
+            if !options.detach {
+                essaim_view::source::note_script(home.dir(), id, &survey.words)
+                    .map_err(|error| not_stored(home.dir(), &error))?;
+            } else if !options.dry_run {
                 let words = [&args[..], &options.named].concat();
                 if values > 0 {
                     name_values(&mut run, &mut draft, &words, values, 0)
                         .map_err(|error| not_stored(home.dir(), &error))?;
                 }
-                let pack = as_here::pack(&run, &invocation.software, &mut draft, reporter)?;
-                description.data.extend(pack);
+                let software = &invocation.software;
+                let packing = Packing {
+                    home: home.dir(),
+                    run: &run,
+                    survey: &survey,
+                    lines: &[],
+                    software,
+                    reporter,
+                };
+                packing.add_to(&mut description, &mut draft)?;
             }
             view = Some(Mutex::new(run));
         }

@@ -98,7 +98,7 @@ impl Attaching {
         let description = &files.row().manifest.body.description;
         let finished = || files.open().map_or(0, |(_, outputs)| outputs.sealed().len());
         check_unedited(service.home().dir(), &files.row().manifest.body, finished)?;
-        let of_steps = step_reader(service, &files, is_new, &reporter, failure)?;
+        let of_steps = step_reader(service, &files, &output, is_new, &reporter, failure)?;
         let to = to.with_files_of(files.row())?.bringing_home(service.home().dir(), description)?;
         // If the program does not compile, the stored job is unchanged.
         let reducer = is_reduced(&files, &output)?.then(|| blocking(|| compile(&files)));
@@ -135,7 +135,7 @@ pub(crate) fn check_unedited(
     job: &Manifest,
     finished: impl FnOnce() -> u64,
 ) -> Result<(), Error> {
-    let run = job.description.program.as_here().and_then(|job| job.run);
+    let run = job.description.program.as_here().filter(|job| job.is_live()).and_then(|job| job.run);
     let Some(file) = run.and_then(|run| blocking(|| first_edit(home, run))) else { return Ok(()) };
     if finished() == u64::from(job.chunks) {
         return Ok(());
@@ -154,6 +154,7 @@ pub(crate) fn check_unedited(
 fn step_reader(
     service: &Service,
     job: &JobFiles,
+    output: &OutputOptions,
     other_places: bool,
     reporter: &Reporter,
     failure: Arc<OnceLock<Error>>,
@@ -175,7 +176,8 @@ fn step_reader(
     let landing: crate::exec::Landing = serde_json::from_value(landing).map_err(|_| unknown())?;
     let open = |run| Trace::open(service.home().dir(), run);
     let trace = program.as_here().and_then(|job| job.run).map(open).transpose()?;
-    Ok(Some(landing.reader(service.home().dir().to_owned(), trace, reporter.clone(), failure)))
+    let home = service.home().dir().to_owned();
+    Ok(Some(landing.reader(home, trace, output.clone(), reporter.clone(), failure)))
 }
 
 /// Returns the destination for the output of a job, after checking all files that would be written.

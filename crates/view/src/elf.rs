@@ -1,7 +1,9 @@
 //! Reader of the dynamic section of machine code (ELF), which tells the loader where to find libraries. See `ld.so(8)`.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use essaim_os::file::AtOffset;
 
@@ -26,6 +28,17 @@ const ENTRY_BYTES: usize = 16;
 /// Maximum lengths of a table and of a text that are read, in bytes.
 const PART_BYTES: u64 = 32 << 10;
 const TEXT_BYTES: u64 = 8 << 10;
+
+/// Folders of the libraries in the loader's cache.
+pub(crate) static SYSTEM_LIBRARIES: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
+    let mut lists = Vec::from_iter(
+        fs::read_dir("/etc/ld.so.conf.d").into_iter().flatten().flatten().map(|entry| entry.path()),
+    );
+    lists.sort_unstable();
+    let texts = Vec::from_iter(lists.iter().flat_map(fs::read_to_string));
+    let listed = texts.iter().flat_map(|text| text.lines()).filter(|line| line.starts_with('/'));
+    listed.chain(["/lib64", "/usr/lib64", "/lib", "/usr/lib"]).map(PathBuf::from).collect()
+});
 
 /// Needs of a file with machine code.
 #[derive(Debug, Default)]

@@ -5,7 +5,7 @@
 //! | --- | --- | --- |
 //! | the author's command | [`survey`] | finds out what a run may see, and begins its [`journal`] |
 //! | the author's node | [`source`] | answers the [questions](wire) of workers, as far as the [`scope`] allows |
-//! | the author's command | [`pack`] | packs all that a detached job may need; at a worker, the pack answers in the place of the source |
+//! | the author's command | [`pack`] | packs the files and the software of a detached job; at a worker, the pack answers in the place of the source |
 //! | a worker's node | [`sight`], [`window`] | asks, and remembers the answers: those about software while they hold, and the others for one chunk |
 //! | a worker's node | `supply`, [`stock`] | gets the pieces of files from the nearest place, ahead of the chunk |
 //! | a sandbox process | [`mirror`] | fills a folder for the mount or the tracer, and lists the [`changes`] of a chunk |

@@ -92,7 +92,7 @@ impl ProgramSpec {
     /// True if the chunks use the real files of their author, whose machine this is. They cannot be undone.
     #[must_use]
     pub fn has_real_files(&self) -> bool {
-        self.author == Author::Own && self.program.as_here().is_some_and(|job| !job.has_pack)
+        self.author == Author::Own && self.program.as_here().is_some_and(|job| job.shows_software())
     }
 
     /// Returns the memory limit of a chunk of the job, in bytes.

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::tuning::TUNING;
-use crate::wire::Direct;
+use crate::wire::{Direct, SURVEY, Tally};
 
 /// Maximum number of peers that are asked in addition to the recorded members.
 const MAX_PEERS: usize = 256;
@@ -46,6 +46,7 @@ pub struct SurveyedJob {
     records: BTreeMap<NodeId, ChunkSet>,
     /// Peers whose answers are complete.
     answered: BTreeSet<NodeId>,
+    tally: Tally,
 }
 
 impl SurveyedJob {
@@ -63,6 +64,7 @@ impl SurveyedJob {
             keepers: keepers.collect(),
             records: BTreeMap::new(),
             answered: BTreeSet::new(),
+            tally: Tally::default(),
         }
     }
 
@@ -72,6 +74,14 @@ impl SurveyedJob {
         let mut run = ChunkSet::new();
         self.members().filter_map(|node| self.records.get(&node)).for_each(|done| run.union(done));
         run
+    }
+
+    /// Returns those of these chunks that have not succeeded.
+    #[must_use]
+    pub fn tally(&self) -> Tally {
+        let run = self.run();
+        let waiting = self.tally.waiting.intersection(&run);
+        Tally { failed: self.tally.failed.intersection(&run).difference(&waiting), waiting }
     }
 
     /// Returns the peers that have answered, and have the job.
@@ -213,7 +223,7 @@ pub async fn survey_after<T>(
 /// Sends the questions about all jobs to one peer.
 async fn ask(net: net::Handle, peer: NodeId, jobs: Vec<JobId>) {
     for job in jobs {
-        let end = Direct::Keep { job, number: 0, blobs: Vec::new() };
+        let end = Direct::Keep { job, number: SURVEY, blobs: Vec::new() };
         for message in [record_request(job, None), record_request(job, Some(peer)), end] {
             if net.send(peer, message.counted(&net).into()).await.is_err() {
                 return;
@@ -237,6 +247,10 @@ fn on_answer(jobs: &mut [SurveyedJob], from: NodeId, message: &[u8]) {
     let Some(job) = jobs.iter_mut().find(|job| Some(job.id) == message.job()) else { return };
     match message {
         Direct::Kept { .. } => drop(job.answered.insert(from)),
+        Direct::Tallied { tally, .. } => {
+            job.tally.failed.union(&tally.failed);
+            job.tally.waiting.union(&tally.waiting);
+        }
         Direct::Member { message, .. } if !job.answered.contains(&from) => {
             let Message::Ledger { records, .. } = *message else { return };
             // The connection vouches for the sender's own record.

@@ -10,12 +10,12 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::context::{Context, TaskEvent};
-use super::{accounts, kept, saving};
+use super::{accounts, kept, saving, tallying};
 use crate::authoring::handover::{self, Answer};
 use crate::job::JobState;
 use crate::lending::safekeeping::Promise;
 use crate::running::source::BlobSource;
-use crate::wire::{BUNDLES, VerifiedAnnouncement};
+use crate::wire::{BUNDLES, SURVEY, VerifiedAnnouncement};
 
 /// Maximum number of blobs that this node keeps for a job in addition to the job's own: bundles of
 /// outputs, and their list.
@@ -94,6 +94,15 @@ pub(super) fn on_custody_answer(ctx: &Context, job: JobId, answer: Answer) {
     }
 }
 
+/// Answers an empty request to keep blobs, once all that this node keeps of the job is saved.
+pub(super) fn confirm(ctx: &mut Context, job: JobId, promise: Promise) {
+    if ctx.jobs.get(&job).is_some_and(JobState::is_author_absent) {
+        saving::answer_when_saved(ctx, job, promise);
+    } else {
+        ctx.node.post(promise.to, &promise.answer(job, true));
+    }
+}
+
 /// Handles an author's request to keep blobs while the author is away. Anybody may send an empty
 /// request: its answer confirms that this node has saved what it keeps for an absent author.
 pub(super) fn on_custody_request(
@@ -105,10 +114,12 @@ pub(super) fn on_custody_request(
 ) {
     let promise = Promise { to: from, number, blobs: blobs.len() as u16, without: Vec::new() };
     if blobs.is_empty() {
-        if ctx.jobs.get(&job).is_some_and(JobState::is_author_absent) {
-            return saving::answer_when_saved(ctx, job, promise);
-        }
-        return ctx.node.post(from, &promise.answer(job, true));
+        let count = if number == SURVEY { tallying::of(ctx, job) } else { None };
+        let Some(count) = count else { return confirm(ctx, job, promise) };
+        return ctx.tasks.spawn_event(async move {
+            let tally = tokio::task::spawn_blocking(count).await.ok()?;
+            Some(TaskEvent::Tallied { job, tally, promise })
+        });
     }
     let author = ctx.jobs.get(&job).map(|state| state.manifest.author);
     let has_room = author.is_some_and(|author| kept::has_custody_room(ctx, author, blobs.len()));

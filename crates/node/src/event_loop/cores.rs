@@ -114,7 +114,7 @@ impl Cores {
         let changed: Vec<(JobId, u16)> = ready
             .iter()
             .zip(threads)
-            .filter(|(state, threads)| state.member.own_threads() != *threads)
+            .filter(|(state, threads)| state.member.given_threads() != *threads)
             .map(|(state, threads)| (state.location.job, threads))
             .collect();
         for (job, threads) in changed {

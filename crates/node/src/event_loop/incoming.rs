@@ -108,6 +108,8 @@ impl EventLoop {
                 let reply = Some(CustodyReply { number, without });
                 absent_author::on_custody_answer(&self.ctx, job, Answer { node: from, reply });
             }
+            // Only a survey asks for this, under an identity of its own.
+            Direct::Tallied { .. } => {}
             Direct::Member { job, message: inner } => {
                 fellows::acquaint(&mut self.ctx, job, from).await;
                 self.on_message(job, from, *inner, bytes);
@@ -375,6 +377,10 @@ impl EventLoop {
                     state.custody.extend(kept);
                 }
                 saving::answer_when_saved(&mut self.ctx, job, promise);
+            }
+            TaskEvent::Tallied { job, tally, promise } => {
+                self.ctx.node.post(promise.to, &Direct::Tallied { job, tally });
+                absent_author::confirm(&mut self.ctx, job, promise);
             }
             TaskEvent::Saved { job, number, saved } => {
                 saving::on_saved(&mut self.ctx, job, number, saved);

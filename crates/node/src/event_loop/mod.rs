@@ -58,6 +58,7 @@ mod status;
 mod stepping;
 mod steps;
 mod tabs;
+mod tallying;
 mod visit;
 
 use std::sync::Arc;

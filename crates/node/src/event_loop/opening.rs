@@ -11,6 +11,7 @@ use essaim_jobs::step::STEPS_PER_JOB;
 use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Purpose, Signed, bounds};
 use essaim_store::KeptJob;
 use essaim_store::checkpoints::remains_of;
+use essaim_view::source::first_edit;
 use essaim_worker::Author;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -157,8 +158,17 @@ impl EventLoop {
         let description = &manifest.description;
         let refusal =
             native_refusal(self.ctx.node.native.as_deref(), &manifest, cores, author.is_some());
-        let will_run = self.ctx.node.cpus > 0 && refusal.is_none();
-        let pack = description.program.has_pack().then(|| packed_view(&assets.data));
+        let as_here = description.program.as_here().filter(|as_here| as_here.shows_software());
+        let run = author.as_ref().and(as_here).and_then(|as_here| as_here.run);
+        let mut will_run = self.ctx.node.cpus > 0 && refusal.is_none();
+        if let Some((run, author)) = run.zip(author.as_ref())
+            && description.program.has_snapshot()
+        {
+            // An author that submits such a job is about to leave. An edited script would give other results here.
+            will_run &= author.again && first_edit(self.ctx.node.views.home(), run).is_none();
+        }
+        let has_pack = description.program.has_pack() && run.is_none();
+        let pack = has_pack.then(|| packed_view(&assets.data));
         let mut spec = spec(&manifest, &assets.data);
         if let Some(author) = &author {
             spec.author = Author::Own;
@@ -195,8 +205,6 @@ impl EventLoop {
         });
         let (prefetch, checkpoints) =
             start_prefetch(&self.ctx, number, &manifest, watching, payer, pack);
-        let live = description.program.as_here().filter(|as_here| as_here.is_live());
-        let run = author.as_ref().and(live).and_then(|as_here| as_here.run);
         let recourse =
             Recourse { can_run_here: will_run, may_repeat: description.options.retries > 0 };
         let mut state = JobState {
@@ -309,7 +317,9 @@ fn new_member(
     if let Some(native) = description.program.native() {
         tuning.is_reproducible = false;
         let is_live = native.as_here.as_ref().is_some_and(essaim_jobs::as_here::AsHere::is_live);
-        tuning.are_runs_binding = is_live && author.is_some() && will_run;
+        tuning.is_last_resort = description.program.has_snapshot() && author.is_some();
+        tuning.are_runs_binding =
+            (is_live || tuning.is_last_resort) && author.is_some() && will_run;
         tuning.duplicators *= u8::from(native.speculates && !is_live);
     }
     let own_copies = Resume { results: copies, ..Resume::default() };
@@ -326,7 +336,7 @@ fn new_member(
         copies: description.options.copies,
         // The member gets threads once the program is compiled.
         threads: 0,
-        will_run,
+        will_run: will_run && !tuning.is_last_resort,
         seed: rand::random(),
         incarnation: ctx.node.incarnation + uptime_ms,
         retries: description.options.retries,

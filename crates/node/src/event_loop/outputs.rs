@@ -174,7 +174,10 @@ fn collect(
     let engine = limited.unwrap_or(&run.engine);
     let cacheable = author.reusable.as_ref().is_some_and(|kind| kind.includes(engine));
     let destination = Destination::Store { outputs, cacheable };
-    let commit = ctx.node.views.audience(job, chunk).map(|audience| {
+    // The command makes the changes of a detached job, in the order of its chunks.
+    let has_pack = author.manifest.body.description.program.has_pack();
+    let audience = if has_pack { None } else { ctx.node.views.audience(job, chunk) };
+    let commit = audience.map(|audience| {
         Commit::of_chunk(
             &audience,
             chunk,

@@ -106,6 +106,17 @@ impl ChunkLabels {
         ChunkLabel { name: self.file_name(chunk).or(label.name), ..label }
     }
 
+    /// Returns the input of a chunk as a text, if that is no longer than an argument. Reads the disk.
+    pub fn script(&mut self, chunk: u32) -> Option<String> {
+        let bytes = match self.input(chunk)? {
+            ChunkInput::Inline(bytes) => bytes,
+            ChunkInput::Blob(blob) | ChunkInput::File { blob, .. } => {
+                self.segment.inputs.find(&blob.id)?.read(0, bounds::ARG_BYTES).ok()?
+            }
+        };
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
     /// Describes the input of a chunk in a message. The description is a short value, the name of a
     /// file, or the position in a text. Reads the disk.
     pub fn text(&mut self, chunk: u32) -> Option<String> {

@@ -7,7 +7,7 @@ mod trace;
 
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::as_here::AsHere;
+use essaim_jobs::as_here::{AsHere, Files};
 use essaim_jobs::native::{Native, Origin, platform};
 use essaim_jobs::{BlobId, printable_line};
 use essaim_os::file::{IS_LIKE_WORKERS, is_executable};
@@ -23,7 +23,7 @@ use crate::output::complete_killed;
 use crate::software::Software;
 
 pub use self::drops::Drops;
-pub use self::pack::pack;
+pub use self::pack::Packing;
 pub use self::trace::Trace;
 
 /// Checks that the other options of a run fit `--as-here`, and that nothing but a command line has started it.
@@ -90,8 +90,11 @@ pub fn describe(options: &RunOptions) -> Result<(Software, Native), Error> {
     if is_in_system {
         found.program = options.program.file_name().unwrap_or_default().into();
     }
-    if options.detach {
-        return describe_detached(found);
+    // Only Linux shows a view, so no other system's software could run there.
+    let sends_software =
+        platform().starts_with("linux") && options.finds_software_in(Path::new("/"));
+    if options.detach && !sends_software {
+        return describe_project(found);
     }
     let mut all = Software::named(&mut found.clone())?;
     let mut named_only = RunOptions { installed: vec!["/".into()], ..found.clone() };
@@ -107,6 +110,7 @@ pub fn describe(options: &RunOptions) -> Result<(Software, Native), Error> {
         platform: platform(),
         requires,
         unsent: all.first_part(),
+        files: if options.detach { Files::Snapshot } else { Files::Live },
         ..AsHere::default()
     };
     Ok((
@@ -115,13 +119,14 @@ pub fn describe(options: &RunOptions) -> Result<(Software, Native), Error> {
     ))
 }
 
-/// Describes the program of a run that cannot ask this machine for files. Its environment is packed, and the rest is the worker's.
-fn describe_detached(mut options: RunOptions) -> Result<(Software, Native), Error> {
+/// Describes the program of a detached run that uses the software of its workers, beside what `--with` names.
+fn describe_project(mut options: RunOptions) -> Result<(Software, Native), Error> {
     let mut software = Software::named(&mut options)?;
     let mut native = native::describe(&options)?;
     software.complete(&options, &mut native)?;
     let program = options.program.to_string_lossy().into_owned();
-    let as_here = AsHere { program, platform: platform(), has_pack: true, ..AsHere::default() };
+    let as_here =
+        AsHere { program, platform: platform(), files: Files::Project, ..AsHere::default() };
     Ok((software, Native { origin: Origin::Worker, as_here: Some(as_here), ..native }))
 }
 

@@ -9,12 +9,14 @@ use essaim_node::NewJob;
 use essaim_service::report::{Error, Reporter};
 use essaim_service::{Continuing, Service, blocking};
 use essaim_view::journal::JournaledRun;
+use essaim_view::survey::Survey;
 
 use super::Exec;
-use crate::as_here;
+use crate::as_here::{self, Packing};
 use crate::follow::Followed;
 use crate::handle::Run;
 use crate::lanes::Jobs;
+use crate::output::check_destination;
 use crate::remembered::Remembered;
 
 impl Exec {
@@ -25,16 +27,18 @@ impl Exec {
     pub async fn detach(&self, service: &Service, stdin: &mut dyn Read) -> Result<Run, Error> {
         let (mut work, _) = blocking(|| self.job(&service.home(), stdin))?;
         work.description.argv = self.options.args.clone();
-        let journal =
-            self.survey()?.map(|survey| self.begin(service, &survey, &mut work)).transpose()?;
-        self.leave(service, work, self.step(), journal).await
+        if let Some(survey) = self.survey()? {
+            let run = self.begin(service, &survey, &mut work)?;
+            self.pack(service, &survey, &run, &[], &mut work)?;
+        }
+        self.leave(service, work, self.step()).await
     }
 
     /// Begins the run of a job with `--as-here`.
     pub(super) fn begin(
         &self,
         service: &Service,
-        survey: &essaim_view::survey::Survey,
+        survey: &Survey,
         work: &mut NewJob,
     ) -> Result<JournaledRun, Error> {
         let id = as_here::new_id();
@@ -44,13 +48,27 @@ impl Exec {
         as_here::begin(service.home().dir(), id, survey)
     }
 
-    /// Submits a job whose chunks run as `step` does, with the files that its `journal` grants.
+    /// Adds the files of a run to its job. `lines` are the scripts of its single commands.
+    pub(super) fn pack(
+        &self,
+        service: &Service,
+        survey: &Survey,
+        run: &JournaledRun,
+        lines: &[&str],
+        work: &mut NewJob,
+    ) -> Result<(), Error> {
+        let Exec { software, reporter, .. } = self;
+        let home = service.home();
+        let packing = Packing { home: home.dir(), run, survey, lines, software, reporter };
+        blocking(|| packing.add_to(&mut work.description, &mut work.draft))
+    }
+
+    /// Submits a job whose chunks run as `step` does.
     pub(super) async fn leave(
         &self,
         service: &Service,
         mut work: NewJob,
         step: Step,
-        journal: Option<JournaledRun>,
     ) -> Result<Run, Error> {
         let Some(native) = work.description.program.native_mut() else {
             let hint = "start it with `essaim run --detach`";
@@ -60,18 +78,12 @@ impl Exec {
             let message = "a detached step has too many outputs";
             return Err(Error::new(message, "name a folder instead").wrong_use());
         }
-        if let Some(job) = &mut native.as_here {
-            job.has_pack = journal.is_some();
-        }
-        if let Some(journal) = &journal {
-            let pack = || as_here::pack(journal, &self.software, &mut work.draft, &self.reporter);
-            work.description.data.extend(blocking(pack)?);
-        }
         let landing = self
             .landing
             .anchored()
             .map_err(|error| Error::of(&error, "change to a folder that exists"))?;
-        let mut notes = Remembered::default();
+        check_destination(&self.options.output, self.options.output.appends_log)?;
+        let mut notes = Remembered::default().with_output(&self.options.output);
         notes.landing = serde_json::to_value(landing).ok();
         work.draft.set_notes(notes.encode());
         work.description.name.clone_from(&self.landing.name);

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use essaim_jobs::{Diagnostic, printable_line};
-use essaim_node::Segment;
+use essaim_node::{ChunkLabels, Segment};
 use essaim_service::report::format::count;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::SealedOutput;
@@ -15,7 +15,8 @@ use super::ExecFiles;
 use super::outputs::{self, Target};
 use super::streams::Streams;
 use crate::as_here::{Trace, secrets};
-use crate::output::{Contents, Loose, OutputError, Reader};
+use crate::options::OutputOptions;
+use crate::output::{Contents, JobLog, Loose, OutputError, Reader};
 
 /// Highest exit status for the failed steps of a series, as in GNU parallel.
 const MOST_FAILED: u64 = 101;
@@ -101,22 +102,32 @@ impl Landing {
     }
 
     /// Returns the reader of a job whose chunks are such steps. It prints their streams in order, and saves their files.
-    /// If a command has failed, it sets `failure`.
+    /// It writes the job log of the `options`. If a command has failed, it sets `failure`.
     pub(crate) fn reader(
         self,
         home: PathBuf,
         mut trace: Option<Trace>,
+        options: OutputOptions,
         reporter: Reporter,
         failure: Arc<OnceLock<Error>>,
     ) -> Reader {
         Box::new(move |segments, _| {
             let mut statuses = Vec::new();
-            for Segment { manifest, outputs, .. } in segments {
+            let open_log = |path| JobLog::open(path, options.appends_log, Some(0), &reporter);
+            let mut log = options.job_log.as_deref().map(open_log).transpose()?;
+            for segment in segments {
+                let Segment { manifest, outputs, .. } = &segment;
+                let mut labels = ChunkLabels::new(segment.clone());
                 for chunk in 0..manifest.chunks {
                     let output = outputs.wait(chunk).ok_or(OutputError::JobEnded)?;
+                    let mut add_to_log = |status| match &mut log {
+                        Some(log) => log.add_step(&segment, chunk, &output, status, &mut labels),
+                        None => Ok(()),
+                    };
                     // The follower reports a step without an exit status.
                     if outputs.given_up().contains(chunk) {
                         trace.iter_mut().for_each(Trace::skip);
+                        add_to_log(0)?;
                         continue;
                     }
                     let mut status =
@@ -140,6 +151,7 @@ impl Landing {
                         let sent = &manifest.description.env;
                         secrets::report_variables(&home, trace.id(), sent, &reporter);
                     }
+                    add_to_log(status)?;
                     statuses.extend((status != 0).then_some(status));
                 }
             }

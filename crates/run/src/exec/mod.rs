@@ -158,7 +158,8 @@ impl Exec {
         // The list of jobs must tell many detached commands apart.
         let arguments = if options.detach { &options.args[..] } else { &[] };
         let command = || [std::slice::from_ref(&program.name), arguments].concat().join(" ");
-        let name = name.or_else(|| files.outputs.first().cloned()).unwrap_or_else(command);
+        let output = if options.detach { None } else { files.outputs.first().cloned() };
+        let name = name.or(output).unwrap_or_else(command);
         let name = essaim_jobs::bounds::cut(
             name,
             if options.detach { DETACHED_NAME_BYTES } else { essaim_jobs::bounds::NAME_BYTES },

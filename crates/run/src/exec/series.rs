@@ -187,7 +187,8 @@ impl Series {
             commands.iter().flat_map(|command| &command.values).filter_map(|value| value.to_str());
         let scripts: Vec<&str> = commands.iter().map(|command| command.script.as_str()).collect();
         work.description.env.extend(self.secrets.named_in(&scripts));
-        journal.name(values.chain(scripts)).map_err(not_stored)?;
+        journal.name(values.chain(scripts.iter().copied())).map_err(not_stored)?;
+        self.exec.pack(service, &self.survey, &journal, &scripts, &mut work)?;
         let slot = format!("PARALLEL_JOBSLOT=\\{SLOT}");
         work.description.argv =
             ["PARALLEL_SEQ={#}", &slot, shell, "-c", "{}"].map(String::from).into();
@@ -195,7 +196,7 @@ impl Series {
         if let Some(native) = work.description.program.native_mut() {
             native.has_slot = true;
         }
-        self.exec.leave(service, work, Step::default(), Some(journal)).await
+        self.exec.leave(service, work, Step::default()).await
     }
 
     /// Runs a step through the node of another process. Dropping the future cancels the step.

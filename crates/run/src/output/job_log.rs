@@ -10,7 +10,7 @@ use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use essaim_jobs::{FailureKind, FailureNote, NodeId, Resource, printable_line};
+use essaim_jobs::{FailureKind, FailureNote, Limit, NodeId, Resource, printable_line};
 use essaim_node::{ChunkLabel, ChunkLabels, Segment};
 use essaim_os::file::AtOffset;
 use essaim_service::report::format::size;
@@ -139,6 +139,33 @@ impl JobLog {
         self.write(segment, &LoggedRun { chunk, worker: sealed.worker, times, result }, labels)
     }
 
+    /// Adds the line of a detached step, whose input is its command. Its `status` counts unless its output is a failure.
+    ///
+    /// # Errors
+    /// Returns an error if the log cannot be written.
+    pub fn add_step(
+        &mut self,
+        segment: &Segment,
+        chunk: u32,
+        sealed: &SealedOutput,
+        status: u8,
+        labels: &mut ChunkLabels,
+    ) -> Result<(), OutputError> {
+        let result = match sealed.failure() {
+            Some(note) => Err(note),
+            None if status == 0 => Ok(sealed.printed().map_err(|error| unreadable(&error))?.len()),
+            None => {
+                let limit = Some(Limit::of_exit(status.into()));
+                Err(FailureNote { limit, ..FailureNote::new(FailureKind::Exit, "", "") })
+            }
+        };
+        let times = segment.outputs.runs().times(chunk);
+        let run = LoggedRun { chunk, worker: sealed.worker, times, result };
+        let command = labels.script(chunk).unwrap_or_default().replace('\n', "\0");
+        self.append(&line(segment, &run, Some(0), &command))?;
+        self.flush()
+    }
+
     /// Adds the line of the chunk whose failure has ended a job, if there is one.
     ///
     /// # Errors
@@ -164,7 +191,12 @@ impl JobLog {
         run: &LoggedRun,
         labels: &mut ChunkLabels,
     ) -> Result<(), OutputError> {
-        let line = line(segment, run, &labels.of(run.chunk));
+        let label = labels.of(run.chunk);
+        let name = printable_line(segment.manifest.description.name.as_str());
+        self.append(&line(segment, run, label.bytes, &format!("{name} {}", input_column(&label))))
+    }
+
+    fn append(&mut self, line: &str) -> Result<(), OutputError> {
         if !self.known.is_empty() && self.known.contains(&identity(line.as_bytes())) {
             return Ok(());
         }
@@ -266,7 +298,7 @@ fn input_column(label: &ChunkLabel) -> String {
     }
 }
 
-fn line(segment: &Segment, run: &LoggedRun, label: &ChunkLabel) -> String {
+fn line(segment: &Segment, run: &LoggedRun, sent_bytes: Option<u64>, command: &str) -> String {
     let seconds = |time: Option<Duration>, digits: usize| {
         time.map_or_else(|| "-".to_owned(), |time| format!("{:.digits$}", time.as_secs_f64()))
     };
@@ -274,18 +306,14 @@ fn line(segment: &Segment, run: &LoggedRun, label: &ChunkLabel) -> String {
     let begun = run.times.map(|times| times.arrived.saturating_sub(cpu.unwrap_or_default()));
     let begun = seconds(begun, 3);
     let took = seconds(cpu, 6);
-    let sent = label.bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
+    let sent = sent_bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
     let (received, (exit, signal)) = match &run.result {
         Ok(bytes) => (*bytes, (0, 0)),
         Err(note) => (0, status(note)),
     };
     let seq = u64::from(segment.number(run.chunk)) + 1;
     let host = peer_label(&run.worker);
-    let name = printable_line(segment.manifest.description.name.as_str());
-    let input = input_column(label);
-    format!(
-        "{seq}\t{host}\t{begun}\t{took}\t{sent}\t{received}\t{exit}\t{signal}\t{name} {input}\n"
-    )
+    format!("{seq}\t{host}\t{begun}\t{took}\t{sent}\t{received}\t{exit}\t{signal}\t{command}\n")
 }
 
 #[cfg(test)]

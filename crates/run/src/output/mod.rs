@@ -42,7 +42,7 @@ use self::copier::Copier;
 use self::folder::Folder;
 pub(crate) use self::home::Home;
 pub use self::home::complete_killed;
-use self::job_log::JobLog;
+pub(crate) use self::job_log::JobLog;
 use self::live::Live;
 pub(crate) use self::loose::Loose;
 use self::remarks::Remarks;

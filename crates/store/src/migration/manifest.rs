@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use essaim_base::saved::whole;
-use essaim_jobs::as_here::AsHere;
+use essaim_jobs::as_here::{AsHere, Files};
 use essaim_jobs::manifest::Former;
 use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::step::Step;
@@ -219,7 +219,8 @@ fn view(
 ) -> AsHere {
     let needs_view = unsent.as_deref() == Some("software");
     let unsent = unsent.filter(|_| !needs_view);
-    AsHere { program, platform, requires, unsent, needs_view, has_pack, run }
+    let files = if has_pack { Files::Project } else { Files::Live };
+    AsHere { program, platform, requires, unsent, needs_view, files, run }
 }
 
 /// Returns the kind of a data file, which format 1 has in the beginning of its name.

@@ -177,7 +177,7 @@ impl Mirror {
                 && holdings.is_some_and(|held| held.has_connection);
             *locked(&self.resident) = Some(resident);
         }
-        Findings { doubt, ..found }
+        Findings { doubt, has_connected: self.has_connected.load(Ordering::Relaxed), ..found }
     }
 
     /// Undoes all changes of a chunk that has ended. After an error, the mirror is of no further use.

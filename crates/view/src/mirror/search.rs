@@ -33,6 +33,8 @@ pub struct Findings {
     pub parts: Vec<Part>,
     /// Reason why the worker cannot vouch for the chunk.
     pub doubt: Option<Reason>,
+    /// True if the chunk has connected to another machine.
+    pub has_connected: bool,
 }
 
 /// Ranges of the file at a place on this machine.

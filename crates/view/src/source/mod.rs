@@ -25,7 +25,8 @@ use self::ledger::Ledger;
 pub use self::memory::Memory;
 use self::memory::Names;
 use self::pieces::Motive;
-use self::reply::{Reply, is_installed};
+use self::reply::Reply;
+pub(crate) use self::reply::is_installed;
 use self::trace::Trace;
 use self::visit::Visit;
 use crate::homecoming::{Cause, Homecoming};
@@ -113,6 +114,14 @@ pub fn note_script(home: &Path, id: BlobId, words: &[String]) -> io::Result<()> 
     };
     let trail = words.iter().find(is_text).and_then(|word| Trail::of(&absolute(word).ok()?));
     let paths = trail.into_iter().flat_map(|trail| trail.passed.into_iter().chain([trail.end]));
+    note_files(home, id, paths)
+}
+
+/// Lets the run `id` count as having got some files and links, as they are now.
+///
+/// # Errors
+/// Returns an error if the home cannot be written.
+pub fn note_files(home: &Path, id: BlobId, paths: impl Iterator<Item = PathBuf>) -> io::Result<()> {
     let version = |path: PathBuf| Some(((&path).into(), Attributes::at(&path)?));
     let is_file_or_link = |(_, found): &Version| found.form != Form::Folder;
     versions(home, id).append(&Vec::from_iter(paths.filter_map(version).filter(is_file_or_link)))
@@ -135,6 +144,25 @@ fn name_of_group(number: u32) -> Option<String> {
     let number = number.to_string();
     let line = groups.lines().find(|line| line.split(':').nth(2) == Some(&number))?;
     line.split(':').next().filter(|name| name.len() <= bounds::NAME_BYTES).map(str::to_owned)
+}
+
+/// Returns the terms of a run, as far as they follow from its scope and from this user's account.
+pub(crate) fn terms_of(run: &JournaledRun) -> Terms {
+    let judge = Judge::new(&run.scope);
+    let is_steady = |folder: &&Path| {
+        judge.supposed(folder, Form::Folder) != Access::Own || is_installed(folder)
+    };
+    let steady = run
+        .scope
+        .software()
+        .filter(is_steady)
+        .chain(places::with_software().map(|folder| -> &Path { folder }));
+    let mut steady = Vec::from_iter(steady.map(RawPath::from));
+    steady.sort_unstable();
+    steady.truncate(VARIABLES);
+    let account = plain_account();
+    let group = account.and_then(|(_, group)| name_of_group(group)).unwrap_or_default();
+    Terms { steady, account, group: (&group).into(), ..Terms::default() }
 }
 
 impl Source {
@@ -282,28 +310,7 @@ impl Source {
     }
 
     fn ground(&self, run: &JournaledRun, era: u64) -> Ground {
-        let judge = Judge::new(&run.scope);
-        let is_steady = |folder: &&Path| {
-            judge.supposed(folder, Form::Folder) != Access::Own || is_installed(folder)
-        };
-        let steady = run
-            .scope
-            .software()
-            .filter(is_steady)
-            .chain(places::with_software().map(|folder| -> &Path { folder }));
-        let mut steady = Vec::from_iter(steady.map(RawPath::from));
-        steady.sort_unstable();
-        steady.truncate(VARIABLES);
-        let account = plain_account();
-        let terms = Terms {
-            era,
-            steady,
-            account,
-            group: (&account.and_then(|(_, group)| name_of_group(group)).unwrap_or_default())
-                .into(),
-            can_run_here: self.can_run_here,
-            is_late: false,
-        };
+        let terms = Terms { era, can_run_here: self.can_run_here, ..terms_of(run) };
         Ground { setting: run.setting.clone(), terms }
     }
 
@@ -312,7 +319,9 @@ impl Source {
         let run = self.run();
         let mut setting = run.setting.clone();
         let room = VARIABLES.saturating_sub(setting.variables.len());
-        setting.variables.extend(run.secrets.iter().chain(&run.local).take(room).cloned());
+        // The journal of a detached job has only the names of the secrets.
+        let secrets = run.secrets.iter().filter(|(_, value)| !value.0.is_empty());
+        setting.variables.extend(secrets.chain(&run.local).take(room).cloned());
         vec![Fact::Setting(Box::new(setting)), Fact::Terms(Box::default())]
     }
 

@@ -2,13 +2,12 @@
 //! (`ld.so(8)`), and come with the program.
 
 use std::collections::{HashSet, VecDeque};
+use std::env;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
-use std::{env, fs};
 
 use super::pieces::Motive;
 use super::reply::Reply;
-use crate::elf::{Needs, behind_origin};
+use crate::elf::{Needs, SYSTEM_LIBRARIES, behind_origin};
 use crate::survey::interpreter;
 use crate::wire::{PIECE_BYTES, Piece, Use};
 
@@ -21,17 +20,6 @@ const FOLLOWED_BYTES: u64 = 64 << 20;
 const OF_LOADER: [&str; 2] = ["/etc/ld.so.preload", "/etc/ld.so.cache"];
 /// Names for which the loader looks in each folder, for the libraries of certain processors.
 const VARIANTS: [&str; 6] = ["glibc-hwcaps", "tls", "haswell", "avx512_1", "x86_64", "aarch64"];
-
-/// Folders of the libraries in the loader's cache.
-static SYSTEM: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
-    let mut lists = Vec::from_iter(
-        fs::read_dir("/etc/ld.so.conf.d").into_iter().flatten().flatten().map(|entry| entry.path()),
-    );
-    lists.sort_unstable();
-    let texts = Vec::from_iter(lists.iter().flat_map(fs::read_to_string));
-    let listed = texts.iter().flat_map(|text| text.lines()).filter(|line| line.starts_with('/'));
-    listed.chain(["/lib64", "/usr/lib64", "/lib", "/usr/lib"]).map(PathBuf::from).collect()
-});
 
 impl Reply<'_> {
     /// Adds a file, and those that it needs if it is a program or a library. Its path has no links.
@@ -99,7 +87,7 @@ impl Reply<'_> {
                 return Some(file);
             }
         }
-        let mut of_system = SYSTEM.iter().map(|folder| folder.join(name));
+        let mut of_system = SYSTEM_LIBRARIES.iter().map(|folder| folder.join(name));
         self.offer_way(&of_system.find(|file| file.exists())?)
     }
 }

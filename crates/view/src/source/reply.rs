@@ -40,7 +40,7 @@ pub(super) struct Reply<'a> {
 }
 
 /// True if a folder has an environment that a tool has installed.
-pub(super) fn is_installed(folder: &Path) -> bool {
+pub(crate) fn is_installed(folder: &Path) -> bool {
     folder.ends_with("node_modules")
         || ["pyvenv.cfg", "conda-meta"].iter().any(|mark| folder.join(mark).exists())
 }

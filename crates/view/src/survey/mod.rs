@@ -19,7 +19,7 @@ use crate::scope::{Grant, Role};
 use crate::secrets::is_secret_file;
 use crate::wire::{RawPath, Setting};
 
-pub(crate) use self::software::interpreter;
+pub(crate) use self::software::{interpreter, needed_by, prefix_of};
 pub(crate) use self::words::paths_in;
 
 /// Files that lie at the top of a project.
@@ -76,8 +76,20 @@ impl Survey {
         })
     }
 
-    fn variable(&self, name: &str) -> Option<&OsStr> {
+    pub(crate) fn variable(&self, name: &str) -> Option<&OsStr> {
         self.variables.iter().rfind(|(other, _)| other == name).map(|(_, value)| &**value)
+    }
+
+    /// Returns the paths in a variable such as `PATH`.
+    pub(crate) fn listed(&self, name: &str) -> Vec<PathBuf> {
+        self.variable(name).into_iter().flat_map(env::split_paths).collect()
+    }
+
+    /// Returns the words in a line for a shell, with the values of its variables.
+    pub(crate) fn words_in(&self, line: &str) -> Vec<String> {
+        let is_separator = |letter: char| letter.is_whitespace() || "'\"`|;&()".contains(letter);
+        let line = words::with_variables(&line.replace("~/", "$HOME/"), |name| self.variable(name));
+        line.split(is_separator).filter(|word| !word.is_empty()).map(str::to_owned).collect()
     }
 
     /// Returns the git work tree around the working folder, or else the nearest folder with a mark, or else the working folder.

@@ -1,10 +1,9 @@
 //! Folders with the user's software, beside those of the system.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
-use super::words::with_variables;
 use super::{Survey, grants};
 use crate::places::{self, Trail, is_too_wide};
 use crate::scope::{Grant, Role};
@@ -74,8 +73,7 @@ const CACHES: [&str; 7] = [
 
 /// Returns the grants for the software that a command may use.
 pub(super) fn of(survey: &Survey, home: &Path) -> Vec<Grant> {
-    let listed =
-        |name: &str| Vec::from_iter(survey.variable(name).into_iter().flat_map(env::split_paths));
+    let listed = |name: &str| survey.listed(name);
     let mut path = listed("PATH");
     path.retain(|folder| folder.is_absolute());
     let commands = commands(survey, &path).into_iter().chain(PROGRAMS.into_iter().flat_map(listed));
@@ -120,11 +118,7 @@ pub(super) fn of(survey: &Survey, home: &Path) -> Vec<Grant> {
 /// Returns the files of the commands among the words of a run.
 fn commands(survey: &Survey, path: &[PathBuf]) -> Vec<PathBuf> {
     const MOST: usize = 64;
-    let is_separator = |letter: char| letter.is_whitespace() || "'\"`|;&()".contains(letter);
-    let expand =
-        |word: &String| with_variables(&word.replace("~/", "$HOME/"), |name| survey.variable(name));
-    let expanded: Vec<String> = survey.words.iter().map(expand).collect();
-    let words = expanded.iter().flat_map(|word| word.split(is_separator));
+    let words = survey.words.iter().flat_map(|line| survey.words_in(line));
     let words = words.filter(|word| {
         word.starts_with(|first: char| first.is_ascii_alphabetic() || "./".contains(first))
     });
@@ -132,7 +126,7 @@ fn commands(survey: &Survey, path: &[PathBuf]) -> Vec<PathBuf> {
         true => Some(survey.folder.join(word)).filter(|file| file.is_file()),
         false => path.iter().map(|folder| folder.join(word)).find(|file| file.is_file()),
     };
-    let files: Vec<PathBuf> = words.take(MOST).filter_map(file).collect();
+    let files: Vec<PathBuf> = words.take(MOST).filter_map(|word| file(&word)).collect();
     let interpreters: Vec<PathBuf> = files.iter().filter_map(|file| interpreter(file)).collect();
     [files, interpreters].concat()
 }
@@ -146,7 +140,7 @@ pub(crate) fn interpreter(file: &Path) -> Option<PathBuf> {
 }
 
 /// Returns the prefix whose commands are in a folder, or else this folder.
-fn prefix_of(folder: &Path, home: &Path) -> PathBuf {
+pub(crate) fn prefix_of(folder: &Path, home: &Path) -> PathBuf {
     let is_prefix = |above: &&Path| {
         let real = above.canonicalize().unwrap_or_default();
         COMMANDS.iter().any(|name| folder.ends_with(name))
@@ -157,7 +151,7 @@ fn prefix_of(folder: &Path, home: &Path) -> PathBuf {
 }
 
 /// Returns the folders that an environment of Python needs: the installation of a venv, and the editable packages.
-fn needed_by(prefix: &Path, home: &Path) -> Vec<PathBuf> {
+pub(crate) fn needed_by(prefix: &Path, home: &Path) -> Vec<PathBuf> {
     let settings = fs::read_to_string(prefix.join("pyvenv.cfg")).unwrap_or_default();
     if settings.is_empty() && !prefix.join("conda-meta").is_dir() {
         return Vec::new();

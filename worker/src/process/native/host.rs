@@ -74,7 +74,7 @@ fn probe(launch: &Launch, scratch: &Path) -> Result<Probed, String> {
 /// True if the view of a job has the software of its author. Otherwise it has that of this machine.
 #[must_use]
 pub fn has_authors_software(job: &AsHere) -> bool {
-    !job.has_pack && job.platform == platform()
+    job.shows_software() && job.platform == platform()
 }
 
 /// Everything that a sandbox process needs to run one native program.
@@ -182,7 +182,7 @@ impl NativeMachine {
     /// Returns the reason why this machine cannot run the software of a job that is from another kind of machine.
     fn lack_of_software(&self, job: &AsHere, variables: &[(String, String)]) -> Option<Diagnostic> {
         let foreign = format!("your software does not run on a {} machine", platform());
-        if job.has_pack || job.platform == platform() {
+        if !job.shows_software() || job.platform == platform() {
             return None;
         } else if job.needs_view {
             return Some(Diagnostic::new(

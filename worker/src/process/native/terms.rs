@@ -83,7 +83,7 @@ pub(in crate::process) enum Standing {
 impl Standing {
     /// True if the chunks of a job need no view here.
     pub(super) fn has_real_files(self, job: &AsHere) -> bool {
-        self == Standing::Owner && job.is_live()
+        self == Standing::Owner && job.shows_software()
     }
 
     /// Returns the standing whose number a sandbox process has among its arguments.

@@ -45,6 +45,8 @@ pub enum TaskEvent {
     Copied { job: JobId, chunk: ChunkIndex, leaf: Leaf },
     /// This node has finished storing blobs for an author.
     InCustody { job: JobId, kept: Vec<BlobRef>, promise: Promise },
+    /// This node has counted its results for a survey.
+    Tallied { job: JobId, tally: crate::wire::Tally, promise: Promise },
     /// A job of an absent author was saved on the disk, or the attempt has failed. `number`
     /// identifies the job in the worker pool.
     Saved { job: JobId, number: u32, saved: Saved },
@@ -76,6 +78,7 @@ impl TaskEvent {
             | TaskEvent::Compared { job, .. }
             | TaskEvent::Copied { job, .. }
             | TaskEvent::InCustody { job, .. }
+            | TaskEvent::Tallied { job, .. }
             | TaskEvent::StepOutput { job, .. }
             | TaskEvent::Saved { job, .. }
             | TaskEvent::HandedOver { job, .. }

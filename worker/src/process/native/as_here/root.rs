@@ -1,5 +1,5 @@
 //! Parts of a view that belong to the worker's machine: its name resolution, the driver of its GPUs, and the account
-//! under which the program runs. Beside a pack, and beside the files of another kind of machine, its whole system does.
+//! under which the program runs. Beside a pack without software, and beside the files of another kind of machine, its whole system does.
 
 use std::fs;
 use std::io;
@@ -57,7 +57,7 @@ pub(super) struct System {
     /// Folder among the paths with the software of the job. It lies in one that is hidden.
     software: Option<PathBuf>,
     hidden: Vec<PathBuf>,
-    /// True if the author's files are a pack. That has only what this machine may lack.
+    /// True if the author's files are a pack without software. That has only what this machine may lack.
     is_beside_pack: bool,
 }
 
@@ -97,7 +97,7 @@ impl ThisMachine {
             links,
             software,
             hidden,
-            is_beside_pack: job.has_pack,
+            is_beside_pack: !job.shows_software(),
         })
     }
 

@@ -15,6 +15,7 @@ use essaim_os::process::shell_status;
 use essaim_view::changes::{Changes, Transaction};
 use essaim_view::mirror::{Ended, Findings, Part};
 use essaim_view::reason::{Reason, Text};
+use essaim_view::spelling::shell_word;
 use essaim_view::wire::Ground;
 use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec, Tail, with_archive};
 
@@ -97,7 +98,7 @@ impl Trial<'_> {
         };
         let ended =
             Ended { began: self.began, has_checkpoints: !self.job.program.checkpoint().is_empty() };
-        let Findings { changes, parts, mut doubt } = match (&code, stage.crew()) {
+        let Findings { changes, parts, mut doubt, has_connected } = match (&code, stage.crew()) {
             (Err(Mishap::Cut(_)), _) if !is_stopped => Findings::default(),
             (_, crew) => crew.map(|crew| crew.search(ended, holdings)).unwrap_or_default(),
         };
@@ -131,17 +132,7 @@ impl Trial<'_> {
                 return output(&transaction, streams, code.unwrap_or(None), &delivery)
                     .map(Verdict::Doubted);
             }
-            // Nobody could run the chunk of a pack in another place.
-            (_, Some(reason)) if is_stopped => {
-                let Diagnostic { message, hint } = reason.explain(&self.ground.setting.folder);
-                let message = bounded(format!("the program was stopped: {message}"));
-                Failure::Native {
-                    message,
-                    hint: bounded(hint),
-                    code: None,
-                    stderr: streams.stderr.text(),
-                }
-            }
+            (_, Some(reason)) if is_stopped => self.stopped(reason, has_connected, &streams),
             (Ok(code), _) => {
                 self.check_whole(&transaction.changes, &unfinished, &streams)?;
                 return output(&transaction, streams, code, &delivery).map(Verdict::Done);
@@ -158,6 +149,24 @@ impl Trial<'_> {
             delivery.remains(&mut streams, self.room.temporary(site), remains);
         }
         Err(failure)
+    }
+
+    /// Returns the failure of a pack's chunk that has been stopped for a reason. The author's machine can run it instead,
+    /// unless its effects could happen twice, or it needs this machine's software.
+    fn stopped(&self, reason: &Reason, has_connected: bool, streams: &Streams) -> Failure {
+        let Diagnostic { message, mut hint } = reason.explain(&self.ground.setting.folder);
+        if let Reason::Missed(path) = reason {
+            let option = if self.ground.is_steady(path) { "--with" } else { "--serve" };
+            let repository = path.ancestors().find(|above| above.ends_with(".git"));
+            let word = shell_word(repository.unwrap_or(path));
+            hint = format!("if you trust the other machines, add `{option} {word}`");
+        }
+        let hint = bounded(hint);
+        if self.job.program.has_snapshot() && !has_connected {
+            return Failure::Dropped { message: bounded(message), hint };
+        }
+        let message = bounded(format!("the program was stopped: {message}"));
+        Failure::Native { message, hint, code: None, stderr: streams.stderr.text() }
     }
 
     /// Returns the status with which a step ends, or `None` for the success of another chunk.

@@ -1,0 +1,156 @@
+//! Tests of the software that a detached job takes along, and of the commands that need more.
+
+use std::fs;
+use std::process::Command;
+
+use essaim_test_support::{Ran, cannot_run, run, script, until};
+
+use super::{Bench, text};
+use crate::hosts::SSH;
+
+impl Bench {
+    /// Lets the hosts trace their commands. Returns false if this user cannot arrange that.
+    fn forbid_mounts(&self) -> bool {
+        let weak = "setpriv --bounding-set=-sys_admin --inh-caps=-sys_admin";
+        script(self.lab.path("bin/ssh"), &SSH.replace("env -i", &format!("{weak} env -i")));
+        let is_root = run(Command::new("id").arg("-u"), b"").stdout == b"0\n";
+        if !is_root {
+            cannot_run("as root");
+        }
+        is_root
+    }
+
+    /// Returns a command with the system's programs, and those of the lab.
+    fn with_system(&self, mut command: Command) -> Command {
+        command.env("PATH", format!("{}:/usr/bin:/bin", self.lab.path("bin").display()));
+        command
+    }
+
+    /// Runs a line in the project.
+    fn by_hand(&self, line: &str) -> String {
+        let mut shell = self.with_system(Command::new("sh"));
+        text(run(shell.args(["-ec", line]).current_dir(&self.project), b""))
+    }
+
+    /// Leaves the words of `essaim parallel` to the host, and returns their job.
+    fn leave(&self, words: &[&str]) -> String {
+        let mut command = self.with_system(self.lab.verb("--quiet"));
+        command.args(["parallel", "--detach", "-S", "a"]).args(words);
+        text(run(command.current_dir(&self.project), b"")).trim().to_owned()
+    }
+
+    /// Attaches a job of which this machine must run nothing.
+    fn collect(&self, job: &str) -> Ran {
+        self.run("attach", &["--cpus", "0", job])
+    }
+
+    fn until_listed(&self, words: &str) {
+        until("the list has the words", || text(self.run("jobs", &[])).contains(words));
+    }
+}
+
+/// Checks that some programs give the bytes of a run by hand, without their author.
+fn programs_travel(bench: &Bench) {
+    script(bench.lab.path("bin/twice"), "#!/bin/sh\nexpr \"$1\" '*' 2\n");
+    fs::write(bench.project.join("sum.py"), "import subprocess\nsubprocess.run(['twice', '4'])\n")
+        .unwrap();
+    fs::write(bench.project.join("a.c"), "#include <stdio.h>\nint main() { puts(\"C\"); }\n")
+        .unwrap();
+    let lines = [
+        "twice 21",
+        "tar -czf - a.c | tar -tzf -",
+        "python3 sum.py",
+        "perl -MList::Util=sum -e 'print sum(1, 2)'",
+        "cc a.c -o a.out; ./a.out; rm a.out",
+    ];
+    let expected = bench.by_hand(&lines.join("\n"));
+    assert_eq!(expected, "42\na.c\n8\n3C\n");
+    assert_eq!(text(bench.collect(&bench.leave(&[&[":::"], &lines[..]].concat()))), expected);
+}
+
+#[test]
+fn the_programs_of_the_user_and_of_the_system_run_in_a_mount() {
+    programs_travel(&Bench::new(&["a"]));
+}
+
+#[test]
+fn the_programs_of_the_user_and_of_the_system_run_under_a_tracer() {
+    let bench = Bench::new(&["a"]);
+    if bench.forbid_mounts() {
+        programs_travel(&bench);
+    }
+}
+
+#[test]
+fn a_host_runs_its_own_program_only_if_the_user_asks_for_that() {
+    let bench = Bench::new(&["a"]);
+    script(bench.lab.path("bin/whose"), "#!/bin/sh\necho mine\n");
+    script(bench.lab.path("a/bin/whose"), "#!/bin/sh\necho theirs\n");
+    let readable = format!("--allow-read={}", bench.lab.path("a/bin").display());
+    for (option, expected) in [("--cores=1", "mine\n"), ("--no-software", "theirs\n")] {
+        let words = ["-n", "--detach", "--as-here", option, &readable, "-S", "a", "--", "whose"];
+        let job = text(bench.run("exec", &words));
+        assert_eq!(text(bench.collect(job.trim())), expected);
+    }
+}
+
+#[test]
+fn the_history_of_git_stays_here_unless_it_is_served() {
+    let bench = Bench::new(&["a"]);
+    bench.by_hand("git init -q .; echo made-up-history >.git/old; echo made-up-work >work");
+    let job = bench.leave(&["sleep 1; cat {}", ":::", "work", ".git/old"]);
+    bench.until_listed("1 chunk waiting for your machine");
+    let mut search = Command::new("grep");
+    search.args(["-rahos", "--devices=skip", "made-up-[a-z]*"]).arg(bench.lab.path("a/tmp"));
+    let found = text(run(&mut search, b""));
+    assert!(found.contains("made-up-work") && !found.contains("history"), "{found}");
+    let ran = bench.run("attach", &[&job]);
+    let hint = format!("add `--serve {}`", bench.project.join(".git").display());
+    assert!(ran.stderr.contains(&hint), "{}", ran.stderr);
+    assert_eq!(text(ran), "made-up-work\nmade-up-history\n");
+
+    let job = bench.leave(&["--serve", ".git", "cat", ":::", ".git/old"]);
+    assert_eq!(text(bench.collect(&job)), "made-up-history\n");
+}
+
+#[test]
+fn a_command_that_needs_more_waits_for_its_author_and_then_runs_here_once() {
+    let bench = Bench::new(&["a"]);
+    let outside = bench.lab.path("outside");
+    fs::write(&outside, "data\n").unwrap();
+    fs::write(bench.project.join("place"), outside.display().to_string()).unwrap();
+    fs::write(bench.project.join("out"), "good\n").unwrap();
+    let lines = [
+        "echo first >>log; cat $(cat place) >out",
+        "$(echo qerl | tr q p) -e 'print 7'",
+        "cat $(cat place).none 2>/dev/null || echo absent",
+        "exit 3",
+    ];
+    let job = bench.leave(&[&["--joblog", "jobs.tsv", ":::"], &lines[..]].concat());
+    bench.until_listed(
+        "1 of 4 chunks done, 1 failed, 2 of them on 1 other machine, 2 chunks waiting",
+    );
+    assert_eq!(bench.file("out"), "good\n");
+    let ran = bench.run("attach", &[&job]);
+    assert_eq!((ran.status, &ran.stdout[..]), (1, &b"7absent\n"[..]), "{}", ran.stderr);
+    assert!(ran.stderr.contains("2 commands ran here"), "{}", ran.stderr);
+    assert_eq!([bench.file("log"), bench.file("out")], ["first\n", "data\n"]);
+    let log = bench.file("jobs.tsv");
+    let logged = log.lines().skip(1).map(|line| line.splitn(7, '\t').last().unwrap().to_owned());
+    let expected =
+        [0, 0, 0, 3].iter().zip(lines).map(|(status, line)| format!("{status}\t0\t{line}"));
+    assert_eq!(Vec::from_iter(logged), Vec::from_iter(expected));
+    bench.lab.is_left_clean("a");
+}
+
+#[test]
+fn a_waiting_command_does_not_run_with_an_edited_script() {
+    let bench = Bench::new(&["a"]);
+    fs::write(bench.project.join(".env"), "KEY=1\n").unwrap();
+    fs::write(bench.project.join("work"), "cat .e'n'v; echo old >out\n").unwrap();
+    let job = bench.leave(&["sh work", ":::", "1"]);
+    fs::write(bench.project.join("work"), "echo new >out\n").unwrap();
+    let ran = bench.run("attach", &[&job]);
+    assert!(ran.status != 0 && ran.stderr.contains("it needs .env"), "{}", ran.stderr);
+    assert!(!bench.project.join("out").exists());
+}
