@@ -1,6 +1,7 @@
 //! Encodes and decodes the messages and data exchanged by nodes. The form is postcard, with a limit
 //! on the length and no bytes left over.
 
+use postcard::{DeserializerError, UnexpectedEnd};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -17,7 +18,7 @@ pub enum WireError {
     },
     /// The bytes are not a valid encoding, or a field exceeds its maximum size.
     #[error("the message is malformed: {0}")]
-    Malformed(postcard::Error),
+    Malformed(DeserializerError<UnexpectedEnd, !>),
     /// Additional bytes follow the encoded value.
     #[error("{0} bytes follow after the end of the message")]
     Trailing(usize),
@@ -32,7 +33,7 @@ pub enum WireError {
 /// Never panics for the wire forms of this workspace: postcard can express all of them.
 #[must_use]
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("postcard can express all wire forms")
+    postcard::to_vec(value).expect("postcard can express all wire forms")
 }
 
 /// Decodes a value from `bytes`. There must be at most `max` bytes, and they must hold nothing

@@ -213,7 +213,7 @@ fn with_halt_never_a_job_finishes_without_its_failed_chunks() {
     let frames: Vec<u8> = [b"a", b"b", b"c"]
         .iter()
         .flat_map(|value| [2, 0, 0, 0, value[0], b'\n'])
-        .chain([b'\n'])
+        .chain(*b"\n")
         .collect();
     assert_eq!((folded.status, &folded.stdout), (1, &frames), "{}", folded.stderr);
     let hint = folded.event("error")["hint"].as_str().unwrap().to_owned();

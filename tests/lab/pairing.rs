@@ -121,7 +121,9 @@ fn decode(text: &str) -> Vec<u8> {
     let digits = text.chars().map(|digit| BASE32.find(digit).unwrap());
     let bits: Vec<usize> =
         digits.flat_map(|digit| (0..5).rev().map(move |at| (digit >> at) & 1)).collect();
-    bits.chunks_exact(8)
+    bits.as_chunks::<8>()
+        .0
+        .iter()
         .map(|byte| byte.iter().fold(0, |all, bit| (all << 1) | *bit as u8))
         .collect()
 }

@@ -13,7 +13,7 @@ use wasm_encoder::{
 use wasmparser::{BinaryReaderError, FunctionBody, Operator, Parser, Payload, TypeRef};
 
 use crate::error::bounded;
-use crate::module::{leb128, to_binary};
+use crate::module::{leb128, part, to_binary};
 
 /// Encoding of the type of the added functions, `(func (param i32) (result i32))`.
 const ADDED_TYPE: [u8; 5] = [0x60, 1, 0x7f, 1, 0x7f];
@@ -60,11 +60,11 @@ pub fn for_browsers(program: &Input, memory_bytes: u64) -> Result<Vec<u8>, Brows
         match payload? {
             Payload::TypeSection(all) => {
                 types = all.count();
-                let data = extended(&binary[all.range()], &[&ADDED_TYPE]);
+                let data = extended(part(&binary, all.range()), &[&ADDED_TYPE]);
                 module.section(&RawSection { id: SectionId::Type.into(), data: &data });
             }
             Payload::ImportSection(all) => {
-                let data = &binary[all.range()];
+                let data = part(&binary, all.range());
                 module.section(&RawSection { id: SectionId::Import.into(), data });
                 for import in all.into_imports() {
                     functions += u32::from(matches!(import?.ty, TypeRef::Func(_)));
@@ -74,7 +74,7 @@ pub fn for_browsers(program: &Input, memory_bytes: u64) -> Result<Vec<u8>, Brows
                 functions += all.count();
                 let mut entry = Vec::new();
                 types.encode(&mut entry);
-                let data = extended(&binary[all.range()], &[&entry, &entry]);
+                let data = extended(part(&binary, all.range()), &[&entry, &entry]);
                 module.section(&RawSection { id: SectionId::Function.into(), data: &data });
             }
             Payload::ExportSection(all) => {
@@ -82,7 +82,7 @@ pub fn for_browsers(program: &Input, memory_bytes: u64) -> Result<Vec<u8>, Brows
                 TEST.encode(&mut entry);
                 ExportKind::Func.encode(&mut entry);
                 (functions + 1).encode(&mut entry);
-                let data = extended(&binary[all.range()], &[&entry]);
+                let data = extended(part(&binary, all.range()), &[&entry]);
                 module.section(&RawSection { id: SectionId::Export.into(), data: &data });
             }
             Payload::MemorySection(all) => {
@@ -112,7 +112,7 @@ pub fn for_browsers(program: &Input, memory_bytes: u64) -> Result<Vec<u8>, Brows
             Payload::CustomSection(_) => {}
             other => {
                 if let Some((id, range)) = other.as_section() {
-                    module.section(&RawSection { id, data: &binary[range] });
+                    module.section(&RawSection { id, data: part(&binary, range) });
                 }
             }
         }
@@ -139,7 +139,7 @@ fn rewritten(
     use {Instruction as New, Operator as Old};
     let mut operators = body.get_operators_reader()?;
     let mut copied = body.range().start;
-    let mut bytes = Vec::with_capacity(body.range().len());
+    let mut bytes = Vec::with_capacity(body.as_bytes().len());
     while !operators.eof() {
         let (operator, at) = operators.read_with_offset()?;
         let replacement = match operator {
@@ -172,11 +172,11 @@ fn rewritten(
             Old::TableGrow { .. } => return Err(BrowserError::TableGrowth),
             _ => continue,
         };
-        bytes.extend_from_slice(&binary[copied..at]);
+        bytes.extend_from_slice(part(binary, copied..at));
         replacement.encode(&mut bytes);
         copied = operators.original_position();
     }
-    bytes.extend_from_slice(&binary[copied..body.range().end]);
+    bytes.extend_from_slice(part(binary, copied..body.range().end));
     Ok(bytes)
 }
 

@@ -20,7 +20,7 @@ use crate::stack::{PROGRAM_STACK_BYTES, THREAD_STACK_BYTES};
 
 /// Version of wasmtime, the WebAssembly engine. The crate has no constant for it. A test compares
 /// the value with Cargo.lock.
-const WASMTIME: &str = "48.0.12";
+const WASMTIME: &str = "52.0.1";
 /// Revision number of the WebAssembly engine's configuration. Must be raised with each change of
 /// [`base_config`] or of the sandbox that may change what a program computes.
 const REVISION: u32 = 9;
@@ -344,6 +344,7 @@ fn base_config(engine: &EngineConfig) -> Config {
         .wasm_gc(false)
         .wasm_multi_memory(false)
         .wasm_memory64(false)
+        .wasm_wide_arithmetic(false)
         .concurrency_support(false)
         .wasm_backtrace_max_frames(std::num::NonZeroUsize::new(8));
     if has_little_space(engine.threads, ProcessLimits::of_this_process()) {

@@ -12,7 +12,7 @@ use crate::engine::Engine;
 use crate::error::{ProgramError, bounded};
 use crate::feature::Feature;
 use crate::image;
-use crate::module::{START, compile_error, declared, is_entry, link_error, to_binary};
+use crate::module::{START, compile_error, declared, is_entry, link_error, part, to_binary};
 
 /// Properties of a checked WebAssembly program that can run on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,14 +131,14 @@ impl<'a> Sections<'a> {
                 Payload::TypeSection(types) => {
                     imports.section(&RawSection {
                         id: SectionId::Type.into(),
-                        data: &binary[types.range()],
+                        data: part(binary, types.range()),
                     });
                     sections.types = types.into_iter_err_on_gc_types().collect::<Result<_, _>>()?;
                 }
                 Payload::ImportSection(all) => {
                     imports.section(&RawSection {
                         id: SectionId::Import.into(),
-                        data: &binary[all.range()],
+                        data: part(binary, all.range()),
                     });
                     for import in all.into_imports() {
                         let import = import?;

@@ -2,6 +2,7 @@
 //! run a chunk, and the errors of compiling and linking it.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use essaim_jobs::Roles;
 use essaim_jobs::role::SECTION;
@@ -87,6 +88,11 @@ fn custom_section<'a>(module: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
         rest = after;
     }
     None
+}
+
+/// Returns the bytes of a program at the offsets that its parser has reported.
+pub(crate) fn part(binary: &[u8], range: Range<u64>) -> &[u8] {
+    &binary[range.start as usize..range.end as usize]
 }
 
 /// Decodes an unsigned LEB128 number of at most 32 bits, and also returns the bytes after it.

@@ -48,7 +48,7 @@ pub async fn lure(field: &Field, count: Count) {
     let port = silent.local_addr().unwrap().port();
     let announce = async {
         let mut ticks = every(LURE_GAP);
-        for _ in 0.. {
+        loop {
             ticks.tick().await;
             let addresses = (1..=ADDRESSES).map(|last| format!("/ip4/127.0.0.{last}/tcp/{port}"));
             let announcement = encode(&announcement(&field.swarm, addresses.collect()));
@@ -79,7 +79,7 @@ pub async fn crowd(field: &Field, count: Count) {
 async fn silent(field: &Field, count: &Count) {
     let mut held = VecDeque::new();
     let mut ticks = every(SILENT_GAP);
-    for number in 0.. {
+    for number in 0..usize::MAX {
         ticks.tick().await;
         let address: Multiaddr = field.victim(number).address.parse().unwrap();
         let port = address.iter().find_map(|part| match part {

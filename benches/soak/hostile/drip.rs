@@ -2,7 +2,6 @@
 //! file from the authors of honest jobs, and sends a long message to every node. The network layer
 //! of essaim cannot do so, hence this is a plain libp2p client.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -104,7 +103,7 @@ impl Dripper {
 
 impl NetworkBehaviour for Dripper {
     type ConnectionHandler = Handler;
-    type ToSwarm = Infallible;
+    type ToSwarm = !;
 
     fn handle_established_inbound_connection(
         &mut self,
@@ -138,7 +137,7 @@ impl NetworkBehaviour for Dripper {
         match event {}
     }
 
-    fn poll(&mut self, _: &mut Context<'_>) -> Poll<ToSwarm<Infallible, THandlerInEvent<Self>>> {
+    fn poll(&mut self, _: &mut Context<'_>) -> Poll<ToSwarm<!, THandlerInEvent<Self>>> {
         Poll::Pending
     }
 }
@@ -152,8 +151,8 @@ struct Handler {
 }
 
 impl ConnectionHandler for Handler {
-    type FromBehaviour = Infallible;
-    type ToBehaviour = Infallible;
+    type FromBehaviour = !;
+    type ToBehaviour = !;
     type InboundProtocol = DeniedUpgrade;
     type OutboundProtocol = ReadyUpgrade<StreamProtocol>;
     type InboundOpenInfo = ();
@@ -167,7 +166,7 @@ impl ConnectionHandler for Handler {
     fn poll(
         &mut self,
         _: &mut Context<'_>,
-    ) -> Poll<ConnectionHandlerEvent<ReadyUpgrade<StreamProtocol>, u64, Infallible>> {
+    ) -> Poll<ConnectionHandlerEvent<ReadyUpgrade<StreamProtocol>, u64, !>> {
         let number = self.opened;
         if number > REQUESTS {
             return Poll::Pending;
@@ -179,7 +178,7 @@ impl ConnectionHandler for Handler {
         })
     }
 
-    fn on_behaviour_event(&mut self, event: Infallible) {
+    fn on_behaviour_event(&mut self, event: !) {
         match event {}
     }
 

@@ -42,7 +42,7 @@ pub async fn messages(field: &Field, count: Count) {
 
 async fn direct(net: &Handle, field: &Field, count: &Count) {
     let mut ticks = every(MESSAGE_GAP);
-    for number in 1.. {
+    for number in 1..usize::MAX {
         ticks.tick().await;
         // Each node gets all kinds in turn.
         let junk = || junk(number / field.victims.len());

@@ -27,7 +27,7 @@ const PATIENCE: Duration = Duration::from_secs(100);
 pub async fn run(field: &Field, count: Count) {
     let world = World::new("hoard").in_swarm(&field.swarm);
     let mut ticks = every(GAP);
-    for number in 0.. {
+    for number in 0..usize::MAX {
         ticks.tick().await;
         let mut command = apart(&world, &format!("author{number}"), "run");
         command.args(["--detach", "--cpus", "0", "--keep", KEEP]);

@@ -2,6 +2,9 @@
 //! compiles the modules, and fails if it cannot.
 #![warn(missing_docs)]
 
+// The manifest says why this crate depends on it.
+use libc as _;
+
 /// Returns the code of a module that the build script has compiled.
 macro_rules! module {
     ($name:literal) => {

@@ -42,7 +42,7 @@ pub fn step(
             console.report_error(&fail)
         }
         Err(fail) => {
-            console.report_error(&fail);
+            let _ = console.report_error(&fail);
             OWN_FAILURE.into()
         }
     }

@@ -4,7 +4,6 @@
 //! messages to a second one. The step that has started it passes them on, and so does each step at its end. A third
 //! file says how far they have come.
 
-use std::convert::Infallible;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
@@ -166,7 +165,7 @@ impl<'a> StepNode<'a> {
     }
 
     /// Passes the messages of the node on for as long as the step runs, if this process has started it.
-    pub async fn relay(&mut self) -> Infallible {
+    pub async fn relay(&mut self) -> ! {
         while self.started.is_some() {
             sleep(MAX_POLL).await;
             self.pass_on();

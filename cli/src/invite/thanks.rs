@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use essaim_node::{Giver, Givers};
 use essaim_store::PeopleFiles;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use serde::{Deserialize, Serialize};
 
 use super::link::Link;
@@ -77,7 +77,7 @@ fn bitmap(preview: &Preview) -> Vec<u8> {
 }
 
 /// Lists the jobs that volunteers have worked on, with their dates. Jobs of the same name and day stand once.
-fn jobs(record: &Givers) -> Markup {
+fn jobs(record: &Givers) -> Html {
     let mut all = Vec::new();
     for opened in record.jobs().iter().filter(|opened| opened.is_helped) {
         let entry = (&opened.name, essaim_bench::html::local_day(opened.created_ms));
@@ -117,7 +117,7 @@ pub fn page(
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { "Thank you" }
-                style { (PreEscaped(essaim_bench::html::THEME)) (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped([essaim_bench::html::THEME, STYLE].concat())) }
             }
             body { main {
                 h1 { "Thank you for helping " bdi { (link.name) } }

@@ -224,8 +224,7 @@ pub fn of_files(options: &Options, slots: usize) -> Result<Stream<Vec<Blob>>, Fa
         let separators = separators.clone();
         let mut start: u64 = 0;
         std::iter::from_fn(move || {
-            let least =
-                Some(start..start.saturating_add(block_bytes)).filter(|_| start < body.len())?;
+            let least = (start < body.len()).then(|| start..start.saturating_add(block_bytes))?;
             let end = end_of_part(&body, least.clone(), &separators);
             start = *end.as_ref().unwrap_or(&body.len());
             let block =

@@ -36,7 +36,7 @@ impl Line {
         let command = attempt.command.iter().map(|byte| if *byte == b'\n' { 0 } else { *byte });
         Line {
             before: format!("{}\t{host}\t{began:.3}\t{time:10.3}\t{sent}\t", attempt.job.number),
-            behind: columns.bytes().chain(command).chain([b'\n']).collect(),
+            behind: columns.bytes().chain(command).chain(*b"\n").collect(),
         }
     }
 }

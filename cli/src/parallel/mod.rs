@@ -74,7 +74,7 @@ pub fn main(line: &Line) -> ExitCode {
         Ok(status) => status.into(),
         Err(fail) if fail.kind() == ErrorKind::OutputClosed => line.console.report_error(&fail),
         Err(fail) => {
-            line.console.report_error(&fail);
+            let _ = line.console.report_error(&fail);
             OWN_FAILURE.into()
         }
     }

@@ -203,7 +203,7 @@ const ROWS: &[(&str, Effect)] = &[
         set(&mut all.column_separator, pattern(text(word)?).filter(|found| found.captures_len() == 1 && !found.is_match(b"")))
     })),
     ("trim", Value("n, l, r or lr", |all, word| {
-        set(&mut all.trim, matches!(word, b"n" | b"l" | b"r" | b"lr" | b"rl").then(|| [b'l', b'r'].map(|side| word.contains(&side))))
+        set(&mut all.trim, matches!(word, b"n" | b"l" | b"r" | b"lr" | b"rl").then(|| b"lr".map(|side| word.contains(&side))))
     })),
     ("header", Value("`:` or a number of lines, and no regular expression", |all, word| {
         set(&mut all.header, if matches!(word, b":" | br".*\n") { Some(1) } else { count(word).filter(|lines| *lines > 0) })

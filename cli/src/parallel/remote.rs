@@ -3,7 +3,6 @@
 
 use std::cell::OnceCell;
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::env;
 use std::ffi::OsString;
 use std::io::{self, Read};
@@ -141,7 +140,7 @@ impl<'a> Remote<'a> {
     ///
     /// # Errors
     /// Returns an error if no node starts.
-    pub async fn attend(&self) -> Result<Infallible, Fail> {
+    pub async fn attend(&self) -> Result<!, Fail> {
         let Plan { options, places, .. } = self.plan;
         let is_limited = options.slots.is_some()
             || !options.logins.is_empty()

@@ -174,10 +174,10 @@ fn sha256(bytes: &[u8]) -> [u8; 32] {
     }
     let end = padded.len() - 8;
     padded[end..].copy_from_slice(&(bytes.len() as u64 * 8).to_be_bytes());
-    for block in padded.chunks_exact(64) {
+    for block in padded.as_chunks::<64>().0 {
         let mut w = [0_u32; 64];
-        for (word, bytes) in w.iter_mut().zip(block.chunks_exact(4)) {
-            *word = bytes.iter().fold(0, |word, byte| word << 8 | u32::from(*byte));
+        for (word, bytes) in w.iter_mut().zip(block.as_chunks().0) {
+            *word = u32::from_be_bytes(*bytes);
         }
         for i in 16..64 {
             let (a, b) = (w[i - 15], w[i - 2]);
@@ -203,9 +203,7 @@ fn sha256(bytes: &[u8]) -> [u8; 32] {
         }
     }
     let mut out = [0; 32];
-    out.chunks_exact_mut(4)
-        .zip(hash)
-        .for_each(|(bytes, word)| bytes.copy_from_slice(&word.to_be_bytes()));
+    out.copy_from_slice(hash.map(u32::to_be_bytes).as_flattened());
     out
 }
 
@@ -234,7 +232,7 @@ fn matmul(rows: Range<u64>, out: &mut Vec<u8>) {
     let right = cells(1, SIDE * SIDE);
     for row in rows {
         let mut product = [0.0; SIDE];
-        for (left, right) in cells(row + 2, SIDE).iter().zip(right.chunks_exact(SIDE)) {
+        for (left, right) in cells(row + 2, SIDE).iter().zip(right.as_chunks::<SIDE>().0) {
             product.iter_mut().zip(right).for_each(|(sum, right)| *sum += left * right);
         }
         out.extend_from_slice(&product.iter().sum::<f64>().to_bits().to_le_bytes());

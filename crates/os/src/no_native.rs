@@ -1,7 +1,6 @@
 //! Native programs on systems that cannot confine them. [`support`] refuses, so that a node starts
 //! none, and each way to start one fails.
 
-use std::convert::Infallible;
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -30,7 +29,7 @@ pub fn why_no_landlock() -> &'static str {
 
 /// Confined process. There is none.
 #[derive(Debug)]
-pub struct Confined(Infallible);
+pub struct Confined(!);
 
 impl Confined {
     /// Fails.
@@ -98,7 +97,7 @@ pub struct Running {
     pub stdin: Option<File>,
     pub stdout: Option<File>,
     pub stderr: Option<File>,
-    never: Infallible,
+    never: !,
 }
 
 impl Running {
@@ -238,7 +237,7 @@ pub fn list_unnoticed(_folder: &Path) -> Vec<PathBuf> {
 
 /// Server of a mounted view. There is none.
 #[derive(Debug)]
-pub struct Server(Infallible);
+pub struct Server(!);
 
 impl Server {
     /// Fails.

@@ -2,7 +2,7 @@
 //! that the result cache applies.
 
 use essaim_jobs::{decode, encode};
-use redb::TableDefinition;
+use redb::{ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};
 
 use super::database::{all_rows, keep_latest, open_if_any};

@@ -170,7 +170,7 @@ pub fn cached_bytes(home: &Path, job: JobId) -> u64 {
 fn files(folder: &Path) -> Vec<(PathBuf, u64)> {
     let entries = WalkDir::new(folder).min_depth(1).into_iter().flatten();
     let with_size = |file: DirEntry| {
-        let bytes = bytes_on_disk(file.path(), &file.metadata().ok()?);
+        let bytes = bytes_on_disk(file.path(), &file.path().symlink_metadata().ok()?);
         Some((file.into_path(), bytes))
     };
     entries.filter(|entry| entry.file_type().is_file()).filter_map(with_size).collect()

@@ -38,7 +38,7 @@ struct State {
 /// Opens the database in the file `path`, or creates it.
 pub(super) fn open(path: &Path) -> Result<Database, DatabaseError> {
     let file = private_files::options().create(true).truncate(false).open(path)?;
-    Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(FileBackend::new(file)?)
+    Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(FileBackend::new(file))
 }
 
 /// Opens the database in the file `path`. An empty file is an error, not a new database.

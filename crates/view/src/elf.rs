@@ -77,15 +77,18 @@ impl Needs {
         let count = number(header.get(56..58)?);
         let table = read(number(&header[32..40]), count * SEGMENT_BYTES as u64)?;
         let segments = |kind| {
-            table.chunks_exact(SEGMENT_BYTES).filter(move |segment| number(&segment[..4]) == kind)
+            let (all, _) = table.as_chunks::<SEGMENT_BYTES>();
+            all.iter().filter(move |segment| number(&segment[..4]) == kind)
         };
-        let extent = |segment: &[u8]| {
+        let extent = |segment: &[u8; SEGMENT_BYTES]| {
             let start = number(&segment[8..16]);
             start..start.saturating_add(number(&segment[32..40]))
         };
         let dynamic = extent(segments(DYNAMIC).next()?);
         let entries: Vec<(u64, u64)> = read(dynamic.start, dynamic.end - dynamic.start)?
-            .chunks_exact(ENTRY_BYTES)
+            .as_chunks::<ENTRY_BYTES>()
+            .0
+            .iter()
             .map(|entry| (number(&entry[..8]), number(&entry[8..])))
             .take_while(|(tag, _)| *tag != 0)
             .collect();
@@ -104,7 +107,7 @@ impl Needs {
         let runpath = position(RUNPATH);
         let searched = runpath.or(position(RPATH.into())).and_then(|nth| text(entries[nth].1));
         let needed = entries.iter().filter(|(tag, _)| *tag == NEEDED);
-        let is_loaded = |segment: &&[u8]| {
+        let is_loaded = |segment: &&[u8; SEGMENT_BYTES]| {
             let flags = number(&segment[4..8]);
             flags & WRITABLE != 0 || flags & EXECUTABLE == 0 && extent(segment).start == 0
         };

@@ -93,7 +93,8 @@ pub struct Line(pub File);
 
 impl Line {
     pub fn send(&self, message: &impl Serialize) -> io::Result<()> {
-        let mut framed = postcard::to_extend(message, vec![0; 4]).map_err(io::Error::other)?;
+        let mut framed = vec![0; 4];
+        postcard::to_extend(message, &mut framed).map_err(io::Error::other)?;
         let len = u32::try_from(framed.len() - 4).map_err(io::Error::other)?;
         framed[..4].copy_from_slice(&len.to_le_bytes());
         // With one write, the other end wakes once.

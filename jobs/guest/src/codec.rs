@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn bytes_after_a_part_are_refused() {
-        let part = postcard::to_allocvec(&(1u64, "one")).expect("plain values");
+        let part = postcard::to_vec(&(1u64, "one")).expect("plain values");
         assert_eq!(encode_part(&(1u64, "one")), Ok(part.clone()));
         assert_eq!(decode_part::<(u64, String)>(&part), Ok((1, "one".to_owned())));
         assert_eq!(decode_part::<u64>(&part), Err("4 bytes too many".to_owned()));

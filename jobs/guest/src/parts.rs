@@ -51,12 +51,34 @@ pub(crate) fn write_frame(out: &mut dyn Write, bytes: &[u8]) -> Result<(), Failu
 
 /// Encodes a value as the content of a length-prefixed frame.
 pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, Failure> {
-    postcard::to_allocvec(value).map_err(|error| Failure::Encode(error.to_string()))
+    postcard::to_vec(value).map_err(|error| Failure::Encode(error.to_string()))
 }
 
 /// Encodes a value to `out`, without a length prefix.
 pub(crate) fn encode_to(value: &impl Serialize, out: &mut dyn Write) -> Result<(), Failure> {
-    postcard::to_io(value, out).map(drop).map_err(|error| Failure::Encode(error.to_string()))
+    postcard::serialize_with_flavor(value, Sink(out))
+        .map_err(|error| Failure::Encode(error.to_string()))
+}
+
+/// Writer for postcard, so that a large value needs no second copy in memory.
+struct Sink<'a>(&'a mut dyn Write);
+
+impl postcard::ser_flavors::Flavor for Sink<'_> {
+    type Output = ();
+    type PushError = io::Error;
+    type FinalizeError = io::Error;
+
+    fn try_extend(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.0.write_all(bytes)
+    }
+
+    fn try_push(&mut self, byte: u8) -> io::Result<()> {
+        self.0.write_all(&[byte])
+    }
+
+    fn finalize(self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Decodes a value from the content of a length-prefixed frame. The error explains why it is not a

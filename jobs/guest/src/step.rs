@@ -36,7 +36,6 @@ impl<I: 'static, O: 'static> IntoFallible<I, O> for Step<I, O> {
 
 impl<I: 'static, O: 'static, E: 'static> Step<I, Result<O, E>> {
     /// Converts the errors of the function to the type `Failure`.
-    #[must_use]
     pub fn into_fallible(self) -> Fallible<I, O>
     where
         E: Display,

@@ -192,7 +192,7 @@ fn chunks_are_longer_if_a_long_chunk_has_less_output_than_its_parts() {
     // A large job still has enough chunks for many threads.
     let (_, size) =
         size_with_outputs(InputSize::text(1 << 40, 512 << 20), 64, 0, |_| 8, |len| len / 2);
-    assert!((1 << 40) / size.block.get() >= 64 * 240, "{size:?}");
+    assert!((1_u64 << 40) / size.block >= 64 * 240, "{size:?}");
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn no_text_chunk_fills_the_programs_memory() {
     for memory in [16 << 20, 512 << 20, 4 << 30] {
         let (_, size) = size_for(InputSize::text(1 << 40, memory), 2, 0, |_| 1);
         assert!(size.block.get() <= memory / 8 && size.block.get() <= 16 << 20, "{size:?}");
-        assert!((1 << 40) / size.block.get() <= 1 << 20, "the number of chunks is limited");
+        assert!((1_u64 << 40) / size.block <= 1 << 20, "the number of chunks is limited");
     }
     let (_, endless) = size_for(InputSize::stream(1 << 30, 512 << 20), 2, 0, |_| 1_000);
     assert_eq!(
@@ -322,7 +322,7 @@ fn each_stranger_gets_enough_chunks_to_make_its_checks_cheap() {
     while let Some((_, len)) = sizer.next_trial() {
         sizer.measured(len, len * MILLI, 8);
     }
-    let per_thread = |sizer: &ChunkSizer| 10_000 / 16 / sizer.choose(16).block.get();
+    let per_thread = |sizer: &ChunkSizer| 10_000_u64 / 16 / sizer.choose(16).block;
     assert!(per_thread(&sizer) < 100, "{}", per_thread(&sizer));
     sizer.expect_checks();
     assert!(per_thread(&sizer) >= 200, "{}", per_thread(&sizer));

@@ -18,7 +18,6 @@ use crate::engine::Mode;
 /// by the executable of [`Launch`](super::Launch). Standard input is a socket to the node, or the
 /// program to compile; standard output is the file of the compiled program. The result of a check
 /// goes to standard error.
-#[must_use]
 pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     // A panic message has no reader, and a program must not cause many.
     std::panic::set_hook(Box::new(|_| {}));
@@ -64,6 +63,6 @@ fn end(ran: Result<(), Broken>) -> ExitCode {
 
 /// Writes the result of a check or a compilation to standard error.
 fn write_result(result: &impl Serialize) -> ExitCode {
-    let _ = io::stderr().write_all(&postcard::to_allocvec(result).unwrap_or_default());
+    let _ = io::stderr().write_all(&postcard::to_vec(result).unwrap_or_default());
     ExitCode::SUCCESS
 }

@@ -23,7 +23,8 @@ pub(super) fn write(mut to: impl Write, message: &impl Serialize) -> io::Result<
 
 /// Encodes a message as one frame: its length, then its encoded content.
 pub(super) fn frame(message: &impl Serialize) -> io::Result<Vec<u8>> {
-    let mut frame = postcard::to_extend(message, vec![0; 4]).map_err(io::Error::other)?;
+    let mut frame = vec![0; 4];
+    postcard::to_extend(message, &mut frame).map_err(io::Error::other)?;
     let length = frame.len() - 4;
     if length > FRAME_BYTES {
         return Err(io::Error::new(ErrorKind::InvalidInput, format!("a frame of {length} bytes")));

@@ -426,10 +426,10 @@ fn messages_travel() {
             ..Chunk::new(1 << 40, 7, Bytes::from_static(b"abc"))
         }],
     };
-    let bytes = postcard::to_allocvec(&request).unwrap();
+    let bytes = postcard::to_vec(&request).unwrap();
     assert_eq!(postcard::from_bytes::<Request>(&bytes).unwrap(), request);
     let failure = Failure::Exit { code: -1, unread: true, stderr: "é".into() };
     let report = Report::Failed { ticket: 1, failure, cpu_micros: 2, wall_micros: u64::MAX };
-    let bytes = postcard::to_allocvec(&report).unwrap();
+    let bytes = postcard::to_vec(&report).unwrap();
     assert_eq!(postcard::from_bytes::<Report>(&bytes).unwrap(), report);
 }

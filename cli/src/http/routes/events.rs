@@ -1,6 +1,5 @@
 //! Stream of changes, as server-sent events. A slow client gets fewer events, and never a queue.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::extract::{Query, State};
@@ -48,7 +47,7 @@ pub async fn follow_events(
     State(api): Shared,
     Query(following): Query<Following>,
     headers: HeaderMap,
-) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
+) -> Sse<impl Stream<Item = Result<Event, !>>> {
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok()?.parse().ok());
     let end = following.seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
     let mut state = api.monitor.state();

@@ -1,7 +1,7 @@
 //! Bar charts of the efficiency and the phases of each benchmark run. Each workload has a card, and
 //! each run a row.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::figures::{Text, peers, seconds};
 use crate::format::percent;
@@ -19,7 +19,7 @@ const MAX_EFFICIENCY: f64 = 2.0;
 const SHARE_WITH_FIGURE: f64 = 0.19;
 
 /// Draws a bar chart of the efficiency of each run.
-pub fn efficiency(workloads: &[Workload]) -> Markup {
+pub fn efficiency(workloads: &[Workload]) -> Html {
     let max = workloads
         .iter()
         .flat_map(|workload| &workload.runs)
@@ -47,7 +47,7 @@ pub fn efficiency(workloads: &[Workload]) -> Markup {
 }
 
 /// Draws a bar chart that divides the time of each run into its phases.
-pub fn phases(workloads: &[Workload]) -> Markup {
+pub fn phases(workloads: &[Workload]) -> Html {
     cards(workloads, |name, run, y| {
         let total = total(&run.phases);
         let mut end = 0.0;
@@ -81,7 +81,7 @@ pub fn phases(workloads: &[Workload]) -> Markup {
 
 /// Lays out a bar chart as one card per workload, with one row per run. `row` draws a run at a
 /// given height.
-fn cards(workloads: &[Workload], row: impl Fn(&str, &WorkloadRun, usize) -> Markup) -> Markup {
+fn cards(workloads: &[Workload], row: impl Fn(&str, &WorkloadRun, usize) -> Html) -> Html {
     let labels =
         workloads.iter().flat_map(|workload| &workload.runs).map(|run| peers(run).chars().count());
     let left = labels.max().unwrap_or(0) * LETTER + 12;
@@ -104,6 +104,6 @@ fn cards(workloads: &[Workload], row: impl Fn(&str, &WorkloadRun, usize) -> Mark
 }
 
 /// Writes a value to the right of a bar in a bar chart.
-fn value(y: usize, figure: &str) -> Markup {
+fn value(y: usize, figure: &str) -> Html {
     html! { text class="value" x="100%" dx="8" y=(y + 11) { (figure) } }
 }

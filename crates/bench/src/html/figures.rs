@@ -1,9 +1,7 @@
 //! Formats numbers and untrusted text for the HTML report.
 
-use std::fmt::Write as _;
-
 use essaim_jobs::printable_line;
-use maud::{Escaper, Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 
 use crate::format::{UNKNOWN, count, three_digits};
 use crate::report::{Spread, WorkloadRun};
@@ -12,12 +10,12 @@ use crate::report::{Spread, WorkloadRun};
 /// HTML, including `'`, which `maud` does not escape.
 pub struct Text<'a>(pub &'a str);
 
-impl Render for Text<'_> {
-    fn render_to(&self, out: &mut String) {
+impl ToHtml for Text<'_> {
+    fn append_html_to(&self, out: &mut Output) {
         for char in printable_line(self.0).chars() {
             match char {
-                '\'' => out.push_str("&#39;"),
-                char => drop(Escaper::new(out).write_char(char)),
+                '\'' => out.push_already_escaped("&#39;"),
+                char => out.push(char),
             }
         }
     }
@@ -54,7 +52,7 @@ pub fn unit(time: f64) -> (f64, &'static str) {
 }
 
 /// Renders the median of the measured times, followed by their range in small type.
-pub fn spread(spread: Option<&Spread>) -> Markup {
+pub fn spread(spread: Option<&Spread>) -> Html {
     let Some(Spread { median, min, max, .. }) = spread else { return html! { (UNKNOWN) } };
     html! { (seconds(*median)) " " small { (range(*min, *max)) } }
 }
@@ -72,7 +70,7 @@ mod tests {
 
     #[test]
     fn outside_text_is_escaped() {
-        let escape = |text: &str| Text(text).render().into_string();
+        let escape = |text: &str| Text(text).to_html().into_string();
         assert_eq!(
             escape("<b a='1' b=\"2\">&\u{202e}"),
             r"&lt;b a=&#39;1&#39; b=&quot;2&quot;&gt;&amp;\u202e"

@@ -10,7 +10,7 @@ mod tables;
 mod tiles;
 mod timeline;
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::format::{UNKNOWN, count};
 use crate::phases::PHASES;
@@ -37,7 +37,7 @@ pub fn page(report: &Report) -> String {
                 meta http-equiv="Content-Security-Policy" content=(SECURITY_POLICY);
                 meta name="generator" content="essaim bench";
                 title { "essaim bench: " (Text(&machine.processor)) }
-                style { (PreEscaped(THEME)) (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped([THEME, STYLE].concat())) }
             }
             body {
                 (heading(report))
@@ -63,7 +63,7 @@ pub fn page(report: &Report) -> String {
     .into_string()
 }
 
-fn heading(report: &Report) -> Markup {
+fn heading(report: &Report) -> Html {
     let Machine { processor, cores, system, version, began, .. } = &report.machine;
     html! {
         header {
@@ -78,7 +78,7 @@ fn heading(report: &Report) -> Markup {
 }
 
 /// Draws essaim's logo, a swarm.
-fn logo() -> Markup {
+fn logo() -> Html {
     let circles = [
         ("17", "15", "4.6"),
         ("7", "8", "3.2"),
@@ -105,12 +105,12 @@ fn date(began: u64) -> String {
 #[must_use]
 pub fn local_day(millis: u64) -> String {
     let at = i64::try_from(millis).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok());
-    let at = at.map(|at| at.to_zoned(jiff::tz::TimeZone::system()));
+    let at = at.map(|at| at.to_zoned_datetime(jiff::tz::TimeZone::system()));
     at.map_or_else(|| UNKNOWN.to_owned(), |at| at.strftime("%-d %B %Y").to_string())
 }
 
 /// Renders a note if the benchmark used more peers than the machine has cores.
-fn note_on_shared_cores(report: &Report) -> Markup {
+fn note_on_shared_cores(report: &Report) -> Html {
     let cores = report.machine.cores;
     let runs = report.workloads.iter().flat_map(|workload| &workload.runs);
     let most = runs.map(|run| run.peers).max().unwrap_or(0);
@@ -125,7 +125,7 @@ fn note_on_shared_cores(report: &Report) -> Markup {
 }
 
 /// Renders a note if other programs have disturbed the benchmark.
-fn note_on_doubts(report: &Report) -> Markup {
+fn note_on_doubts(report: &Report) -> Html {
     html! { @if let Some(doubts) = report.doubts() { p class="note" { (Text(&doubts.inline())) } } }
 }
 
@@ -157,7 +157,7 @@ fn lines(workloads: &[Workload], runs: fn(&Workload) -> Vec<&WorkloadRun>) -> Ve
     workloads.iter().enumerate().map(line).filter(|line| line.points.len() > 1).collect()
 }
 
-fn speedups(report: &Report) -> Markup {
+fn speedups(report: &Report) -> Html {
     let plots = [
         (
             "Strong scaling",
@@ -170,7 +170,7 @@ fn speedups(report: &Report) -> Markup {
             lines(&report.workloads, weak),
         ),
     ];
-    let drawn: Vec<Markup> = plots
+    let drawn: Vec<Html> = plots
         .iter()
         .filter_map(|(title, about, lines)| {
             let plot = plot::speedup(title, lines, report.machine.cores)?;
@@ -194,7 +194,7 @@ fn has_runs(report: &Report) -> bool {
     report.workloads.iter().any(|workload| !workload.runs.is_empty())
 }
 
-fn efficiencies(report: &Report) -> Markup {
+fn efficiencies(report: &Report) -> Html {
     let mut runs = report.workloads.iter().flat_map(|workload| &workload.runs);
     let some_without_native_form = runs.any(|run| run.native.is_none());
     html! {
@@ -219,7 +219,7 @@ fn efficiencies(report: &Report) -> Markup {
     }
 }
 
-fn phases(report: &Report) -> Markup {
+fn phases(report: &Report) -> Html {
     html! {
         @if has_runs(report) {
             h2 { "Where the time went" }
@@ -234,13 +234,13 @@ fn phases(report: &Report) -> Markup {
 }
 
 /// Renders one entry of a chart's legend. `class` gives the colour.
-fn legend(class: &str, name: &str, meaning: &str) -> Markup {
+fn legend(class: &str, name: &str, meaning: &str) -> Html {
     html! { dt { i class=(class) {} (name) } dd { (meaning) } }
 }
 
 /// Renders a section per workload, with a chart of its chunks and a table of its runs. The chart
 /// shows the run on the most peers.
-fn chunks(workloads: &[Workload]) -> Markup {
+fn chunks(workloads: &[Workload]) -> Html {
     let legends = [
         (
             "run",

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::figures::{Text, shortened};
 use crate::format::factor;
@@ -115,7 +115,7 @@ fn step(range: f64) -> f64 {
 }
 
 /// Draws the speed-up plot. Returns `None` if all runs are on one peer.
-pub fn speedup(title: &str, lines: &[Line<'_>], cores: u16) -> Option<Markup> {
+pub fn speedup(title: &str, lines: &[Line<'_>], cores: u16) -> Option<Html> {
     let scale = Scale::of(lines);
     if scale.max_peers < 2 {
         return None;
@@ -147,7 +147,7 @@ pub fn speedup(title: &str, lines: &[Line<'_>], cores: u16) -> Option<Markup> {
     })
 }
 
-fn axes(scale: &Scale, lines: &[Line<'_>]) -> Markup {
+fn axes(scale: &Scale, lines: &[Line<'_>]) -> Html {
     let right = AREA_WIDTH;
     let bottom = AREA_HEIGHT;
     let sizes: BTreeSet<u16> =
@@ -207,8 +207,8 @@ fn label_heights(scale: &Scale, lines: &[Line<'_>]) -> Vec<f64> {
 
 /// Draws one workload's line in the plot, with its markers and name. The name stands at the height
 /// `label`, with the speed-up on the most peers.
-fn draw(scale: &Scale, line: &Line<'_>, label: f64) -> Markup {
-    let Some(last) = line.points.last() else { return Markup::default() };
+fn draw(scale: &Scale, line: &Line<'_>, label: f64) -> Html {
+    let Some(last) = line.points.last() else { return Html::default() };
     let position = |(peers, speedup): &(u16, f64)| (scale.x(*peers), scale.y(*speedup));
     let mark = MARKS[line.number % MARKS.len()];
     let path: Vec<String> =

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::figures::{Text, peers, spread};
 use super::strong;
@@ -35,7 +35,7 @@ const MEANINGS: [(&str, &str); 5] = [
 ];
 
 /// Renders the summary table, which has one line per workload.
-pub fn summary(report: &Report) -> Markup {
+pub fn summary(report: &Report) -> Html {
     let runs: Vec<_> =
         report.workloads.iter().map(|workload| (workload, strong(workload))).collect();
     let sizes: BTreeSet<u16> =
@@ -76,12 +76,12 @@ pub fn summary(report: &Report) -> Markup {
 
 /// Renders the table that forecasts the workloads' speed on more peers. Returns nothing without
 /// forecasts.
-pub fn forecasts(workloads: &[Workload]) -> Markup {
+pub fn forecasts(workloads: &[Workload]) -> Html {
     let found: Vec<_> = workloads
         .iter()
         .flat_map(|workload| workload.forecasts.iter().map(move |found| (workload, found)))
         .collect();
-    let Some((_, first)) = found.first() else { return Markup::default() };
+    let Some((_, first)) = found.first() else { return Html::default() };
     html! {
         h2 { "What more machines would give" }
         p class="about" {
@@ -111,9 +111,9 @@ pub fn forecasts(workloads: &[Workload]) -> Markup {
 }
 
 /// Renders the table of a workload's runs, one per line. Returns nothing without runs.
-pub fn runs(workload: &Workload) -> Markup {
+pub fn runs(workload: &Workload) -> Html {
     if workload.runs.is_empty() {
-        return Markup::default();
+        return Html::default();
     }
     html! {
         div class="scroll" { table {

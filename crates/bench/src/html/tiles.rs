@@ -1,6 +1,6 @@
 //! Key figures at the top of the HTML benchmark report.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::figures::Text;
 use super::strong;
@@ -10,7 +10,7 @@ use crate::report::{Report, Workload, WorkloadRun};
 
 /// Renders up to four tiles, each with one key figure of the benchmark. The figure is the median of
 /// all workloads in their runs on the most peers.
-pub fn tiles(report: &Report) -> Markup {
+pub fn tiles(report: &Report) -> Html {
     let workloads = &report.workloads;
     let runs: Vec<(&Workload, &WorkloadRun)> =
         workloads.iter().filter_map(|workload| Some((workload, strong(workload).pop()?))).collect();
@@ -40,12 +40,12 @@ pub fn tiles(report: &Report) -> Markup {
 
 /// Renders a tile with the median of the given numbers. The smallest and the largest are shown with
 /// their workloads. Returns nothing without numbers.
-fn tile(mut figures: Vec<(f64, &str)>, format: fn(f64) -> String, caption: &str) -> Markup {
+fn tile(mut figures: Vec<(f64, &str)>, format: fn(f64) -> String, caption: &str) -> Html {
     figures.retain(|(figure, _)| figure.is_finite());
     figures.sort_by(|a, b| a.0.total_cmp(&b.0));
     let named = |(figure, workload): (f64, &str)| format!("{} ({workload})", format(figure));
     let range = match figures.as_slice() {
-        [] => return Markup::default(),
+        [] => return Html::default(),
         [(_, only)] => (*only).to_owned(),
         [low, .., high] => format!("median; from {} to {}", named(*low), named(*high)),
     };

@@ -1,6 +1,6 @@
 //! Timeline of the chunks run by each peer, with one row per peer.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::figures::{Text, peers, range, seconds, unit};
 use crate::format::{UNKNOWN, percent, three_digits};
@@ -47,7 +47,7 @@ struct Row {
 }
 
 /// Draws the chart of one run of the workload `name`. Returns `None` if the run has no valid spans.
-pub fn chart(name: &str, run: &WorkloadRun) -> Option<Markup> {
+pub fn chart(name: &str, run: &WorkloadRun) -> Option<Html> {
     let rows = by_peer(run);
     let end = rows.iter().flatten().map(|span| span.to).fold(0.0, f64::max);
     if end <= 0.0 {
@@ -159,7 +159,7 @@ fn blocks(spans: &[Span], column: f64) -> Vec<Block> {
 }
 
 /// Draws the blocks of a peer's row separately, each with a tooltip.
-fn single_blocks(blocks: &[Block], scale: f64, row: Row) -> Markup {
+fn single_blocks(blocks: &[Block], scale: f64, row: Row) -> Html {
     html! {
         @for block in blocks {
             path class={ "s" (shade(block)) } d=(path(block, scale, row)) { title { (describe_block(block)) } }
@@ -168,7 +168,7 @@ fn single_blocks(blocks: &[Block], scale: f64, row: Row) -> Markup {
 }
 
 /// Draws the blocks of a peer's row as one SVG path per colour shade.
-fn merged_blocks(blocks: &[Block], scale: f64, row: Row, tooltip: &str) -> Markup {
+fn merged_blocks(blocks: &[Block], scale: f64, row: Row, tooltip: &str) -> Html {
     html! {
         g {
             title { (tooltip) }
@@ -223,7 +223,7 @@ fn describe_peer(peer: usize, blocks: &[Block], end: f64) -> String {
 }
 
 /// Draws the start phase and the end phase of a run as the background of its chart.
-fn phases(run: &WorkloadRun, end: f64, bottom: usize) -> Markup {
+fn phases(run: &WorkloadRun, end: f64, bottom: usize) -> Html {
     let share =
         |time: f64| if time.is_finite() { (time / end * 100.0).clamp(0.0, 100.0) } else { 0.0 };
     let start = share(run.phases.start);
@@ -239,7 +239,7 @@ fn phases(run: &WorkloadRun, end: f64, bottom: usize) -> Markup {
 }
 
 /// Draws the time axis with about six ticks.
-fn ticks(end: f64, bottom: usize) -> Markup {
+fn ticks(end: f64, bottom: usize) -> Html {
     let (factor, sign) = unit(end);
     let end = end * factor;
     let rough = end / 6.0;

@@ -9,7 +9,6 @@
 //! do not become members.
 
 use std::collections::{HashMap, VecDeque};
-use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::io;
 use std::sync::Arc;
@@ -464,8 +463,8 @@ impl UpgradeInfo for Protocols {
 
 impl InboundUpgrade<Stream> for Protocols {
     type Output = (Kind, Stream);
-    type Error = Infallible;
-    type Future = Ready<Result<(Kind, Stream), Infallible>>;
+    type Error = !;
+    type Future = Ready<Result<(Kind, Stream), !>>;
 
     fn upgrade_inbound(self, stream: Stream, info: StreamProtocol) -> Self::Future {
         let kind = KINDS.into_iter().find(|(kind, _)| self.0[*kind as usize] == info);

@@ -5,6 +5,7 @@
 //! answers. All neighbours answer each question, so the questions are rationed: a node does not ask
 //! if another one has just done so (duplicate question suppression, RFC 6762, section 7.3), and it
 //! asks less often if it has many neighbours.
+#![allow(unreachable_code, reason = "`NetworkBehaviour` derives it for parts without events")]
 
 use std::collections::{HashMap, HashSet};
 use std::io;

@@ -7,6 +7,7 @@
 //!
 //! The giver saves the key before it sends the key, and the taker saves the key before it confirms
 //! the receipt. If the connection is lost, another pairing therefore uses the same key.
+#![allow(unreachable_code, reason = "`NetworkBehaviour` derives it for parts without events")]
 
 mod code;
 mod exchange;
@@ -151,7 +152,7 @@ fn swarm(number: u8, mdns: bool) -> Result<Swarm<Behaviour>, NetError> {
         .with_other_transport(|key| swarm_proof::transport(key, &name, None, Heard::default()))
         .map_err(|error| failed(error.to_string()))?
         .with_behaviour(|_| behaviour)
-        .map_err(|error| failed(error.to_string()))?
+        .unwrap_or_else(|never| never)
         .with_swarm_config(|config| {
             config.with_idle_connection_timeout(CONNECTIONS.idle_connection)
         })

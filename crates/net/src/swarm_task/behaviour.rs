@@ -1,4 +1,5 @@
 //! Configuration of a node's libp2p protocols.
+#![allow(unreachable_code, reason = "`NetworkBehaviour` derives it for parts without events")]
 
 use libp2p::gossipsub::{self, TopicHash};
 use libp2p::identity::Keypair;
@@ -87,7 +88,7 @@ pub fn swarm(
         })
         .map_err(|error| transport(error.to_string()))?
         .with_behaviour(|_| behaviour)
-        .map_err(|error| transport(error.to_string()))?
+        .unwrap_or_else(|never| never)
         .with_swarm_config(|config| {
             config
                 .with_idle_connection_timeout(CONNECTIONS.idle_connection)

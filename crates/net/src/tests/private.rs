@@ -1,4 +1,5 @@
 //! Tests of private swarms: a node gives nothing to a peer that does not know the swarm's key.
+#![allow(unreachable_code, reason = "`NetworkBehaviour` derives it for parts without events")]
 
 use std::collections::HashSet;
 use std::io;

@@ -38,7 +38,7 @@ impl WorkLog {
 
     /// Counts finished chunks of a job.
     pub(super) fn add(&mut self, manifest: &Manifest, chunks: usize, cpu_micros: u64) {
-        let today = jiff::Zoned::now().date();
+        let today = jiff::ZonedDateTime::now().date();
         let program = printable_line(manifest.description.name.as_str());
         let amount = Amount { chunks: chunks as u64, cpu_micros };
         self.history.add(&today.to_string(), manifest.author, &program, amount);

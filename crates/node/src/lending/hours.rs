@@ -22,7 +22,7 @@ impl Moment {
     /// Returns the current time in this machine's time zone.
     #[must_use]
     pub fn now() -> Moment {
-        let now = jiff::Zoned::now();
+        let now = jiff::ZonedDateTime::now();
         Moment {
             day: now.weekday().to_monday_zero_offset().unsigned_abs(),
             minute: u16::from(now.hour().unsigned_abs()) * 60

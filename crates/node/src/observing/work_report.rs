@@ -80,7 +80,7 @@ impl WorkReport {
         WorkReport {
             chunks: history.total.chunks,
             cpu_seconds: history.total.cpu_micros as f64 / 1e6,
-            today: jiff::Zoned::now().date().to_string(),
+            today: jiff::ZonedDateTime::now().date().to_string(),
             days: history.days.into_iter().map(|day| share((day.date, day.total))).collect(),
             authors: largest(authors),
             programs: largest(programs),

@@ -228,9 +228,9 @@ fn failed(error: io::Error) -> OutputError {
 /// True if the last line of a file has no end.
 fn ends_within_line(path: &Path) -> io::Result<bool> {
     let file = File::open(path)?;
-    let mut last = [b'\n'];
+    let mut last = *b"\n";
     file.read_at(&mut last, file.metadata()?.len().saturating_sub(1))?;
-    Ok(last != [b'\n'])
+    Ok(last != *b"\n")
 }
 
 /// Calls `each` for the lines of a log with their `Seq`, and returns the position at which the last

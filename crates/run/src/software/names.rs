@@ -25,7 +25,7 @@ pub fn names(options: &RunOptions, native: &Native) -> BTreeSet<String> {
     let mut text = Vec::new();
     let is_starter = |path: &str| STARTERS.iter().any(|name| Path::new(path).ends_with(name));
     if native.requires.iter().any(|command| is_starter(command)) {
-        text.extend(options.args.iter().flat_map(|arg| arg.bytes().chain([b'\n'])));
+        text.extend(options.args.iter().flat_map(|arg| arg.bytes().chain(*b"\n")));
         // Behind `-c`, the script is an argument itself.
         let words =
             options.args.iter().take_while(|arg| !(arg.starts_with('-') && arg.ends_with('c')));

@@ -12,7 +12,7 @@ use essaim_jobs::{AuthorId, IntervalSet, JobId, Keypair, NodeId, Signed, encode}
 use essaim_os::file::AtOffset;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use redb::{Database, StorageBackend};
+use redb::{BackendError, Database, StorageBackend};
 
 use super::manifest::manifest;
 use crate::cache_lookup::CacheLookup;
@@ -96,18 +96,18 @@ impl Image {
 }
 
 impl StorageBackend for Image {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.lock().unwrap().now.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let contents = self.0.lock().unwrap();
         let found = contents.now.get(offset as usize..offset as usize + out.len());
-        out.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(found.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.1.lock().unwrap().take()?;
         let mut contents = self.0.lock().unwrap();
         // The file system keeps a file's length in order with its contents.
@@ -117,12 +117,12 @@ impl StorageBackend for Image {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.sync_all()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.sync_all()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.change(offset, data)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.change(offset, data)?)
     }
 }
 

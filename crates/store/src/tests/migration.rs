@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use essaim_jobs::{JobId, Manifest, Signed, bounds, encode};
-use redb::{Database, ReadableDatabase, TableDefinition};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use tempfile::TempDir;
 
 use crate::database::{JOBS, version_of};
@@ -267,7 +267,8 @@ fn a_key_in_the_row_of_a_job_moves_to_a_file() {
     let ids = crate::layout::jobs_in(&dir.join("jobs"));
     let job = ids.into_iter().find(|job| job.to_string().starts_with("08894609")).unwrap();
     let database = Database::open(dir.join("store.redb")).unwrap();
-    let old = database.begin_read().unwrap().open_table(JOBS).unwrap().get(job.0).unwrap().unwrap();
+    let jobs = database.begin_read().unwrap().open_table(JOBS).unwrap();
+    let old = jobs.get(job.0).unwrap().unwrap();
     // The row ends with no key and no files.
     let row = [old.value().strip_suffix(&[0, 0]).unwrap(), &[1], &[7; 32], &[0]].concat();
     let change = database.begin_write().unwrap();

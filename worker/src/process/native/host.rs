@@ -490,14 +490,8 @@ impl Host {
             };
             let (copy, common) = copied.unzip();
             let mut file = tempfile::tempfile_in(&host.scratch)?;
-            let order = postcard::to_allocvec(&Order {
-                native,
-                executable,
-                layers,
-                software,
-                common,
-                host,
-            });
+            let order =
+                postcard::to_vec(&Order { native, executable, layers, software, common, host });
             file.write_all(&order.map_err(io::Error::other)?)
                 .map(|()| (file, Held { _data: copy, _software: lock }))
         };
