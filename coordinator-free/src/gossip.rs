@@ -285,15 +285,18 @@ impl Gossip {
         };
         let seals: Vec<_> =
             seals.into_iter().take_while(|seal| fits(seal.body.chunks.spans().len())).collect();
-        // A member that does not list this one may have buried it: only a newer version brings it
-        // back.
-        let mine = if known.contains_key(&initials(&ctx.config.me)) {
-            self.record(ctx, chunks)
+        let has_estate = ctx.is_author() && ctx.is_dispatched();
+        let mine = if has_estate && ctx.config.tuning.duplicators == 0 {
+            // The heartbeat before this answer has all chunks. A newer record would lack those that busy members return.
+            None
+        } else if known.contains_key(&initials(&ctx.config.me)) {
+            Some(self.record(ctx, chunks))
         } else {
-            self.sign_record(ctx, chunks)
+            // The member may have buried this one: only a newer version brings it back.
+            Some(self.sign_record(ctx, chunks))
         };
         let records: Vec<_> = self
-            .missing_records(ctx, &mine, from, &known)
+            .missing_records(ctx, mine.as_ref(), from, &known)
             .filter(|signed| !ctx.ledger.is_banned(&NodeId(signed.signer)))
             .take_while(|signed| fits(spans(&signed.body)))
             .take(MEMBERS)
@@ -306,7 +309,7 @@ impl Gossip {
     fn missing_records<'a>(
         &'a self,
         ctx: &'a Context,
-        mine: &'a Signed<Record>,
+        mine: Option<&'a Signed<Record>>,
         from: NodeId,
         known: &'a BTreeMap<Initials, u64>,
     ) -> impl Iterator<Item = &'a Signed<Record>> {
@@ -338,7 +341,7 @@ impl Gossip {
         let lacks = move |node: &NodeId, seq: u64| {
             version(node).is_none_or(|known| known < seq && !is_follower && (!fellow || old(node)))
         };
-        let all = [(&ctx.config.me, mine)].into_iter().chain(ctx.ledger.records());
+        let all = mine.map(|mine| (&ctx.config.me, mine)).into_iter().chain(ctx.ledger.records());
         let newer = all.filter(move |(node, signed)| told(node) && lacks(node, signed.body.seq));
         newer.chain(unmet).map(|(_, signed)| signed)
     }

@@ -46,7 +46,8 @@ impl WorkStealing {
         if busy && there * f64::from(mine.threads) * FASTER >= here * f64::from(load.threads) {
             give = give.max(f64::from(idle.min(free)));
         }
-        let free = if give < 0.5 { 0 } else { give.round() as u64 };
+        // At a tie, two busy members would pass a chunk to and fro.
+        let free = if give < 0.5 || give == 0.5 && idle == 0 { 0 } else { give.round() as u64 };
         free + share_among_idle(ctx, chunks, thief, load, mine.blocked)
     }
 }

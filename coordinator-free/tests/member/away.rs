@@ -361,3 +361,26 @@ fn a_returning_author_does_not_wait_for_ever_for_a_former_member() {
     swarm.until("the job is done", Swarm::everything_has_ended_well);
     assert_eq!(swarm.sealed.len(), CHUNKS as usize);
 }
+
+#[test]
+fn a_newcomer_runs_the_chunks_that_a_busy_member_has_returned_just_before_the_author_has_left() {
+    let mut swarm = Swarm { duplicators: 0, rests: true, ..Swarm::new() };
+    let holds = |swarm: &Swarm, number| !swarm.members[&node(number)].held().is_empty();
+    (0..=1).for_each(|number| swarm.join(number, Resume::default()));
+    swarm.until("the first holds chunks", |swarm| holds(swarm, 1));
+    swarm.open(2, Resume::default());
+    swarm.give(node(2), Input::Threads(0));
+    for (one, other) in [(0, 2), (2, 0), (1, 2), (2, 1)] {
+        swarm.give(node(one), Input::Up(node(other)));
+    }
+    let answered_at = swarm.now + 10 * STEP;
+    swarm.until("the author has answered the newcomer", |swarm| swarm.now >= answered_at);
+    swarm.give(node(1), Input::Threads(0));
+    swarm.until("the first has returned its chunks", |swarm| !holds(swarm, 1));
+    assert!(swarm.now < Tuning::default().author_heartbeat, "a later heartbeat would say so");
+    swarm.die(0);
+    swarm.rests = false;
+    swarm.give(node(2), Input::Threads(1));
+    swarm.until("all chunks have run", |swarm| swarm.runs.len() == CHUNKS as usize);
+    assert!(swarm.runs.values().all(|runs| *runs == 1), "{:?}", swarm.runs);
+}

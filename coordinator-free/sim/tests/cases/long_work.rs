@@ -117,3 +117,13 @@ fn no_chunk_runs_twice_if_the_author_goes_before_its_members_know_each_other() {
         assert_eq!(runs.len(), chunks, "{seed}: {runs:?}");
     }
 }
+
+#[test]
+fn two_busy_members_do_not_pass_a_waiting_chunk_to_and_fro() {
+    let mut scenario = job(2, 3, 100);
+    scenario.fault(secs(5), Fault::Crash { node: 0, disk: true });
+    scenario.fault(secs(600), Fault::Join(0));
+    let outcome = run(1, scenario);
+    assert_eq!(outcome.diary.runs.len(), 3);
+    assert!(outcome.kinds["grant"] <= 6, "{:?}", outcome.kinds);
+}
