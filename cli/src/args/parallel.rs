@@ -17,7 +17,7 @@ The hosts need only sshd: commands find your files and software, and their
 changes come home. The exit status counts the failed commands.
 
 Machines  -j N  -S HOSTS  --slf FILE  --nonall  --onall  --serve PATH
-Values    -a FILE  -0  -d TEXT  --link  --colsep REGEX  --header :  --shuf  -r
+Values    -a FILE  -0  -d TEXT  --link  --colsep REGEX  --csv  --header :  -r
 Command   -n N  -N N  -L N  -X  -m  --xargs  -I TEXT  -q  --plus  --wd FOLDER
 Blocks    --pipe  --pipepart  --block SIZE  --recstart TEXT  --recend TEXT
 Output    -k  --tag  --tagstring TEXT  --line-buffer  -u  --results FOLDER  -v

@@ -6,6 +6,7 @@
 mod amounts;
 mod attempt;
 mod blocks;
+mod csv;
 mod detached;
 mod edits;
 mod groups;
@@ -155,7 +156,7 @@ fn run(Line { console, global, words }: &Line) -> Result<u8, Fail> {
             "waits-for-input",
         );
     }
-    let (plan, jobs) = Plan::new(options, Shell::of_user()?, &hosts, places)?;
+    let (plan, jobs) = Plan::new(options, Shell::of_user()?, &hosts, places, &console.reporter())?;
     let Plan { options, shell, results, .. } = &plan;
     if options.detaches && !options.is_dry_run {
         let groups = Groups::guarded().map_err(Fail::no_thread)?;

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use encoding_rs::Encoding;
 use essaim_jobs::printable_line;
 use essaim_os::file::name_of_bytes;
 use regex::bytes::Regex;
@@ -68,10 +69,15 @@ pub struct Options {
     pub delimiter: Option<Word>,
     pub links: bool,
     pub column_separator: Option<Regex>,
+    /// True if the lists are tables with quoted cells.
+    pub is_csv: bool,
+    pub encoding: Option<&'static Encoding>,
     /// Sides of a value that lose their white space: the left and the right one.
     pub trim: Option<[bool; 2]>,
     /// Number of the lines of the header.
     pub header: Option<usize>,
+    /// True if `--header` has no number, so that a title may stand above the heading of a table.
+    pub finds_header: bool,
     pub end_of_input: Option<Word>,
     pub skips_empty: bool,
     pub skips_first: bool,
@@ -202,11 +208,14 @@ const ROWS: &[(&str, Effect)] = &[
     ("C colsep", Value("a regular expression without groups and lookarounds that matches some text, such as '\\t' or '\\|'", |all, word| {
         set(&mut all.column_separator, pattern(text(word)?).filter(|found| found.captures_len() == 1 && !found.is_match(b"")))
     })),
+    ("csv", Switch(|all| all.is_csv = true)),
+    ("encoding", Value("a name such as windows-1252", |all, word| set(&mut all.encoding, essaim_run::values::encoding(text(word)?).ok()))),
     ("trim", Value("n, l, r or lr", |all, word| {
         set(&mut all.trim, matches!(word, b"n" | b"l" | b"r" | b"lr" | b"rl").then(|| b"lr".map(|side| word.contains(&side))))
     })),
     ("header", Value("`:` or a number of lines, and no regular expression", |all, word| {
-        set(&mut all.header, if matches!(word, b":" | br".*\n") { Some(1) } else { count(word).filter(|lines| *lines > 0) })
+        all.finds_header = matches!(word, b":" | br".*\n");
+        set(&mut all.header, if all.finds_header { Some(1) } else { count(word) })
     })),
     ("E", Value(ANY, |all, word| set(&mut all.end_of_input, Some(word.to_vec())))),
     ("r norunifempty", Switch(|all| all.skips_empty = true)),
@@ -399,7 +408,16 @@ impl Options {
         let has_words = self.sources.iter().any(|source| matches!(source.origin, Origin::Words(_)));
         let counts = self.max_records.or(self.max_lines).is_some();
         let has_hosts = !self.logins.is_empty() || !self.login_files.is_empty();
+        let reads_lines = self.delimiter.is_some()
+            || self.end_of_input.is_some()
+            || self.max_lines.is_some()
+            || self.trim.is_some()
+            || self.skips_first;
         let mistakes = [
+            (self.is_csv && reads_lines, "--csv with -0, -d, -E, -L, --trim or --skip-first-line"),
+            (self.is_csv && self.has_blocks(), "--csv with --pipe or --pipepart"),
+            (self.encoding.is_some() && !self.is_csv, "--encoding without --csv"),
+            (self.header == Some(0) && !self.is_csv, "--header 0 without --csv"),
             (
                 self.resumes && self.job_log.is_none() && self.results.is_none(),
                 "--resume without --joblog or --results",

@@ -1,6 +1,7 @@
 //! Work of a command line: its templates, and the jobs that are still to run.
 
 use essaim_jobs::printable_line;
+use essaim_service::report::Reporter;
 use rand::seq::SliceRandom;
 
 use super::amounts::Slots;
@@ -44,6 +45,7 @@ impl Plan {
         shell: Shell,
         hosts: &[Host],
         places: Places,
+        reporter: &Reporter,
     ) -> Result<(Plan, Stream<Job>), Fail> {
         let has_values = !options.has_blocks() && !options.has_no_values;
         let quoting =
@@ -52,7 +54,7 @@ impl Plan {
         // A refusal must not wait for the first line of the input.
         Template::new(&options.command, &options.spellings, quoting, repeats)?;
         let (names, records) = match has_values {
-            true => records::read(&options)?,
+            true => records::read(&options, reporter)?,
             false => (Vec::new(), Box::new(std::iter::once(Ok(Vec::new()))) as Stream<_>),
         };
         let checks_names = !names.is_empty() && !options.is_verbatim;

@@ -7,7 +7,9 @@ use std::path::Path;
 use essaim_base::saved::heading::continues;
 use essaim_base::saved::table::{Row, is_total};
 use essaim_base::saved::text::MARK;
+use essaim_service::report::Reporter;
 
+use super::csv;
 use super::edits::pattern;
 use super::options::{Options, Origin, Source, Word};
 use super::table::{Table, filled};
@@ -215,26 +217,14 @@ fn below_heading(
     Ok((names, Box::new(all.into_iter().map(Ok))))
 }
 
-/// Returns the names in the header, and the records.
-///
-/// # Errors
-/// Returns an error if a list cannot be read.
-pub fn read(options: &Options) -> Result<(Vec<Word>, Stream<Vec<Word>>), Fail> {
-    let stdin = [Source { origin: Origin::File("-".into()), is_linked: false }];
-    let sources = if options.sources.is_empty() { &stdin[..] } else { &options.sources };
-    let tab = options.header.and_then(|_| pattern("\t"));
-    let separator = options.column_separator.clone().or(tab);
-    let [left, right] = options.trim.unwrap_or([separator.is_some(); 2]);
-    let trimmed = move |value: &[u8]| {
-        let value = if left { value.trim_ascii_start() } else { value };
-        if right { value.trim_ascii_end() } else { value }.to_vec()
-    };
-    let columns = move |value: &Word| match &separator {
-        Some(separator) => separator.split(value).map(trimmed).collect(),
-        None => vec![trimmed(value)],
-    };
+/// Returns the names in the headers of some sources, and the lines of each.
+fn lines(
+    sources: &[Source],
+    options: &Options,
+    columns: &(impl Fn(&Word) -> Vec<Word> + Clone + Send + 'static),
+) -> Result<(Vec<Word>, Vec<Stream<Word>>), Fail> {
     let mut names = Vec::new();
-    let mut groups: Vec<Vec<Stream<Word>>> = Vec::new();
+    let mut lists = Vec::new();
     for (index, source) in sources.iter().enumerate() {
         let mut list = values(source, options)?;
         if options.skips_first && index == 0 {
@@ -247,6 +237,41 @@ pub fn read(options: &Options) -> Result<(Vec<Word>, Stream<Vec<Word>>), Fail> {
             (own, list) = below_heading(list, source, options, is_linked, columns.clone())?;
             names.extend(own);
         }
+        lists.push(list);
+    }
+    Ok((names, lists))
+}
+
+/// Returns the names in the header, and the records.
+///
+/// # Errors
+/// Returns an error if a list cannot be read.
+pub fn read(
+    options: &Options,
+    reporter: &Reporter,
+) -> Result<(Vec<Word>, Stream<Vec<Word>>), Fail> {
+    let stdin = [Source { origin: Origin::File("-".into()), is_linked: false }];
+    let sources = if options.sources.is_empty() { &stdin[..] } else { &options.sources };
+    let tab = options.header.and_then(|_| pattern("\t"));
+    let separator = options.column_separator.clone().or(tab);
+    let [left, right] = options.trim.unwrap_or([separator.is_some(); 2]);
+    let trimmed = move |value: &[u8]| {
+        let value = if left { value.trim_ascii_start() } else { value };
+        if right { value.trim_ascii_end() } else { value }.to_vec()
+    };
+    let is_csv = options.is_csv;
+    let columns = move |value: &Word| match &separator {
+        _ if is_csv => value.split(|byte| *byte == csv::BETWEEN).map(<[u8]>::to_vec).collect(),
+        Some(separator) => separator.split(value).map(trimmed).collect(),
+        None => vec![trimmed(value)],
+    };
+    let (names, lists) = if is_csv {
+        csv::read(sources, options, reporter)?
+    } else {
+        lines(sources, options, &columns)?
+    };
+    let mut groups: Vec<Vec<Stream<Word>>> = Vec::new();
+    for (source, list) in sources.iter().zip(lists) {
         match groups.last_mut().filter(|_| source.is_linked || options.links) {
             Some(group) => group.push(list),
             None => groups.push(vec![list]),

@@ -30,7 +30,7 @@ impl Table {
         let width = self.names.len();
         let (reason, hint) = if has_quotes(cells) {
             let reason = "quotation marks would stay in the values, and protect no separator";
-            (reason.to_owned(), "remove them, or use `essaim run --csv`")
+            (reason.to_owned(), "--csv reads cells between quotation marks")
         } else if cells.len() < filled(&self.names) || filled(cells) > width {
             let reason = format!("the heading has {width} columns, and this line {}", cells.len());
             (reason, "--colsep names the separator, and --header N the line with the names")

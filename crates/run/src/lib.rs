@@ -69,10 +69,11 @@ pub use self::exec::{
 pub use self::finished::Finished;
 pub use self::follow::{Ended, Orders, Reader};
 pub use self::handle::{DoorRun, News, Run};
+pub use self::input::Lists;
 pub use self::invocation::Invocation;
 pub use self::lanes::{Held, JobEnd, Jobs, Lane};
 pub use self::lines::{Lines, stream_name};
-pub use self::options::{DataOption, InputOptions, OutputOptions, ReducePlace, RunOptions};
+pub use self::options::{DataOption, Header, InputOptions, OutputOptions, ReducePlace, RunOptions};
 pub use self::output::{OutputError, complete_killed, fold_failure, not_folded};
 pub use self::plan::Plan;
 pub use self::program::{find as find_program, read as read_program};

@@ -131,6 +131,11 @@ impl Rows {
         self.columns
     }
 
+    /// Returns the values of each row. They contain no TAB, unless all rows have only one.
+    pub fn values(&self) -> impl Iterator<Item = impl Iterator<Item = &[u8]>> {
+        (0..self.count()).map(|nth| self.row(nth).splitn(self.columns, |byte| *byte == b'\t'))
+    }
+
     fn row(&self, nth: usize) -> &[u8] {
         &self.text[nth.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[nth]]
     }

@@ -125,6 +125,20 @@ fn a_success_that_may_be_none_is_reported() {
 }
 
 #[test]
+fn files_are_not_sent_to_a_program_that_would_get_only_their_names_as_its_input() {
+    let world = private();
+    world.file("sent", "content\n");
+    let ran = |words: &[&str]| {
+        run(author(&world, &[]).arg("--transfer").args(words).args([":::", "sent"]), b"")
+    };
+    let refused = ran(&["cat"]);
+    fails(&refused, &["no value as an argument", "-- {}", "--verbatim"]);
+    assert!(refused.stdout.is_empty());
+    assert_eq!(text(ran(&["cat", "--", "{}"])), "content\n");
+    assert_eq!(text(ran(&["--verbatim", "xargs", "--", "cat"])), "content\n");
+}
+
+#[test]
 fn after_a_failure_only_the_missing_chunks_run_on_request() {
     let world = private();
     let folder = open_folder(&world, "shared");

@@ -150,6 +150,8 @@ fn what_essaim_lacks_is_refused_by_name_before_anything_runs() {
         ("-j slots.txt", "slots.txt"),
         ("--results out.csv", "out.csv"),
         ("--colsep '|'", "--colsep"),
+        ("--csv -0", "--csv with -0"),
+        ("--header 0", "--header 0"),
         ("--resume", "--resume"),
         ("-S 'ssh -p 2 n1'", "ssh -p 2"),
         ("-j0 -S n1", "-j"),

@@ -53,6 +53,33 @@ fn a_doubtful_table_is_refused_before_anything_runs() {
 }
 
 #[test]
+fn a_csv_file_gives_the_cells_that_its_spreadsheet_shows() {
+    let desk = Desk::new();
+    let line = "parallel -k --csv --header : printf '[%s]' {name} {n} :::: ../t";
+    for table in [
+        "name,n\n\"b, \"\"c\"\"\",1\n\"$(x)\ny\",2\n",
+        "\u{feff}name;n\r\n\"b, \"\"c\"\"\";1\r\n;\r\n\"$(x)\r\ny\";2",
+        "Runs,\nname,n\n\"b, \"\"c\"\"\" , 1\n\"$(x)\ny\",2\n\n",
+    ] {
+        desk.0.file("t", table);
+        assert_eq!(desk.run(line).well().stdout, b"[b, \"c\"][1][$(x)\ny][2]", "{table}");
+    }
+    desk.0.file("t", b"caf\xe9,1\ntea,2\n");
+    let line = "parallel -k --csv echo {2}{1}{3} :::: ../t :::+ x y";
+    fails(&desk.run(line), &["line 1: it is not UTF-8", "--encoding"]);
+    let ran = desk.run(&line.replace("-k", "-k --encoding windows-1252"));
+    assert_eq!(ran.well().stdout, "1caféx\n2teay\n".as_bytes());
+    for (table, reason) in
+        [("a,1\nb,2\n\"c,3\n", "line 3"), ("a,1\nb,2\nc\n", "line 3: it has 1 column")]
+    {
+        desk.0.file("t", table);
+        let ran = desk.run("parallel --csv echo <../t");
+        fails(&ran, &[reason, "hint: "]);
+        assert!(ran.stdout.is_empty(), "{table}");
+    }
+}
+
+#[test]
 fn the_results_of_two_runs_are_not_mixed() {
     let desk = Desk::new();
     let saves = |values: &str| desk.run(&format!("parallel --results ../all echo {values}"));

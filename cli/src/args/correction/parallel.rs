@@ -6,9 +6,10 @@ use super::{Sorted, is_command};
 use crate::args::definition;
 
 /// Options of `essaim run` that `essaim parallel` has, too.
-const SHARED: [&str; 22] = [
+const SHARED: [&str; 23] = [
     "cleanup",
     "colsep",
+    "csv",
     "dry-run",
     "halt",
     "header",

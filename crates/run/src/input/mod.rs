@@ -36,6 +36,7 @@ pub use braces::{SHELLS, has_value};
 pub use lists::file_names;
 pub use method::Method;
 pub use own_files::{InPaths, OwnFiles, method, warn_of_moved};
+pub use parameters::Lists;
 pub use stdin::{FilledDraft, Reader, ReaderHandle, SegmentSize};
 
 /// Maximum length of one chunk's input, in bytes.
@@ -91,7 +92,7 @@ pub fn cut(
     draft.prepare_names(whole.iter().map(Path::new).chain(own));
     let mut cutter = InputCutter { reporter, may_stream, trial, home, draft, own_files };
     let cut = match method {
-        Method::Values(parameters) => cutter.values(parameters)?.into(),
+        Method::Values(parameters) => cutter.values(parameters, options.input.is_verbatim)?.into(),
         Method::PerFile => cutter.per_file(files)?.into(),
         Method::Default { range, .. } if trial.program.outline.roles.split => {
             cutter.program_split(files, range.clone())?.into()

@@ -51,17 +51,28 @@ impl Names {
         for (at, text) in
             options.args.iter().map(String::as_str).chain(paths).chain(variables).enumerate()
         {
-            names.are_texts |= has_placeholder(text);
-            for found in braces_in(text, shell == Some(at)).filter(|found| found[1].is_empty()) {
-                match found[3].parse() {
-                    Ok(number) => names.highest = names.highest.max(number),
-                    Err(_) if has_placeholder(&found[0]) => {}
-                    Err(_) => names.used.push(found[3].to_owned()),
-                }
-            }
+            names.find_in(text, shell == Some(at));
         }
         names.are_texts |= options.input.header.is_some() && !names.used.is_empty();
         names
+    }
+
+    /// Finds the placeholders in a line for a shell.
+    pub fn used_in_line(line: &str) -> Names {
+        let mut names = Names { are_texts: true, ..Names::default() };
+        names.find_in(line, true);
+        names
+    }
+
+    fn find_in(&mut self, text: &str, is_shell: bool) {
+        self.are_texts |= has_placeholder(text);
+        for found in braces_in(text, is_shell).filter(|found| found[1].is_empty()) {
+            match found[3].parse() {
+                Ok(number) => self.highest = self.highest.max(number),
+                Err(_) if has_placeholder(&found[0]) => {}
+                Err(_) => self.used.push(found[3].to_owned()),
+            }
+        }
     }
 
     /// Returns the number of columns of the next list on which placeholders with numbers depend.

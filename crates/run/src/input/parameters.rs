@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 
 use essaim_jobs::placeholder::{PlaceholderError, has_placeholder, replace_placeholders};
-use essaim_jobs::split::{self, MAX_CHUNKS, Parameters, Source};
+use essaim_jobs::split::{self, MAX_CHUNKS, Parameters, Rows, Source};
 use essaim_jobs::{bounds, printable_line};
 use essaim_os::file::name_of_bytes;
 use essaim_service::report::format::count;
@@ -12,35 +12,58 @@ use essaim_service::report::{Error, Reporter};
 use super::lists::{List, Needs};
 use super::names::Names;
 use super::{split_failed, tables};
-use crate::options::RunOptions;
+use crate::options::{InputOptions, RunOptions};
 
-/// Returns the values of all lists (`::: 1 2 3`) of a run. Replaces the names of values in the
-/// run's placeholders by numbers, and gives the names to its output.
-///
-/// # Errors
-/// Returns an error if a list cannot be read, or if values do not fit the arguments.
-pub fn read(options: &mut RunOptions, reporter: &Reporter) -> Result<Parameters, Error> {
-    let wrong = |error| split_failed(&error).wrong_use();
-    let input = &options.input;
-    let mut names = Names::used_in(options);
-    let per_chunk = input.values_per_chunk.map_or(1, NonZeroU64::get);
-    let mut parameters = Parameters::new(per_chunk);
-    let words = input.values.iter().flatten().map(|word| word.as_encoded_bytes());
-    let lists = split::parameter_lists(words).map_err(wrong)?;
-    // Number of rows in the list before, and the first line that it has left out.
-    let mut before = 0;
-    let mut skipped = None;
-    for (nth, split::List { source, is_linked }) in lists.iter().enumerate() {
+/// Reader of the lists of one command line, in their order.
+#[derive(Debug)]
+pub struct Lists<'a> {
+    options: &'a InputOptions,
+    reporter: &'a Reporter,
+    names: Names,
+    /// Number of rows beyond which a list is too long.
+    max_rows: u64,
+    /// Number of the lists that have been read.
+    count: usize,
+    /// Number of rows in the latest list, and the first line that it has left out.
+    before: usize,
+    skipped: Option<String>,
+}
+
+impl<'a> Lists<'a> {
+    /// Creates a reader for the lists of a `line` for a shell.
+    #[must_use]
+    pub fn of_line(line: &str, options: &'a InputOptions, reporter: &'a Reporter) -> Lists<'a> {
+        Lists::new(Names::used_in_line(line), u64::MAX, options, reporter)
+    }
+
+    fn new(
+        names: Names,
+        max_rows: u64,
+        options: &'a InputOptions,
+        reporter: &'a Reporter,
+    ) -> Lists<'a> {
+        Lists { options, reporter, names, max_rows, count: 0, before: 0, skipped: None }
+    }
+
+    /// Reads the next list, and returns the names of its columns with its rows. It `is_last` if no other one follows.
+    ///
+    /// # Errors
+    /// Returns an error if the list cannot be read, or could be misread.
+    pub fn read(
+        &mut self,
+        split::List { source, is_linked }: &split::List<&[u8]>,
+        is_last: bool,
+    ) -> Result<(Vec<String>, Rows), Error> {
+        let Lists { options, reporter, max_rows, before, .. } = *self;
+        self.count += 1;
         let list = match source {
-            Source::Values(values) => List::typed(nth + 1, values, input, reporter),
-            Source::File(name) => List::of_values(&name_of_bytes(name), input, reporter)?,
+            Source::Values(values) => List::typed(self.count, values, options, reporter),
+            Source::File(name) => List::of_values(&name_of_bytes(name), options, reporter)?,
         };
-        let max_rows = u64::from(MAX_CHUNKS).saturating_mul(per_chunk.min(u8::MAX.into()));
-        let needs = Needs { names: &names, max_rows, is_last: nth + 1 == lists.len() };
-        let table = tables::read(&list, &needs)?;
+        let table = tables::read(&list, &Needs { names: &self.names, max_rows, is_last })?;
         let rows = table.rows.count();
-        if *is_linked && nth > 0 {
-            if let Some(place) = skipped.as_ref().or(table.skipped.as_ref()) {
+        if *is_linked && self.count > 1 {
+            if let Some(place) = self.skipped.as_ref().or(table.skipped.as_ref()) {
                 let hint = "the rows behind it would be linked to the wrong ones: delete the line";
                 return Err(Error::new(format!("{place} is empty"), hint).wrong_use());
             }
@@ -54,11 +77,32 @@ pub fn read(options: &mut RunOptions, reporter: &Reporter) -> Result<Parameters,
                 )?;
             }
         }
-        before = if *is_linked { before.min(rows) } else { rows };
-        skipped = table.skipped;
-        names.add(table.names, table.rows.columns());
-        parameters.add_rows(table.rows, *is_linked).map_err(wrong)?;
+        self.before = if *is_linked { before.min(rows) } else { rows };
+        self.skipped = table.skipped;
+        self.names.add(table.names.clone(), table.rows.columns());
+        Ok((table.names, table.rows))
     }
+}
+
+/// Returns the values of all lists (`::: 1 2 3`) of a run. Replaces the names of values in the
+/// run's placeholders by numbers, and gives the names to its output.
+///
+/// # Errors
+/// Returns an error if a list cannot be read, or if values do not fit the arguments.
+pub fn read(options: &mut RunOptions, reporter: &Reporter) -> Result<Parameters, Error> {
+    let wrong = |error| split_failed(&error).wrong_use();
+    let input = &options.input;
+    let per_chunk = input.values_per_chunk.map_or(1, NonZeroU64::get);
+    let mut parameters = Parameters::new(per_chunk);
+    let words = input.values.iter().flatten().map(|word| word.as_encoded_bytes());
+    let all = split::parameter_lists(words).map_err(wrong)?;
+    let max_rows = u64::from(MAX_CHUNKS).saturating_mul(per_chunk.min(u8::MAX.into()));
+    let mut lists = Lists::new(Names::used_in(options), max_rows, input, reporter);
+    for (nth, list) in all.iter().enumerate() {
+        let (_, rows) = lists.read(list, nth + 1 == all.len())?;
+        parameters.add_rows(rows, list.is_linked).map_err(wrong)?;
+    }
+    let names = lists.names;
     if per_chunk > 1 && options.output.csv {
         let message = "there are both --max-args and --out-csv";
         return Err(Error::new(message, "a row of the table has one row of values").wrong_use());

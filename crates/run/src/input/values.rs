@@ -31,9 +31,14 @@ const ONLY_ARGUMENTS: [&str; 6] = ["basename", "dirname", "echo", "expr", "print
 
 impl InputCutter<'_> {
     /// Creates one chunk for each combination of values, or for several if `-N` requests it.
-    pub(super) fn values(&mut self, parameters: &Parameters) -> Result<SizeChoice, Error> {
+    pub(super) fn values(
+        &mut self,
+        parameters: &Parameters,
+        is_verbatim: bool,
+    ) -> Result<SizeChoice, Error> {
         for (chunk, input) in parameters.inputs().map_err(|e| split_failed(&e))?.enumerate() {
             if chunk == 0 {
+                self.check_transfer(is_verbatim)?;
                 self.report_file(&input);
             }
             self.own_files.add(None, self.draft, self.home.dir(), self.reporter)?;
@@ -45,6 +50,25 @@ impl InputCutter<'_> {
             }
             _ => SizeChoice::determined("one per value"),
         })
+    }
+
+    /// True if a native program gets the values of a chunk only on its standard input.
+    fn lacks_values(&self) -> bool {
+        let spec = &self.trial.spec;
+        spec.program.is_native()
+            && !spec.argv.iter().any(|arg| has_value(arg))
+            && !spec.chunk_env.iter().any(|(_, value)| has_value(value))
+            && (spec.values == 0 || spec.argv.iter().any(|arg| has_placeholder(arg)))
+    }
+
+    /// Refuses to send files whose names no argument has. A program such as `md5sum` would work on the names instead.
+    fn check_transfer(&self, is_verbatim: bool) -> Result<(), Error> {
+        if self.own_files.paths.is_empty() || !self.lacks_values() || is_verbatim {
+            return Ok(());
+        }
+        let message = "each chunk gets files, but the program gets no value as an argument";
+        let hint = "add `-- {}`, or --verbatim if it reads its values from standard input";
+        Err(Error::new(message, hint).wrong_use())
     }
 
     /// Tells the user if an argument of the program is the name of a file that the program does not
@@ -63,11 +87,7 @@ impl InputCutter<'_> {
                 "wildcard-value",
                 json!({ "value": shown(&value) }),
             );
-        } else if spec.program.is_native()
-            && !spec.argv.iter().any(|arg| has_value(arg))
-            && !spec.chunk_env.iter().any(|(_, value)| has_value(value))
-            && (spec.values == 0 || spec.argv.iter().any(|arg| has_placeholder(arg)))
-        {
+        } else if self.lacks_values() {
             let message = "the program gets each value on standard input, and not as an argument";
             let hint = "add `-- {}`, and --transfer if the values name files";
             let are_files = values.all(|value| Path::new(&value).exists());
