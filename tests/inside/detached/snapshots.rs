@@ -56,16 +56,20 @@ fn programs_travel(bench: &Bench) {
         .unwrap();
     fs::write(bench.project.join("a.c"), "#include <stdio.h>\nint main() { puts(\"C\"); }\n")
         .unwrap();
+    let rules = "all: a.o\n\t@$(AR) rc b.a a.o; $(CC) b.a -o b; ./b; rm a.o b.a b\n";
+    fs::write(bench.project.join("Makefile"), rules).unwrap();
     let lines = [
         "twice 21",
+        "TZ=Asia/Tokyo date -d @0 +%H",
         "tar -czf - a.c | tar -tzf -",
         "python3 sum.py",
         "perl -MList::Util=sum -e 'print sum(1, 2)'",
         "cc a.c -o a.out; ./a.out; rm a.out",
     ];
     let expected = bench.by_hand(&lines.join("\n"));
-    assert_eq!(expected, "42\na.c\n8\n3C\n");
+    assert_eq!(expected, "42\n09\na.c\n8\n3C\n");
     assert_eq!(text(bench.collect(&bench.leave(&[&[":::"], &lines[..]].concat()))), expected);
+    assert_eq!(text(bench.collect(&bench.leave(&["make", "-s", ":::", "all"]))), "C\n");
 }
 
 #[test]
@@ -124,7 +128,7 @@ fn a_command_that_needs_more_waits_for_its_author_and_then_runs_here_once() {
         "echo first >>log; cat $(cat place) >out",
         "$(echo qerl | tr q p) -e 'print 7'",
         "cat $(cat place).none 2>/dev/null || echo absent",
-        "exit 3",
+        "echo no; exit 3",
     ];
     let job = bench.leave(&[&["--joblog", "jobs.tsv", ":::"], &lines[..]].concat());
     bench.until_listed(
@@ -132,13 +136,13 @@ fn a_command_that_needs_more_waits_for_its_author_and_then_runs_here_once() {
     );
     assert_eq!(bench.file("out"), "good\n");
     let ran = bench.run("attach", &[&job]);
-    assert_eq!((ran.status, &ran.stdout[..]), (1, &b"7absent\n"[..]), "{}", ran.stderr);
+    assert_eq!((ran.status, &ran.stdout[..]), (1, &b"7absent\nno\n"[..]), "{}", ran.stderr);
     assert!(ran.stderr.contains("2 commands ran here"), "{}", ran.stderr);
     assert_eq!([bench.file("log"), bench.file("out")], ["first\n", "data\n"]);
     let log = bench.file("jobs.tsv");
-    let logged = log.lines().skip(1).map(|line| line.splitn(7, '\t').last().unwrap().to_owned());
-    let expected =
-        [0, 0, 0, 3].iter().zip(lines).map(|(status, line)| format!("{status}\t0\t{line}"));
+    let logged = log.lines().skip(1).map(|line| line.splitn(6, '\t').last().unwrap().to_owned());
+    let ends = [(0, 0), (1, 0), (7, 0), (3, 3)].into_iter().zip(lines);
+    let expected = ends.map(|((printed, status), line)| format!("{printed}\t{status}\t0\t{line}"));
     assert_eq!(Vec::from_iter(logged), Vec::from_iter(expected));
     bench.lab.is_left_clean("a");
 }
@@ -153,4 +157,12 @@ fn a_waiting_command_does_not_run_with_an_edited_script() {
     let ran = bench.run("attach", &[&job]);
     assert!(ran.status != 0 && ran.stderr.contains("it needs .env"), "{}", ran.stderr);
     assert!(!bench.project.join("out").exists());
+}
+
+#[test]
+fn no_hint_asks_for_all_files_of_the_machine() {
+    let bench = Bench::new(&["a"]);
+    let ran = bench.collect(&bench.leave(&["cd $(printf '\\57'); ls -A", ":::", "."]));
+    assert!(ran.status != 0 && ran.stderr.contains("it lists /,"), "{}", ran.stderr);
+    assert!(!ran.stderr.contains("--serve"), "{}", ran.stderr);
 }

@@ -38,8 +38,9 @@ struct LoggedRun {
     chunk: u32,
     worker: NodeId,
     times: Option<ChunkTimes>,
-    /// Length of the output in bytes, or the failure.
-    result: Result<u64, FailureNote>,
+    /// Length of the output, in bytes.
+    received: u64,
+    failure: Option<FailureNote>,
 }
 
 impl JobLog {
@@ -130,13 +131,12 @@ impl JobLog {
             .standing_for(chunk, sealed.clone())
             .map_err(|error| unreadable(&error))?;
         let times = segment.outputs.runs().times(chunk);
-        let len = parts.iter().map(|part| part.bytes.len()).sum();
-        let result = match parts[0].failure() {
-            Some(note) => Err(note),
-            None if are_saved => Ok(len),
-            None => Err(FailureNote::new(FailureKind::OutFile, "its files are not saved", "")),
-        };
-        self.write(segment, &LoggedRun { chunk, worker: sealed.worker, times, result }, labels)
+        let unsaved = || FailureNote::new(FailureKind::OutFile, "its files are not saved", "");
+        let failure = parts[0].failure().or_else(|| (!are_saved).then(unsaved));
+        let received =
+            if failure.is_some() { 0 } else { parts.iter().map(|part| part.bytes.len()).sum() };
+        let run = LoggedRun { chunk, worker: sealed.worker, times, received, failure };
+        self.write(segment, &run, labels)
     }
 
     /// Adds the line of a detached step, whose input is its command. Its `status` counts unless its output is a failure.
@@ -151,16 +151,17 @@ impl JobLog {
         status: u8,
         labels: &mut ChunkLabels,
     ) -> Result<(), OutputError> {
-        let result = match sealed.failure() {
-            Some(note) => Err(note),
-            None if status == 0 => Ok(sealed.printed().map_err(|error| unreadable(&error))?.len()),
+        let (received, failure) = match sealed.failure() {
+            Some(note) => (0, Some(note)),
             None => {
                 let limit = Some(Limit::of_exit(status.into()));
-                Err(FailureNote { limit, ..FailureNote::new(FailureKind::Exit, "", "") })
+                let exit = FailureNote { limit, ..FailureNote::new(FailureKind::Exit, "", "") };
+                let printed = sealed.printed().map_err(|error| unreadable(&error))?;
+                (printed.len(), (status != 0).then_some(exit))
             }
         };
         let times = segment.outputs.runs().times(chunk);
-        let run = LoggedRun { chunk, worker: sealed.worker, times, result };
+        let run = LoggedRun { chunk, worker: sealed.worker, times, received, failure };
         let command = labels.script(chunk).unwrap_or_default().replace('\n', "\0");
         self.append(&line(segment, &run, Some(0), &command))?;
         self.flush()
@@ -180,8 +181,13 @@ impl JobLog {
             return Ok(());
         };
         let times = Some(ChunkTimes { arrived: fatal.arrived, cpu: None });
-        let run =
-            LoggedRun { chunk: fatal.chunk, worker: fatal.worker, times, result: Err(fatal.note) };
+        let run = LoggedRun {
+            chunk: fatal.chunk,
+            worker: fatal.worker,
+            times,
+            received: 0,
+            failure: Some(fatal.note),
+        };
         self.write(segment, &run, labels)
     }
 
@@ -307,10 +313,8 @@ fn line(segment: &Segment, run: &LoggedRun, sent_bytes: Option<u64>, command: &s
     let begun = seconds(begun, 3);
     let took = seconds(cpu, 6);
     let sent = sent_bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
-    let (received, (exit, signal)) = match &run.result {
-        Ok(bytes) => (*bytes, (0, 0)),
-        Err(note) => (0, status(note)),
-    };
+    let received = run.received;
+    let (exit, signal) = run.failure.as_ref().map_or((0, 0), status);
     let seq = u64::from(segment.number(run.chunk)) + 1;
     let host = peer_label(&run.worker);
     format!("{seq}\t{host}\t{begun}\t{took}\t{sent}\t{received}\t{exit}\t{signal}\t{command}\n")

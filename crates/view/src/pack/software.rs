@@ -17,7 +17,7 @@ use crate::scope::Judge;
 use crate::survey::{Survey, needed_by, prefix_of};
 
 /// Files that the loader, the C library and OpenSSL read for any program.
-const BASE: [&str; 12] = [
+const BASE: [&str; 13] = [
     "/etc/ld.so.cache",
     "/etc/ld.so.preload",
     "/etc/localtime",
@@ -30,6 +30,7 @@ const BASE: [&str; 12] = [
     "/usr/lib/locale",
     "/usr/lib/ssl",
     "/usr/share/locale/locale.alias",
+    "/usr/share/zoneinfo",
 ];
 /// Folders with a folder of translations for each language.
 const TRANSLATIONS: [&str; 2] = ["/usr/share/locale", "/usr/share/locale-langpack"];
@@ -51,7 +52,8 @@ const UNREAD: [&str; 9] =
 /// Folders of a prefix with downloads, or with other environments.
 const PILES: [&str; 6] = ["pkgs", "envs", "registry", "git", "pkg", ".git"];
 /// Packages, each with the folders to which other packages and the user add.
-const ADD_ONS: [(&str, &[&str]); 5] = [
+const ADD_ONS: [(&str, &[&str]); 6] = [
+    ("binutils", &["/usr/lib/bfd-plugins"]),
     ("libc6-dev", &["/usr/include", "/usr/local/include"]),
     ("r-base-core", &["/usr/lib/R", "/usr/local/lib/R", "/etc/R", "~/R"]),
     ("ghostscript", &["/var/lib/ghostscript", "/etc/papersize"]),
@@ -77,6 +79,10 @@ const MODULES: [&str; 6] =
     ["PYTHONPATH", "R_LIBS", "R_LIBS_USER", "PERL5LIB", "NODE_PATH", "CLASSPATH"];
 /// Extensions of the scripts that need no `#!`, beside those for a shell.
 const SCRIPTS: [&str; 6] = ["py", "R", "pl", "rb", "js", "jl"];
+/// Files that `make` reads by default.
+const MAKEFILES: [&str; 3] = ["GNUmakefile", "makefile", "Makefile"];
+/// Commands of the built-in rules of `make`, each with the endings of the words that call for it.
+const BUILT_IN: [(&str, &[&str]); 2] = [("cc", &["CC", ".o"]), ("g++", &["CXX", ".cc", ".cpp"])];
 /// Number of the first bytes of a script in which commands are searched.
 const SCRIPT_BYTES: u64 = 256 << 10;
 
@@ -263,9 +269,6 @@ impl Search<'_> {
         for folder in SYSTEM_LIBRARIES.iter() {
             self.take(&folder.join("gconv/gconv-modules.cache"));
         }
-        if let Some(zone) = self.survey.variable("TZ").and_then(|zone| zone.to_str()) {
-            self.take(&Path::new("/usr/share/zoneinfo").join(zone.trim_start_matches(':')));
-        }
         let locales =
             ["LANG", "LANGUAGE", "LC_ALL", "LC_MESSAGES"].map(|name| self.survey.variable(name));
         for locale in locales.into_iter().flatten().filter_map(|locales| locales.to_str()) {
@@ -302,6 +305,9 @@ impl Search<'_> {
         }
         if let Some(command) = self.commands.get(&OsString::from(word)).cloned() {
             self.take_command(&command);
+        }
+        if word == "make" {
+            MAKEFILES.iter().for_each(|name| self.read_makefile(&self.survey.folder.join(name)));
         }
         let path = self.survey.folder.join(word);
         let extension = path.extension().unwrap_or_default();
@@ -368,20 +374,38 @@ impl Search<'_> {
         }
     }
 
-    /// Takes the commands in a script. Unless that `is_for_shell`, a command is the first word in quotes.
-    fn read_script(&mut self, path: &Path, is_for_shell: bool) {
+    /// Takes a script, and returns its first lines without comments. Returns none if it has been taken, or is no text.
+    fn take_script(&mut self, path: &Path) -> Vec<String> {
         let Some(file) = self.take(path).filter(|file| !self.needed.scripts.contains(file)) else {
-            return;
+            return Vec::new();
         };
         let mut bytes = Vec::new();
         let read =
             File::open(&file).and_then(|file| file.take(SCRIPT_BYTES).read_to_end(&mut bytes));
         if read.is_err() || bytes.contains(&0) {
-            return;
+            return Vec::new();
         }
         self.needed.scripts.push(file);
         let text = String::from_utf8_lossy(&bytes);
-        for line in text.lines().filter(|line| !line.trim_start().starts_with('#')) {
+        text.lines().filter(|line| !line.trim_start().starts_with('#')).map(str::to_owned).collect()
+    }
+
+    /// Takes the commands in the recipes and the variables of a makefile, and those of the built-in rules that it uses.
+    fn read_makefile(&mut self, path: &Path) {
+        for line in self.take_script(path) {
+            let line = line.replace(['=', '@', ':'], " ");
+            self.read_line(&line);
+            let words = self.survey.words_in(&line);
+            let is_used = |ending: &&str| words.iter().any(|word| word.ends_with(ending));
+            for (command, _) in BUILT_IN.iter().filter(|(_, endings)| endings.iter().any(is_used)) {
+                self.try_word(command, false);
+            }
+        }
+    }
+
+    /// Takes the commands in a script. Unless that `is_for_shell`, a command is the first word in quotes.
+    fn read_script(&mut self, path: &Path, is_for_shell: bool) {
+        for line in &self.take_script(path) {
             if is_for_shell {
                 self.read_line(line);
             } else {

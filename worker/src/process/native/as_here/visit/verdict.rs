@@ -14,6 +14,7 @@ use essaim_os::native as system;
 use essaim_os::process::shell_status;
 use essaim_view::changes::{Changes, Transaction};
 use essaim_view::mirror::{Ended, Findings, Part};
+use essaim_view::places::is_wide;
 use essaim_view::reason::{Reason, Text};
 use essaim_view::spelling::shell_word;
 use essaim_view::wire::Ground;
@@ -155,7 +156,11 @@ impl Trial<'_> {
     /// unless its effects could happen twice, or it needs this machine's software.
     fn stopped(&self, reason: &Reason, has_connected: bool, streams: &Streams) -> Failure {
         let Diagnostic { message, mut hint } = reason.explain(&self.ground.setting.folder);
-        if let Reason::Missed(path) = reason {
+        if let Reason::Missed(path) = reason
+            && is_wide(path, &self.ground.setting.home)
+        {
+            hint = "let it run on your machine: such a folder has too much to be sent".to_owned();
+        } else if let Reason::Missed(path) = reason {
             let option = if self.ground.is_steady(path) { "--with" } else { "--serve" };
             let repository = path.ancestors().find(|above| above.ends_with(".git"));
             let word = shell_word(repository.unwrap_or(path));
