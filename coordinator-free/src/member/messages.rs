@@ -171,6 +171,13 @@ impl Member {
         if first && is_gossiping && owner != self.ctx.config.author_node {
             self.gossip.introduce(&mut self.ctx, &self.chunks, owner);
         }
+        if let Some(author) = &mut self.author
+            && old.seq == 0
+            && self.ctx.config.tuning.duplicators == 0
+        {
+            // If the author vanished, members that do not know the newcomer would run its chunks again.
+            author.heartbeat_at = now;
+        }
         self.on_holdings(owner, &record.body);
         self.inherit_from_leaver(owner, &old);
         if self.ctx.holds(&owner) {

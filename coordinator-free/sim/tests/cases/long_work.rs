@@ -127,3 +127,20 @@ fn two_busy_members_do_not_pass_a_waiting_chunk_to_and_fro() {
     assert_eq!(outcome.diary.runs.len(), 3);
     assert!(outcome.kinds["grant"] <= 6, "{:?}", outcome.kinds);
 }
+
+#[test]
+fn no_chunk_runs_twice_if_the_author_dies_soon_after_its_last_member_has_joined() {
+    let mut twice = Vec::new();
+    for seed in 0..400 {
+        let chunks = 1 + seed as usize % 3;
+        let mut scenario = job(3, chunks, 20);
+        scenario.faults[1..].iter_mut().for_each(|(at, _)| *at *= 20);
+        let gone = Duration::from_millis(900 + Rng::of(seed, "death").below(3_000));
+        scenario.fault(gone, Fault::Crash { node: 0, disk: true });
+        scenario.fault(secs(90), Fault::Join(0));
+        if run(seed, scenario).diary.runs.len() > chunks {
+            twice.push(seed);
+        }
+    }
+    assert_eq!(twice, [0; 0]);
+}
