@@ -6,7 +6,6 @@ use essaim_run::{Header, InputOptions, Lists};
 use essaim_service::report::Reporter;
 
 use super::options::{Options, Origin, Source, Word};
-use super::records::Stream;
 use crate::fail::Fail;
 
 /// Byte between the cells of a row. No value has it.
@@ -20,7 +19,7 @@ pub fn read(
     sources: &[Source],
     options: &Options,
     reporter: &Reporter,
-) -> Result<(Vec<Word>, Vec<Stream<Word>>), Fail> {
+) -> Result<(Vec<Word>, Vec<Vec<Word>>), Fail> {
     let header =
         |line| if options.finds_header { Header::Found } else { Header::Lines(line as u64) };
     let input = InputOptions {
@@ -34,7 +33,7 @@ pub fn read(
     let line = String::from_utf8_lossy(&options.command.join(&b' ')).into_owned();
     let mut lists = Lists::of_line(&line, &input, reporter);
     let mut names = Vec::new();
-    let mut tables: Vec<Stream<Word>> = Vec::new();
+    let mut tables = Vec::new();
     for (nth, Source { origin, is_linked }) in sources.iter().enumerate() {
         let source = match origin {
             Origin::Words(words) => {
@@ -45,8 +44,7 @@ pub fn read(
         let list = List { source, is_linked: nth > 0 && (*is_linked || options.links) };
         let (own, rows) = lists.read(&list, nth + 1 == sources.len())?;
         names.extend(own.into_iter().map(String::into_bytes));
-        let rows = Vec::from_iter(rows.values().map(|cells| Vec::from_iter(cells).join(&BETWEEN)));
-        tables.push(Box::new(rows.into_iter().map(Ok)));
+        tables.push(rows.values().map(|cells| Vec::from_iter(cells).join(&BETWEEN)).collect());
     }
     Ok((names, tables))
 }

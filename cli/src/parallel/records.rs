@@ -266,7 +266,9 @@ pub fn read(
         None => vec![trimmed(value)],
     };
     let (names, lists) = if is_csv {
-        csv::read(sources, options, reporter)?
+        let (names, tables) = csv::read(sources, options, reporter)?;
+        let stream = |rows: Vec<Word>| Box::new(rows.into_iter().map(Ok)) as Stream<Word>;
+        (names, tables.into_iter().map(stream).collect())
     } else {
         lines(sources, options, &columns)?
     };

@@ -83,7 +83,7 @@ fn a_valid_line_that_was_meant_otherwise_keeps_its_meaning_and_gets_the_other_li
         ("wc -- -l", "names", "2\n", "wc -l a.txt; wc -l b*"),
         ("cat", "names", "a.txt\nb c.txt\n", "cat *.txt"),
         ("cat :::: -", "names", "a.txtb c.txt", "cat *.txt"),
-        ("--transfer cat ::: a.txt", "numbers", "a.txt", "cat a.txt"),
+        ("--transfer --verbatim cat ::: a.txt", "numbers", "a.txt", "cat a.txt"),
         ("echo", "numbers", "\n", "cat"),
         ("echo ::: A B", "numbers", "\n\n", "echo A; echo B"),
         ("sh -- -c 'echo $1' ::: A", "numbers", "\n", "echo A"),

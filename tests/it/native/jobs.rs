@@ -135,7 +135,8 @@ fn files_are_not_sent_to_a_program_that_would_get_only_their_names_as_its_input(
     fails(&refused, &["no value as an argument", "-- {}", "--verbatim"]);
     assert!(refused.stdout.is_empty());
     assert_eq!(text(ran(&["cat", "--", "{}"])), "content\n");
-    assert_eq!(text(ran(&["--verbatim", "xargs", "--", "cat"])), "content\n");
+    assert_eq!(text(ran(&["xargs", "--", "cat"])), "content\n");
+    assert_eq!(text(ran(&["--verbatim", "cat"])), "sent");
 }
 
 #[test]

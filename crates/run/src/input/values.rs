@@ -8,6 +8,7 @@ use std::path::Path;
 
 use essaim_base::blob::Blob;
 use essaim_jobs::bounds::{self, TooLong};
+use essaim_jobs::native::Origin;
 use essaim_jobs::placeholder::has_placeholder;
 use essaim_jobs::split::{self, InputSize, Parameters};
 use essaim_jobs::{Diagnostic, FileName};
@@ -61,9 +62,12 @@ impl InputCutter<'_> {
             && (spec.values == 0 || spec.argv.iter().any(|arg| has_placeholder(arg)))
     }
 
-    /// Refuses to send files whose names no argument has. A program such as `md5sum` would work on the names instead.
+    /// Refuses to send files to a command of the system that has only options. `md5sum` would sum their names instead.
     fn check_transfer(&self, is_verbatim: bool) -> Result<(), Error> {
-        if self.own_files.paths.is_empty() || !self.lacks_values() || is_verbatim {
+        let spec = &self.trial.spec;
+        let is_filter = spec.program.native().is_some_and(|native| native.origin == Origin::Worker)
+            && spec.argv.iter().all(|arg| arg.starts_with('-'));
+        if self.own_files.paths.is_empty() || !self.lacks_values() || !is_filter || is_verbatim {
             return Ok(());
         }
         let message = "each chunk gets files, but the program gets no value as an argument";
