@@ -287,7 +287,12 @@ impl FailureDetector {
         let idle = open.difference(ctx.ledger.sealed()).is_empty();
         let now = ctx.now;
         let new = (ctx.config.tuning.duplicators == 0).then(|| new.clone());
+        let runs = new.as_ref().is_some_and(|new| new.load.threads > 0 && new.load.running > 0);
         let Some(peer) = ctx.peers.get_mut(&owner) else { return };
+        if runs {
+            // Whoever has taken its chunks over must yield them.
+            peer.liveness.set_stalled(false);
+        }
         new.inspect(|new| peer.stake.follow(now, old, new));
         if ran || idle {
             peer.liveness.expect_progress(now);
@@ -346,9 +351,12 @@ impl FailureDetector {
             let is_awaited = peer.load.threads == 0
                 && peer.load.running > 0
                 && now < paused_at + (peer.stake.at(paused_at) / 2).min(self.longest_wait);
+            // A member that waits for a core gives its chunks to whoever asks. After a takeover, two would hold them.
+            let is_queuing = peer.load.threads == 0 && peer.load.running == 0;
+            let is_excused = (is_running || is_queuing) && config.tuning.duplicators == 0;
             if is_awaited && config.tuning.duplicators == 0 {
                 continue;
-            } else if record.is_some_and(open) && !(is_running && config.tuning.duplicators == 0) {
+            } else if record.is_some_and(open) && !is_excused {
                 liveness.set_stalled(true);
                 found = true;
                 decisions.of_peer(

@@ -384,3 +384,22 @@ fn a_newcomer_runs_the_chunks_that_a_busy_member_has_returned_just_before_the_au
     swarm.until("all chunks have run", |swarm| swarm.runs.len() == CHUNKS as usize);
     assert!(swarm.runs.values().all(|runs| *runs == 1), "{:?}", swarm.runs);
 }
+
+#[test]
+fn no_member_takes_over_the_chunks_of_one_that_waits_for_a_core() {
+    let mut swarm = Swarm { duplicators: 0, rests: true, ..Swarm::new() };
+    (0..=2).for_each(|number| swarm.join(number, Resume::default()));
+    swarm.until("the workers know each other", |swarm| swarm.now >= Duration::from_secs(4));
+    swarm.die(0);
+    swarm.give(node(1), Input::Threads(0));
+    swarm.give(node(2), Input::Threads(0));
+    swarm.until("both have waited for long", |swarm| swarm.now >= Duration::from_secs(60));
+    let held = swarm.members[&node(1)].held().clone();
+    assert!(!held.is_empty());
+    // The answers of the first are on their way.
+    swarm.late = Some((node(1), swarm.now + Duration::from_millis(1_200)));
+    swarm.give(node(2), Input::Threads(1));
+    let asked_until = swarm.now + Duration::from_millis(1_100);
+    swarm.until("the second has searched for work", |swarm| swarm.now >= asked_until);
+    assert_eq!(swarm.members[&node(2)].held().intersection(&held), ChunkSet::new());
+}
