@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use essaim_jobs::{Diagnostic, JobId};
 use essaim_service::Service;
 use essaim_store::{CleanError, Cleaning, HomeError, SoftwareCache, Space};
-use essaim_worker::native::remove_layers;
+use essaim_worker::native::remove_software;
 use serde_json::json;
 
 use crate::args::Clean;
@@ -39,7 +39,7 @@ pub async fn clean(console: Console, options: &NodeOptions, args: &Clean) -> Res
     }
     results.push(cleaning.shared_cache());
     let scratch = std::env::var_os("ESSAIM_SCRATCH").map(PathBuf::from);
-    cleaning.compiled.freed += remove_layers(scratch.as_deref(), cleaning.is_dry);
+    cleaning.compiled.freed += remove_software(scratch.as_deref(), cleaning.is_dry);
     let software = SoftwareCache::of_user().clean(&homes, cleaning.is_dry);
     report(console, &cleaning, software, usize::MAX)?;
     let mut done = Ok(());

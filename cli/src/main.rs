@@ -272,15 +272,7 @@ async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) ->
     let mut run = run.run_options(&options.swarm_with(&hosts))?;
     run.repeated = repeated;
     run.is_live = is_live;
-    let mut terms = rights.terms_for(run.gpus > 0);
-    // Whoever lets chunks read an environment has it on each machine.
-    run.installed.extend(terms.allowance.read.iter().cloned());
-    terms.kept = match repeated {
-        Some(chunk) if run.is_native => {
-            Some(native::kept_folder(console, terms.scratch.as_deref(), chunk)?)
-        }
-        _ => None,
-    };
+    let terms = rights.terms_for(run.gpus > 0);
     let options = &options.with_native(run.is_native.then_some(terms));
     let program = run.program.clone();
     if !run.is_native {

@@ -1,18 +1,17 @@
 //! Consent of a command's node to native programs, and the messages about it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use essaim_jobs::Diagnostic;
 use essaim_jobs::native::Native;
 use essaim_node::Node;
-use essaim_os::native::{Support, scratch_path};
-use essaim_os::private::temporary_folder;
+use essaim_os::native::Support;
 use essaim_worker::Author;
 use essaim_worker::native::{Allowance, remedy_for_namespaces};
 use serde_json::json;
 
 use crate::console::Console;
-use crate::fail::{Fail, cannot};
+use crate::fail::Fail;
 use crate::format::count;
 
 /// Ways to get further machines for native programs.
@@ -113,7 +112,7 @@ pub fn report_consent(console: Console, node: &Node) {
         console.report(message, "gpus", json!({ "gpus": ids, "obstacles": obstacles }));
     }
     if let Some(Diagnostic { message, hint }) = host.lack_of_view() {
-        let message = format!("this machine stands by in jobs with --as-here: {message}");
+        let message = format!("this machine stands by in native jobs: {message}");
         console.warn(&Diagnostic::new(message, hint.replace(" there", " here")), "no-view");
     }
     if *is_unconfined {
@@ -172,31 +171,6 @@ pub fn report_alone(console: Console) {
         "essaim: a native program needs machines of your own, so it runs only here; {PAIR}"
     );
     console.report(message, "native-alone", json!({}));
-}
-
-/// Creates the working folder for a chunk that is repeated, beside the folder for native programs in `scratch`.
-///
-/// # Errors
-/// Returns an error if the folder cannot be created.
-pub fn kept_folder(console: Console, scratch: Option<&Path>, chunk: u32) -> Result<PathBuf, Fail> {
-    let create = |path: PathBuf| {
-        temporary_folder(path.parent().unwrap_or(&path), &format!("essaim-chunk-{chunk}-"))
-    };
-    let folder = scratch_path(scratch).and_then(create).map(|folder| folder.keep());
-    let folder = folder.map_err(|error| {
-        cannot(
-            "write",
-            scratch.unwrap_or(Path::new("/var/tmp")),
-            error,
-            "name another folder with --scratch DIR",
-        )
-    })?;
-    console.report(
-        format!("essaim: chunk {chunk} runs in {}, which stays", folder.display()),
-        "kept",
-        json!({ "folder": folder }),
-    );
-    Ok(folder)
 }
 
 /// Returns the options of `essaim join` for the hosts of a command. The user's own jobs run there at the usual priority.

@@ -17,8 +17,8 @@ pub const ARG_BYTES: usize = 8_192;
 pub const ENV: usize = 128;
 /// Maximum number of blobs with data files of a job. Each is a data file, or an archive of several.
 pub const MOUNTS: usize = 16;
-/// Maximum number of further blobs with the environment of a native program.
-pub const ENVIRONMENT_PARTS: usize = 200;
+/// Maximum number of further blobs with the parts of a tree or a pack.
+pub const DATA_PARTS: usize = 200;
 /// Maximum number of tags that a native job needs, and of commands that it requires.
 pub const TAGS: usize = 16;
 /// Maximum number of data files of a job, including those in archives, and of their folders.

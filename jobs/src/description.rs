@@ -6,17 +6,15 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::as_here::{AsHere, Files};
 use crate::bounds::{self, TooLong};
 use crate::id::{BlobId, BlobRef, JobId};
 use crate::manifest_error::ManifestError;
 use crate::names::{Name, check_names};
-use crate::native::Native;
+use crate::native::{Files, Native};
 use crate::options::JobOptions;
 use crate::output::OutFile;
 use crate::role::Role;
 use crate::seed::Seed;
-use crate::wire::encode;
 
 /// Description of a job, without its code and its chunks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,9 +48,7 @@ pub struct Description {
     #[serde(deserialize_with = "bounds::optional_text::<_, { bounds::ARG_BYTES }>")]
     pub chunk_memory: Option<String>,
     /// Blobs that all chunks need, beside the code.
-    #[serde(
-        deserialize_with = "bounds::seq::<_, _, { bounds::MOUNTS + bounds::ENVIRONMENT_PARTS }>"
-    )]
+    #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::MOUNTS + bounds::DATA_PARTS }>")]
     pub data: Vec<Mount>,
     /// Files written by the program that are part of each chunk's output.
     #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::OUT_FILES }>")]
@@ -60,7 +56,7 @@ pub struct Description {
     /// True if chunks may find trees of files, and leave their output files as one ([`crate::tree`]).
     pub has_trees: bool,
     /// True if the files that a program writes beside its output files are not thrown away. A native
-    /// program returns them, and WebAssembly fails.
+    /// program with a folder of its own returns them, and WebAssembly fails.
     pub keeps_rest: bool,
     /// True if the members of a private swarm may pass the job on to their volunteers.
     pub allows_browsers: bool,
@@ -127,9 +123,7 @@ pub enum MountKind {
     Archive,
     /// Blob of the [tree](crate::tree) for all chunks if it is the first; else one of the tree's files.
     Tree,
-    /// Part of the layer with the given number, in the [software](crate::software) of a native program.
-    Layer(u16),
-    /// Part of the *pack*, which has the author's files for a detached job that runs [as here](crate::as_here).
+    /// Part of the *pack*, which has the author's files for a detached native job.
     Pack,
     /// Memory from which a WebAssembly program starts, from address 0 on (*image*).
     Image,
@@ -204,39 +198,40 @@ impl Program {
         }
     }
 
-    /// Returns the facts about a native program that gets its author's files on demand.
+    /// Returns [`Native::run`]. WebAssembly has none.
     #[must_use]
-    pub fn as_here(&self) -> Option<&AsHere> {
-        self.native()?.as_here.as_ref()
+    pub fn run(&self) -> Option<BlobId> {
+        self.native()?.run
     }
 
-    /// Returns the same facts, to change them.
-    pub fn as_here_mut(&mut self) -> Option<&mut AsHere> {
-        self.native_mut()?.as_here.as_mut()
+    /// True if the chunks [ask their author](Files::Live) for its files.
+    #[must_use]
+    pub fn is_live(&self) -> bool {
+        self.native().is_some_and(Native::is_live)
     }
 
-    /// True if the program runs as here, with the files in a [pack](MountKind::Pack).
+    /// True if each chunk has a folder of its own, as all of WebAssembly do.
+    #[must_use]
+    pub fn has_own_folder(&self) -> bool {
+        self.native().is_none_or(|native| native.has_own_folder)
+    }
+
+    /// True if the author's files are in a [pack](MountKind::Pack).
     #[must_use]
     pub fn has_pack(&self) -> bool {
-        self.as_here().is_some_and(|as_here| !as_here.is_live())
+        self.native().is_some_and(|native| native.files == Files::Packed)
     }
 
-    /// True if that pack is a [snapshot](Files::Snapshot).
+    /// True if that pack is a [snapshot](Native::has_snapshot).
     #[must_use]
     pub fn has_snapshot(&self) -> bool {
-        self.as_here().is_some_and(|as_here| as_here.files == Files::Snapshot)
+        self.native().is_some_and(Native::has_snapshot)
     }
 
     /// Returns [`Native::gpus`]. WebAssembly has none.
     #[must_use]
     pub fn gpus(&self) -> u16 {
         self.native().map_or(0, |native| native.gpus)
-    }
-
-    /// Returns [`Native::software`]. WebAssembly has none.
-    #[must_use]
-    pub fn software(&self) -> &[String] {
-        self.native().map_or(&[], |native| &native.software)
     }
 
     /// Returns [`Native::logs`]. WebAssembly has none.
@@ -304,15 +299,6 @@ impl MountKind {
             _ => None,
         }
     }
-
-    /// Returns the number of the layer to which the blob belongs.
-    #[must_use]
-    pub fn layer(&self) -> Option<u16> {
-        match self {
-            MountKind::Layer(number) => Some(*number),
-            _ => None,
-        }
-    }
 }
 
 impl fmt::Display for MountKind {
@@ -321,7 +307,7 @@ impl fmt::Display for MountKind {
             MountKind::File(path) => write!(f, "the data file `{}`", path.as_str()),
             MountKind::Archive => f.write_str("an archive of data files"),
             MountKind::Tree => f.write_str("a file for all chunks"),
-            MountKind::Layer(_) => f.write_str("a part of the job's software"),
+
             MountKind::Image => f.write_str("the image of the program's memory"),
             MountKind::Pack => f.write_str("a part of the packed files"),
         }
@@ -369,18 +355,6 @@ impl Description {
         }
     }
 
-    /// Returns the identifier of each layer of the job's software, and the indices of its parts in `data`.
-    #[must_use]
-    pub fn layers(&self) -> Vec<(BlobId, Vec<usize>)> {
-        let layer = |at: &usize| self.data[*at].kind.layer();
-        let parts: Vec<usize> = (0..self.data.len()).filter(|at| layer(at).is_some()).collect();
-        let named = |parts: &[usize]| {
-            let blobs: Vec<BlobRef> = parts.iter().map(|at| self.data[*at].blob).collect();
-            (BlobId::of(&encode(&blobs)), parts.to_vec())
-        };
-        parts.chunk_by(|one, other| layer(one) == layer(other)).map(named).collect()
-    }
-
     /// Checks that all fields are within their bounds and agree with one another. That includes
     /// the lengths of lists and texts: peers could not decode longer ones.
     ///
@@ -396,14 +370,12 @@ impl Description {
         let may_have = |mount: &Mount| match mount.kind {
             MountKind::File(_) | MountKind::Archive => true,
             MountKind::Tree => self.has_trees,
-            MountKind::Layer(_) => self.is_native(),
+
             MountKind::Image => !self.is_native(),
             MountKind::Pack => self.program.has_pack(),
         };
-        let is_part = |mount: &&Mount| {
-            matches!(mount.kind, MountKind::Tree | MountKind::Layer(_) | MountKind::Pack)
-        };
-        let parts = self.data.iter().filter(is_part).count().min(bounds::ENVIRONMENT_PARTS);
+        let is_part = |mount: &&Mount| matches!(mount.kind, MountKind::Tree | MountKind::Pack);
+        let parts = self.data.iter().filter(is_part).count().min(bounds::DATA_PARTS);
         let paths = self.data.iter().filter_map(|mount| mount.kind.path());
         ManifestError::unless_all(&[
             ("name", self.name.len() <= bounds::NAME_BYTES),

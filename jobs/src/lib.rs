@@ -35,7 +35,7 @@ pub mod receipt;
 pub mod role;
 pub mod seed;
 pub mod sign;
-pub mod software;
+
 pub mod split;
 pub mod step;
 pub mod tree;

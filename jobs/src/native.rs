@@ -1,50 +1,66 @@
-//! Native programs: commands of the operating system that run chunks instead of WebAssembly. Only
+//! Native programs: commands of the operating system that run chunks instead of WebAssembly, as on their author's machine. Only
 //! private swarms have them.
 
 use serde::{Deserialize, Serialize};
 
-use crate::as_here::AsHere;
-use crate::bounds;
 use crate::checkpoint::CHECKPOINT_PATHS;
 use crate::logs::LOG_FILES;
-use crate::names::check_names;
 use crate::step::Step;
+use crate::{BlobId, bounds};
 
 /// Placeholder for the slot of a native chunk.
 pub const SLOT: &str = "{%}";
 /// Value of [`Native::gpus`] for one whole device.
 pub const WHOLE_GPU: u16 = 100;
-/// Text that stands for the folder of the environment, in the arguments and the variables of a
-/// program from there, and in the variables of a job with [software](crate::software).
-pub const ENVIRONMENT_FOLDER: &str = "{environment}";
 
-/// Place from which a worker gets a native program.
+/// Way in which the chunks on other machines get their author's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Origin {
-    /// Each worker looks the command up among its own programs.
-    Worker,
-    /// The job's program is the executable or the script.
-    Job,
-    /// The command is an interpreter. One process serves many chunks: it reads each input and writes each output behind
-    /// its length, in eight bytes (little-endian). If it runs as here, the chunk's variables precede each input in the same
-    /// form, each as `NAME=VALUE` before a zero byte. Otherwise it is a file in a list of archives (layers).
-    Environment,
+pub enum Files {
+    /// The chunks ask their author's node.
+    Live,
+    /// A [pack](crate::MountKind::Pack) has the files. With the author's software, it is a *snapshot*.
+    Packed,
+    /// The author shows no files, as one with Windows cannot. The chunks have only those in their own folders.
+    Nothing,
+}
+
+/// Owner of the programs that the chunks run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Software {
+    /// The author's software runs, so only machines of its kind take part.
+    Authors,
+    /// The author's software runs, except on a machine of another kind, which uses its own.
+    Preferred,
+    /// Each machine uses its own software.
+    Workers,
 }
 
 /// Description of the native program of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Native {
-    /// Place from which a worker gets the program.
-    pub origin: Origin,
-    /// Name of the program's file, or its path in the environment.
+    /// Name or path of the program.
     #[serde(deserialize_with = "bounds::text::<_, { bounds::ARG_BYTES }>")]
-    pub command: String,
-    /// Commands that a worker must have, such as the interpreter of a script.
+    pub program: String,
+    /// System and processor of the author's machine, as [`platform`] names them.
+    #[serde(deserialize_with = "bounds::text::<_, { bounds::ARG_BYTES }>")]
+    pub platform: String,
+    /// Way in which the chunks get their author's files.
+    pub files: Files,
+    /// Owner of the programs.
+    pub software: Software,
+    /// Commands that a worker must have if it uses its own software, such as the interpreter of a script.
     #[serde(deserialize_with = "bounds::words::<_, { bounds::TAGS }>")]
     pub requires: Vec<String>,
-    /// System and processor that a worker must have, as [`platform`] names them. `None` allows all.
-    #[serde(deserialize_with = "bounds::optional_text::<_, { bounds::ARG_BYTES }>")]
-    pub platform: Option<String>,
+    /// Identifier of the run in the author's home. Each step of an open job has one of its own instead.
+    pub run: Option<BlobId>,
+    /// True if each chunk begins in a new folder. As in WebAssembly, that has the job's data and the chunk's
+    /// [tree](crate::tree), and its output files become a part of the output.
+    pub has_own_folder: bool,
+    /// True if the job's code is the program, which each chunk finds in that folder.
+    pub is_sent: bool,
+    /// True if one process serves many chunks. It reads each input and writes each output behind its length, in eight bytes
+    /// (little-endian). The chunk's variables precede each input in the same form, each as `NAME=VALUE` before a zero byte.
+    pub serves: bool,
     /// Tags that a worker must have.
     #[serde(deserialize_with = "bounds::words::<_, { bounds::TAGS }>")]
     pub tags: Vec<String>,
@@ -54,12 +70,9 @@ pub struct Native {
     pub speculates: bool,
     /// Number of GPUs for each chunk, in hundredths. Above one, it is a whole number.
     pub gpus: u16,
-    /// Folders with commands in the job's [software](crate::software), in the order of the search.
-    #[serde(deserialize_with = "bounds::words::<_, { bounds::ENV }>")]
-    pub software: Vec<String>,
     /// True if each plain [`SLOT`] in the arguments stands for the slot.
     pub has_slot: bool,
-    /// Paths of the files whose ends belong to the [logs](crate::logs) of a failed chunk, with placeholders.
+    /// Paths of the files in a chunk's own folder whose ends belong to its [logs](crate::logs) if it fails, with placeholders.
     #[serde(deserialize_with = "bounds::words::<_, LOG_FILES>")]
     pub logs: Vec<String>,
     /// Paths of the files and folders in which the program saves its progress. They have placeholders, except for a step.
@@ -67,65 +80,83 @@ pub struct Native {
     pub checkpoint: Vec<String>,
     /// Step as which each chunk runs, although the job is not open. Its arguments are those of the job.
     pub step: Option<Step>,
-    /// Facts about a program that gets its author's files on demand.
-    pub as_here: Option<AsHere>,
 }
 
 impl Native {
-    /// Describes a program with one core per chunk. Unless workers have the program themselves,
-    /// they must be of this machine's kind.
+    /// Describes a program of this machine with one core per chunk, whose chunks get its files on demand.
     #[must_use]
-    pub fn new(origin: Origin, command: String) -> Native {
-        let platform = (origin != Origin::Worker).then(platform);
-        let requires = (origin == Origin::Worker).then(|| command.clone()).into_iter().collect();
+    pub fn new(program: String) -> Native {
         Native {
-            origin,
-            command,
-            requires,
-            platform,
+            program,
+            platform: platform(),
+            files: Files::Live,
+            software: Software::Preferred,
+            requires: Vec::new(),
+            run: None,
+            has_own_folder: false,
+            is_sent: false,
+            serves: false,
             tags: Vec::new(),
             cores: 1,
             speculates: false,
             gpus: 0,
-            software: Vec::new(),
             has_slot: false,
             logs: Vec::new(),
             checkpoint: Vec::new(),
             step: None,
-            as_here: None,
         }
     }
 
-    /// True if one process serves many chunks.
+    /// Returns the name of the program without its folders.
     #[must_use]
-    pub fn serves(&self) -> bool {
-        self.origin == Origin::Environment
+    pub fn name(&self) -> &str {
+        self.program.rsplit('/').next().unwrap_or_default()
+    }
+
+    /// True if the chunks ask their author for its files.
+    #[must_use]
+    pub fn is_live(&self) -> bool {
+        self.files == Files::Live
+    }
+
+    /// True if a pack has the author's files and software. A chunk that needs more runs on its author's machine.
+    #[must_use]
+    pub fn has_snapshot(&self) -> bool {
+        self.files == Files::Packed && self.software != Software::Workers
+    }
+
+    /// True if the chunks use the real files on their author's machine. Otherwise they have a view there, too.
+    #[must_use]
+    pub fn is_real_at_home(&self) -> bool {
+        self.is_live() || self.has_snapshot()
+    }
+
+    /// True if a view on this machine has the author's software. Otherwise it has that of this machine.
+    #[must_use]
+    pub fn has_authors_software(&self) -> bool {
+        self.software != Software::Workers && self.platform == platform()
     }
 
     /// Returns the fields that decide what a worker prepares for the program. Jobs that agree in
-    /// them, and in their blobs, can share processes.
+    /// them, and in their code, can share processes.
     #[must_use]
     pub fn preparation(&self) -> impl Serialize + PartialEq {
-        let view = self.as_here.as_ref().map(|as_here| (&as_here.platform, as_here.files));
-        let worker = (&self.requires, &self.platform, &self.tags, self.cores, self.gpus > 0);
-        (self.origin, &self.command, &self.software, worker, view)
+        let view = (&self.platform, self.files, self.software);
+        let worker = (&self.requires, &self.tags, self.cores, self.gpus > 0);
+        (&self.program, self.serves, view, worker)
     }
 
-    /// True if all fields are within their bounds, and no path leaves its folder.
+    /// True if all fields are within their bounds.
     pub(crate) fn is_valid(&self) -> bool {
-        let is_plain = |path: &String| check_names([path.as_str()].into_iter()).is_ok();
-        is_plain(&self.command)
-            && self.software.iter().all(is_plain)
-            && self.cores > 0
-            && bounds::are_words(std::slice::from_ref(&self.command), 1)
-            && bounds::are_words(self.platform.as_slice(), 1)
+        self.cores > 0
+            && !self.program.is_empty()
+            && self.program.len() <= bounds::ARG_BYTES
+            && self.platform.len() <= bounds::ARG_BYTES
             && bounds::are_words(&self.requires, bounds::TAGS)
             && bounds::are_words(&self.tags, bounds::TAGS)
-            && bounds::are_words(&self.software, bounds::ENV)
             && bounds::are_words(&self.logs, LOG_FILES)
             && bounds::are_words(&self.checkpoint, CHECKPOINT_PATHS)
             && self.step.as_ref().is_none_or(Step::fits_manifest)
-            && self.as_here.as_ref().is_none_or(AsHere::is_valid)
     }
 }
 

@@ -246,7 +246,9 @@ impl Swarm {
     /// Returns an error if an option is wrong, if the program or the input cannot be used, or if the
     /// job cannot be stored.
     pub async fn run(&self, spec: JobSpec) -> Result<Run, run::Error> {
-        let options = self.shared.settings.choose(spec, Given::default(), &self.shared.swarm)?;
+        let mut options =
+            self.shared.settings.choose(spec, Given::default(), &self.shared.swarm)?;
+        options.is_of_user = true;
         let mut swarm = SwarmRef::new(Arc::clone(&self.shared));
         let run = run::start(&self.shared.lane.service, options).await?;
         let orders = run.orders().clone();

@@ -12,7 +12,7 @@ use essaim_jobs::as_here::AsHere;
 use essaim_jobs::bounds::Text;
 use essaim_jobs::logs::{Piece, Pieces};
 use essaim_jobs::manifest::Former;
-use essaim_jobs::native::{Native, Origin};
+use essaim_jobs::native::Native;
 use essaim_jobs::output::{STDERR, to_tail};
 use essaim_jobs::step::{self, Step};
 use essaim_jobs::tree::{self, Content, Kind, Tree, TreeRef};
@@ -199,7 +199,7 @@ fn manifest(data: u8) -> Signed<Manifest> {
         checkpoint: vec!["{}.state".into()],
         step: Some(step().step),
         as_here: Some(AsHere { unsent: Some("/opt".into()), ..AsHere::default() }),
-        ..Native::new(Origin::Job, "run".into())
+        ..Native::new("run".into())
     };
     let wasm = Wasm { invoke: (data > 1).then(|| "run".into()), ..Wasm::default() };
     let is_native = data == 1;

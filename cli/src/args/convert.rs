@@ -190,6 +190,7 @@ impl Run {
         run.dry_run = job.dry_run;
         run.command = command_line();
         run.is_of_command = true;
+        run.is_of_user = true;
         Ok(run)
     }
 

@@ -11,7 +11,6 @@ use essaim_jobs::archive::INDEX_BYTES;
 use essaim_jobs::bounds::DATA_FILES;
 use essaim_net::SwarmName;
 use essaim_run::{ExecFiles, InputOptions, JobSpec, Row, RunOptions, Settings, TABLE};
-use essaim_worker::native::in_path_of;
 
 use super::ThisMachine;
 use super::job::{JobOptions, argument};
@@ -43,8 +42,6 @@ const ROWS: [(&str, &str); 17] = [
 ];
 /// Settings of `essaim run` that hold for steps, too.
 const SETTINGS: [&str; 5] = ["trust", "copies", "wrong-below", "as-here", "serve"];
-/// Folders whose commands each machine has itself.
-const SYSTEM: [&str; 4] = ["/bin", "/usr/bin", "/sbin", "/usr/sbin"];
 
 const EXAMPLES: &str = "\
 Examples:
@@ -95,7 +92,7 @@ pub struct Exec {
     ///
     /// It finds them at the same relative paths.
     #[arg(long = "in", value_name = "PATH", num_args = 0..)]
-    pub inputs: Vec<String>,
+    pub inputs: Option<Vec<String>>,
     /// Give the command the paths that FILE lists, too, as --in does
     ///
     /// This is for more names than fit on a command line. FILE has one per line, or a zero byte
@@ -211,18 +208,8 @@ impl Exec {
         let mut run = settings.choose_for(InputOptions::default(), spec, given, swarm)?;
         run.is_of_command = true;
         run.detach = self.detach;
-        run.installed.extend(self.machine.native.allow_read.iter().cloned());
-        // A compiler that is sent alone would miss its parts.
-        if let Some(name) = program.file_name().and_then(|name| name.to_str())
-            && !run.is_as_here
-            && program
-                .parent()
-                .is_some_and(|folder| SYSTEM.iter().any(|system| folder == Path::new(system)))
-            && in_path_of(&run.env, name)
-                .is_some_and(|found| found.canonicalize().ok() == program.canonicalize().ok())
-        {
-            run.program = name.into();
-        }
+        run.is_of_user = true;
+        run.names_inputs = self.inputs.is_some() || !self.input_lists.is_empty();
         Ok(run)
     }
 
@@ -231,7 +218,7 @@ impl Exec {
     /// # Errors
     /// Returns an error if a list of inputs cannot be read.
     pub fn files(&self) -> Result<ExecFiles, Fail> {
-        let mut inputs = self.inputs.clone();
+        let mut inputs = self.inputs.clone().unwrap_or_default();
         for list in &self.input_lists {
             let hint = "--in-from takes a text file with one path per line";
             inputs.extend(paths_in(list).map_err(|error| cannot("read", list, error, hint))?);

@@ -38,7 +38,7 @@ fn reason(role: Role) -> Option<&'static str> {
 impl Served {
     /// Reads the lessons in the user's homes.
     pub fn here(options: &NodeOptions) -> Result<Served, Fail> {
-        let survey = Survey::of_this_process(Vec::new(), Vec::new()).unwrap_or_default();
+        let survey = Survey::of_this_process(Vec::new()).unwrap_or_default();
         let project = survey.project(&survey.home().1).unwrap_or(&survey.folder).to_owned();
         let mut lessons =
             Vec::from_iter(options.homes()?.iter().map(|home| Lessons::of(home, &project)));

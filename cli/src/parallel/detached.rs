@@ -69,7 +69,7 @@ pub async fn leave(
     let options = global.node_options().with_native(Some(step.machine.native.terms_for(false)));
     let mut run = step.run_options(&options.swarm_with(&hosts))?;
     if plan.options.uses_hosts_software {
-        run.installed.push("/".into());
+        run.sends_software = false;
     }
     if let Some((path, appends)) = job_log::place(&plan.options) {
         run.output.job_log = Some(path);

@@ -9,9 +9,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use essaim_jobs::as_here::AsHere;
 use essaim_jobs::bounds;
-use essaim_jobs::native::{Native, Origin, platform};
+use essaim_jobs::native::{Native, Software};
 use essaim_jobs::{BlobId, BlobRef, Version};
 use essaim_run::Options;
 use serde::Deserialize;
@@ -125,13 +124,8 @@ pub struct NativeRequest {
 impl NativeRequest {
     /// Describes the program, without the options of its job.
     pub fn program(&self) -> Native {
-        let as_here = AsHere {
-            program: self.surroundings.program.clone(),
-            platform: platform(),
-            needs_view: true,
-            ..AsHere::default()
-        };
-        Native { as_here: Some(as_here), ..Native::new(Origin::Environment, "python".to_owned()) }
+        let program = self.surroundings.program.clone();
+        Native { software: Software::Authors, serves: true, ..Native::new(program) }
     }
 }
 

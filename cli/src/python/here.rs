@@ -64,7 +64,7 @@ impl Surroundings {
             software: self.software.clone(),
             private: self.read.clone(),
             is_narrowed: self.is_narrowed,
-            is_elsewhere: false,
+            ..Survey::default()
         })
     }
 }

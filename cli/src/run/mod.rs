@@ -1,6 +1,5 @@
 //! `essaim run`: starts a job, shows its progress, and turns signals into orders.
 
-mod commands;
 mod earlier;
 mod leaver;
 mod lints;
@@ -57,7 +56,7 @@ pub async fn run(
     let corrected = |fail| correction::corrected(typed, fail);
     let invocation =
         Invocation::new(run, lints::reporter(console, typed.clone())).map_err(corrected)?;
-    if invocation.native.is_some() {
+    if invocation.command.is_some() {
         lints::report_taken_option(console, typed);
     }
     let built = while_building(&invocation.options.program.clone(), invocation.build()).await;
@@ -107,9 +106,9 @@ pub async fn run(
             let service = options.embed(console, home, machine).await?;
             if is_alone
                 && let Some(node) = service.node()
-                && let Some(native) = &invocation.native
+                && let Some(command) = &invocation.command
             {
-                crate::native::check_alone(node, native, &invocation.options.env, gpus)?;
+                crate::native::check_alone(node, &command.native, &invocation.options.env, gpus)?;
                 if !is_repeated {
                     crate::native::report_alone(console);
                 }
@@ -117,7 +116,7 @@ pub async fn run(
             (service, kept)
         }
     };
-    commands::report(console, &service, &invocation, is_alone);
+
     node::add_hosts(console, &service, hosts, Vec::new()).await?;
     if let Some(on_start) = on_start {
         on_start(&service).await?;

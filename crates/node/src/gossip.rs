@@ -119,7 +119,7 @@ fn is_valid_message(job: JobId, message: &Message) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use essaim_jobs::native::{Native, Origin};
+    use essaim_jobs::native::Native;
     use essaim_jobs::{Keypair, Signed, Trust, encode};
 
     use super::*;
@@ -143,7 +143,7 @@ mod tests {
         let key = Keypair::from_seed(&[7; 32]);
         let Announcement { manifest, location } = announced(&key, 1);
         let mut manifest = manifest.body;
-        manifest.description.program = Native::new(Origin::Worker, "id".into()).into();
+        manifest.description.program = Native::new("id".into()).into();
         manifest.description.options.trust = Trust::Own;
         let location = Signed::sign(AuthorLocation { job: manifest.id(), ..location.body }, &key);
         let bytes = encode(&Announcement { manifest: Signed::sign(manifest, &key), location });

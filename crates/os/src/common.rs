@@ -186,17 +186,10 @@ impl Support {
 pub struct Rules {
     /// Folder of the keeper, which programs may read.
     pub folder: PathBuf,
-    /// Working folder of programs. It usually lies beside `temporary`.
+    /// Folder for the mirror of a view. It lies beside `temporary`.
     pub work: PathBuf,
-    /// Folder whose files `work` shows at first, if the system can do that. They never change.
-    pub beneath: Option<PathBuf>,
     /// Folder for the temporary files of programs. Its parent is in `folder`.
     pub temporary: PathBuf,
-    /// Folder with the software of programs, which they may read and run.
-    pub software: Option<PathBuf>,
-    /// True if programs get a root folder with only the paths that they may read, to which they can add links.
-    /// `write` must be empty then.
-    pub has_own_root: bool,
     /// Devices of which each program gets some.
     pub devices: Vec<PathBuf>,
     /// True if programs may make the calls that the driver of a GPU needs.

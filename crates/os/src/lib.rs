@@ -197,10 +197,9 @@ pub mod native {
         Obstacle, Original, Presentation, Source, TracedRoot, Tree, Witness,
     };
     pub use system::{
-        Confined, Running, create_file, create_folder, dismiss, end_descendants,
-        files_being_written, hand_over, is_private, keep, list_unnoticed, open_scratch, path_of,
-        reaped_cpu, remove_all, scratch_path, send_file, share_new_files, stamp, support,
-        suspend_descendants, usage, was_terminated, why_no_landlock,
+        Confined, Running, create_file, dismiss, end_descendants, files_being_written, is_private,
+        keep, open_scratch, path_of, reaped_cpu, remove_all, scratch_path, send_file,
+        share_new_files, support, suspend_descendants, usage, was_terminated, why_no_landlock,
     };
     pub use system::{
         Server, account_number, announce_leaving, can_use_device, expect_leaving, hold_inode,

@@ -33,11 +33,6 @@ pub struct Confined(!);
 
 impl Confined {
     /// Fails.
-    pub fn new(_: &Rules, _: Support) -> Result<Confined, String> {
-        Err(REASON.to_owned())
-    }
-
-    /// Fails.
     pub fn in_view(
         _: &Rules,
         _: Support,
@@ -133,11 +128,6 @@ pub fn create_file(_: &Path, _: bool) -> io::Result<File> {
 }
 
 /// Fails.
-pub fn create_folder(_: &Path, _: bool) -> io::Result<()> {
-    refused()
-}
-
-/// Fails.
 pub fn remove_all(_: &Path) -> io::Result<()> {
     refused()
 }
@@ -150,11 +140,6 @@ pub fn send_file(_: &crate::channel::ToParent, _: &[u8], _: &File) -> io::Result
 /// Ends a process that could not become a keeper.
 pub fn dismiss(keeper: &mut Child) {
     let _ = keeper.kill();
-}
-
-/// Returns zeros.
-pub fn stamp(_: &Metadata) -> [i128; 5] {
-    [0; 5]
 }
 
 /// Returns zeros.
@@ -173,11 +158,6 @@ pub fn share_new_files() {}
 /// Returns false: there are no programs that could use a device.
 pub fn can_use_device(_: &Path) -> bool {
     false
-}
-
-/// Does nothing.
-pub fn hand_over(_: &Path) -> io::Result<()> {
-    Ok(())
 }
 
 /// Does nothing.
@@ -228,11 +208,6 @@ pub fn is_private(_: &Metadata) -> bool {
 /// Returns a path that leads nowhere.
 pub fn path_of(_file: &File) -> String {
     String::new()
-}
-
-/// Returns no paths.
-pub fn list_unnoticed(_folder: &Path) -> Vec<PathBuf> {
-    Vec::new()
 }
 
 /// Server of a mounted view. There is none.

@@ -17,7 +17,7 @@ use essaim_worker::{DataFile, Handle};
 
 use super::archive::{self, Item, not_utf8};
 use super::files::{OpenInput, StoredInput, hash, not_stored, unreadable};
-use super::software::Layer;
+
 use super::tree_writer::too_many;
 use super::trees::{Known, Large, Listing};
 use crate::options::{DataOption, is_dash};
@@ -33,8 +33,6 @@ pub struct Common<'a> {
     pub options: &'a [DataOption],
     /// Files of `--in`.
     pub listing: Listing,
-    /// Software of the job.
-    pub layers: Vec<Layer>,
     /// True if the program is native. Its data files then travel in the tree, which keeps their attributes.
     pub is_native: bool,
 }
@@ -80,10 +78,9 @@ impl Data {
         home: &Storage,
         draft: &mut Draft,
     ) -> Result<Data, Error> {
-        let Common { options, mut listing, layers, is_native } = common;
+        let Common { options, mut listing, is_native } = common;
         let mut data = Data::default();
         if options.is_empty() && listing.is_empty() {
-            data.add_layers(layers, draft)?;
             return Ok(data);
         }
         let not_stored = |error| not_stored(home.dir(), &error);
@@ -139,12 +136,12 @@ impl Data {
             }
         }
         if !listing.is_empty() {
-            let most = bounds::ENVIRONMENT_PARTS.saturating_sub(1 + layers.len());
+            let most = bounds::DATA_PARTS - 1;
             data.add_tree(&listing, most, home, &mut copies)?;
         }
         data.copies = Some(copies);
         data.add_to(draft).map_err(not_stored)?;
-        data.add_layers(layers, draft)?;
+
         Ok(data)
     }
 
@@ -184,22 +181,6 @@ impl Data {
             self.mount(MountKind::Tree, Location { blob, file: Arc::new(file), place: Ok(path) });
         }
         self.tree = tree;
-        Ok(())
-    }
-
-    /// Adds the layers of the job's software, also to the job in preparation.
-    ///
-    /// # Errors
-    /// Returns an error if a layer cannot be read.
-    pub fn add_layers(&mut self, layers: Vec<Layer>, draft: &mut Draft) -> Result<(), Error> {
-        for (number, Layer { blob, path, file }) in (0..).zip(layers) {
-            let unread = |error| unreadable(path.as_os_str(), &error);
-            draft
-                .file(&path, Arc::clone(&file))
-                .map(|number| draft.data(blob, number))
-                .map_err(unread)?;
-            self.mount(MountKind::Layer(number), Location { blob, file, place: Ok(path) });
-        }
         Ok(())
     }
 

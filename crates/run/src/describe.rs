@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use essaim_jobs::native::{Native, Origin};
+use essaim_jobs::native::Native;
 use essaim_jobs::{Description, JobOptions, Program, Seed, Wasm, bounds};
 use essaim_node::NewJob;
 use essaim_store::{Code, Draft};
@@ -79,11 +79,9 @@ impl RunOptions {
         } else if self.memory_grows() {
             options.limits = options.limits.with_growth(is_native);
         }
-        // Python looks after the files of its calls itself, and a view after all.
+        // All that a program writes among the user's files comes home.
         let may_write = match (&description.program, &program) {
-            (Program::Native(native), _) => {
-                native.origin != Origin::Environment && native.as_here.is_none()
-            }
+            (Program::Native(native), _) => native.has_own_folder,
             (Program::Wasm(_), Code::Bytes(code)) => essaim_worker::opens_files(code),
             (Program::Wasm(_), Code::File(..)) => false,
         };
@@ -104,7 +102,7 @@ impl RunOptions {
             trust,
             copies,
             // A command that has run on the real files has done its work, whatever its status is.
-            retries: retries.unwrap_or(u32::from(!self.is_as_here)),
+            retries: retries.unwrap_or(u32::from(!self.is_native)),
             halt,
             reduces: false,
             parts_may_grow: false,

@@ -71,7 +71,7 @@ pub struct Failures {
     folds: bool,
     is_native: bool,
     /// True if the chunks run as here, so that no later job takes their results.
-    is_as_here: bool,
+
     /// True if only parts of some chunks have failed.
     has_parts: bool,
 }
@@ -96,7 +96,7 @@ impl Failures {
     pub fn add(&mut self, segment: &Segment, me: NodeId, divides: bool) {
         self.chunks += u64::from(segment.manifest.chunks);
         self.is_native |= segment.manifest.is_native();
-        self.is_as_here |= segment.manifest.description.program.as_here().is_some();
+
         self.folds |= segment.manifest.description.options.reduces;
         let mut labels = ChunkLabels::new(segment.clone());
         for index in segment.outputs.failed().iter() {
@@ -183,10 +183,7 @@ impl Failures {
             (false, _) => "",
             _ if self.has_parts => "the output is that of all other lines, records or integers",
             _ if failed == self.chunks => "there is no output; a file given with -o is unchanged",
-            _ if self.is_as_here => "the other chunks are done",
-            _ if self.is_native => {
-                "the other chunks are done; the same command with --cache runs only what failed"
-            }
+            _ if self.is_native => "the other chunks are done",
             (_, true) => {
                 "the result is that of the other chunks; the same `essaim run` command runs only \
                  what failed"

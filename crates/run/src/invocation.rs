@@ -6,18 +6,18 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use essaim_jobs::bounds;
-use essaim_jobs::native::{Native, Origin};
+use essaim_jobs::{OutFile, bounds};
+
 use essaim_jobs::placeholder::without_values;
 use essaim_jobs::split::{List, Source, parameter_lists};
 use essaim_os::file::name_of_bytes;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::Home;
 
+use super::command::{Command, NamedPaths};
 use super::files::{check, metadata};
 use super::input::{self, InPaths, Method, file_names};
-use super::software::{Software, names};
-use super::{as_here, inner_names, native, program, resources, variables, writes};
+use super::{inner_names, program, resources, variables, writes};
 use crate::compile;
 use crate::options::{DataOption, RunOptions, is_dash};
 use crate::used_files::{Purpose, UsedFiles};
@@ -32,12 +32,12 @@ const NO_INPUT: &str = "INPUT is a file, `-` for standard input, or a range such
 /// Hint for a data file that does not exist.
 const NO_DATA: &str = "--data takes a file or folder on this machine, as FILE or NAME=FILE";
 
-/// Checked options of a run, with the facts that the checks have found: its files, its software, and the
+/// Checked options of a run, with the facts that the checks have found: its files, and the
 /// method for splitting its input.
 #[derive(Debug)]
 pub struct Invocation {
-    /// Description of the program, if it is a native one.
-    pub native: Option<Native>,
+    /// Command, if the program is a native one.
+    pub command: Option<Command>,
     /// Name of the Python script, if the program is a Python interpreter.
     pub script: Option<String>,
     /// Names of the input files; an empty list means standard input.
@@ -46,7 +46,9 @@ pub struct Invocation {
     pub(super) method: Method,
     /// Environment variables with placeholders, which `options` lacks.
     pub(super) chunk_env: Vec<(String, String)>,
-    pub(super) software: Software,
+    /// Files that the command uses in their places, and those among them that each chunk must leave.
+    pub(super) named: NamedPaths,
+    pub(super) required: Vec<OutFile>,
     pub(super) in_paths: InPaths,
     /// Options of the run. For a Python script, the program is its interpreter.
     pub options: RunOptions,
@@ -77,29 +79,19 @@ impl Invocation {
             (options.halt, options.tags) = Default::default();
         }
         let has_slot = resources::hide_slots(&mut options)?;
-        let mut software = Software::default();
-        let mut native = None;
+
         let typed_variables = options.env.len();
         let of_shell = variables::of_shell(&options, &reporter)?;
         options.env.extend(of_shell);
         check_words(&options)?;
-        as_here::check(&options)?;
-        if options.is_as_here {
-            let described = as_here::describe(&options)?;
-            software = described.0;
-            native = Some(described.1);
-            options.named = std::mem::take(&mut options.in_paths);
-            options.has_trees = false;
-        } else if options.is_native {
-            variables::resolve_relative_command(&mut options);
-            software = Software::named(&mut options)?;
-            software.complete(&options, native.insert(native::describe(&options)?))?;
-        } else {
+        let mut command = Command::of(&mut options)?;
+        if command.is_none() {
             check_program(&options.program)?;
         }
+        let has_own_folder = command.as_ref().is_none_or(|command| command.native.has_own_folder);
         // Braces in the shell's values are no placeholders.
         let of_shell = options.env.split_off(typed_variables);
-        let method = input::method(&mut options, &reporter)?;
+        let method = input::method(&mut options, has_own_folder, &reporter)?;
         if method.reads_files() {
             let mut named = options.input.files.iter().filter(|name| *name != "-");
             named.try_for_each(|name| check(name, NO_INPUT))?;
@@ -109,22 +101,29 @@ impl Invocation {
             None => options.input.files.clone(),
         };
         resources::check(&mut options, &method, &files)?;
-        if let Some(native) = &mut native {
+        for data in &options.data {
+            metadata(data.file.as_os_str(), NO_DATA)?;
+        }
+        let mut named = NamedPaths::default();
+        let mut required = Vec::new();
+        if !has_own_folder {
+            let outputs = options.out_files.iter().enumerate();
+            required.extend(
+                outputs.filter(|(at, _)| !options.logs.contains(at)).map(|(_, file)| file.clone()),
+            );
+            named = NamedPaths::take(&mut options, &method, &files)?;
+        }
+        if let Some(Command { native, .. }) = &mut command {
             native.has_slot = has_slot;
-            native.software = software.folders();
             native.logs = resources::logs(&options);
         }
         let chunk_env =
             variables::take_of_chunks(&mut options, has_slot, &method, &files, &reporter)?;
         options.env.extend(of_shell);
-        software.add_variables(&mut options, &reporter);
-        if method.values_for(&options.args, &options.out_files) > 0
-            || method.has_values() && !chunk_env.is_empty()
-        {
+        let has_values = method.values_for(&options.args, &options.out_files) > 0
+            || method.has_values() && !chunk_env.is_empty();
+        if has_values && has_own_folder {
             inner_names::check(&options, &files, &reporter)?;
-        }
-        for data in &options.data {
-            metadata(data.file.as_os_str(), NO_DATA)?;
         }
         if options.has_trees && (options.output.folder.is_some() || options.output.is_kept) {
             // The files of `--return` go where all others do.
@@ -136,9 +135,10 @@ impl Invocation {
         options.args = arguments(&options.args, &method)?;
         let mut invocation = Invocation {
             in_paths: InPaths::of(&options.in_paths, &method, &files)?,
-            native,
+            command,
             chunk_env,
-            software,
+            named,
+            required,
             script: None,
             files,
             method,
@@ -167,7 +167,7 @@ impl Invocation {
     fn list_sources(&self) -> Vec<(Purpose, PathBuf)> {
         let options = &self.options;
         let mut sources = Vec::new();
-        if self.native.as_ref().is_some_and(|native| native.origin == Origin::Worker) {
+        if self.command.is_some() && !options.program.is_file() {
             // The program is no file of the run.
         } else if options.program.is_dir() {
             sources.extend(CRATE.map(|name| (Purpose::Program, options.program.join(name))));
@@ -176,6 +176,9 @@ impl Invocation {
         }
         sources.extend(options.data.iter().map(|data| (Purpose::Data, data.file.clone())));
         sources.extend(self.in_paths.all().map(|path| (Purpose::Input, Path::new(".").join(path))));
+        sources.extend(
+            self.named.inputs.iter().map(|path| (Purpose::Input, Path::new(".").join(path))),
+        );
         sources.extend(options.input.files_from.iter().map(|list| (Purpose::List, list.into())));
         let words = options.input.values.iter().flatten().map(|word| word.as_encoded_bytes());
         for List { source, .. } in parameter_lists(words).unwrap_or_default() {
@@ -195,7 +198,7 @@ impl Invocation {
     /// # Errors
     /// Returns an error if the program does not exist, or does not build.
     pub async fn build(mut self) -> Result<Invocation, Error> {
-        if self.native.is_none() {
+        if self.command.is_none() {
             self.options.program =
                 program::find(&self.reporter, &self.options.program, self.options.simd).await?;
         }
@@ -216,16 +219,6 @@ impl Invocation {
         self.script = Some(compile::name(&script));
         options.data.push(DataOption { name: Some(name), file: script });
         Ok(())
-    }
-
-    /// Returns the words of a native job that may be names of commands, except those that travel with it.
-    pub fn installed_commands(&self) -> Vec<String> {
-        let names = self
-            .native
-            .iter()
-            .filter(|native| native.as_here.is_none())
-            .flat_map(|native| names(&self.options, native));
-        names.filter(|name| !self.software.has(name)).collect()
     }
 }
 

@@ -9,8 +9,9 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 
 mod archive;
-mod as_here;
+
 mod combine;
+mod command;
 pub mod compile;
 mod cutting;
 mod data;
@@ -29,7 +30,7 @@ mod input;
 mod invocation;
 mod lanes;
 mod lines;
-mod named_paths;
+
 mod native;
 mod options;
 mod output;
@@ -42,7 +43,7 @@ mod resources;
 mod row;
 mod settings;
 mod socket;
-mod software;
+
 mod spec;
 mod start;
 pub mod stored;
@@ -61,7 +62,7 @@ pub use essaim_service::report::{Error, ErrorKind, Event};
 pub use essaim_view::homecoming::end_homecomings;
 pub use essaim_view::survey::Survey;
 
-pub use self::as_here::{Drops, Trace};
+pub use self::command::{Drops, Trace};
 pub use self::delays::{Delays, preparation, summary};
 pub use self::exec::{
     Exec, ExecFiles, Series, SeriesCommand, SeriesEnd, SeriesStep, StepOutput, replay,

@@ -107,16 +107,16 @@ pub struct RunOptions {
     pub passed: Vec<String>,
     /// Number of GPUs for each chunk, in hundredths.
     pub gpus: u16,
-    /// Folders and commands that travel with the job.
+    /// Folders and commands that belong to the software of the job.
     pub with: Vec<String>,
-    /// Folders whose environments do not travel unless they are named.
-    pub installed: Vec<PathBuf>,
-    /// True if chunks get the files of this machine on demand.
-    pub is_as_here: bool,
-    /// Files and folders that they get beside the usual ones.
+    /// False if other machines run their own programs.
+    pub sends_software: bool,
+    /// True if other machines get the whole project, even if options name files.
+    pub keeps_project: bool,
+    /// Files and folders that other machines get beside the usual ones.
     pub served: Vec<PathBuf>,
-    /// Paths of `--in` in such a run, with placeholders. They count as words of its command.
-    pub named: Vec<String>,
+    /// True if `--in` is given, even without a path.
+    pub names_inputs: bool,
     /// Indices of the log files among the output files.
     pub logs: Vec<usize>,
     /// True if the lines of running chunks are printed.
@@ -129,6 +129,8 @@ pub struct RunOptions {
     pub is_swarm_private: bool,
     /// True if a command line has started the run. The same one then continues an unfinished job.
     pub is_of_command: bool,
+    /// True if this process is the user's own command or program, whose files and variables a native command may have.
+    pub is_of_user: bool,
 }
 
 impl RunOptions {
@@ -179,16 +181,17 @@ impl RunOptions {
             passed: Vec::new(),
             gpus: 0,
             with: Vec::new(),
-            installed: Vec::new(),
-            is_as_here: false,
+            sends_software: true,
+            keeps_project: false,
             served: Vec::new(),
-            named: Vec::new(),
+            names_inputs: false,
             logs: Vec::new(),
             is_live: false,
             repeated: None,
             waits_endlessly: false,
             is_swarm_private: false,
             is_of_command: false,
+            is_of_user: false,
         }
     }
 
@@ -200,18 +203,9 @@ impl RunOptions {
             || self.input.per_file && self.input.values_per_chunk.is_some()
     }
 
-    /// True if the environment at `prefix` travels because a command of the job lies in it.
-    pub(crate) fn finds_software_in(&self, prefix: &Path) -> bool {
-        let real = prefix.canonicalize().unwrap_or_default();
-        self.is_of_command
-            && !self
-                .installed
-                .iter()
-                .any(|folder| prefix.starts_with(folder) || real.starts_with(folder))
-    }
-
     pub(crate) fn add_input(&mut self, path: String) {
         self.in_paths.push(path);
+        self.names_inputs = true;
         self.has_trees = true;
     }
 }

@@ -29,9 +29,8 @@ use super::remembered::Remembered;
 use super::template::JobTemplate;
 use super::trees::Listing;
 use super::trial::{Threads, Trial};
-use super::{as_here, writes};
-use crate::as_here::Packing;
-use crate::named_paths::name_values;
+use super::writes;
+use crate::command::{self, Packing, ServedRun};
 use crate::options::{OutputOptions, ReducePlace, RunOptions, is_dash};
 use crate::used_files::{Purpose, UsedFiles};
 
@@ -81,7 +80,9 @@ impl Plan {
         let Invocation { script, files, method, sources, mut used, .. } = invocation;
         let options = &invocation.options;
         let reporter = &invocation.reporter;
-        let mut program = match &invocation.native {
+        let native = invocation.command.as_ref().map(|command| &command.native);
+        let has_own_folder = native.is_none_or(|native| native.has_own_folder);
+        let mut program = match native {
             Some(native) => CheckedProgram::native(reporter, options.program.clone(), native)?,
             None => CheckedProgram::read(reporter, options)?,
         };
@@ -89,18 +90,15 @@ impl Plan {
         let mut draft = home.draft().map_err(|error| not_stored(home.dir(), &error))?;
         let common = Listing::default().with(&invocation.in_paths.common, options.is_native)?;
         let has_warned = input::warn_of_moved(&common, reporter);
-        let layers = invocation.software.pack(home.dir(), reporter)?;
-        let common = Common {
-            options: &options.data,
-            listing: common,
-            layers,
-            is_native: options.is_native,
-        };
+
+        let common =
+            Common { options: &options.data, listing: common, is_native: options.is_native };
         let data = Data::open(common, reporter, home, &mut draft)?;
         let too_long =
             || Error::new("an argument is too long", "give the paths of --in without `..`");
         let args = options.args.iter().map(|arg| data.tree.relocate(arg).ok_or_else(too_long));
         let args = args.collect::<Result<Vec<_>, _>>()?;
+        let out_files = [&options.out_files[..], &invocation.required].concat();
         let variables = invocation.chunk_env.iter().map(|(_, value)| value);
         let values = method.values_for(
             &Vec::from_iter(
@@ -110,12 +108,13 @@ impl Plan {
                     .chain(variables)
                     .cloned(),
             ),
-            &options.out_files,
+            &out_files,
         );
         // Only a tree carries the executable bit of a file, and its age among others.
         let has_other_files = !data.tree.entries.is_empty() || !invocation.in_paths.own.is_empty();
         let may_run = |file| std::fs::metadata(file).is_ok_and(|about| is_executable(&about));
         let has_input = options.is_native
+            && has_own_folder
             && options.input.per_file
             && values > 0
             && (has_other_files || files.iter().any(may_run));
@@ -127,7 +126,8 @@ impl Plan {
             chunk_env: invocation.chunk_env,
             data: data.mounts.clone(),
             has_trees,
-            ..options.describe(program.name.clone(), invocation.native)
+            out_files,
+            ..options.describe(program.name.clone(), native.cloned())
         };
         let spec = ProgramSpec::of(&description, &data.mounted);
         // A trial runs pieces of chunks, which need not write their files.
@@ -159,6 +159,7 @@ impl Plan {
         };
         let own_files = OwnFiles {
             paths: &invocation.in_paths.own,
+            are_named: !invocation.in_paths.own.is_empty() || invocation.named.are_of_chunks,
             is_native: options.is_native,
             has_input,
             common: &data.times,
@@ -191,35 +192,38 @@ impl Plan {
         }
         let notes = notes(&sources, &draft, &cut, &options.output);
         let mut view = None;
-        let args = &description.argv;
-        if let Some(as_here) = description.program.as_here_mut() {
-            let words = [&[as_here.program.clone()][..], args, &options.named].concat();
-            let id = *as_here.run.insert(as_here::new_id());
-            let survey = as_here::survey(words, options)?;
-            let survey = crate::Survey { is_elsewhere: options.detach, ..survey };
-            let mut run = as_here::begin(home.dir(), id, &survey)?;
-            if !options.detach {
-                essaim_view::source::note_script(home.dir(), id, &survey.words)
-                    .map_err(|error| not_stored(home.dir(), &error))?;
-            } else if !options.dry_run {
-                let words = [&args[..], &options.named].concat();
-                if values > 0 {
-                    name_values(&mut run, &mut draft, &words, values, 0)
-                        .map_err(|error| not_stored(home.dir(), &error))?;
-                }
-                let software = &invocation.software;
+        if let Some(command) = &invocation.command
+            && let words =
+                [std::slice::from_ref(&command.native.program), &description.argv].concat()
+            && let Some(survey) = command.survey(words, &invocation.named, options)?
+            && !options.dry_run
+        {
+            let not_stored = |error| not_stored(home.dir(), &error);
+            let id = command::new_id();
+            if let Some(native) = description.program.native_mut() {
+                native.run = Some(id);
+            }
+            invocation.named.make_folders()?;
+            let mut served =
+                ServedRun::new(command::begin(home.dir(), id, &survey)?, &survey, invocation.named);
+            if options.detach {
+                served.add_chunks(&mut draft, &description, 0).map_err(not_stored)?;
                 let packing = Packing {
                     home: home.dir(),
-                    run: &run,
+                    run: &served.run,
                     survey: &survey,
                     lines: &[],
-                    software,
                     reporter,
                 };
                 packing.add_to(&mut description, &mut draft)?;
+            } else {
+                essaim_view::source::note_script(home.dir(), id, &survey.words)
+                    .map_err(not_stored)?;
+                view = Some(Mutex::new(served));
             }
-            view = Some(Mutex::new(run));
         }
+        let can_divide =
+            !has_chunk_files && description.program.run().is_none() && options.output.can_divide();
         description.options.reduces = folds;
         let template = JobTemplate {
             description,
@@ -228,11 +232,7 @@ impl Plan {
             reuse: options.cache && cut.rest.is_none(),
             is_streamed: cut.rest.is_some(),
             notes: (!options.output.is_kept).then(|| notes.encode()),
-            cutting: if !has_chunk_files && view.is_none() && options.output.can_divide() {
-                cut.cutting.clone()
-            } else {
-                None
-            },
+            cutting: if can_divide { cut.cutting.clone() } else { None },
             options: options.clone(),
             data,
             folds,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use essaim_jobs::native::{Native, Origin};
+use essaim_jobs::native::Native;
 use essaim_node::sandbox;
 use essaim_service::report::format::size;
 use essaim_service::report::{Error, Reporter};
@@ -55,7 +55,7 @@ impl CheckedProgram {
         Ok(CheckedProgram { reporter, name, path, bytes, outline, engine: Some(engine), compiled })
     }
 
-    /// Reads the file `path` of a native program. A command of the workers has only its name.
+    /// Reads the file `path` of a native program that is sent. The code of any other is only its name.
     ///
     /// # Errors
     /// Returns an error if the file cannot be read.
@@ -64,8 +64,8 @@ impl CheckedProgram {
         path: PathBuf,
         native: &Native,
     ) -> Result<CheckedProgram, Error> {
-        let name = native.command.clone();
-        let bytes = if native.origin == Origin::Job { read(&path)? } else { name.clone().into() };
+        let name = native.name().to_owned();
+        let bytes = if native.is_sent { read(&path)? } else { name.clone().into() };
         let outline =
             ProgramInfo { roles: Default::default(), functions: Vec::new(), imports: Vec::new() };
         let reporter = reporter.clone();

@@ -76,7 +76,7 @@ impl Plan {
             Some(_) => Destination::new(&reporter, &Default::default()),
             None => {
                 let to = Destination::new(&reporter, &options.output)?
-                    .with_out_files(&options.out_files)?;
+                    .with_out_files(&template.description)?;
                 to.bringing_home(home.dir(), &template.description)
             }
         };
@@ -170,11 +170,10 @@ impl Plan {
     pub fn needs_own_job(&self) -> Option<&'static str> {
         if self.template.is_streamed {
             Some("an input that is still being read cannot be compared")
-        } else if self.template.description.program.as_here().is_some()
-            && !self.template.options.resume
+        } else if self.template.description.program.run().is_some() && !self.template.options.resume
         {
             // Its results may have been removed since. A shell would run all commands again, too.
-            Some("with --as-here, only --resume or `essaim attach` continues a job")
+            Some("a native job goes on only with --resume or `essaim attach`")
         } else if self.template.options.detach && !self.template.reuse {
             // The output of such a job can be collected only once.
             Some("--detach with --no-cache starts a job of its own")

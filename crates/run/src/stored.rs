@@ -18,7 +18,7 @@ use essaim_view::source::first_edit;
 use essaim_worker::{Program, StopFlag};
 use serde_json::json;
 
-use super::as_here::Trace;
+use super::command::{self, Trace};
 use super::divide::Divider;
 use super::failures::Failures;
 use super::follow::Followed;
@@ -98,6 +98,7 @@ impl Attaching {
         let description = &files.row().manifest.body.description;
         let finished = || files.open().map_or(0, |(_, outputs)| outputs.sealed().len());
         check_unedited(service.home().dir(), &files.row().manifest.body, finished)?;
+        command::restore(service.home().dir(), description)?;
         let of_steps = step_reader(service, &files, &output, is_new, &reporter, failure)?;
         let to = to.with_files_of(files.row())?.bringing_home(service.home().dir(), description)?;
         // If the program does not compile, the stored job is unchanged.
@@ -135,7 +136,7 @@ pub(crate) fn check_unedited(
     job: &Manifest,
     finished: impl FnOnce() -> u64,
 ) -> Result<(), Error> {
-    let run = job.description.program.as_here().filter(|job| job.is_live()).and_then(|job| job.run);
+    let run = job.description.program.run().filter(|_| job.description.program.is_live());
     let Some(file) = run.and_then(|run| blocking(|| first_edit(home, run))) else { return Ok(()) };
     if finished() == u64::from(job.chunks) {
         return Ok(());
@@ -175,7 +176,7 @@ fn step_reader(
     let landing = Remembered::of(job).landing.ok_or_else(unknown)?;
     let landing: crate::exec::Landing = serde_json::from_value(landing).map_err(|_| unknown())?;
     let open = |run| Trace::open(service.home().dir(), run);
-    let trace = program.as_here().and_then(|job| job.run).map(open).transpose()?;
+    let trace = program.run().map(open).transpose()?;
     let home = service.home().dir().to_owned();
     Ok(Some(landing.reader(home, trace, output.clone(), reporter.clone(), failure)))
 }

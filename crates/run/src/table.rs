@@ -82,8 +82,8 @@ pub static TABLE: &[Row] = rows! {
     /// and your software, but no keys or tokens. Its changes in the project and at those paths
     /// come home, all or none.
     "as-here": Switch [fits: |job| job.is_native,
-        excludes: &["per-file", "data", "out-file", "collect", "return", "trc", "log", "cache"]],
-        switch => |run, on| run.is_as_here = on;
+        excludes: &["data", "out-file", "collect", "discard"]],
+        switch => |run, on| run.keeps_project = on;
     /// With --as-here, let the program read and change PATH, too
     ///
     /// A file that looks like a key is served only if PATH names it.
@@ -95,7 +95,7 @@ pub static TABLE: &[Row] = rows! {
     "with": Texts "PREFIX|COMMAND" [fits: |job| job.is_native],
         path => |run, path| run.with.push(path);
     /// Send no environment unless --with names it
-    "no-software": Switch [fits: |job| job.is_native], switch => |run, on| run.installed.extend(on.then(|| "/".into()));
+    "no-software": Switch [fits: |job| job.is_native], switch => |run, on| run.sends_software = !on;
     /// Use only machines that have joined with `--tag TAG`
     "needs": Texts "TAG" [fits: |job| job.is_native],
         tags => |run, tags| run.tags.extend(tags);

@@ -12,10 +12,9 @@ use essaim_store::Draft;
 
 use super::cutting::Cutting;
 use super::data::Data;
-use crate::named_paths::name_values;
+use crate::command::ServedRun;
 use crate::options::RunOptions;
 use essaim_base::locking::Locking;
-use essaim_view::journal::JournaledRun;
 
 /// Properties shared by all jobs of one `essaim run` command.
 #[derive(Debug)]
@@ -38,14 +37,14 @@ pub struct JobTemplate {
     pub notes: Option<Vec<u8>>,
     /// Rule for dividing a chunk that exceeds a limit; `None` if such a chunk fails.
     pub cutting: Option<Cutting>,
-    /// Journal of a run with `--as-here`.
-    pub view: Option<Mutex<JournaledRun>>,
+    /// Run of a native command whose chunks ask for their files.
+    pub view: Option<Mutex<ServedRun>>,
 }
 
 impl JobTemplate {
     /// True if `--resume` applies. The jobs of a stream with a view must all belong to one run.
     pub(crate) fn resumes(&self) -> bool {
-        self.options.resume && !(self.is_streamed && self.description.program.as_here().is_some())
+        self.options.resume && !(self.is_streamed && self.description.program.run().is_some())
     }
 
     /// Creates a job that is ready to be submitted. `draft` contains the chunks. `first_chunk` is
@@ -54,16 +53,9 @@ impl JobTemplate {
         if let Some(cutting) = &self.cutting {
             draft.set_cutting(serde_json::to_vec(cutting).unwrap_or_default());
         }
-        if let Some(run) = self.view.as_ref().filter(|_| self.description.values > 0) {
-            let words = [&self.description.argv[..], &self.options.named].concat();
+        if let Some(run) = &self.view {
             // After an error, the user is told of each path that a chunk does not get.
-            let _ = name_values(
-                &mut run.locked(),
-                &mut draft,
-                &words,
-                self.description.values,
-                first_chunk,
-            );
+            let _ = run.locked().add_chunks(&mut draft, &self.description, first_chunk);
         }
         self.describe(draft, first_chunk)
     }

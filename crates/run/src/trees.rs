@@ -45,8 +45,6 @@ struct Listed {
 pub struct Listing {
     entries: BTreeMap<String, Listed>,
     moved: BTreeSet<(String, String)>,
-    /// Parts of the absolute path of the working folder, if the entries keep their places around it.
-    here: Vec<String>,
     /// Secrets that were found in folders, by the paths that the program would know.
     secrets: BTreeMap<String, PathBuf>,
 }
@@ -93,12 +91,6 @@ impl Listing {
         Ok(listing)
     }
 
-    /// Creates a listing whose entries have their absolute paths, for a native program that starts in the folder `here`.
-    pub fn around(here: &str) -> Listing {
-        let moved = [(here.to_owned(), ".".to_owned())].into();
-        Listing { here: resolved(&[], here), moved, ..Listing::default() }
-    }
-
     /// Names the secrets that are left out of their folders, because nothing has named them. Returns true if there are any.
     pub fn report_withheld(&self, reporter: &Reporter) -> bool {
         let is_sent = |inner: &String| {
@@ -118,16 +110,8 @@ impl Listing {
         !paths.is_empty()
     }
 
-    /// Returns the path of the folder in which the program starts.
-    pub fn folder(&self) -> String {
-        self.here.join("/")
-    }
-
     /// Returns the path by which a program knows a typed one, and lets its arguments lead there.
     pub fn place(&mut self, typed: &str, is_native: bool) -> String {
-        if !self.here.is_empty() {
-            return self.place_around(typed);
-        }
         let inside = name_for_program(format!("{typed}/").as_ref());
         let inner = archive_path(&inside);
         let typed = with_slashes(typed);
@@ -135,32 +119,6 @@ impl Listing {
             self.moved.insert(moved(typed.trim_end_matches('/'), &inner));
         }
         inner
-    }
-
-    fn place_around(&mut self, typed: &str) -> String {
-        let way = |to: &str| {
-            let to = resolved(&[], to);
-            let shared = self.here.iter().zip(&to).take_while(|(one, other)| one == other).count();
-            let up = std::iter::repeat_n("..", self.here.len() - shared);
-            ["."]
-                .into_iter()
-                .chain(up)
-                .chain(to[shared..].iter().map(String::as_str))
-                .collect::<Vec<_>>()
-                .join("/")
-        };
-        let new = match typed.trim_end_matches('/').rsplit_once('/') {
-            _ if !typed.starts_with('/') => None,
-            Some(("", _)) => Some((typed.to_owned(), way(typed))),
-            // `/data` is also the beginning of `/database`.
-            Some((folder, _)) if folder.rfind('/') == Some(0) => {
-                Some((format!("{folder}/"), way(folder) + "/"))
-            }
-            Some((folder, _)) => Some((folder.to_owned(), way(folder))),
-            None => None,
-        };
-        self.moved.extend(new);
-        resolved(&self.here, typed).join("/")
     }
 
     /// Adds a file, or all in a folder, which the program knows as `inner`.
@@ -372,15 +330,6 @@ impl Listing {
         }
         Ok((writer.finish()?, large))
     }
-}
-
-/// Returns the parts of the absolute path to which `path` leads from the folder `from`, if no part is a link.
-fn resolved(from: &[String], path: &str) -> Vec<String> {
-    let mut parts = if path.starts_with('/') { Vec::new() } else { from.to_vec() };
-    for part in path.split('/').filter(|part| !["", "."].contains(part)) {
-        if part == ".." { _ = parts.pop() } else { parts.push(part.to_owned()) }
-    }
-    parts
 }
 
 /// Returns the beginning of a typed path that no chunk can have, and its replacement. It is the folder,

@@ -3,7 +3,6 @@
 
 use std::env::{self, VarError};
 use std::ffi::OsString;
-use std::path::Path;
 
 use essaim_jobs::native::SLOT;
 use essaim_jobs::placeholder::without_values;
@@ -11,7 +10,7 @@ use essaim_jobs::{Diagnostic, printable_line};
 use essaim_service::report::{Error, Reporter};
 use essaim_worker::native::path_among;
 
-use crate::as_here::secrets::Secrets;
+use crate::command::secrets::Secrets;
 use crate::input::{InPaths, Method, has_value};
 use crate::options::RunOptions;
 use crate::values;
@@ -56,7 +55,7 @@ fn check_door(options: &RunOptions) -> Result<(), Error> {
     }
 }
 
-/// Returns the variables that `--env NAME` takes from the user's shell, and with `--as-here` the secrets that the arguments
+/// Returns the variables that `--env NAME` takes from the user's shell, and for a native program the secrets that the arguments
 /// name. Their values are plain text.
 ///
 /// # Errors
@@ -79,27 +78,11 @@ pub fn of_shell(options: &RunOptions, reporter: &Reporter) -> Result<Vec<(String
             }
         }
     }
-    if options.is_as_here && options.is_of_command {
+    if options.is_native && options.is_of_command {
         let secrets = Secrets::beside(&[&options.env[..], &variables].concat());
         variables.extend(secrets.named_in(&options.args));
     }
     Ok(variables)
-}
-
-/// Lets the program of a run be a path if `--env PATH=…` finds it in a relative folder, which only this
-/// machine has.
-pub fn resolve_relative_command(options: &mut RunOptions) {
-    let Some(path) = path_among(&options.env) else { return };
-    let is_name = options.program.file_name() == Some(options.program.as_os_str());
-    if !is_name || !options.is_of_command {
-        return;
-    }
-    // An empty entry stands for the current folder.
-    let folders = env::split_paths(path).map(|folder| Path::new(".").join(folder));
-    let found = folders.map(|folder| folder.join(&options.program)).find(|file| file.is_file());
-    if let Some(file) = found.filter(|file| file.is_relative()) {
-        options.program = file;
-    }
 }
 
 /// Removes the variables whose values differ between chunks from a run, and returns them. The values of

@@ -22,7 +22,7 @@ use super::{Home, Space, migration};
 
 /// Maximum size of the cache in bytes. It also takes no more of its disk than it leaves free.
 const MAX_BYTES: u64 = 8 << 30;
-/// Time after its last use in which a file stays beyond that size. Otherwise, the steps of a pipeline with much
+/// Time after its last use in which a file stays beyond that size. Otherwise, jobs with much
 /// software would pack it again and again.
 const RECENT: Duration = Duration::from_secs(3_600);
 /// Extension of a stamp: a file whose time is that of the last use of the file without the extension.

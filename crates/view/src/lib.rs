@@ -1,4 +1,4 @@
-//! Files on demand (`--as-here`). A native chunk has a *view*: it sees its author's files at their usual paths, each is
+//! Files on demand. A native chunk has a *view*: it sees its author's files at their usual paths, each is
 //! fetched when the chunk first reads it, and the chunk's changes come home.
 //!
 //! | place | module | job |

@@ -5,7 +5,7 @@ use std::path::Path;
 use essaim_jobs::{Diagnostic, bounds, printable_line};
 use serde::{Deserialize, Serialize};
 
-use crate::places::is_fixed;
+use crate::places::{is_fixed, is_wide};
 use crate::raw::RawPath;
 use crate::spelling::{shell_word, spelled};
 
@@ -70,6 +70,11 @@ fn to_serve(path: &Path) -> Option<&Path> {
 impl Reason {
     /// Returns what the chunk of a command in `folder` has done, and what would let it run on other machines.
     pub fn explain(&self, folder: &Path) -> Diagnostic {
+        self.explain_for(folder, &std::env::home_dir().unwrap_or_default())
+    }
+
+    /// Works as [`Reason::explain`] does, on any machine. `home` is the home folder of the command's user.
+    pub fn explain_for(&self, folder: &Path, home: &Path) -> Diagnostic {
         let name = |path: &Path| spelled(path, folder);
         let serve = |path: &Path| match to_serve(path) {
             Some(path) => {
@@ -78,15 +83,10 @@ impl Reason {
             None => String::new(),
         };
         let (message, hint) = match self {
-            Reason::Missed(path)
-                if crate::places::is_wide(path, &std::env::home_dir().unwrap_or_default())
-                    && path.is_dir() =>
-            {
-                (
-                    format!("it lists {}, which is not served whole", name(path)),
-                    "let it work in a folder of its own".to_owned(),
-                )
-            }
+            Reason::Missed(path) if is_wide(path, home) => (
+                format!("it lists {}, which is not served whole", name(path)),
+                "let it work in a folder of its own".to_owned(),
+            ),
             Reason::Missed(path) => {
                 (format!("it needs {}, which was not served", name(path)), serve(path))
             }

@@ -171,7 +171,7 @@ impl Scope {
 
     /// True if something at or below a path is guarded by its place, which it would lose or gain if the path were renamed.
     pub fn guards_below(&self, path: &Path) -> bool {
-        let of_git = self.project.as_ref().map(|project| project.join(".git"));
+        let of_git = self.project().or(self.narrowed.as_deref()).map(|top| top.join(".git"));
         of_git.iter().chain(&self.secrets).any(|guarded| guarded.starts_with(path))
     }
 
@@ -223,7 +223,8 @@ impl Scope {
 
     /// True if a path decides which commands git runs in the project, so that no run may change it.
     fn controls_git(&self, path: &Path) -> bool {
-        let inner = self.project.as_ref().and_then(|project| path.strip_prefix(project).ok());
+        let top = self.project().or(self.narrowed.as_deref());
+        let inner = top.and_then(|top| path.strip_prefix(top).ok());
         inner.is_some_and(|inner| places::is_in(inner, &[".git/config", ".git/hooks"]))
     }
 
@@ -332,6 +333,24 @@ impl Judge<'_> {
     /// True if the run may create, replace or remove an entry of some form.
     pub fn may_change(&self, path: &Path, form: Form) -> bool {
         is_plain(path) && self.supposed(path, form) == Access::Own && !self.scope.controls_git(path)
+    }
+
+    /// Returns the outermost entry that is missing on the way to a path, if a run that is denied its project may make it. Such a
+    /// run adds to its working folder, as that replaces nothing and shows nothing.
+    pub fn addition<'p>(&self, path: &'p Path) -> Option<&'p Path> {
+        let Scope { narrowed, home, secrets, .. } = self.scope;
+        let entry =
+            path.ancestors().take_while(|above| above.symlink_metadata().is_err()).last()?;
+        let folder = entry.parent()?;
+        let is_open = folder.starts_with(narrowed.as_ref()?)
+            && folder.symlink_metadata().is_ok_and(|about| about.is_dir())
+            && self.supposed(folder, Form::Folder) == Access::Passage;
+        let is_guarded = places::is_hidden_in(entry, home)
+            || places::is_fixed(entry)
+            || entry.ends_with(".git")
+            || self.scope.controls_git(path)
+            || secrets.iter().any(|secret| secret.starts_with(entry) || entry.starts_with(secret));
+        (is_open && !is_guarded).then_some(entry)
     }
 
     /// True if the run may create a file where there is none. Its name may be that of a secret, as the run knows its content.

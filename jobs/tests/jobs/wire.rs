@@ -10,7 +10,7 @@ use bytes::Bytes;
 use essaim_jobs::as_here::AsHere;
 use essaim_jobs::bounds::{self, Text};
 use essaim_jobs::manifest::Former;
-use essaim_jobs::native::{Native, Origin};
+use essaim_jobs::native::Native;
 use essaim_jobs::wire::decode_canonical;
 use essaim_jobs::{
     AuthorId, BlobId, BlobRef, ChunkIndex, ChunkInput, Description, FailureKind, FailureNote, Halt,
@@ -127,7 +127,7 @@ prop_compose! {
             Program::Wasm(Wasm { invoke: reduces.then(|| format!("run{copies}")), argv0: strict.then(|| name.clone()), seed: u64::from(retries).into() })
         } else {
             let as_here = strict.then(|| AsHere { requires: argv.clone(), unsent: Some(name.clone()), ..AsHere::default() });
-            Native { logs: argv.clone(), checkpoint: argv.clone(), as_here, ..Native::new(Origin::Job, "run".into()) }.into()
+            Native { logs: argv.clone(), checkpoint: argv.clone(), as_here, ..Native::new("run".into()) }.into()
         };
         let description = Description {
             name, program, purpose: if strict { Purpose::Combine(JobId([copies; 32])) } else { Purpose::User },
@@ -325,7 +325,7 @@ fn mount(kind: MountKind) -> Mount {
 /// Makes a job a native one, and returns its program.
 fn native(job: &mut Description) -> &mut Native {
     job.options.trust = Trust::Own;
-    job.program = Native::new(Origin::Worker, "xz".into()).into();
+    job.program = Native::new("xz".into()).into();
     job.program.native_mut().unwrap()
 }
 
@@ -375,7 +375,7 @@ fn the_error_for_a_description_names_the_field() {
         ("program", |job| native(job).command = "../xz".into()),
         ("program", |job| native(job).software = vec!["/bin".into()]),
         ("program", |job| native(job).cores = 0),
-        ("trust", |job| job.program = Native::new(Origin::Worker, "xz".into()).into()),
+        ("trust", |job| job.program = Native::new("xz".into()).into()),
         ("copies", |job| job.options.copies = 0),
         ("copies", |job| job.options.copies = bounds::COPIES + 1),
         ("keep time", |job| job.options.keep_seconds = Some(u32::MAX)),

@@ -1,6 +1,6 @@
 //! Tests of native jobs that are offered without the right to do so.
 
-use essaim_jobs::native::{Native, Origin};
+use essaim_jobs::native::Native;
 use essaim_jobs::{BlobRef, Description, JobId, Keypair, Signed, Trust, encode};
 use essaim_node::wire::{Announcement, AuthorLocation, Direct};
 use essaim_test_support::http::Server;
@@ -36,7 +36,7 @@ fn a_node_of_a_public_swarm_ignores_a_native_job_whatever_a_peer_claims() {
         liar.says(node, encode(&Direct::Announce(Box::new(announcement))));
         job
     };
-    announce(|job| job.program = Native::new(Origin::Worker, "id".into()).into());
+    announce(|job| job.program = Native::new("id".into()).into());
     // The node answers in order, and refuses the second job aloud.
     let second = announce(|job| job.options.keep_seconds = None);
     let first_answer = liar.hears(|_, direct| match direct {

@@ -6,7 +6,6 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use essaim_jobs::native::Native;
 use essaim_os::channel::{FILES, ToChild};
 use essaim_os::file::is_regular;
 use essaim_wasi::{Handle, ProgramSpec};
@@ -135,7 +134,7 @@ pub(super) fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
     let to = process.node.get_ref();
     let say = |request: &Request| send_with(to, request, []);
     if process.jobs.get(&job).is_none_or(|sent| sent.as_ptr() != Arc::as_ptr(&spec)) {
-        process.serves = spec.program.native().is_some_and(Native::serves);
+        process.serves = spec.program.native().is_some_and(|native| native.serves);
         let has_data = !spec.data.files().is_empty();
         if has_data || process.data_job.is_some() || process.jobs.len() >= KNOWN_JOBS {
             process.jobs.drain().try_for_each(|(job, _)| say(&Request::ForgetJob { job }))?;

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::child::{Broken, COMPILE, Message, RUN, compile, run};
 use super::frame;
-use super::native::{Standing, runner};
+use super::native::{Standing, as_here};
 use super::protection::{CHECK, Protection};
 use crate::engine::Mode;
 
@@ -31,8 +31,8 @@ pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
         (Some(RUN), Some(memory_bytes), file_bytes, _) => {
             end(run(mode, nice, memory_bytes, file_bytes.unwrap_or(0)))
         }
-        (Some(runner::RUN), Some(memory_bytes), _, Some(standing)) => {
-            end(runner::run(nice, memory_bytes, Standing::of_number(standing)))
+        (Some(as_here::RUN), Some(memory_bytes), _, Some(standing)) => {
+            end(as_here::run(nice, memory_bytes, Standing::of_number(standing)))
         }
         (Some(COMPILE), Some(threads), Some(seconds), Some(memory_bytes)) => {
             let done = compile(mode, nice, threads as usize, seconds, memory_bytes);
@@ -40,7 +40,7 @@ pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
             if done.is_ok() { said } else { ExitCode::FAILURE }
         }
         (Some(CHECK), ..) => write_result(&Protection::of_this_process()),
-        (Some(runner::CHECK), ..) if let Some(folder) = words.get(1) => {
+        (Some(as_here::CHECK), ..) if let Some(folder) = words.get(1) => {
             write_result(&essaim_os::native::support(folder.as_ref()))
         }
         _ => {

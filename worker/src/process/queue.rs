@@ -27,7 +27,7 @@ use pauses::Pauses;
 
 use super::compile::Cancel;
 use super::handle::Handle;
-use super::native::Held;
+
 use super::shares::{Shares, TURN};
 use crate::admission::{Lane, Lanes};
 use crate::error::Failure;
@@ -106,8 +106,6 @@ pub(super) struct Loading {
     /// after one rebuild.
     pub(super) bytes: Option<Input>,
     pub(super) compiled: Option<Arc<File>>,
-    /// Data and software of a native program, which its processes may be using.
-    pub(super) copies: Vec<Held>,
     pub(super) cancel: Cancel,
     /// Chunks waiting for the compilation of the program.
     pub(super) held: Vec<Item>,

@@ -180,12 +180,9 @@ impl Shared {
         let Uncompiled { program, bytes, cancel, native } = next;
         let program = *program;
         let stops = cancel.stops();
-        let mut copies = Vec::new();
+
         let compiled = match (native, &self.config.native) {
-            (Some(job), Some(host)) => host.prepare(job, bytes).map(|(order, held)| {
-                copies.push(held);
-                order
-            }),
+            (Some(job), Some(host)) => host.prepare(job, bytes),
             (Some(_), None) => Err(cannot_compile("native programs are not allowed")),
             (None, _) => compile::compile(&self.config, &self.cache, terms, program, bytes, cancel),
         };
@@ -200,7 +197,7 @@ impl Shared {
         match compiled {
             Ok(file) => {
                 loading.compiled = Some(Arc::new(file));
-                loading.copies.append(&mut copies);
+
                 let held = std::mem::take(&mut loading.held);
                 queue.waiting -= held.len();
                 queue.push(program, held);

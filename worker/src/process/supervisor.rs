@@ -212,7 +212,7 @@ impl Processes {
                 let loading = Loading {
                     bytes: source,
                     compiled: None,
-                    copies: Vec::new(),
+
                     cancel: cancel.clone(),
                     held: Vec::new(),
                 };

@@ -14,7 +14,7 @@ use super::child::{self, Broken, Message};
 use super::conversation::{Process, Sorted, StartedChunk, now_under_way, send, sort};
 use super::frame::{self, Reader};
 use super::handle::Handle;
-use super::native::runner;
+use super::native::as_here;
 use super::native::viewing::Entry;
 use super::queue::{
     Batch, Core, Item, KeptGpus, Next, Queue, SHORT_MICROS, SPARE, WorkerState, is_memory_short,
@@ -131,7 +131,7 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
     let nice = shared.config.nice_for(Some(service.author));
     let is_native = batch.spec.program.is_native();
     let (purpose, memory_bytes) = match is_native {
-        true => (runner::RUN, shared.config.total_bytes),
+        true => (as_here::RUN, shared.config.total_bytes),
         false => (child::RUN, shared.config.memory_bytes),
     };
     let (folder, most) = &shared.config.disk;

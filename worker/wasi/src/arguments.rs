@@ -131,7 +131,7 @@ impl Given {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use essaim_jobs::native::{Native, Origin};
+    use essaim_jobs::native::Native;
 
     use super::*;
 
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn each_chunk_has_a_checkpoint_of_its_own() {
         let checkpoint = vec!["{.}-{#}.state".to_owned()];
-        let program = Native { checkpoint, ..Native::new(Origin::Worker, "sh".into()) }.into();
+        let program = Native { checkpoint, ..Native::new("sh".into()) }.into();
         let job = ProgramSpec { program, values: 1, ..ProgramSpec::default() };
         let chunk = Chunk::new(0, 6, Bytes::from_static(b"a/b.c"));
         let own = with_values(&job, Role::Map, &chunk).unwrap();

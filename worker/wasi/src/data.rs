@@ -23,15 +23,6 @@ const DEVICES: [(&str, Device); 6] = [
     ("dev/urandom", Device::Random),
 ];
 
-/// Archive with a part of the environment of a native program.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Layer {
-    /// Hash that identifies the content.
-    pub id: essaim_jobs::BlobId,
-    /// Files that are the archive if they are joined.
-    pub parts: Vec<DataFile>,
-}
-
 /// Data files of a job. Cheap to clone.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Data {

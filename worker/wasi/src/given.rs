@@ -56,7 +56,7 @@ impl Given {
                 MountKind::File(path) => add(Given::file(path.as_str(), whole))?,
                 MountKind::Archive => Given::of_archive(&whole, &mut add)?,
                 MountKind::Tree => parts.push(whole),
-                MountKind::Layer(_) | MountKind::Pack | MountKind::Image => {}
+                MountKind::Pack | MountKind::Image => {}
             }
         }
         entries(read(&parts)?, &parts).try_for_each(add)

@@ -44,7 +44,7 @@ mod tree;
 
 pub use arguments::with_values;
 pub use collector::{Collector, Drain, PART_BYTES};
-pub use data::{Data, Layer};
+pub use data::Data;
 pub use error::{Breach, ChunkError};
 pub use given::{DataFile, Given};
 pub use guest::Guest;

@@ -1,11 +1,9 @@
 //! Descriptions of a job and of a chunk, as far as their program needs them.
 
-use std::sync::Arc;
-
 use essaim_jobs::{AuthorId, Description, ExitStatuses, Limits, MountKind, Program, Role};
 use serde::{Deserialize, Serialize};
 
-use crate::data::{Data, Layer};
+use crate::data::Data;
 use crate::given::DataFile;
 use crate::input::{Held, Input};
 
@@ -54,22 +52,14 @@ pub struct ProgramSpec {
     pub has_disk: bool,
     /// Author of the job.
     pub author: Author,
-    /// Environment of the native program. Only the node needs it.
-    #[serde(skip)]
-    pub environment: Arc<[Layer]>,
 }
 
 impl ProgramSpec {
     /// Prepares a job of this node's user. `files` has the content of the job's data, in its order.
     #[must_use]
     pub fn of(job: &Description, files: &[DataFile]) -> ProgramSpec {
-        let is_given =
-            |file: &&DataFile| !matches!(file.kind, MountKind::Layer(_) | MountKind::Pack);
+        let is_given = |file: &&DataFile| file.kind != MountKind::Pack;
         let given: Vec<DataFile> = files.iter().filter(is_given).cloned().collect();
-        let layer = |(id, parts): (_, Vec<usize>)| Layer {
-            id,
-            parts: parts.into_iter().filter_map(|at| files.get(at).cloned()).collect(),
-        };
         ProgramSpec {
             name: job.argv0().to_owned(),
             program: job.program.clone(),
@@ -85,14 +75,13 @@ impl ProgramSpec {
             limits: job.options.limits,
             has_disk: false,
             author: Author::Own,
-            environment: job.layers().into_iter().map(layer).collect(),
         }
     }
 
     /// True if the chunks use the real files of their author, whose machine this is. They cannot be undone.
     #[must_use]
     pub fn has_real_files(&self) -> bool {
-        self.author == Author::Own && self.program.as_here().is_some_and(|job| job.shows_software())
+        self.author == Author::Own && self.program.native().is_some_and(|job| job.is_real_at_home())
     }
 
     /// Returns the memory limit of a chunk of the job, in bytes.

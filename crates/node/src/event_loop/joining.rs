@@ -14,7 +14,7 @@ use super::{EventLoop, absent_author};
 use crate::lending::admission::{endless_refusal, native_refusal};
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
-use crate::running::assets::{Assets, program_of, unpacked};
+use crate::running::assets::{Assets, program_of};
 use crate::running::source::{BlobError, BlobSource, Holders};
 use crate::since_1970;
 use crate::spans;
@@ -218,13 +218,8 @@ async fn is_invited(ctx: &Context, announcement: &VerifiedAnnouncement) -> bool 
     let data = data.fold(0, u64::saturating_add);
     let joining = if manifest.is_native() {
         let is_here = |blob: &&BlobRef| ctx.node.blobs.cache().has_for(manifest.author, **blob);
-        let unpacked = unpacked(manifest, ctx.node.native.as_deref(), false);
-        let all = manifest
-            .description
-            .data
-            .iter()
-            .map(|mount| &mount.blob)
-            .filter(|blob| !unpacked.contains(blob));
+
+        let all = manifest.description.data.iter().map(|mount| &mount.blob);
         let all = all.chain([&manifest.code]);
         joining_time(0, all.filter(|blob| !is_here(blob)).map(|blob| blob.len).sum())
     } else if ctx.node.pool.is_compiled(program_of(manifest)) {
@@ -272,13 +267,13 @@ fn join(
     let payer = Some(announcement.manifest().author);
     let source = BlobSource::shared(&ctx.node.blobs, &ctx.node.net, holders, payer);
     let program = programs.recent(announcement.manifest().code);
-    let host = ctx.node.native.clone();
+
     ctx.tasks.spawn_event(async move {
         if let Some(author) = author {
             source.net.add_address(author, addresses).await;
         }
         let assets = tokio::select! {
-            assets = Assets::fetch(&source, announcement.manifest(), program, host) => assets,
+            assets = Assets::fetch(&source, announcement.manifest(), program) => assets,
             () = source.ended() => return None,
         };
         Some(TaskEvent::Fetched { announcement: Box::new(announcement), assets })

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use coordinator_free::io::Input;
 use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Supply, Tuning};
+use essaim_jobs::native::Native;
 use essaim_jobs::step::STEPS_PER_JOB;
 use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Purpose, Signed, bounds};
 use essaim_store::KeptJob;
@@ -158,8 +159,9 @@ impl EventLoop {
         let description = &manifest.description;
         let refusal =
             native_refusal(self.ctx.node.native.as_deref(), &manifest, cores, author.is_some());
-        let as_here = description.program.as_here().filter(|as_here| as_here.shows_software());
-        let run = author.as_ref().and(as_here).and_then(|as_here| as_here.run);
+        let native = description.program.native();
+        let is_real = author.is_some() && native.is_some_and(Native::is_real_at_home);
+        let run = description.program.run().filter(|_| is_real);
         let mut will_run = self.ctx.node.cpus > 0 && refusal.is_none();
         if let Some((run, author)) = run.zip(author.as_ref())
             && description.program.has_snapshot()
@@ -167,12 +169,12 @@ impl EventLoop {
             // An author that submits such a job is about to leave. An edited script would give other results here.
             will_run &= author.again && first_edit(self.ctx.node.views.home(), run).is_none();
         }
-        let has_pack = description.program.has_pack() && run.is_none();
+        let has_pack = native.is_some_and(|native| !native.is_live()) && !is_real;
         let pack = has_pack.then(|| packed_view(&assets.data));
         let mut spec = spec(&manifest, &assets.data);
         if let Some(author) = &author {
             spec.author = Author::Own;
-            let data = manifest.description.data.iter().filter(|file| file.kind.layer().is_none());
+            let data = manifest.description.data.iter();
             let watched = |Mount { blob, .. }: &Mount| {
                 Some(WatchedBlob::unverified(*blob, author.inputs.find(&blob.id)?))
             };
@@ -316,7 +318,7 @@ fn new_member(
     let mut tuning = Tuning { author_silence, longest_chunk, ..Tuning::of(supply) };
     if let Some(native) = description.program.native() {
         tuning.is_reproducible = false;
-        let is_live = native.as_here.as_ref().is_some_and(essaim_jobs::as_here::AsHere::is_live);
+        let is_live = native.is_live();
         tuning.is_last_resort = description.program.has_snapshot() && author.is_some();
         tuning.are_runs_binding =
             (is_live || tuning.is_last_resort) && author.is_some() && will_run;

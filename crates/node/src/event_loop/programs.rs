@@ -83,7 +83,7 @@ impl Programs {
     pub(super) fn release(&mut self, ctx: &Context, state: &JobState) {
         let native = state.manifest.description.program.native();
         // An idle process would keep the memory of a GPU that is booked for another.
-        let serves = native.is_some_and(|native| native.serves() && native.gpus == 0);
+        let serves = native.is_some_and(|native| native.serves && native.gpus == 0);
         if self.loaded.remove(&state.number) && serves {
             self.warm.insert(state.program, (state.location.node, Instant::now()));
         }

@@ -229,7 +229,7 @@ async fn read_files(ctx: &Context, dormant: &mut Dormant) -> io::Result<Option<A
     let net = ctx.node.net.clone();
     let holders = watch::channel(Holders::default()).1;
     let source = BlobSource::shared(&blobs, &net, holders, Some(manifest.author));
-    Ok(Assets::fetch(&source, &manifest, None, None).await.ok())
+    Ok(Assets::fetch(&source, &manifest, None).await.ok())
 }
 
 /// Asks peers if they are members of a job whose author is absent. The author would otherwise

@@ -208,7 +208,7 @@ impl Visit {
         let described = Arc::clone(&manifest);
         ctx.tasks.spawn_event(async move {
             tokio::select! {
-                assets = Assets::fetch(&source, &described, None, None) => Some(TaskEvent::Offered { number, assets }),
+                assets = Assets::fetch(&source, &described, None) => Some(TaskEvent::Offered { number, assets }),
                 () = source.ended() => None,
             }
         });

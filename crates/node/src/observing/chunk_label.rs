@@ -89,7 +89,6 @@ impl ChunkLabels {
     #[must_use]
     pub fn needs_cache_option(&self) -> bool {
         self.segment.manifest.is_native()
-            && self.segment.manifest.description.program.as_here().is_none()
     }
 
     /// Returns the number of chunks in the job.

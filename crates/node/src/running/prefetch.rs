@@ -188,8 +188,7 @@ async fn run(
     let source = config.source.clone();
     let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
     let is_open = config.manifest.is_open();
-    let is_on_demand =
-        config.pack.is_none() && config.manifest.description.program.as_here().is_some();
+    let is_on_demand = config.pack.is_none() && config.manifest.is_native();
     let views = is_on_demand.then(|| {
         JobViews::new(
             &config.manifest,

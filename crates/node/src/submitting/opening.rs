@@ -111,7 +111,7 @@ impl Node {
         if manifest.author.0 != author.public() {
             return Err(SubmitError::NotTheAuthor);
         }
-        if manifest.description.program.as_here().is_some_and(|job| job.is_live()) {
+        if manifest.description.program.is_live() {
             self.take_receipts(&saved)?;
         }
         self.open(saved, author, true).await
@@ -144,7 +144,7 @@ impl Node {
         let chunks = row.manifest.body.chunks;
         let (data, held) = if row.remote {
             let source = self.source().await;
-            let assets = Assets::fetch(&source, &row.manifest.body, None, None).await;
+            let assets = Assets::fetch(&source, &row.manifest.body, None).await;
             let assets = assets.map_err(|error| SubmitError::Unreachable(error.into()))?;
             (assets.data, assets.held)
         } else {
@@ -288,9 +288,9 @@ impl Node {
 
 /// Returns the manifest that a `new` job with a view would have in the run of an `old` one, if their runs are alike.
 fn in_run_of(old: &Manifest, new: &Manifest, home: &Path) -> Option<Manifest> {
-    let run = old.description.program.as_here()?.run?;
+    let run = old.description.program.run()?;
     let mut moved = new.clone();
-    let own = moved.description.program.as_here_mut()?.run.replace(run)?;
+    let own = moved.description.program.native_mut()?.run.replace(run)?;
     are_alike(home, [own, run]).then_some(moved)
 }
 

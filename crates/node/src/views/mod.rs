@@ -1,4 +1,4 @@
-//! Runs of this node's user with `--as-here`. Workers ask about their files, and the node settles their outputs.
+//! Runs of this node's user with native programs. Workers ask about their files, and the node settles their outputs.
 
 mod audience;
 mod habits;

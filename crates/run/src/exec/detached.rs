@@ -12,7 +12,7 @@ use essaim_view::journal::JournaledRun;
 use essaim_view::survey::Survey;
 
 use super::Exec;
-use crate::as_here::{self, Packing};
+use crate::command::{self, Packing};
 use crate::follow::Followed;
 use crate::handle::Run;
 use crate::lanes::Jobs;
@@ -34,18 +34,18 @@ impl Exec {
         self.leave(service, work, self.step()).await
     }
 
-    /// Begins the run of a job with `--as-here`.
+    /// Begins the run of a job.
     pub(super) fn begin(
         &self,
         service: &Service,
         survey: &Survey,
         work: &mut NewJob,
     ) -> Result<JournaledRun, Error> {
-        let id = as_here::new_id();
-        if let Some(job) = work.description.program.as_here_mut() {
+        let id = command::new_id();
+        if let Some(job) = work.description.program.native_mut() {
             job.run = Some(id);
         }
-        as_here::begin(service.home().dir(), id, survey)
+        command::begin(service.home().dir(), id, survey)
     }
 
     /// Adds the files of a run to its job. `lines` are the scripts of its single commands.
@@ -57,9 +57,9 @@ impl Exec {
         lines: &[&str],
         work: &mut NewJob,
     ) -> Result<(), Error> {
-        let Exec { software, reporter, .. } = self;
+        let reporter = &self.reporter;
         let home = service.home();
-        let packing = Packing { home: home.dir(), run, survey, lines, software, reporter };
+        let packing = Packing { home: home.dir(), run, survey, lines, reporter };
         blocking(|| packing.add_to(&mut work.description, &mut work.draft))
     }
 

@@ -1,9 +1,8 @@
-//! Places of a step's inputs and outputs in its tree.
+//! Files of a step, and their places in its tree if it has a folder of its own.
 
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::{Diagnostic, printable_line};
-use essaim_service::report::{Error, Reporter};
+use essaim_service::report::Error;
 
 use super::outputs::{Target, check_distinct};
 use crate::trees::Listing;
@@ -18,14 +17,6 @@ pub struct ExecFiles {
 }
 
 impl ExecFiles {
-    /// Returns the files of a step with `--as-here`, if its inputs exist.
-    pub(super) fn checked(&self) -> Result<ExecFiles, Error> {
-        for input in &self.inputs {
-            crate::files::metadata(input.as_ref(), "--in takes files and folders of this machine")?;
-        }
-        Ok(self.clone())
-    }
-
     /// Returns the outputs and the logs with paths that begin at `base`.
     pub(super) fn below(&self, base: &Path) -> ExecFiles {
         let below = |paths: &[String]| {
@@ -34,7 +25,7 @@ impl ExecFiles {
         ExecFiles { inputs: Vec::new(), outputs: below(&self.outputs), logs: below(&self.logs) }
     }
 
-    /// Returns an output that such a step has not left.
+    /// Returns an output that a step has not left in its place.
     pub(super) fn missing(&self) -> Option<PathBuf> {
         self.outputs.iter().map(PathBuf::from).find(|output| output.symlink_metadata().is_err())
     }
@@ -45,18 +36,6 @@ impl ExecFiles {
         files.inputs.extend(paths.iter().filter(|path| Path::new(path).exists()).cloned());
         files.logs.extend(paths.iter().filter(|path| !self.outputs.contains(path)).cloned());
         files
-    }
-
-    /// Lists the inputs. If a path of a native step leaves the working folder, all keep their places around that.
-    pub(super) fn listing(&self, is_native: bool) -> Result<Listing, Error> {
-        let leaves =
-            |path: &String| path.starts_with('/') || path.split('/').any(|part| part == "..");
-        let is_spread = is_native
-            && [&self.inputs, &self.outputs, &self.logs].into_iter().flatten().any(leaves);
-        let here =
-            std::env::current_dir().ok().and_then(|dir| dir.into_os_string().into_string().ok());
-        let here = here.filter(|dir| is_spread && dir.len() > 1 && dir.starts_with('/'));
-        here.as_deref().map_or_else(Listing::default, Listing::around).with(&self.inputs, is_native)
     }
 
     /// Places the outputs and the logs. Also returns true if the working folder is among the outputs.
@@ -83,22 +62,5 @@ impl ExecFiles {
         }
         check_distinct(&mut targets)?;
         Ok((targets, self.outputs.iter().any(is_rest)))
-    }
-}
-
-/// Warns if an argument has a path that is another one for the program.
-pub fn warn_of_paths(arguments: &[String], listing: &Listing, reporter: &Reporter) {
-    let here = std::env::current_dir().ok().filter(|dir| dir.parent().is_some());
-    let mut paths = listing
-        .moved()
-        .iter()
-        .map(|(typed, _)| typed.as_str())
-        .chain(here.as_deref().and_then(Path::to_str));
-    if let Some(path) = paths.find(|path| arguments.iter().any(|argument| argument.contains(path)))
-    {
-        let message = format!("{} has another path where the step runs", printable_line(path));
-        let hint =
-            "if the command records paths, as `cc -g` and `cc -MD` do, give it relative ones";
-        reporter.warn(&Diagnostic::new(message, hint), "other-name");
     }
 }

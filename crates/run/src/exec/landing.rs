@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::ExecFiles;
 use super::outputs::{self, Target};
 use super::streams::Streams;
-use crate::as_here::{Trace, secrets};
+use crate::command::{Trace, secrets};
 use crate::options::OutputOptions;
 use crate::output::{Contents, JobLog, Loose, OutputError, Reader};
 
@@ -36,7 +36,7 @@ pub struct Landing {
     pub(super) folder: String,
     /// Time of the newest input.
     pub(super) newest: SystemTime,
-    /// Files of a step with `--as-here`, which has no targets.
+    /// Files of a step that writes among the user's, and so has no targets.
     pub(super) named: ExecFiles,
     /// True for the steps of a [series](super::Series).
     pub(super) is_series: bool,
@@ -67,25 +67,27 @@ impl Landing {
         Loose::new(home, &self.base, self.targets.iter().map(|target| &*target.path))
     }
 
-    /// Saves the files in the output of a step that has ended with any `status`. A step with `--as-here` has a `trace`. Blocks.
+    /// Saves the files in the output of a step that has ended with any `status`. A native step has a `trace`, unless it is shown no files. Blocks.
     pub(super) fn save(
         &self,
         home: &Path,
         output: &SealedOutput,
         status: u8,
         trace: Option<&mut Trace>,
+        has_own_folder: bool,
     ) -> Result<(), OutputError> {
-        let missing = match trace {
-            Some(trace) => trace.bring(output).map(|()| self.named.missing())?,
-            None => self.save_declared(home, output)?,
-        };
+        if let Some(trace) = trace {
+            trace.bring(output)?;
+        }
+        let missing =
+            if has_own_folder { self.save_declared(home, output)? } else { self.named.missing() };
         let Some(missing) = missing.filter(|_| status == 0) else { return Ok(()) };
         let missing = printable_line(&missing.to_string_lossy());
         let message = format!("the command has not written `{missing}`");
         Err(OutputError::Failed(Error::new(message, "check the paths of --out")))
     }
 
-    /// Saves the files of a step that has declared them. Returns an output that it has not written.
+    /// Saves the files that a step has left in its own folder. Returns an output that it has not written.
     fn save_declared(
         &self,
         home: &Path,
@@ -132,7 +134,8 @@ impl Landing {
                     }
                     let mut status =
                         Streams::new(&reporter).map_err(OutputError::Refused)?.finish(&output)?;
-                    match self.save(&home, &output, status, trace.as_mut()) {
+                    let has_own_folder = manifest.description.program.has_own_folder();
+                    match self.save(&home, &output, status, trace.as_mut(), has_own_folder) {
                         Ok(()) => {}
                         // Rejected changes fail only their own command, as without `--detach`.
                         Err(OutputError::Failed(error)) if self.is_series => {

@@ -9,36 +9,36 @@ mod streams;
 
 use std::io::{self, Read};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::SystemTime;
 
 use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
-use essaim_jobs::native::Native;
+
 use essaim_jobs::step::{Step, WORDS};
 use essaim_jobs::{
     BlobId, Description, Diagnostic, FailureKind, FailureNote, JobId, encode, printable_line,
 };
 use essaim_node::{NewJob, StepEnd, StepNews};
 use essaim_os::signal::HAS_LAST_WORD;
-use essaim_service::report::{Error, Event, Observer, Reporter};
+use essaim_service::report::{Error, Reporter};
 use essaim_service::{Claim, RunningStep, Service, StepOrder, StepUpdate, Storage};
 use essaim_store::checkpoints::ChunkCheckpoints;
 use essaim_store::{Draft, SealedOutput};
 use essaim_view::survey::Survey;
 
 use self::streams::Streams;
-use crate::as_here::{Drops, Trace, secrets};
-use crate::data::Data;
+use crate::command::{Command, Drops, NamedPaths, Trace, secrets};
+
 use crate::failures::remedy;
 use crate::files::not_stored;
-use crate::input::OwnFiles;
+use crate::input::{OwnFiles, warn_of_moved};
 use crate::options::RunOptions;
 use crate::output::{OutputError, unreadable};
 use crate::program::CheckedProgram;
-use crate::software::Software;
+
 use crate::trees::Listing;
-use crate::{as_here, native, resources, variables};
+use crate::{resources, variables};
 
 pub use self::files::ExecFiles;
 pub(crate) use self::landing::Landing;
@@ -55,7 +55,8 @@ pub struct Exec {
     options: RunOptions,
     description: Description,
     program: CheckedProgram,
-    software: Software,
+    command: Option<Command>,
+    named: NamedPaths,
     listing: Listing,
     landing: Landing,
     reporter: Reporter,
@@ -98,21 +99,15 @@ impl Exec {
     ) -> Result<Exec, Error> {
         let wrong = |message: &str, hint: &str| Err(Error::new(message, hint).wrong_use());
         options.cache = false;
-        let mut software = Software::default();
-        let mut native = None;
+
         let of_shell = variables::of_shell(&options, &reporter)?;
         options.env.extend(of_shell);
-        as_here::check(&options)?;
         resources::check_checkpoint(&options)?;
-        if options.is_as_here {
-            let described = as_here::describe(&options)?;
-            software = described.0;
-            native = Some(described.1);
-        } else if options.is_native {
-            variables::resolve_relative_command(&mut options);
-            software = Software::named(&mut options)?;
-            software.complete(&options, native.insert(native::describe(&options)?))?;
-        } else if options.gpus > 0 || !options.with.is_empty() || !files.logs.is_empty() {
+        let command = Command::of(&mut options)?;
+        let native = command.as_ref().map(|command| command.native.clone());
+        if native.is_none()
+            && (options.gpus > 0 || !options.with.is_empty() || !files.logs.is_empty())
+        {
             return wrong("WebAssembly has no --gpus, --with and --log", "leave them out");
         }
         if options.chunk_memory.is_some() {
@@ -129,23 +124,29 @@ impl Exec {
                 "name a folder instead",
             );
         }
-        software.add_variables(&mut options, &reporter);
+
         let program = match &native {
             Some(native) => CheckedProgram::native(&reporter, options.program.clone(), native)?,
             None => CheckedProgram::read(&reporter, &options)?,
         };
-        let none = ExecFiles::default();
-        let (sent, named) = match options.is_as_here {
-            true => (none, files.checked()?),
-            false => (files.with_checkpoint(&options.checkpoint), none),
-        };
-        let mut listing = sent.listing(options.is_native)?;
-        let (targets, returns_rest) = sent.targets(&mut listing, options.is_native)?;
-        if !options.is_as_here {
-            files::warn_of_paths(&options.args, &listing, &reporter);
-            listing.report_withheld(&reporter);
+        let mut sent = ExecFiles::default();
+        let mut in_place = ExecFiles::default();
+        let mut named = NamedPaths::default();
+        if native.as_ref().is_none_or(|native| native.has_own_folder) {
+            sent = files.with_checkpoint(&options.checkpoint);
+        } else {
+            in_place = files.clone();
+            named = NamedPaths::of_step(
+                &files.inputs,
+                &[&files.outputs[..], &files.logs].concat(),
+                &options,
+            )?;
+            named.make_folders()?;
         }
-        let native = native.map(|native| Native { software: software.folders(), ..native });
+        let mut listing = Listing::default().with(&sent.inputs, options.is_native)?;
+        let (targets, returns_rest) = sent.targets(&mut listing, options.is_native)?;
+        warn_of_moved(&listing, &reporter);
+        listing.report_withheld(&reporter);
         let mut description = options.describe(program.name.clone(), native);
         // Each step brings its own arguments and files.
         description.argv.clear();
@@ -157,9 +158,9 @@ impl Exec {
         }
         // The list of jobs must tell many detached commands apart.
         let arguments = if options.detach { &options.args[..] } else { &[] };
-        let command = || [std::slice::from_ref(&program.name), arguments].concat().join(" ");
+        let line = || [std::slice::from_ref(&program.name), arguments].concat().join(" ");
         let output = if options.detach { None } else { files.outputs.first().cloned() };
-        let name = name.or(output).unwrap_or_else(command);
+        let name = name.or(output).unwrap_or_else(line);
         let name = essaim_jobs::bounds::cut(
             name,
             if options.detach { DETACHED_NAME_BYTES } else { essaim_jobs::bounds::NAME_BYTES },
@@ -170,9 +171,9 @@ impl Exec {
             base: Default::default(),
             targets,
             returns_rest,
-            folder: listing.folder(),
+            folder: String::new(),
             newest: listing.times().first().copied().unwrap_or(SystemTime::UNIX_EPOCH),
-            named,
+            named: in_place,
             is_series: false,
             is_sandboxed: !description.is_native(),
         };
@@ -180,7 +181,8 @@ impl Exec {
             options,
             description,
             program,
-            software,
+            command,
+            named,
             listing,
             landing,
             reporter,
@@ -188,15 +190,11 @@ impl Exec {
         })
     }
 
-    /// Writes the software of the step to a draft in a home.
+    /// Begins a job of the step in a home.
     fn job_without_chunks(&self, home: &Storage) -> Result<NewJob, Error> {
         let mut draft = home.draft().map_err(|error| not_stored(home.dir(), &error))?;
-        let mut data = Data::default();
         draft.expect_transient_files();
-        let reporter = Reporter(Arc::new(OnlyNews(self.reporter.clone())));
-        data.add_layers(self.software.pack(home.dir(), &reporter)?, &mut draft)?;
-        let description = Description { data: data.mounts, ..self.description.clone() };
-        Ok(self.options.job(description, self.program.bytes.clone().into(), draft))
+        Ok(self.options.job(self.description.clone(), self.program.bytes.clone().into(), draft))
     }
 
     /// Writes all files of the step to a draft in a home. Also returns true if standard input was not empty.
@@ -209,15 +207,11 @@ impl Exec {
         Ok((work, has_read))
     }
 
-    /// Describes the run of a step with `--as-here`.
+    /// Describes the run of a native step, unless it is shown no files.
     fn survey(&self) -> Result<Option<Survey>, Error> {
-        let Some(job) = self.description.program.as_here() else { return Ok(None) };
-        let options = &self.options;
-        let ExecFiles { inputs, outputs, logs } = &self.landing.named;
-        let words =
-            [std::slice::from_ref(&job.program), &options.args, inputs, outputs, logs].concat();
-        let survey = as_here::survey(words, options)?;
-        Ok(Some(Survey { is_elsewhere: options.detach, ..survey }))
+        let Some(command) = &self.command else { return Ok(None) };
+        let words = [std::slice::from_ref(&command.native.program), &self.options.args].concat();
+        command.survey(words, &self.named, &self.options)
     }
 
     /// Returns the command line of the step, and the files that it returns.
@@ -430,7 +424,8 @@ impl StepOutput<'_> {
     pub fn save(self) -> Result<u8, Error> {
         let StepOutput { exec, home, status, output, mut trace } = self;
         let Some((output, _file)) = output else { return Ok(status) };
-        let saved = exec.landing.save(&home, &output, status, trace.as_mut());
+        let has_own_folder = exec.description.program.has_own_folder();
+        let saved = exec.landing.save(&home, &output, status, trace.as_mut(), has_own_folder);
         // The output has the last state of the checkpoint.
         if let Some(Pushed { job, chunk, .. }) = exec.pushed.locked().take() {
             ChunkCheckpoints::of(&home, job, chunk).remove();
@@ -450,15 +445,4 @@ fn push(stream: &mut dyn Read, draft: &mut Draft) -> io::Result<bool> {
     let (number, file) = draft.scratch()?;
     let len = io::copy(&mut start.chain(stream), &mut &*file)?;
     draft.push_blob(Blob::File { file, offset: 0, len }.name()?, number, 0).map(|()| true)
-}
-
-/// Observer that drops the messages about software that has not changed. Each step of a pipeline would repeat them.
-struct OnlyNews(Reporter);
-
-impl Observer for OnlyNews {
-    fn event(&self, event: Event) {
-        if event.fields["new_bytes"] != 0 {
-            self.0.0.event(event);
-        }
-    }
 }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
 use essaim_jobs::bounds::ARG_BYTES;
-use essaim_jobs::native::SLOT;
+use essaim_jobs::native::{SLOT, Software};
 use essaim_jobs::step::Step;
 use essaim_jobs::{Diagnostic, FailureNote};
 use essaim_node::{Receipt, StepEnd, StepNews};
@@ -19,8 +19,8 @@ use essaim_view::survey::Survey;
 
 use super::streams::Streams;
 use super::{DETACHED_NAME_BYTES, Exec, ExecFiles, PATIENCE};
-use crate::as_here::secrets::{self, Secrets};
-use crate::as_here::{self, Drops, Trace};
+use crate::command::secrets::{self, Secrets};
+use crate::command::{Drops, Trace};
 use crate::files::not_stored;
 use crate::handle::Run;
 use crate::options::RunOptions;
@@ -113,16 +113,22 @@ impl Series {
         reporter: Reporter,
     ) -> Result<Series, Error> {
         let mut exec = Exec::new(options, &ExecFiles::default(), None, reporter)?;
-        if let Some(job) = exec.description.program.as_here_mut() {
-            job.needs_view = !are_hosts_named && !exec.options.detach;
+        let Some(command) = &exec.command else {
+            return Err(Error::new("a series is native", "report it"));
+        };
+        let survey = command.survey(words.clone(), &exec.named, &exec.options)?.unwrap_or_default();
+        if let Some(native) = exec.description.program.native_mut()
+            && native.software == Software::Preferred
+            && !are_hosts_named
+            && !exec.options.detach
+        {
+            native.software = Software::Authors;
         }
         exec.landing.is_series = true;
         exec.landing.name = essaim_jobs::bounds::cut(
             words.last().cloned().unwrap_or_default(),
             DETACHED_NAME_BYTES,
         );
-        let survey = as_here::survey(words, &exec.options)?;
-        let survey = Survey { is_elsewhere: exec.options.detach, ..survey };
         let secrets = Secrets::beside(&exec.options.env);
         Ok(Series {
             exec,

@@ -511,7 +511,7 @@ impl State<'_> {
                     && *worker != me
                     && !std::mem::replace(&mut self.has_failed_elsewhere, true)
                 {
-                    crate::as_here::secrets::report_of_job(
+                    crate::command::secrets::report_of_job(
                         opened,
                         self.service,
                         &self.notices.reporter,

@@ -10,8 +10,8 @@ use essaim_service::report::{Error, Reporter};
 use serde_json::{Value, json};
 
 use super::summary::{LostPeer, Summary};
-use crate::as_here::Drops;
 use crate::combine::failed_at;
+use crate::command::Drops;
 use crate::failures::OTHERS_RUN;
 
 /// Maximum number of different errors that are shown while failed chunks are tried again.

@@ -27,13 +27,23 @@ pub struct InPaths {
 }
 
 /// Determines how the input is split, as [`Method::of`] does. Names of values in `--in` and `--memory` become
-/// numbers, too. With `--per-file -N`, the names of the files become values.
+/// numbers, too. With `--per-file -N`, the names of the files become values. So they do if a program without
+/// a folder of its own opens the files itself, and gets no standard input.
 ///
 /// # Errors
 /// Returns the errors of [`Method::of`].
-pub fn method(options: &mut RunOptions, reporter: &Reporter) -> Result<Method, Error> {
+pub fn method(
+    options: &mut RunOptions,
+    has_own_folder: bool,
+    reporter: &Reporter,
+) -> Result<Method, Error> {
     let input = &mut options.input;
-    if input.per_file && input.values.is_none() && input.values_per_chunk.is_some() {
+    let has_names = input.files_from.is_some() || !input.files.is_empty();
+    let is_opened = !has_own_folder
+        && has_names
+        && input.files.iter().all(|name| is_plain_name(name))
+        && options.args.iter().any(|arg| arg == "{}" || arg == "{1}");
+    if input.per_file && input.values.is_none() && (input.values_per_chunk.is_some() || is_opened) {
         if !options.args.iter().any(|arg| has_placeholder(arg)) {
             let message =
                 "with --per-file -N, a chunk has several files, and no argument names them";
@@ -54,6 +64,12 @@ pub fn method(options: &mut RunOptions, reporter: &Reporter) -> Result<Method, E
     options.chunk_memory = options.chunk_memory.take().and_then(|_| options.args.pop());
     options.in_paths = options.args.split_off(count);
     method
+}
+
+/// True if the name of an input is a value by which a program can open that.
+fn is_plain_name(name: &std::ffi::OsStr) -> bool {
+    let is_value = |text: &str| !text.starts_with(['-', ':']) && !text.contains(['\t', '\n']);
+    name.to_str().is_some_and(is_value) && Path::new(name).is_file()
 }
 
 impl InPaths {
@@ -103,6 +119,8 @@ impl InPaths {
 #[derive(Default)]
 pub struct OwnFiles<'a> {
     pub paths: &'a [Vec<String>],
+    /// True if each chunk has files of its own, in such trees or in their places.
+    pub are_named: bool,
     pub is_native: bool,
     /// True if the tree of a chunk also has the input file of `--per-file`.
     pub has_input: bool,

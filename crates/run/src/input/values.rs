@@ -8,7 +8,7 @@ use std::path::Path;
 
 use essaim_base::blob::Blob;
 use essaim_jobs::bounds::{self, TooLong};
-use essaim_jobs::native::Origin;
+
 use essaim_jobs::placeholder::has_placeholder;
 use essaim_jobs::split::{self, InputSize, Parameters};
 use essaim_jobs::{Diagnostic, FileName};
@@ -19,6 +19,7 @@ use serde_json::json;
 use super::braces::has_value;
 use super::parameters::check_arguments;
 use super::{Cut, InputCutter, split_failed};
+
 use crate::cutting::Cutting;
 use crate::files::{
     StoredInput, check_length, hash, name_for_program, namesakes, not_stored, shown, unreadable,
@@ -65,9 +66,9 @@ impl InputCutter<'_> {
     /// Refuses to send files to a command of the system that has only options. `md5sum` would sum their names instead.
     fn check_transfer(&self, is_verbatim: bool) -> Result<(), Error> {
         let spec = &self.trial.spec;
-        let is_filter = spec.program.native().is_some_and(|native| native.origin == Origin::Worker)
+        let is_filter = spec.program.native().is_some_and(|native| !native.program.contains('/'))
             && spec.argv.iter().all(|arg| arg.starts_with('-'));
-        if self.own_files.paths.is_empty() || !self.lacks_values() || !is_filter || is_verbatim {
+        if !self.own_files.are_named || !self.lacks_values() || !is_filter || is_verbatim {
             return Ok(());
         }
         let message = "each chunk gets files, but the program gets no value as an argument";
@@ -93,11 +94,11 @@ impl InputCutter<'_> {
             );
         } else if self.lacks_values() {
             let message = "the program gets each value on standard input, and not as an argument";
-            let hint = "add `-- {}`, and --transfer if the values name files";
+            let hint = "add `-- {}`";
             let are_files = values.all(|value| Path::new(&value).exists());
             return self.warn_of_stdin(Diagnostic::new(message, hint), are_files);
         } else if spec.values == 0
-            || spec.program.as_here().is_some()
+            || !spec.program.has_own_folder()
             || !spec.data.files().is_empty()
             || !self.own_files.paths.is_empty()
         {
@@ -126,12 +127,12 @@ impl InputCutter<'_> {
         let are_files = lines.all(|line| Path::new(&name_of_bytes(line)).exists());
         let message = if are_files {
             "standard input lists files, and the program gets the list as a text; if you mean that, give `-` as INPUT"
-        } else if ONLY_ARGUMENTS.contains(&native.command.as_str()) {
+        } else if ONLY_ARGUMENTS.contains(&native.name()) {
             "the program gets the lines on standard input, which it does not read"
         } else {
             return;
         };
-        let hint = "add `-- {} :::: -`, and --transfer if the lines name files";
+        let hint = "add `-- {} :::: -`";
         self.warn_of_stdin(Diagnostic::new(message, hint), are_files);
     }
 
@@ -184,7 +185,12 @@ impl InputCutter<'_> {
         if spec.values == 0 {
             return Ok(None);
         }
-        let argument = name_for_program(name).try_into().map_err(|error: TooLong| {
+        let known = if spec.program.has_own_folder() {
+            name_for_program(name)
+        } else {
+            name.to_string_lossy().into_owned()
+        };
+        let argument = known.try_into().map_err(|error: TooLong| {
             let hint = "change to the folder of the files, or leave out the placeholders";
             Error::of(&error, hint).in_context(shown(name)).wrong_use()
         })?;

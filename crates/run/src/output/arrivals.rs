@@ -39,7 +39,7 @@ pub struct Arrivals {
     pub out_files: Option<ChunkFiles>,
     /// Source of the log files of failed chunks, which go where output files do.
     pub logs: Option<Logs>,
-    /// Way in which the chunks of a run with `--as-here` come home.
+    /// Way in which the chunks of a native job come home.
     pub home: Option<Arc<Mutex<Home>>>,
     /// Place for the checkpoints of a native job, and for the files that no option names.
     pub loose: Option<Loose>,
@@ -93,27 +93,26 @@ impl Arrivals {
     }
 
     /// Saves the files of the chunks that have failed, and the checkpoints of those and of the ones that a failure has ended.
-    /// An interrupted job continues with its checkpoints. The same command with a view is another job, and needs them in the
+    /// An interrupted job continues with its checkpoints. The same command without folders for its chunks is another job, and needs them in the
     /// project. An error is only a warning: the failures matter more.
     fn save_unfinished(&self, segment: &Segment) {
         let Some(loose) = &self.loose else { return };
         let job = segment.manifest.id();
         let began = UNIX_EPOCH + Duration::from_millis(segment.manifest.created_ms);
+        let is_in_place = !segment.manifest.description.program.has_own_folder();
         let fatal = segment.outputs.runs().fatal().map(|fatal| fatal.chunk);
         for chunk in loose.chunks_with_saves(job) {
             let output = segment.outputs.get(chunk);
-            if !output
-                .as_ref()
-                .map_or(fatal.is_some() || self.home.is_some(), |output| output.failed)
-            {
+            if !output.as_ref().map_or(fatal.is_some() || is_in_place, |output| output.failed) {
                 continue;
             }
             let number = segment.number(chunk);
             let mut has_checkpoint = false;
             if output.is_some() || fatal == Some(chunk) {
-                let saved =
-                    loose.with_remains(job, chunk, |all| self.save_remains(loose, number, all));
-                has_checkpoint = matches!(saved, Ok(Some(()))) && self.home.is_some();
+                let saved = loose.with_remains(job, chunk, |all| {
+                    self.save_remains(loose, number, all, is_in_place)
+                });
+                has_checkpoint = matches!(saved, Ok(Some(()))) && is_in_place;
                 if let Err(error) = saved.map_err(OutputError::of_step) {
                     let (message, hint) = error.parts();
                     let message = format!("after the failure of chunk {number}, {message}");
@@ -126,17 +125,19 @@ impl Arrivals {
         }
     }
 
-    /// Makes the changes of a failed chunk with a view. The files of another one would look like results, and are set aside.
+    /// Makes the changes of a failed chunk. Unless it `is_in_place`, the files in its own folder would look like results, and are
+    /// set aside.
     fn save_remains(
         &self,
         loose: &Loose,
         chunk: u32,
         remains: &SealedOutput,
+        is_in_place: bool,
     ) -> Result<(), OutputError> {
         if let Some(home) = &self.home {
-            return home.locked().bring_remains(remains);
+            home.locked().bring_remains(remains)?;
         }
-        if let Some(folder) = loose.set_aside(remains)? {
+        if !is_in_place && let Some(folder) = loose.set_aside(remains)? {
             let message = format!(
                 "essaim: what the failed chunk {chunk} has written is kept in {}",
                 shell_word(&folder)
@@ -239,9 +240,27 @@ impl Arrivals {
         sealed: &SealedOutput,
     ) -> Result<(), OutputError> {
         if let Some(home) = &self.home {
-            return home.locked().bring(labels.number(chunk), sealed);
-        } else if sealed.failed {
+            home.locked().bring(labels.number(chunk), sealed)?;
+        }
+        let job = &segment.manifest.description;
+        if sealed.failed {
             return Ok(());
+        } else if let Some(home) = self.home.as_ref().filter(|_| !job.program.has_own_folder()) {
+            let folder = home.locked().working_folder().to_owned();
+            let mut paths = job
+                .out_files
+                .iter()
+                .filter_map(|file| labels.replace_in_path(chunk, file.path.as_str()).ok());
+            let Some(missing) = paths.find(|path| folder.join(path).symlink_metadata().is_err())
+            else {
+                return Ok(());
+            };
+            let message = format!(
+                "chunk {} has not written `{}`",
+                labels.number(chunk),
+                printable_line(&missing)
+            );
+            return Err(OutputError::Failed(Error::new(message, "check the paths of --return")));
         }
         if let Some(loose) = self.loose.as_ref().filter(|_| self.saves_rest) {
             let paths =

@@ -123,10 +123,12 @@ pub struct Destination {
     logs: Option<Logs>,
     /// True if the lines of running chunks are printed.
     is_live: bool,
-    /// Way in which the chunks of a run with `--as-here` come home.
+    /// Way in which the chunks of a native job come home.
     home: Option<Arc<Mutex<Home>>>,
     /// Home folder of the node, if the job is a native one.
     native_home: Option<PathBuf>,
+    /// False if the chunks write among the user's files.
+    has_own_folder: bool,
 }
 
 /// Opened destination of the outputs.
@@ -159,6 +161,7 @@ impl Destination {
             is_live: false,
             home: None,
             native_home: None,
+            has_own_folder: true,
         })
     }
 
@@ -182,12 +185,13 @@ impl Destination {
     /// of its node.
     ///
     /// # Errors
-    /// Returns an error if the job has `--as-here`, and this home has no journal of its run.
+    /// Returns an error if this home has no journal of the job's run.
     pub fn bringing_home(self, folder: &Path, job: &Description) -> Result<Destination, Error> {
-        let run = job.program.as_here().and_then(|job| job.run);
+        let run = job.program.run();
         let home = run.map(|id| Home::open(folder, id)).transpose()?;
         let native_home = job.program.native().map(|_| folder.to_owned());
-        Ok(Destination { home: home.map(|home| Arc::new(Mutex::new(home))), native_home, ..self })
+        let home = home.map(|home| Arc::new(Mutex::new(home)));
+        Ok(Destination { home, native_home, has_own_folder: job.program.has_own_folder(), ..self })
     }
 
     /// Keeps each output file that has other content, and was changed after `time`.
@@ -204,8 +208,9 @@ impl Destination {
     ///
     /// # Errors
     /// Returns an error if there is no place for one of them.
-    pub fn with_out_files(mut self, out_files: &[OutFile]) -> Result<Destination, Error> {
-        if self.options.folder.is_some() {
+    pub fn with_out_files(mut self, job: &Description) -> Result<Destination, Error> {
+        let out_files = &job.out_files;
+        if self.options.folder.is_some() || !job.program.has_own_folder() {
             return Ok(self);
         }
         self.has_out_files = !out_files.is_empty();
@@ -219,7 +224,7 @@ impl Destination {
     /// contains a value of the input, if the job was submitted on another machine.
     pub fn with_files_of(self, job: &JobRow) -> Result<Destination, Error> {
         let out_files = &job.manifest.body.description.out_files;
-        let to = self.with_out_files(out_files)?;
+        let to = self.with_out_files(&job.manifest.body.description)?;
         let mut paths = out_files.iter().flat_map(OutFile::paths);
         let needs_value = |path: &Arg| replace_in_path(path.as_str(), 0, b"", 0).is_err();
         if job.remote && to.has_out_files && paths.any(needs_value) {
@@ -258,8 +263,8 @@ impl Destination {
         let log = |path| JobLog::open(path, options.appends_log, continued, &reporter);
         let log = options.job_log.as_deref().map(log).transpose()?;
         let loose = self.native_home.map(|folder| match &home {
-            Some(home) => Loose::of_run(&folder, Arc::clone(home)),
-            None => Loose::new(&folder, &files.base, iter::empty()),
+            Some(home) if !self.has_own_folder => Loose::of_run(&folder, Arc::clone(home)),
+            _ => Loose::new(&folder, &files.base, iter::empty()),
         });
         let saves_rest = options.folder.is_none();
         let out_files = has_out_files.then_some(files);

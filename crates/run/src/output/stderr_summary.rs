@@ -51,7 +51,7 @@ fn may_hide_failures(job: &Description) -> bool {
         .program
         .native()
         .into_iter()
-        .flat_map(|native| native.requires.iter().chain([&native.command]));
+        .flat_map(|native| native.requires.iter().chain([&native.program]));
     // As in `timeout 5 sh -c SCRIPT`.
     let starts_shell =
         |pair: &[String]| is_shell(&pair[0]) && (pair[1].starts_with('-') || is_script(&pair[1]));

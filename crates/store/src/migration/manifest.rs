@@ -3,18 +3,17 @@
 use std::path::Path;
 
 use essaim_base::saved::whole;
-use essaim_jobs::as_here::{AsHere, Files};
+
 use essaim_jobs::manifest::Former;
-use essaim_jobs::native::{Native, Origin};
+use essaim_jobs::native::{Files, Native, Software};
 use essaim_jobs::step::Step;
 use essaim_jobs::{
-    AuthorId, BlobRef, Description, Halt, JobId, JobOptions, Keypair, Limits, Manifest, Mount,
-    MountKind, OutFile, Program, Purpose, Seed, Signed, Trust, Wasm, bounds, decode,
+    AuthorId, BlobId, BlobRef, Description, Halt, JobId, JobOptions, Keypair, Limits, Manifest,
+    Mount, MountKind, OutFile, Program, Purpose, Seed, Signed, Trust, Wasm, bounds, decode,
 };
 
 use super::old_manifest::{
-    OldAsHere, OldHalt, OldLimits, OldManifest, OldOptions, OldOrigin, OldRole, OldStep, OldTrust,
-    Variables,
+    OldHalt, OldLimits, OldManifest, OldOptions, OldOrigin, OldRole, OldStep, OldTrust, Variables,
 };
 use super::old_placeholders;
 use crate::inputs::{COMMAND, CUTTING};
@@ -35,6 +34,15 @@ const KEEP_ENDLESS: u32 = u32::MAX;
 const NO_SWARM: [u8; 32] = [0; 32];
 /// Name that a program of the first release sees.
 const FIRST_ARGV0: &str = "essaim";
+
+/// Beginning of the name of a data file that is a part of the job's software.
+const LAYER: &str = "essaim/environment/";
+/// Beginning of the name of one that is a part of its pack.
+const PACK: &str = "essaim-pack/";
+/// Text that stands for the root folder of that software in a variable.
+const ENVIRONMENT_FOLDER: &str = "{environment}";
+/// Folders with the commands of any system.
+const SYSTEM_PATH: &str = "/usr/local/bin:/usr/bin:/bin";
 
 /// Facts about a job that format 1 has in files beside its manifest.
 #[derive(Default)]
@@ -121,6 +129,11 @@ fn with_arguments(old: &OldManifest, argv: Vec<String>, markers: &Markers) -> Op
     let mount = |(name, blob): &(String, BlobRef)| {
         Some(Mount { kind: mount_kind(name, &program, has_trees)?, blob: *blob })
     };
+    // The software of a job is its author's own now, and comes on demand, with all other files.
+    let is_needed = |(name, _): &&(String, BlobRef)| {
+        !program.is_native()
+            || !name.starts_with(LAYER) && (program.has_pack() || !name.starts_with(PACK))
+    };
     let out_file = |(path, destination): &(String, Option<String>)| {
         let destination = destination.clone().map(TryInto::try_into).transpose().ok()?;
         Some(OutFile { path: path.clone().try_into().ok()?, destination })
@@ -134,10 +147,10 @@ fn with_arguments(old: &OldManifest, argv: Vec<String>, markers: &Markers) -> Op
         argv,
         values: old.values,
         allows_browsers: variables.plain.iter().any(is_allowing),
-        env: variables.plain,
+        env: with_software(variables.plain, &variables.extras.software),
         chunk_env: variables.of_chunk,
         chunk_memory: variables.extras.memory,
-        data: old.data.iter().map(mount).collect::<Option<_>>()?,
+        data: old.data.iter().filter(is_needed).map(mount).collect::<Option<_>>()?,
         out_files: old.out_files.iter().map(out_file).collect::<Option<_>>()?,
         has_trees,
         keeps_rest: old.needs("rest"),
@@ -186,26 +199,39 @@ fn program(old: &OldManifest, variables: &Variables) -> Program {
         let seed = Seed { key: old.program.id.0, ..Seed::default() };
         return Program::Wasm(Wasm { invoke: old.invoke.clone(), argv0, seed });
     };
-    let origin = match native.origin {
-        OldOrigin::Worker => Origin::Worker,
-        OldOrigin::Job => Origin::Job,
-        OldOrigin::Environment => Origin::Environment,
+    let has_software = old.data.iter().any(|(name, _)| name.starts_with(LAYER));
+    let is_sent = as_here.is_none() && matches!(native.origin, OldOrigin::Job);
+    let (files, software) = match as_here {
+        _ if has_software => (Files::Live, Software::Authors),
+        None => (Files::Nothing, Software::Workers),
+        Some(_) if lasting.has_pack => (Files::Packed, Software::Workers),
+        Some(view) if view.unsent.is_some() => (Files::Live, Software::Authors),
+        Some(_) => (Files::Live, Software::Preferred),
     };
+    // The author begins this run when it continues the job.
+    let new_run = has_software
+        .then(|| BlobId::of(&essaim_jobs::encode(&(old.author, old.created_ms, old.nonce))));
+    let of_view = as_here.iter().flat_map(|view| &view.requires);
+    let platform = as_here.as_ref().map(|view| &view.platform).or(native.platform.as_ref());
     Program::from(Native {
-        origin,
-        command: native.command.clone(),
-        requires: native.requires.clone(),
-        platform: native.platform.clone(),
+        program: as_here.as_ref().map_or(&native.command, |view| &view.program).clone(),
+        platform: platform.cloned().unwrap_or_else(essaim_jobs::native::platform),
+        files,
+        software,
+        requires: native.requires.iter().chain(of_view).cloned().collect(),
+        run: as_here.as_ref().map_or(new_run, |view| view.run),
+        has_own_folder: as_here.is_none(),
+        is_sent,
+        serves: matches!(native.origin, OldOrigin::Environment),
         tags: native.tags.clone(),
         cores: native.cores,
         speculates: native.speculates,
         gpus: extras.gpus,
-        software: extras.software.clone(),
+
         has_slot: extras.has_slot,
         logs: extras.logs.clone(),
         checkpoint: lasting.checkpoint.clone(),
         step: lasting.step.clone().map(step),
-        as_here: as_here.clone().map(|old| view(old, lasting.has_pack)),
     })
 }
 
@@ -213,29 +239,38 @@ fn step(OldStep { argv, outputs, logs, folder, returns_rest }: OldStep) -> Step 
     Step { argv, outputs, logs, folder, returns_rest, seed: None }
 }
 
-fn view(
-    OldAsHere { program, platform, requires, unsent, run }: OldAsHere,
-    has_pack: bool,
-) -> AsHere {
-    let needs_view = unsent.as_deref() == Some("software");
-    let unsent = unsent.filter(|_| !needs_view);
-    let files = if has_pack { Files::Project } else { Files::Live };
-    AsHere { program, platform, requires, unsent, needs_view, files, run }
+/// Returns the variables with which a job finds its software on its author's machine. The `folders` with its commands
+/// begin at the root, except for a hidden one with single commands of the system.
+fn with_software(
+    mut variables: Vec<(String, String)>,
+    folders: &[String],
+) -> Vec<(String, String)> {
+    if folders.is_empty() {
+        return variables;
+    }
+    for (_, value) in &mut variables {
+        *value = value.replace(ENVIRONMENT_FOLDER, "");
+    }
+    let real = folders.iter().filter(|folder| !folder.starts_with(".essaim"));
+    let start: String = real.map(|folder| format!("/{folder}:")).collect();
+    match variables.iter_mut().find(|(name, _)| name == "PATH") {
+        Some((_, path)) => path.insert_str(0, &start),
+        None if start.is_empty() => {}
+        None => variables.push(("PATH".to_owned(), start + SYSTEM_PATH)),
+    }
+    variables
 }
 
 /// Returns the kind of a data file, which format 1 has in the beginning of its name.
 fn mount_kind(name: &str, program: &Program, has_trees: bool) -> Option<MountKind> {
-    let layer = name.strip_prefix("essaim/environment/").and_then(|rest| rest.split_once('/'));
     if name.is_empty() {
         Some(MountKind::Archive)
     } else if has_trees && name.starts_with("essaim/tree/") {
         Some(MountKind::Tree)
     } else if !program.is_native() && name == "essaim/image" {
         Some(MountKind::Image)
-    } else if program.has_pack() && name.starts_with("essaim-pack/") {
+    } else if program.has_pack() && name.starts_with(PACK) {
         Some(MountKind::Pack)
-    } else if let Some((number, _)) = layer.filter(|_| program.is_native()) {
-        number.parse().ok().map(MountKind::Layer)
     } else {
         MountKind::file(name).ok()
     }

@@ -82,14 +82,14 @@ fn may_arrive(
     let scope = judge.scope;
     // A new entry of `/tmp` belongs to the chunk that has made it.
     let temporary = places::temporary_entry(path).filter(|entry| entry.symlink_metadata().is_err());
+    let made = temporary.or_else(|| judge.addition(path));
     let (form, is_harmless) = match entry {
         New::File { .. } => (Form::File, true),
         New::Folder { .. } => (Form::Folder, true),
         // The user's next command could read or write a secret through it.
-        New::Link { target, .. } => (
-            Form::Link,
-            !scope.guards_below(path) && leads_to_served(judge, path, target, temporary),
-        ),
+        New::Link { target, .. } => {
+            (Form::Link, !scope.guards_below(path) && leads_to_served(judge, path, target, made))
+        }
         New::Moved(old) => match layout.departure(old).map(|found| found.form) {
             Some(Form::File) => (Form::File, true),
             Some(Form::Folder) => {
@@ -121,7 +121,7 @@ fn may_arrive(
                 true
             }
             Some((other, old)) => judge.may_change(&old, other) && judge.may_change(path, form),
-            None if temporary.is_some() => true,
+            None if made.is_some() => true,
             None if form == Form::File => judge.may_create(path),
             None if matches!(entry, New::Folder { .. })
                 && judge.supposed(path, form) == Access::Passage =>

@@ -48,8 +48,8 @@ fn paths_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl Contents {
-    /// Lists all that a run may change, except for git's repositories and the folders `left_out`.
-    pub fn of(run: &JournaledRun, left_out: &[PathBuf]) -> io::Result<Contents> {
+    /// Lists all that a run may change, except for git's repositories .
+    pub fn of(run: &JournaledRun) -> io::Result<Contents> {
         let mut contents = Contents { setting: run.setting.clone(), ..Contents::default() };
         let mut judge = Judge::new(&run.scope);
         let mut goals: Vec<PathBuf> = run.scope.goals().map(Path::to_owned).collect();
@@ -62,7 +62,7 @@ impl Contents {
         let mut left = Vec::from_iter(goals.into_iter().map(|path| (path, Freight::Data)));
         while let Some((path, freight)) = left.pop() {
             let Some((mut found, access)) = judge.entry(&path) else { continue };
-            if contents.entries.contains_key(&path) || left_out.contains(&path) {
+            if contents.entries.contains_key(&path) {
                 continue;
             }
             let is_folder = found.form == Form::Folder;

@@ -12,11 +12,13 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
+use std::time::SystemTime;
 
 use essaim_jobs::{BlobId, bounds, decode};
-use essaim_os::file::{AtOffset, Attributes, Inode, bytes_of_name};
+use essaim_os::file::{AtOffset, Attributes, Form, Inode, bytes_of_name};
 use serde::{Deserialize, Serialize};
 
+use crate::places::TEMPORARY;
 use crate::sight::Link;
 use crate::wire::{
     Answer, ENTRIES, Fact, Facts, FolderEntry, Question, RawPath, Refusal, Setting, Terms,
@@ -83,7 +85,7 @@ struct Outline {
     gaps: Vec<(RawPath, Gap)>,
 }
 
-/// Pack at a worker. It answers in the place of the author's node.
+/// Pack at a worker. It answers in the place of the author's node. One without parts shows no files.
 #[derive(Debug)]
 pub struct Pack {
     parts: Vec<Arc<File>>,
@@ -98,7 +100,9 @@ impl Pack {
 
     fn first(&self) -> Result<&(Index, Outline), Refusal> {
         let read = || {
-            let file = self.parts.first()?;
+            let Some(file) = self.parts.first() else {
+                return Some((Index::empty(), Outline::default()));
+            };
             let len = file.metadata().ok()?.len();
             let mut bytes = vec![0; (len <= INDEX_BYTES).then_some(len as usize)?];
             file.read_exact_at(&mut bytes, 0).ok()?;
@@ -112,6 +116,23 @@ impl Pack {
 }
 
 impl Index {
+    /// Returns the index of an author who shows no files. Programs get only a folder for temporary ones, which is also their home.
+    fn empty() -> Index {
+        let temporary = Path::new(TEMPORARY[0]);
+        let time = SystemTime::UNIX_EPOCH.into();
+        let attributes =
+            Attributes { form: Form::Folder, mode: 0o777, len: 0, modified: time, changed: time };
+        let entry = |path: &Path| (path.into(), Packed { attributes, target: None }, None);
+        let setting = Setting {
+            folder: temporary.into(),
+            home: temporary.into(),
+            user: "essaim".into(),
+            umask: 0o022,
+            ..Setting::default()
+        };
+        Index { setting, entries: vec![entry(Path::new("/")), entry(temporary)] }
+    }
+
     /// Returns the entries from a path on. Those below a folder follow it.
     fn from(&self, path: &Path) -> &[(RawPath, Packed, Option<Place>)] {
         &self.entries[self.entries.partition_point(|(other, ..)| **other < *path)..]

@@ -15,7 +15,7 @@ use super::{Index, Outline, Place, hash_of_name};
 const LONG_FILES: usize = bounds::MOUNTS - 2;
 /// Least mean length of a group of software in bytes, and the greatest mean number of the groups.
 const GROUP_BYTES: u64 = 32 << 20;
-const GROUPS: u64 = bounds::ENVIRONMENT_PARTS as u64 / 2;
+const GROUPS: u64 = bounds::DATA_PARTS as u64 / 2;
 
 /// Part of a pack: some bytes, and the contents of some files behind them.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ impl Contents {
             let last = groups.len() - 1;
             groups[last].push((path, found));
             let is_end = hash_of_name(path.as_os_str()) % mean < found.len;
-            if is_end && groups.len() < bounds::ENVIRONMENT_PARTS {
+            if is_end && groups.len() < bounds::DATA_PARTS {
                 groups.push(Vec::new());
             }
         }

@@ -45,11 +45,13 @@ pub struct Survey {
     pub words: Vec<String>,
     /// Paths of the option `--serve`.
     pub served: Vec<PathBuf>,
+    /// Files and folders that other options name. Any number of them is served in the same way.
+    pub named: Vec<PathBuf>,
     /// Further folders with software.
     pub software: Vec<PathBuf>,
     /// Further paths that the run may read, and that no host keeps.
     pub private: Vec<PathBuf>,
-    /// True if the run gets no project, but only the paths above and the software.
+    /// True if the run gets no project, but only the paths above, its program and the software.
     pub is_narrowed: bool,
     /// True if only other machines run the chunks.
     pub is_elsewhere: bool,
@@ -65,15 +67,9 @@ fn grants(path: &Path, role: Role) -> Vec<Grant> {
 
 impl Survey {
     /// Describes a command that runs in the working folder of this process, with its variables.
-    pub fn of_this_process(words: Vec<String>, served: Vec<PathBuf>) -> io::Result<Survey> {
+    pub fn of_this_process(words: Vec<String>) -> io::Result<Survey> {
         let folder = env::current_dir()?.canonicalize()?;
-        Ok(Survey {
-            folder,
-            variables: env::vars_os().collect(),
-            words,
-            served,
-            ..Survey::default()
-        })
+        Ok(Survey { folder, variables: env::vars_os().collect(), words, ..Survey::default() })
     }
 
     pub(crate) fn variable(&self, name: &str) -> Option<&OsStr> {
@@ -161,7 +157,18 @@ impl Survey {
             journal::sweep(of_essaim);
         }
         let mut run = JournaledRun::open(of_essaim, id).ok_or(io::ErrorKind::InvalidData)?;
-        run.name(self.words.iter().map(String::as_str))?;
+        run.serve(self.named.iter().map(PathBuf::as_path))?;
+        if self.is_narrowed {
+            let program = self.words.first().filter(|program| program.contains('/')).map(Path::new);
+            let is_software = |program: &&Path| {
+                Trail::of(&self.folder.join(program))
+                    .is_some_and(|trail| run.scope.is_software(&trail.end))
+            };
+            let program = program.filter(|program| !is_software(program));
+            run.serve(program)?;
+        } else {
+            run.name(self.words.iter().map(String::as_str))?;
+        }
         Ok(run)
     }
 
@@ -170,9 +177,9 @@ impl Survey {
         let mut variables = variables::of(self, &self.folder);
         variables.retain(|(name, _)| !variables::is_of_terminal(name.0.as_encoded_bytes()));
         variables.sort_by(|(one, _), (other, _)| one.0.cmp(&other.0));
-        let paths = [&self.served, &self.software]
+        let paths = [&self.served, &self.named, &self.software]
             .map(|paths| Vec::from_iter(paths.iter().map(|path| path.as_os_str())));
-        BlobId::of(&encode(&(variables, umask(), &self.words, paths)))
+        BlobId::of(&encode(&(variables, umask(), &self.words, paths, self.is_narrowed)))
     }
 
     /// Returns a key that commands have in common if they are likely to need the same software.
@@ -208,6 +215,17 @@ pub fn are_alike(home: &Path, runs: [BlobId; 2]) -> bool {
 }
 
 impl JournaledRun {
+    /// Lets the run read and change exactly some paths, which may begin at its working folder.  Those of the system stay as they are.
+    pub fn serve<'a>(&mut self, paths: impl IntoIterator<Item = &'a Path>) -> io::Result<()> {
+        let mut all = Vec::new();
+        for path in paths {
+            let mut own = grants(&self.setting.folder.join(path), Role::Served);
+            own.pop_if(|(end, _)| places::is_fixed(end));
+            all.extend(own);
+        }
+        if all.is_empty() { Ok(()) } else { self.add(Record::Granted(all)) }
+    }
+
     /// Lets the run read and change the paths among the words of a command.
     pub fn name<'a>(&mut self, words: impl Iterator<Item = &'a str>) -> io::Result<()> {
         let mut all = Vec::new();

@@ -78,12 +78,19 @@ pub(super) fn of(survey: &Survey, home: &Path) -> Vec<Grant> {
     path.retain(|folder| folder.is_absolute());
     let commands = commands(survey, &path).into_iter().chain(PROGRAMS.into_iter().flat_map(listed));
     let mut ways = path.clone();
-    let mut folders: BTreeSet<PathBuf> =
-        path.iter().map(|folder| prefix_of(folder, home)).collect();
+    // A project with a folder `bin` is no prefix for a run that is denied that project.
+    let prefix = |folder: &Path| {
+        let is_denied = |prefix: &PathBuf| {
+            survey.is_narrowed
+                && prefix.canonicalize().is_ok_and(|real| survey.folder.starts_with(real))
+        };
+        [prefix_of(folder, home), folder.to_owned()].into_iter().find(|prefix| !is_denied(prefix))
+    };
+    let mut folders: BTreeSet<PathBuf> = path.iter().filter_map(|folder| prefix(folder)).collect();
     for Trail { end, passed } in commands.filter_map(|command| Trail::of(&command)) {
         let homes = passed.iter().chain([&end]).filter_map(|file| file.parent());
         let homes = homes.filter(|folder| COMMANDS.iter().any(|name| folder.ends_with(name)));
-        folders.extend(homes.map(|folder| prefix_of(folder, home)));
+        folders.extend(homes.filter_map(prefix));
         ways.extend(passed);
     }
     folders.extend(SEARCHED.into_iter().flat_map(listed).filter(|folder| folder.is_absolute()));

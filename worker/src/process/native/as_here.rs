@@ -1,5 +1,6 @@
-//! Sandbox process for a native program that runs as on its author's machine. There, it has the real files. Elsewhere, the process
-//! keeps the view of one run at a time.
+//! Sandbox process for a native program. It speaks with the node as one for WebAssembly does, and gets one chunk at a time.
+//! On the author's machine, programs have the real files. Elsewhere, the process keeps the view of one run at a time, and is
+//! confined like the programs that it starts, so they gain nothing by misleading it.
 
 mod backstage;
 mod resident;
@@ -12,22 +13,46 @@ use std::io;
 use std::sync::Arc;
 
 use essaim_os::channel::{FromParent, to_parent};
-use essaim_os::native as system;
+use essaim_os::{confine, native as system, stdio};
 
 use self::resident::Resident;
 use self::stage::Stage;
 use self::visit::Visit;
+use super::host::Order;
 use super::site::Site;
+use super::terms::Standing;
+use crate::error::bounded;
 use crate::message::Request;
-use crate::process::child::{Message, next_request};
+use crate::process::child::{Broken, Message, next_request};
 use crate::process::frame;
 
-/// Runs chunks until the node closes the socket.
-pub(super) fn run(site: Site, memory_bytes: u64) -> io::Result<()> {
+pub(crate) use super::host::CHECK;
+
+/// First command-line argument of a sandbox process that runs a native program.
+pub(crate) const RUN: &str = "run-native";
+
+/// Runs chunks until the node closes the socket. Standard output is the file with the [`Order`].
+pub(in crate::process) fn run(
+    nice: u8,
+    memory_bytes: u64,
+    standing: Standing,
+) -> Result<(), Broken> {
+    confine::lower_priority(nice)?;
+    let broken = |error: io::Error| Broken {
+        unreadable: error.kind() == io::ErrorKind::NotFound,
+        message: bounded(error),
+    };
+    let order = stdio::stdout_file().and_then(|file| Order::read(&file)).map_err(broken)?;
+    let site = Site::new(order, standing).map_err(broken)?;
+    answer(&site, memory_bytes).map_err(|error| Broken::from(error.to_string()))
+}
+
+/// Answers the requests of the node.
+fn answer(site: &Site, memory_bytes: u64) -> io::Result<()> {
     let node = Arc::new(to_parent()?);
     let mut requests = frame::Reader::new(FromParent::open()?, frame::FRAME_BYTES);
     let (ours, theirs) = system::socket_pair()?;
-    let Some(stage) = Stage::new(&site, ours)? else { return Ok(()) };
+    let Some(stage) = Stage::new(site, ours)? else { return Ok(()) };
     frame::write(&*node, &Message::Ready)?;
     let mut connection = Some(theirs);
     let mut jobs = HashMap::new();
@@ -44,7 +69,7 @@ pub(super) fn run(site: Site, memory_bytes: u64) -> io::Result<()> {
                 }
                 for chunk in &chunks {
                     let visit = Visit {
-                        site: &site,
+                        site,
                         node: &node,
                         stage: &stage,
                         job,
@@ -53,7 +78,7 @@ pub(super) fn run(site: Site, memory_bytes: u64) -> io::Result<()> {
                         is_first,
                     };
                     // A program that serves has one view, so this process can enter the mount for good.
-                    if !stage.is_mounted() || site.commands.native.serves() {
+                    if !stage.is_mounted() || site.commands.native.serves {
                         visit.answer(&mut resident)?;
                     } else if !system::in_copy(|| visit.answer(&mut resident).is_ok()) {
                         return Err(io::Error::other("the process for a chunk has ended early"));

@@ -2,11 +2,10 @@
 
 use std::borrow::Cow;
 use std::ffi::OsStr;
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::Command;
 
-use essaim_jobs::native::SLOT;
-use essaim_jobs::native::{ENVIRONMENT_FOLDER, Native, Origin};
+use essaim_jobs::native::{Native, SLOT};
 use essaim_view::wire::Setting;
 use essaim_wasi::{ProgramSpec, Share};
 
@@ -29,83 +28,17 @@ const CORES: [&str; 9] = [
 /// Variable that also binds a program that asks OpenMP for a fixed number of threads.
 const THREAD_LIMIT: &str = "OMP_THREAD_LIMIT";
 
-/// Variable that tells an interpreter that the worker keeps the access times of its folders.
-const KEEPS_ATIME: &str = "ESSAIM_KEEPS_ATIME";
-
 /// What the commands of one sandbox process have in common.
 pub(super) struct Commands {
     pub(super) native: Native,
     pub(super) host: NativeMachine,
-    /// Folder with the environment, or with the executable that has come with the job.
-    pub(super) tree: PathBuf,
-    /// Folder with the job's software.
-    pub(super) software: Option<PathBuf>,
-    pub(super) temporary: PathBuf,
-    /// Name of the user as whom the commands run.
-    pub(super) user: String,
 }
 
 impl Commands {
-    /// Returns the command for a chunk, whose values are among the arguments of `job`. Returns `None` if this
-    /// machine lacks its file.
-    pub(super) fn of(&self, job: &ProgramSpec, share: &Share) -> Option<Command> {
-        self.with_file(job, share, None)
-    }
-
-    /// Works as [`Commands::of`] does. A `file` takes the place of the job's program.
-    pub(super) fn with_file(
+    /// Returns the command for a chunk, as its author's shell would start it. Its values are among the arguments of `job`.
+    pub(super) fn as_here(
         &self,
-        job: &ProgramSpec,
-        share: &Share,
-        file: Option<PathBuf>,
-    ) -> Option<Command> {
-        let Native { origin, command, .. } = &self.native;
-        let own = self
-            .software
-            .iter()
-            .flat_map(|root| job.program.software().iter().map(|folder| root.join(folder)));
-        let own: Vec<PathBuf> = own.collect();
-        let file = match (file, origin) {
-            (Some(file), _) => file,
-            (None, Origin::Worker) => own
-                .iter()
-                .map(|folder| folder.join(command))
-                .find(|file| file.is_file())
-                .or_else(|| self.host.find(command, &job.env))?,
-            (None, Origin::Job | Origin::Environment) => self.tree.join(command),
-        };
-        let environment = (*origin == Origin::Environment).then_some(&self.tree);
-        let placed = |text: &str, root: Option<&PathBuf>| {
-            root.map_or_else(
-                || text.to_owned(),
-                |root| text.replace(ENVIRONMENT_FOLDER, &root.to_string_lossy()),
-            )
-        };
-        let root = environment.or(self.software.as_ref());
-        let searched = match path_among(&job.env) {
-            Some(path) => std::env::split_paths(&placed(path, root)).collect(),
-            None => self.host.commands.clone(),
-        };
-        let chooses_threads = job.env.iter().any(|(name, _)| CORES.contains(&name.as_str()));
-        let mut command = Command::new(file);
-        command
-            .args(job.argv.iter().map(|argument| placed(argument, environment)))
-            .env_clear()
-            .env("USER", &self.user)
-            .envs([("HOME", &self.temporary), ("TMPDIR", &self.temporary)])
-            .env("LANG", "C.UTF-8")
-            .envs(environment.map(|_| (KEEPS_ATIME, "1")))
-            .envs(self.threads(chooses_threads))
-            .envs(gpus::variables(&self.gpus(share)))
-            .envs(job.env.iter().map(|(name, value)| (name, placed(value, root))))
-            .env("PATH", std::env::join_paths(own.iter().chain(&searched)).unwrap_or_default());
-        Some(command)
-    }
-
-    /// Returns the command for a chunk whose root folder is that of its author, as the author's shell would start it.
-    pub(super) fn in_view(
-        &self,
-        program: &str,
+        program: &Path,
         job: &ProgramSpec,
         share: &Share,
         setting: &Setting,
@@ -124,8 +57,34 @@ impl Commands {
             .envs(self.threads(chooses_threads))
             .envs(of_shell)
             .envs(gpus::variables(&self.gpus(share)))
-            .envs(job.env.iter().map(|(name, value)| (name, value.replace(ENVIRONMENT_FOLDER, ""))))
+            .envs(job.env.iter().cloned())
             .current_dir(&*setting.folder);
+        command
+    }
+
+    /// Works as [`Commands::as_here`] does, for a chunk that finds its author's files among the software of this machine.
+    pub(super) fn installed(
+        &self,
+        program: &Path,
+        job: &ProgramSpec,
+        share: &Share,
+        setting: &Setting,
+    ) -> Command {
+        let mut command = self.as_here(program, job, share, setting);
+        if path_among(&job.env).is_none() {
+            command.env("PATH", std::env::join_paths(&self.host.commands).unwrap_or_default());
+        }
+        let usual: [(&str, &OsStr); 4] = [
+            ("HOME", &setting.home.0),
+            ("USER", &setting.user.0),
+            ("TMPDIR", "/tmp".as_ref()),
+            ("LANG", "C.UTF-8".as_ref()),
+        ];
+        for (name, value) in usual {
+            if command.get_envs().all(|(other, _)| other != name) {
+                command.env(name, value);
+            }
+        }
         command
     }
 
@@ -139,16 +98,6 @@ impl Commands {
     pub(super) fn gpus(&self, share: &Share) -> Vec<&Gpu> {
         share.gpus.iter().filter_map(|index| self.host.gpus.get(usize::from(*index))).collect()
     }
-}
-
-/// Returns the name of the user of this confined process, who is not the node's user if that is root.
-/// The process cannot ask a directory service such as LDAP, so it then takes the name that the node knows.
-pub(super) fn user_name(host: &NativeMachine) -> String {
-    let number = essaim_os::private::user_name();
-    let accounts = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
-    let account = accounts.lines().find(|line| line.split(':').nth(2) == Some(&number));
-    let name = account.and_then(|line| line.split(':').next()).or(host.user.as_deref());
-    name.unwrap_or(&number).to_owned()
 }
 
 /// Returns a job with the slot of a chunk in its arguments and variables. Its values are not among them yet.

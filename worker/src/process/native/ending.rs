@@ -92,7 +92,7 @@ pub(super) fn failure(
     stderr: String,
 ) -> Failure {
     let code = status.code();
-    let hint = advice::of_failure(&stderr, job, host);
+    let hint = advice::of_failure(&stderr, job, &host.allowance);
     let message = match (code, &hint) {
         (Some(code), None) => return Failure::Exit { code, unread: false, stderr },
         (Some(code), Some(_)) => format!("the program ended with exit status {code}"),
@@ -130,11 +130,11 @@ pub(super) fn of_step(
     };
     let errors = streams.stderr.text();
     let hint = match code {
-        0 => advice::of_refusal(&errors, job, &host.allowance),
-        _ => advice::of_failure(&errors, job, host),
+        0 => advice::of_refusal(&errors, &host.allowance),
+        _ => advice::of_failure(&errors, job, &host.allowance),
     };
     let death = status.code().is_none().then(|| format!("the program {}", describe_end(status)));
-    death.iter().chain(&hint).for_each(|remark| streams.remark(remark));
+    death.as_deref().into_iter().chain(hint).for_each(|remark| streams.remark(remark));
     Ok(Some(code as u8))
 }
 

@@ -6,10 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use bytes::Bytes;
-use essaim_jobs::as_here::AsHere;
-use essaim_jobs::native::WHOLE_GPU;
-use essaim_jobs::native::{Native, Origin, platform};
-use essaim_jobs::{AuthorId, BlobId, BlobRef, Diagnostic};
+use essaim_jobs::native::{Native, Software, WHOLE_GPU, platform};
+use essaim_jobs::{AuthorId, BlobRef, Diagnostic};
 use essaim_os::file::{AtOffset, Attributes, Form, open_without_links};
 use essaim_os::native::{self as system, Obstacle, Presentation, Support};
 use essaim_os::private::temporary_folder;
@@ -17,12 +15,11 @@ use essaim_view::places::is_plain;
 use essaim_wasi::{Author, Input, ProgramSpec};
 use serde::{Deserialize, Serialize};
 
-use super::common::{Common, CommonCopy, has_common_data};
 use super::gpus::{self, Gpu, Offer};
-use super::lookup::{first_file, folder_to_allow, path_among, search_path};
-use super::software::{self, with_interpreter};
+use super::lookup::{first_file, folder_to_allow, in_path_of, path_among, search_path};
+
 use super::terms::{Allowance, Standing, Terms};
-use super::{layers, scratch};
+use super::{pieces, scratch};
 use crate::error::{ProgramError, bounded};
 use crate::process::Launch;
 
@@ -71,23 +68,12 @@ fn probe(launch: &Launch, scratch: &Path) -> Result<Probed, String> {
         .map_err(|_| format!("a check ended early ({})", done.status))?
 }
 
-/// True if the view of a job has the software of its author. Otherwise it has that of this machine.
-#[must_use]
-pub fn has_authors_software(job: &AsHere) -> bool {
-    job.shows_software() && job.platform == platform()
-}
-
 /// Everything that a sandbox process needs to run one native program.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Order {
     pub(super) native: Native,
     /// Executable or script, if it has come with the job.
     pub(super) executable: Bytes,
-    /// Folders of the unpacked layers of the environment.
-    pub(super) layers: Vec<PathBuf>,
-    /// Folder with the job's software.
-    pub(super) software: Option<PathBuf>,
-    pub(super) common: Option<Common>,
     /// State of the machine. It has GPUs only if the job asks for some.
     pub(super) host: NativeMachine,
 }
@@ -101,35 +87,24 @@ impl Order {
     }
 }
 
-/// What stays on the disk as long as a native program is loaded.
-pub(crate) struct Held {
-    _data: Option<CommonCopy>,
-    _software: Option<File>,
-}
-
 /// Folders and rights of native programs on this machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NativeMachine {
     pub(super) scratch: PathBuf,
     /// Rights of the programs, including those to the system's folders.
     pub(super) allowance: Allowance,
-    /// True if programs need no path beside the system's. Any other may be reached through links anywhere.
-    pub(super) is_plain: bool,
     pub(super) secrets: Vec<PathBuf>,
     /// Folders in which commands are looked up.
     pub(super) commands: Vec<PathBuf>,
-    /// Name of the node's user, if its environment has one.
-    pub(super) user: Option<String>,
     pub(super) disk_bytes: u64,
     pub(super) gpus: Vec<Gpu>,
-    pub(super) kept: Option<PathBuf>,
     /// Part of the system's protection that programs get.
     pub(super) support: Support,
     /// Protection that the system has.
     full_support: Support,
     /// Way in which the system can show a view.
     view: Result<Presentation, Obstacle>,
-    /// Way in which the programs of one job get their view. They have none if they use the real files, or name theirs.
+    /// Way in which the programs of one job get their view. They have none if they use the real files.
     pub(super) presentation: Option<Presentation>,
 }
 
@@ -138,21 +113,14 @@ impl NativeMachine {
     pub(super) fn for_job(&self, native: &Native, standing: Standing) -> NativeMachine {
         let mut place = self.clone();
         let allows_all = self.allowance.is_unconfined;
-        let has_shell =
-            standing == Standing::Login || standing == Standing::Owner && native.as_here.is_some();
+        let is_real = standing.has_real_files(native);
+        let has_shell = standing == Standing::Login || is_real;
         let can_confine = self.full_support.landlock > 0;
-        // Outside a view, only the confinement keeps a program from writing results that would never come home.
-        let is_confined = match &native.as_here {
-            Some(_) => !has_shell && (can_confine || !allows_all),
-            None => !allows_all && (can_confine || !has_shell),
-        };
+        let is_confined = !has_shell && (can_confine || !allows_all);
         place.allowance.is_unconfined = !is_confined;
         place.allowance.has_network |= allows_all || has_shell;
         place.allowance.read.extend(resolver().filter(|_| place.allowance.has_network));
-        if let Some(job) = &native.as_here {
-            place.kept = None;
-            place.presentation = if standing.has_real_files(job) { None } else { self.view.ok() };
-        }
+        place.presentation = if is_real { None } else { self.view.ok() };
         let has_namespaces = place.presentation == Some(Presentation::Mount);
         place.support = if is_confined {
             self.full_support
@@ -179,26 +147,41 @@ impl NativeMachine {
         Some(Diagnostic::new(format!("it cannot confine native programs: {reason}"), hint))
     }
 
-    /// Returns the reason why this machine cannot run the software of a job that is from another kind of machine.
-    fn lack_of_software(&self, job: &AsHere, variables: &[(String, String)]) -> Option<Diagnostic> {
-        let foreign = format!("your software does not run on a {} machine", platform());
-        if !job.shows_software() || job.platform == platform() {
+    /// Returns the reason why this machine has not the software for a job with some variables.
+    fn lack_of_software(&self, job: &Native, variables: &[(String, String)]) -> Option<Diagnostic> {
+        if job.has_authors_software() {
             return None;
-        } else if job.needs_view {
+        }
+        let foreign = format!("your software does not run on a {} machine", platform());
+        let remedy = "install the programs there, and add --no-software";
+        if job.software == Software::Authors {
             return Some(Diagnostic::new(
                 foreign,
-                "name only hosts of this kind, or install the programs there and use -S",
+                format!("use only machines of your kind; or {remedy}"),
             ));
         }
-        let lacking = job.requires.iter().find(|command| self.find(command, variables).is_none());
-        let lack = match &job.unsent {
-            Some(prefix) => format!("it lacks your {prefix}"),
-            None => format!("it has no command `{}`", lacking?),
+        // With the real files, a program has all rights.
+        let is_real = self.presentation.is_none();
+        let find = |command| {
+            if is_real { in_path_of(variables, command) } else { self.find(command, variables) }
         };
-        Some(Diagnostic::new(
-            format!("{lack}, and {foreign}"),
-            "install the program there, and add --no-software",
-        ))
+        let command = job.requires.iter().find(|command| find(command).is_none())?;
+        let forbidden = in_path_of(variables, command).and_then(|file| file.canonicalize().ok());
+        let (mut message, hint) = match forbidden {
+            Some(file) => (
+                format!("chunks may not read its command `{command}`, {}", file.display()),
+                format!("allow it there with --allow-read {}", folder_to_allow(&file).display()),
+            ),
+            None if path_among(variables).is_some() => (
+                format!("it has no command `{command}` in the PATH of --env"),
+                "add its folder to that PATH".to_owned(),
+            ),
+            None => (format!("it has no command `{command}`"), "install it there".to_owned()),
+        };
+        if job.software == Software::Preferred {
+            message += &format!(", and {foreign}");
+        }
+        Some(Diagnostic::new(message, hint))
     }
 
     /// Returns the file of a command that programs may run. `command` is a name or a path. A `PATH`
@@ -249,6 +232,7 @@ impl Host {
                 probe(launch, &scratch).map_err(|reason| cannot_confine(&reason))?;
             // After a power cut, no program may follow that would do this.
             scratch::sweep(&scratch);
+            pieces::remove_leftovers(&scratch);
             let mut allowance = terms.allowance.resolved()?;
             allowance
                 .read
@@ -259,11 +243,6 @@ impl Host {
             let is_allowed =
                 |path: &PathBuf| path.canonicalize().is_ok_and(|real| allowance.can_read(&real));
             let commands: Vec<_> = search_path(None).into_iter().filter(is_allowed).collect();
-            let is_plain = terms.allowance.read.is_empty()
-                && allowance.write.is_empty()
-                && commands
-                    .iter()
-                    .all(|folder| SYSTEM.iter().any(|system| folder.starts_with(system)));
             let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
             let secrets = terms.secrets.iter().chain([&scratch]).map(real).collect();
             let landlock = if std::env::var_os(FIRST_LANDLOCK).is_some() { 1 } else { u8::MAX };
@@ -271,20 +250,18 @@ impl Host {
                 Support { landlock: protection.landlock.min(landlock), ..protection };
             let support = if allowance.is_unconfined { Support::NONE } else { full_support };
             let disk_bytes = terms.disk_bytes;
-            let kept = terms.kept.clone();
+
             let offer = allowance.gpus.as_deref().map(|chosen| gpus::find(chosen, support));
             let Offer { gpus, obstacles } = offer.unwrap_or_default();
             gpu_obstacles = obstacles;
             Ok(NativeMachine {
                 scratch,
                 allowance,
-                is_plain,
                 secrets,
                 commands,
-                user: std::env::var("USER").or_else(|_| std::env::var("LOGNAME")).ok(),
+
                 disk_bytes,
                 gpus,
-                kept,
                 support,
                 full_support,
                 view,
@@ -327,12 +304,6 @@ impl Host {
         }
     }
 
-    /// Returns the file that chunks run here for the name of a command, in a job with `variables`.
-    #[must_use]
-    pub fn find(&self, command: &str, variables: &[(String, String)]) -> Option<PathBuf> {
-        self.state.as_ref().ok()?.find(command, variables)
-    }
-
     /// Returns the GPUs that chunks can get.
     #[must_use]
     pub fn gpus(&self) -> &[Gpu] {
@@ -350,16 +321,10 @@ impl Host {
         gpus::are_busy(self.gpus())
     }
 
-    /// True if a layer is unpacked, so that nothing needs its parts. Blocks briefly, and longer if it `is_checked`.
-    #[must_use]
-    pub fn has_layer(&self, layer: BlobId, is_checked: bool) -> bool {
-        self.state.as_ref().is_ok_and(|place| layers::has(&place.scratch, layer, is_checked))
-    }
-
-    /// Opens a file of software that this machine has kept. Blocks.
+    /// Opens a piece of software that this machine has kept. Blocks.
     #[must_use]
     pub fn software(&self, name: BlobRef) -> Option<File> {
-        layers::open_file(&self.state.as_ref().ok()?.scratch, name)
+        pieces::open(&self.state.as_ref().ok()?.scratch, name)
     }
 
     /// Opens this machine's own file at a path, if the programs of an author could read it here. Blocks.
@@ -371,11 +336,11 @@ impl Host {
         may_read.then(|| open_without_links(path).ok())?
     }
 
-    /// Keeps a file of software for later jobs of any node, if there is room. Blocks.
+    /// Keeps a piece of software for later jobs of any node, if there is room. Blocks.
     pub fn keep_software(&self, name: BlobRef, content: &Input) {
         if let Ok(place) = &self.state {
             // Without the copy, a later job fetches the file again.
-            let _ = layers::keep_file(&place.scratch, name, content, place.disk_bytes);
+            let _ = pieces::keep(&place.scratch, name, content, place.disk_bytes);
         }
     }
 
@@ -395,16 +360,12 @@ impl Host {
             Ok(place) => place.for_job(native, standing),
             Err(reason) => return Some(reason.clone()),
         };
-        let in_view = native.as_here.as_ref().filter(|job| !standing.has_real_files(job));
-        let of_view = |job| self.lack_of_view().or_else(|| place.lack_of_software(job, variables));
-        if let Some(lack) = place.lack_of_confinement().or_else(|| in_view.and_then(of_view)) {
+        let of_view = || if standing.has_real_files(native) { None } else { self.lack_of_view() };
+        if let Some(lack) = place.lack_of_confinement().or_else(of_view) {
             return Some(lack);
         }
         let (message, hint);
-        if let Some(other) = native.platform.as_ref().filter(|other| **other != platform()) {
-            message = format!("it is a {} machine, and the program is for {other}", platform());
-            hint = "install the program on each machine, and give only its name".to_owned();
-        } else if let Some(tag) = native.tags.iter().find(|tag| !self.terms.tags.contains(tag)) {
+        if let Some(tag) = native.tags.iter().find(|tag| !self.terms.tags.contains(tag)) {
             message = format!("it lacks the tag `{tag}`");
             hint = format!("if it is suitable, run `essaim join --native --tag {tag}` there");
         } else if native.cores > cores {
@@ -421,79 +382,25 @@ impl Host {
                 None => "if it has GPUs, run `essaim join --native --gpus` there".to_owned(),
             };
         } else {
-            let command =
-                native.requires.iter().find(|command| place.find(command, variables).is_none())?;
-            let real = |folder: PathBuf| folder.join(command).canonicalize().ok();
-            (message, hint) = match search_path(path_among(variables))
-                .into_iter()
-                .filter_map(real)
-                .find(|file| file.is_file())
-            {
-                Some(file) => {
-                    let whole = folder_to_allow(&file);
-                    (
-                        format!("chunks may not read its command `{command}`, {}", file.display()),
-                        format!(
-                            "send yours with --with {command}, or allow it there with --allow-read {}",
-                            whole.display()
-                        ),
-                    )
-                }
-                None if path_among(variables).is_some() => (
-                    format!("it has no command `{command}` in the PATH of --env"),
-                    format!("add its folder to that PATH, or send yours with --with {command}"),
-                ),
-                None => (
-                    format!("it has no command `{command}`"),
-                    format!("install it there, or send yours with --with {command}"),
-                ),
-            };
+            return place.lack_of_software(native, variables);
         }
         Some(Diagnostic::new(message, hint))
     }
 
-    /// Unpacks the environment of a job, and returns a file with the [`Order`] for its sandbox
-    /// processes, and what they share. `program` is the job's program.
-    pub(crate) fn prepare(
-        &self,
-        job: &ProgramSpec,
-        program: &Input,
-    ) -> Result<(File, Held), ProgramError> {
-        let prepare = || {
+    /// Returns a file with the [`Order`] for the sandbox processes of a job. `code` is the job's code.
+    pub(crate) fn prepare(&self, job: &ProgramSpec, code: &Input) -> Result<File, ProgramError> {
+        let prepare = || -> io::Result<File> {
             let mut host = self.state.clone().map_err(|error| io::Error::other(error.message))?;
             let native = job.program.native().cloned().ok_or(io::ErrorKind::InvalidInput)?;
-            let shows_all = job.program.as_here().is_some_and(has_authors_software);
-            let executable =
-                if native.origin == Origin::Job { program.bytes()? } else { Bytes::new() };
+            let executable = if native.is_sent { code.bytes()? } else { Bytes::new() };
             // A cleaner of temporary files may have removed the folder.
             system::open_scratch(&host.scratch)?;
             scratch::sweep(&host.scratch);
-            let is_own = job.author == Author::Own;
-            let environment = if shows_all { &[] } else { &job.environment[..] };
-            let mut layers = layers::unpack(&host.scratch, environment, host.disk_bytes, is_own)?;
-            let has_software = !job.program.software().is_empty() && !shows_all;
-            let tree =
-                has_software.then(|| software::tree(&host.scratch, &std::mem::take(&mut layers)));
-            let (software, lock) = tree.transpose()?.unzip();
             host.gpus.retain(|_| job.program.gpus() > 0);
-            let executable = match &software {
-                Some(root) => with_interpreter(executable, root, job.program.software()),
-                None => executable,
-            };
-            let data = job.data.files();
-            let is_common = has_common_data(&native, data.iter().map(|file| file.len).sum());
-            // Without the copy, each process makes its own, and reports the error.
-            let copied = if is_common && host.support.has_namespaces && host.kept.is_none() {
-                CommonCopy::new(&host.scratch, data).ok()
-            } else {
-                None
-            };
-            let (copy, common) = copied.unzip();
             let mut file = tempfile::tempfile_in(&host.scratch)?;
-            let order =
-                postcard::to_vec(&Order { native, executable, layers, software, common, host });
-            file.write_all(&order.map_err(io::Error::other)?)
-                .map(|()| (file, Held { _data: copy, _software: lock }))
+            let order = postcard::to_vec(&Order { native, executable, host });
+            file.write_all(&order.map_err(io::Error::other)?)?;
+            Ok(file)
         };
         prepare().map_err(|error| ProgramError::Host {
             message: bounded(format!("cannot prepare the native program: {error}")),

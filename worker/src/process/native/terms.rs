@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::as_here::AsHere;
+use essaim_jobs::native::Native;
 use essaim_jobs::{AuthorId, Diagnostic};
 use serde::{Deserialize, Serialize};
 
@@ -59,14 +59,12 @@ pub struct Terms {
     pub allowance: Allowance,
     /// Words by which jobs choose this machine.
     pub tags: Vec<String>,
-    /// Folder for the files of chunks, and for environments. `None` selects the system's.
+    /// Folder for the files of chunks, and for their software. `None` selects the system's.
     pub scratch: Option<PathBuf>,
     /// Files and folders that no program may access, whatever the allowance is.
     pub secrets: Vec<PathBuf>,
-    /// Maximum size of all unpacked environments, and of the files of one chunk, in bytes.
+    /// Maximum size of all kept software, and of the files of one chunk, in bytes.
     pub disk_bytes: u64,
-    /// Empty working folder for a single chunk, whose files stay there.
-    pub kept: Option<PathBuf>,
 }
 
 /// Relation of a job's author to this machine.
@@ -82,8 +80,8 @@ pub(in crate::process) enum Standing {
 
 impl Standing {
     /// True if the chunks of a job need no view here.
-    pub(super) fn has_real_files(self, job: &AsHere) -> bool {
-        self == Standing::Owner && job.shows_software()
+    pub(super) fn has_real_files(self, job: &Native) -> bool {
+        self == Standing::Owner && job.is_real_at_home()
     }
 
     /// Returns the standing whose number a sandbox process has among its arguments.

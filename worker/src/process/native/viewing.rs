@@ -22,17 +22,17 @@ pub(in crate::process) struct Viewing {
     is_served: bool,
 }
 
-/// Access of a chunk to its author's files, or the author's refusal. A chunk without a view has neither.
+/// Access of a chunk to its author's files, or the author's refusal. WebAssembly has neither.
 pub(in crate::process) struct Entry(Option<Result<Window, Refusal>>);
 
 impl Entry {
-    /// Tells the author that a chunk begins, if that has a view. Its program may be `running` already. Waits for the author.
+    /// Tells the author that a native chunk begins. Its program may be `running` already. Waits for the author.
     pub(in crate::process) fn of(
         spec: &ProgramSpec,
         chunk: Option<&Chunk>,
         is_running: bool,
     ) -> Entry {
-        let Some((job, chunk)) = spec.program.as_here().zip(chunk) else { return Entry(None) };
+        let Some((job, chunk)) = spec.program.native().zip(chunk) else { return Entry(None) };
         // The sandbox process reports values that cannot be filled in.
         let filled = with_values(spec, Role::Map, chunk).unwrap_or(Cow::Borrowed(spec));
         let words = [&job.program].into_iter().chain(&filled.argv).map(String::as_str);

@@ -43,7 +43,7 @@ pub(in crate::process) struct KeptGpus {
 impl KeptGpus {
     /// Returns the GPUs that a sandbox process keeps after a batch, if there are any.
     pub(in crate::process) fn after(batch: &Batch) -> Option<KeptGpus> {
-        batch.spec.program.native().filter(|native| native.serves())?;
+        batch.spec.program.native().filter(|native| native.serves)?;
         let indices = batch.chunks.first()?.share.gpus.clone();
         (!indices.is_empty()).then(|| KeptGpus { indices, part: part_of(&batch.spec) })
     }

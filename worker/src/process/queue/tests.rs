@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use essaim_jobs::logs::{Piece, Pieces, STDERR};
-use essaim_jobs::native::{Native, Origin};
+use essaim_jobs::native::Native;
 use essaim_jobs::{AuthorId, Limits};
 
 use super::*;
@@ -71,13 +71,8 @@ fn program() -> ProgramId {
 impl Machine {
     fn new(cores: usize) -> Machine {
         let compiled = Some(Arc::new(tempfile::tempfile().unwrap()));
-        let loading = Loading {
-            bytes: None,
-            compiled,
-            copies: Vec::new(),
-            cancel: Cancel::default(),
-            held: Vec::new(),
-        };
+        let loading =
+            Loading { bytes: None, compiled, cancel: Cancel::default(), held: Vec::new() };
         let mut queue = Queue {
             programs: HashMap::from([(program(), loading)]),
             ready: Lanes::new(MEMORY),
@@ -251,7 +246,7 @@ fn jobs_of_a_minute_beside_one_of_two_hours_take_less_than_twice_their_time() {
 #[test]
 fn a_paused_job_starts_no_chunk_and_learns_once_of_those_that_have_started() {
     let mut machine = Machine::new(1);
-    let program = Native::new(Origin::Worker, "sh".into()).into();
+    let program = Native::new("sh".into()).into();
     let spec = Arc::new(ProgramSpec { program, ..ProgramSpec::default() });
     machine.submit_with(&spec, 3, STEP);
     machine.run(STEP);
@@ -491,7 +486,7 @@ fn memory_is_short_if_the_machine_or_a_control_group_has_little_left() {
 /// Returns a chunk that needs a whole GPU.
 fn gpu_chunk() -> Item {
     let gpus = essaim_jobs::native::WHOLE_GPU;
-    let program = Native { gpus, ..Native::new(Origin::Worker, "sh".into()) }.into();
+    let program = Native { gpus, ..Native::new("sh".into()) }.into();
     let spec = ProgramSpec { author: Author::Own, program, ..ProgramSpec::default() };
     let chunk = Chunk::new(0, 0, String::new());
     let spec = Arc::new(spec);

@@ -24,7 +24,7 @@ use super::devices::give_up_root_with;
 use super::landlock_calls::restrict;
 use super::tracer::{Tracer, observer};
 use super::view::{self, DEVICES};
-use super::{Running, deeds, filter, keeper, namespaces, path_of, refusals, root, tree};
+use super::{Running, deeds, filter, keeper, namespaces, path_of, refusals, tree};
 use crate::common::{Rules, Support};
 use crate::confine::is_root;
 use crate::viewing::{MountedRoot, Observer, TracedRoot, Witness};
@@ -43,8 +43,6 @@ pub struct Confined {
 
 /// Part that a confined process has in a view.
 enum Part {
-    /// The process has no view.
-    Nothing,
     /// The process traces its programs.
     Tracer,
     /// The process answers for a mount, and starts no programs.
@@ -63,23 +61,8 @@ impl Confined {
         Ok(Confined::default())
     }
 
-    /// Confines this process, which [`keep`](super::keep) has started, and all that it starts.
-    ///
-    /// # Errors
-    /// Returns a description of what the system refused.
-    pub fn new(rules: &Rules, support: Support) -> Result<Confined, String> {
-        let isolate = || {
-            let mounted =
-                if support.has_namespaces { namespaces::isolate(rules)? } else { Vec::new() };
-            let has_own_root =
-                support.has_namespaces && rules.has_own_root && root::enter(rules, &mounted);
-            Ok((Rights::of(rules, support, has_own_root), mounted))
-        };
-        confine(rules, support, Part::Nothing, isolate)
-            .map_err(|error| format!("cannot confine it: {error}"))
-    }
-
-    /// Works as [`Confined::new`] does, and starts a tracer with the same rights. It gives programs a `/dev/shm`.
+    /// Confines this process, which [`keep`](super::keep) has started, and all that it starts. Starts a tracer
+    /// with the same rights. It gives programs a `/dev/shm`.
     ///
     /// # Errors
     /// Returns a description of what the system refused.
@@ -101,13 +84,13 @@ impl Confined {
             if support.has_namespaces && rules.is_confined {
                 namespaces::seal_others(rules)?;
             }
-            Ok((Rights { makes_sockets, ..Rights::of(rules, support, false) }, Vec::new()))
+            Ok((Rights { makes_sockets, ..Rights::of(rules, support) }, Vec::new()))
         };
         confine(rules, support, part, isolate)
             .map_err(|error| format!("cannot make its view: {error}"))
     }
 
-    /// Works as [`Confined::new`] does, in a root folder that shows a view. Beside that, this process can read only
+    /// Confines this process and all that it starts to a root folder that shows a view. Beside that, this process can read only
     /// the open `folder`. The `witness` gets the deeds of its programs.
     ///
     /// # Errors
@@ -128,7 +111,7 @@ impl Confined {
                 listed: Vec::new(),
                 own: ["/", "/dev/shm"].map(PathBuf::from),
                 allowed: Vec::new(),
-                has_own_root: false,
+
                 makes_sockets: false,
             };
             Ok((rights, vec!["/dev/shm".into()]))
@@ -246,14 +229,11 @@ fn confine(
     let (rights, mounted) = isolate()?;
     let granted = Granted::default();
     let has_tracer = matches!(part, Part::Tracer);
-    let has_view = !matches!(part, Part::Nothing);
+
     // The first Landlock lets nothing move to another folder. Around a mount, the mounts confine as much.
-    let has_landlock = matches!(part, Part::Nothing | Part::Tracer) || support.landlock >= 2;
-    let refused = if has_view && support.has_deputy {
-        deeds::refused_calls(rules)?
-    } else {
-        filter::Calls::new()
-    };
+    let has_landlock = has_tracer || support.landlock >= 2;
+    let refused =
+        if support.has_deputy { deeds::refused_calls(rules)? } else { filter::Calls::new() };
     let guards = |rights: Rights| {
         let deputy = support.has_deputy.then(|| rights.deputy(rules, mounted, granted.clone()));
         let deputy = deputy.transpose()?.map(|mut deputy| {
@@ -312,14 +292,13 @@ struct Rights {
     own: [PathBuf; 2],
     /// Files and folders that the machine's owner lets programs change.
     allowed: Vec<PathBuf>,
-    /// True if programs may add links wherever no mount is read-only.
-    has_own_root: bool,
+
     /// True if the process may make sockets in its own folders.
     makes_sockets: bool,
 }
 
 impl Rights {
-    fn of(rules: &Rules, support: Support, has_own_root: bool) -> Rights {
+    fn of(rules: &Rules, support: Support) -> Rights {
         let mut listed = Vec::new();
         let mut visible = |paths: &[PathBuf]| {
             let mut whole = Vec::new();
@@ -331,22 +310,20 @@ impl Rights {
         if rules.is_login {
             allowed.extend(TERMINALS.map(PathBuf::from));
         }
-        read.extend(rules.software.iter().chain([&rules.folder]).cloned());
+        read.push(rules.folder.clone());
         Rights {
             version: version_of(support),
             read,
             listed,
             own: [rules.work.clone(), rules.temporary.clone()],
             allowed,
-            has_own_root,
             makes_sockets: false,
         }
     }
 
     /// Returns Landlock's rules for these rights, and for some devices.
     fn with(&self, devices: &[PathBuf]) -> Result<OwnedFd, Box<dyn Error>> {
-        let Rights { version, ref read, ref listed, ref own, ref allowed, has_own_root, .. } =
-            *self;
+        let Rights { version, ref read, ref listed, ref own, ref allowed, .. } = *self;
         // Only the deputy makes sockets. Nor can a folder with one move in, since it would gain a right.
         let mut own_rights = AccessFs::from_all(version);
         own_rights.set(AccessFs::MakeSock, self.makes_sockets);
@@ -361,7 +338,6 @@ impl Rights {
             .add_rules(path_beneath_rules(read, AccessFs::from_read(version)))?
             .add_rules(path_beneath_rules(own, own_rights))?
             .add_rules(path_beneath_rules(others, own_rights & !AccessFs::MakeBlock))?
-            .add_rules(path_beneath_rules(has_own_root.then_some("/"), AccessFs::MakeSym))?
             .add_rules(path_beneath_rules(listed, AccessFs::ReadDir))?;
         Ok(Option::from(all).ok_or("Landlock is missing")?)
     }

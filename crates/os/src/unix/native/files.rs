@@ -3,17 +3,15 @@
 use std::fs::{self, DirBuilder, File, Metadata, Permissions};
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, lchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Dir, Mode, OFlags};
+use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
 use super::super::channel::{ToParent, send};
-use super::super::confine::replacement_of_root;
 use crate::confine::is_root;
-use crate::file::name_of_bytes;
 use crate::private::{can_create_in, is_own_folder, user_name};
 
 /// Returns the path of this user's folder for native programs in `parent`, or else where the system
@@ -69,38 +67,12 @@ pub fn socket_pair() -> io::Result<(File, File)> {
     Ok((OwnedFd::from(one).into(), OwnedFd::from(other).into()))
 }
 
-/// Makes a folder with all its files look as if programs had created it.
-pub fn hand_over(path: &Path) -> io::Result<()> {
-    if fs::symlink_metadata(path)?.is_dir() {
-        fs::set_permissions(path, Permissions::from_mode(0o755))?;
-        fs::read_dir(path)?.try_for_each(|entry| hand_over(&entry?.path()))?;
-    }
-    let other = replacement_of_root();
-    other.map_or(Ok(()), |(user, group)| lchown(path, Some(user.as_raw()), Some(group.as_raw())))
-}
-
 /// Creates a file that everybody may read who reaches its folder.
 pub fn create_file(path: &Path, is_executable: bool) -> io::Result<File> {
     let mode = if is_executable { 0o755 } else { 0o644 };
     let file = File::options().write(true).create_new(true).mode(mode).open(path)?;
     file.set_permissions(Permissions::from_mode(mode))?;
     Ok(file)
-}
-
-/// Creates a folder that programs may read, unless it exists. If it `is_outermost`, other users may not.
-pub fn create_folder(path: &Path, is_outermost: bool) -> io::Result<()> {
-    match DirBuilder::new().mode(0o700).create(path) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
-        created => created?,
-    }
-    match replacement_of_root() {
-        _ if !is_outermost => fs::set_permissions(path, Permissions::from_mode(0o755)),
-        Some((_, group)) => {
-            lchown(path, None, Some(group.as_raw()))?;
-            fs::set_permissions(path, Permissions::from_mode(0o750))
-        }
-        None => Ok(()),
-    }
 }
 
 /// Sends bytes to the parent of this process, and an open file with the first of them.
@@ -120,20 +92,6 @@ pub fn hold_inode(path: &Path) -> io::Result<File> {
         .into())
 }
 
-/// Returns the paths in a folder. Its time of access stays, by which Python's calls notice what machine code has listed.
-pub fn list_unnoticed(folder: &Path) -> Vec<PathBuf> {
-    let open =
-        |more| rustix::fs::open(folder, OFlags::DIRECTORY | OFlags::CLOEXEC | more, Mode::empty());
-    // The flag is only for the folder's owner.
-    let entries = open(OFlags::NOATIME).or_else(|_| open(OFlags::empty())).and_then(Dir::new);
-    let entries = entries
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter(|entry| ![c".", c".."].contains(&entry.file_name()));
-    entries.map(|entry| folder.join(name_of_bytes(entry.file_name().to_bytes()))).collect()
-}
-
 /// Returns the number by which a program hears of an error of a [`Tree`](crate::viewing::Tree).
 pub(super) fn errno(error: io::Error) -> Errno {
     Errno::from_io_error(&error).unwrap_or(match error.kind() {
@@ -146,14 +104,6 @@ pub(super) fn errno(error: io::Error) -> Errno {
 /// True if some users may not read a file.
 pub fn is_private(about: &Metadata) -> bool {
     about.mode() & 0o044 != 0o044
-}
-
-/// Returns numbers that change whenever a file is replaced or changed.
-pub fn stamp(about: &Metadata) -> [i128; 5] {
-    let time = |seconds: i64, nanos: i64| i128::from(seconds) * 1_000_000_000 + i128::from(nanos);
-    let written = time(about.mtime(), about.mtime_nsec());
-    let changed = time(about.ctime(), about.ctime_nsec());
-    [about.ino().into(), about.len().into(), about.mode().into(), written, changed]
 }
 
 /// Removes a folder, even if a program has withdrawn the rights to folders in it.

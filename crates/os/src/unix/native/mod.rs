@@ -13,7 +13,7 @@ mod landlock_calls;
 mod leaving;
 mod namespaces;
 mod refusals;
-mod root;
+
 mod running;
 mod tracer;
 mod tree;
@@ -22,9 +22,8 @@ mod view;
 pub use confinement::Confined;
 pub use devices::can_use_device;
 pub use files::{
-    create_file, create_folder, hand_over, hold_inode, is_private, list_unnoticed, open_scratch,
-    path_of, remove_all, scratch_path, send_file, set_mode_without_links, set_umask,
-    share_new_files, socket_pair, stamp,
+    create_file, hold_inode, is_private, open_scratch, path_of, remove_all, scratch_path,
+    send_file, set_mode_without_links, set_umask, share_new_files, socket_pair,
 };
 pub use fuse::Server;
 pub use holdings::holdings;

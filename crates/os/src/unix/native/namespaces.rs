@@ -11,11 +11,7 @@ use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind_recursi
 use rustix::process::{getegid, geteuid};
 use rustix::thread::UnshareFlags;
 
-use super::hand_over;
 use crate::common::Rules;
-
-/// Folders in which programs expect to create temporary files.
-const TEMPORARY: [&str; 2] = ["/tmp", "/dev/shm"];
 
 #[allow(unsafe_code, reason = "the function is unsafe for flags that are not used here")]
 pub(super) fn unshare(flags: UnshareFlags) -> io::Result<()> {
@@ -41,27 +37,6 @@ pub(super) fn can_mount() -> bool {
     separate().and_then(|()| seal(&[])).is_ok()
 }
 
-/// Gives this process mounts of its own, in which only what `rules` allow can be changed. Returns the
-/// further paths of the folder for temporary files.
-pub(super) fn isolate(rules: &Rules) -> io::Result<Vec<PathBuf>> {
-    let own = rules.temporary.parent().unwrap_or(&rules.temporary);
-    let apart = Some(&rules.work).filter(|work| !work.starts_with(own));
-    let mut writable: Vec<PathBuf> =
-        rules.write.iter().chain(&rules.devices).chain(apart).cloned().collect();
-    writable.push(own.to_owned());
-    separate()?;
-    // Without it, the working folder is empty.
-    let _ = rules.beneath.as_ref().map(|beneath| lay_over(beneath, rules));
-    seal(&writable)?;
-    let mut folders: Vec<_> =
-        TEMPORARY.iter().filter_map(|folder| fs::canonicalize(folder).ok()).collect();
-    // The mount would hide what the programs need there.
-    folders
-        .retain(|folder| !rules.read.iter().chain(&writable).any(|path| path.starts_with(folder)));
-    folders.iter().try_for_each(|folder| mount_bind_recursive(&rules.temporary, folder))?;
-    Ok(folders)
-}
-
 /// Gives this process mounts of its own, in which only the folders of a mirror can be changed.
 pub(super) fn seal_others(rules: &Rules) -> io::Result<()> {
     separate()?;
@@ -73,19 +48,6 @@ pub(super) fn seal_others(rules: &Rules) -> io::Result<()> {
 pub(super) fn separate() -> io::Result<()> {
     unshare(UnshareFlags::NEWNS)?;
     Ok(mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?)
-}
-
-/// Lets the working folder show the files in `beneath`. A file is copied when it is changed (overlayfs).
-fn lay_over(beneath: &Path, rules: &Rules) -> io::Result<()> {
-    let [upper, work] = ["changed", "overlay"].map(|name| rules.folder.join(name));
-    [&upper, &work].into_iter().try_for_each(fs::create_dir)?;
-    hand_over(&upper)?;
-    let [lower, upper, work] = [beneath, &upper, &work].map(|path| {
-        path.to_string_lossy().replace('\\', r"\\").replace(',', r"\,").replace(':', r"\:")
-    });
-    let options =
-        CString::new(format!("lowerdir={lower},upperdir={upper},workdir={work},userxattr"))?;
-    Ok(mount("overlay", &rules.work, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options)?)
 }
 
 /// Makes all mounts read-only, except at the paths `writable`.

@@ -1,23 +1,15 @@
 //! Program that serves many chunks as on its author's machine. On another one, it is suspended between them.
 
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use std::{fs, io};
 
-use essaim_jobs::manifest::check_names;
-use essaim_jobs::tree::Kind;
 use essaim_os::native::{self as system, Running};
-use essaim_wasi::Given;
 
-use super::super::scratch::write_file;
 use super::super::watch;
 use super::stage::Room;
 
 /// Variable with the folder of the files that have come with a chunk. It is missing on the author's machine, which has them.
 pub(super) const INPUTS_VARIABLE: &str = "ESSAIM_INPUTS";
-/// Name of this folder among the chunk's temporary files.
-pub(super) const INPUTS: &str = "tmp-inputs";
 /// Time of chunks for which their duration stands for their CPU time. To read that of running processes costs more than a short one.
 const UNREAD: Duration = Duration::from_millis(50);
 
@@ -68,16 +60,4 @@ pub(super) fn preamble(command: &Command) -> Vec<u8> {
         variables.extend([name.as_encoded_bytes(), b"=", value.as_encoded_bytes(), b"\0"].concat());
     }
     [&(variables.len() as u64).to_le_bytes(), &variables[..]].concat()
-}
-
-/// Writes the files that have come with a chunk into a new folder.
-pub(super) fn write_inputs(folder: &Path, given: &[Given]) -> io::Result<()> {
-    check_names(given.iter().map(|entry| entry.path.as_str())).map_err(io::Error::other)?;
-    for Given { path, kind, .. } in given {
-        let Kind::File(content, _) = kind else { continue };
-        let file = folder.join(path);
-        file.parent().map_or(Ok(()), fs::create_dir_all)?;
-        write_file(&file, std::slice::from_ref(content), false, 0)?;
-    }
-    Ok(())
 }

@@ -5,13 +5,11 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::as_here::AsHere;
+use essaim_jobs::native::Native;
 use essaim_os::file::{Attributes, Form};
 use essaim_os::native::{Rules, account_number};
 use essaim_view::places::{LOCAL, below, is_in};
 use essaim_view::wire::{Ground, Setting};
-
-use super::super::host::has_authors_software;
 
 /// Files by which programs resolve the names of machines.
 const RESOLUTION: [&str; 3] = ["/etc/resolv.conf", "/etc/hosts", "/etc/hostname"];
@@ -54,8 +52,6 @@ pub(super) struct System {
     paths: Vec<PathBuf>,
     /// Links in the root folder that lead into them, such as `/bin`.
     links: Vec<PathBuf>,
-    /// Folder among the paths with the software of the job. It lies in one that is hidden.
-    software: Option<PathBuf>,
     hidden: Vec<PathBuf>,
     /// True if the author's files are a pack without software. That has only what this machine may lack.
     is_beside_pack: bool,
@@ -80,24 +76,23 @@ pub(super) struct Prepared {
 }
 
 impl ThisMachine {
-    pub(super) fn new(rules: &Rules, job: Option<&AsHere>) -> ThisMachine {
-        let Some(job) = job.filter(|job| !has_authors_software(job)) else {
+    pub(super) fn new(rules: &Rules, job: &Native) -> ThisMachine {
+        if job.has_authors_software() {
             let resolution = RESOLUTION.map(|path| fs::read_to_string(path).unwrap_or_default());
             return ThisMachine::Bare { resolution, driver: rules.has_gpu.then(driver) };
-        };
-        let paths: Vec<PathBuf> = rules.read.iter().chain(&rules.software).cloned().collect();
+        }
+        let paths: Vec<PathBuf> = rules.read.clone();
         let is_shown = |real: PathBuf| paths.iter().any(|path| real.starts_with(path));
         let entries = fs::read_dir("/").into_iter().flatten().flatten().map(|entry| entry.path());
         let links = entries
             .filter(|link| link.is_symlink() && link.canonicalize().is_ok_and(is_shown))
             .collect();
-        let Rules { software, hidden, .. } = rules.clone();
+        let is_beside_pack = !job.is_real_at_home();
         ThisMachine::Installed(System {
             paths,
             links,
-            software,
-            hidden,
-            is_beside_pack: !job.shows_software(),
+            hidden: rules.hidden.clone(),
+            is_beside_pack,
         })
     }
 
@@ -209,14 +204,13 @@ impl Prepared {
         system: &System,
         share: &dyn Fn(&Path) -> Share,
     ) -> io::Result<()> {
-        let System { paths, links, software, hidden, .. } = system;
+        let System { paths, links, hidden, .. } = system;
         let is_outermost = |path: &&PathBuf| {
             !path.ancestors().skip(1).any(|above| paths.iter().any(|other| other == above))
         };
         for path in
             paths.iter().filter(is_outermost).filter(|path| !is_in(path, &LOCAL)).chain(links)
         {
-            let hidden = if Some(path) == software.as_ref() { &[] } else { &hidden[..] };
             self.show(upper, share, path, hidden)?;
         }
         Ok(())

@@ -62,7 +62,7 @@ impl Stage {
         };
         let support = commands.host.support;
         let alarm = Alarm::new(rules)?;
-        let machine = ThisMachine::new(rules, commands.native.as_here.as_ref());
+        let machine = ThisMachine::new(rules, &commands.native);
         let read = machine.shown().chain(["/proc", "/sys"].map(PathBuf::from)).collect();
         let rules =
             Rules { read, write: allowed_devices(rules).cloned().collect(), ..rules.clone() };
@@ -158,10 +158,10 @@ impl Stage {
             }
             Stage::Traced(confined, backstage, _) => {
                 // The saver of checkpoints uses the mirror's folder itself.
-                job.program
-                    .checkpoint()
-                    .iter()
-                    .try_for_each(|path| backstage.mirror.provide_all(&folder.join(path)))?;
+                if !job.program.has_own_folder() {
+                    let mut paths = job.program.checkpoint().iter();
+                    paths.try_for_each(|path| backstage.mirror.provide_all(&folder.join(path)))?;
+                }
                 backstage.mirror.provide(folder, Need::Read)?;
                 let local = LOCAL.map(|path| (path.into(), path.into()));
                 let memory = (rules.temporary.clone(), MEMORY.into());
@@ -243,6 +243,11 @@ impl Room<'_> {
             (Room::Mounted(_, work), Ok(inner)) => Path::new(&path_of(work)).join(inner),
             _ => file.to_owned(),
         }
+    }
+
+    /// Returns the path at which the program finds the [temporary](Room::temporary) folder.
+    pub(super) fn temporary_for_program<'a>(&self, site: &'a Site) -> &'a Path {
+        if self.is_real() { &site.rules.temporary } else { Path::new(MEMORY) }
     }
 
     /// Returns the chunk's own folder for temporary files.

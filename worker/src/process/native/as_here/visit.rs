@@ -3,16 +3,17 @@
 mod verdict;
 
 use std::borrow::Cow;
-use std::ffi::OsString;
+
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use essaim_jobs::Role;
-use essaim_jobs::logs::Unsent;
+use essaim_jobs::logs::{Piece, Unsent};
+use essaim_jobs::output::archive_path;
 use essaim_os::channel::ToParent;
 use essaim_os::file::Moment;
 use essaim_os::native::{self as system, Running};
@@ -23,12 +24,12 @@ use self::verdict::{Trial, Verdict};
 use super::super::checkpoint::{self, Saver};
 use super::super::command::{has_value_argument, with_slot};
 use super::super::ending::{self, Kills};
-use super::super::host::has_authors_software;
+use super::super::own_folder::OwnFolder;
 use super::super::site::Site;
 use super::super::terminated;
 use super::super::watch::{Streams, THREADS, Watch};
-use super::backstage::{MEMORY, Scene};
-use super::resident::{self, INPUTS, INPUTS_VARIABLE, Resident};
+use super::backstage::Scene;
+use super::resident::{self, INPUTS_VARIABLE, Resident};
 use super::root::DRIVER;
 use super::stage::{Room, Stage};
 use crate::error::{Failure, bounded};
@@ -36,6 +37,9 @@ use crate::message::Report;
 use crate::meter::Spent;
 use crate::process::child::Message;
 use crate::process::frame;
+
+/// Name of the folder with the files that have come with a chunk, among its temporary ones.
+const OWN: &str = "tmp-chunk";
 
 /// Chunk with all that it needs.
 pub(super) struct Visit<'a, 's> {
@@ -65,14 +69,15 @@ impl<'s> Visit<'_, 's> {
         let at = Instant::now();
         let cpu = resident.cpu();
         let mut logs = Unsent::default();
-        let mut verdict = self.run(resident, &mut logs, cpu);
+        let mut log_files = Vec::new();
+        let mut verdict = self.run(resident, &mut logs, &mut log_files, cpu);
         if resident.program.is_none() {
             resident.end_program();
         }
         if ending::is_void(verdict.as_ref().err()) {
             verdict = Err(terminated());
         }
-        let (result, (pieces, is_first)) = match verdict {
+        let (result, (mut pieces, is_first)) = match verdict {
             Ok(Verdict::Done(output)) => {
                 (Ok(output), logs.finish(self.job.program.step().is_none()))
             }
@@ -80,6 +85,7 @@ impl<'s> Visit<'_, 's> {
             Ok(Verdict::Doubted(output)) => (Ok(output), Default::default()),
             Err(failure) => (Err(failure), logs.finish(false)),
         };
+        pieces.0.extend(log_files);
         let spent = Spent {
             cpu_micros: resident.spend(at.elapsed()).as_micros() as u64,
             wall_micros: at.elapsed().as_micros() as u64,
@@ -94,7 +100,7 @@ impl<'s> Visit<'_, 's> {
     }
 
     fn program(&self) -> &str {
-        self.job.program.as_here().map_or(&self.job.name, |job| &job.program)
+        &self.site.commands.native.program
     }
 
     /// Returns the present time by the clock of the chunk's disk.
@@ -132,21 +138,69 @@ impl<'s> Visit<'_, 's> {
         devices: &[PathBuf],
     ) -> io::Result<(Running, Vec<u8>)> {
         let Visit { site, chunk, .. } = *self;
-        if !site.commands.native.serves() {
+        if !site.commands.native.serves {
             command
                 .env("ESSAIM_CHUNK", chunk.chunk.to_string())
                 .env("ESSAIM_SLOT", chunk.share.slot.to_string());
             return Ok((room.start(command, self.program(), devices)?, Vec::new()));
         } else if !room.is_real() {
-            let given = Given::of_chunk(&chunk.tree, &mut Cow::Borrowed(self.job));
-            let given = given.map_err(io::Error::other)?;
-            resident::write_inputs(&room.temporary(site).join(INPUTS), &given)?;
-            command.env(INPUTS_VARIABLE, Path::new(MEMORY).join(INPUTS));
+            command.env(INPUTS_VARIABLE, room.temporary_for_program(site).join(OWN));
             system::suspend_descendants(std::process::id(), false);
         }
         let preamble = resident::preamble(&command);
         let start = || room.start(command, self.program(), devices);
         Ok((paused.map_or_else(start, Ok)?, preamble))
+    }
+
+    /// Writes the files that have come with the chunk into a folder, if its program needs one. `job` has the chunk's values.
+    fn unpack(
+        &self,
+        job: &mut Cow<'_, ProgramSpec>,
+        room: &Room<'_>,
+    ) -> Result<Option<OwnFolder>, Failure> {
+        let Visit { site, chunk, .. } = *self;
+        let native = &site.commands.native;
+        // On its author's machine, a program that serves opens its inputs where they are.
+        let needs_inputs = native.serves && !room.is_real();
+        if !needs_inputs && !job.program.has_own_folder() {
+            return Ok(None);
+        }
+        let mut given = Vec::new();
+        if native.is_sent {
+            given.push(Given::file(native.name(), site.executable.clone().into()));
+        }
+        let add = |entry| {
+            given.push(entry);
+            Ok(())
+        };
+        Given::of_job(job.data.files(), add).map_err(|error| unprepared(&error))?;
+        given.extend(
+            chunk.file.iter().map(|name| Given::file(&archive_path(name), chunk.input.clone())),
+        );
+        given.extend(Given::of_chunk(&chunk.tree, job)?);
+        let above = |path: &String| archive_path(path.rsplit_once('/').unwrap_or_default().0);
+        let folders: Vec<String> = job.out_files.iter().map(above).collect();
+        let expected: Vec<&str> =
+            folders.iter().map(String::as_str).chain([self.start_folder()]).collect();
+        let own = OwnFolder::create(room.temporary(site).join(OWN), &given, &expected);
+        own.map(Some).map_err(|error| unprepared(&error))
+    }
+
+    /// Returns the path in the chunk's own folder at which its program begins.
+    fn start_folder(&self) -> &str {
+        self.chunk.step.as_ref().map_or("", |step| &step.folder)
+    }
+
+    /// Returns the chunk, with the name by which the program gets its input file.
+    fn with_file_name(&self) -> Cow<'_, Chunk> {
+        let Some(typed) = &self.chunk.file else { return Cow::Borrowed(self.chunk) };
+        let mut name =
+            if self.job.program.has_own_folder() { archive_path(typed) } else { typed.clone() };
+        // A program would take a name that begins with a dash for an option.
+        if name.starts_with('-') || typed.starts_with("./") && !name.starts_with("./") {
+            name.insert_str(0, "./");
+        }
+        Cow::Owned(Chunk { file: Some(name), ..self.chunk.clone() })
     }
 
     /// Returns the command of the chunk, whose values are among the arguments of `job`.
@@ -156,11 +210,36 @@ impl<'s> Visit<'_, 's> {
         setting: &Setting,
         room: &Room<'_>,
     ) -> io::Result<Command> {
-        if !job.program.as_here().is_some_and(has_authors_software) {
-            return self.installed_command(job, setting);
+        let Visit { site, chunk, .. } = *self;
+        let Site { commands, .. } = site;
+        let program = self.program();
+        let own = room.temporary_for_program(site).join(OWN);
+        let mut command = if room.is_real() || commands.native.has_authors_software() {
+            let file = if commands.native.is_sent {
+                own.join(commands.native.name())
+            } else {
+                program.into()
+            };
+            self.with_driver(commands.as_here(&file, job, &chunk.share, setting), room)
+        } else {
+            let file = if commands.native.is_sent {
+                own.join(commands.native.name())
+            } else if program.contains('/') {
+                setting.folder.join(program)
+            } else {
+                commands.host.find(program, &job.env).ok_or(ErrorKind::NotFound)?
+            };
+            commands.installed(&file, job, &chunk.share, setting)
+        };
+        if job.program.has_own_folder() {
+            let folder: PathBuf = own.join(self.start_folder()).components().collect();
+            command.env("PWD", &folder).current_dir(folder);
         }
-        let mut command =
-            self.site.commands.in_view(self.program(), job, &self.chunk.share, setting);
+        Ok(command)
+    }
+
+    /// Lets a command with its author's software find the driver of this machine's GPUs.
+    fn with_driver(&self, mut command: Command, room: &Room<'_>) -> Command {
         if self.site.rules.has_gpu && !room.is_real() {
             for name in ["PATH", "LD_LIBRARY_PATH"] {
                 let others =
@@ -173,29 +252,15 @@ impl<'s> Visit<'_, 's> {
                 command.env(name, all);
             }
         }
-        Ok(command)
+        command
     }
 
-    /// Returns the command of a chunk that finds its author's files at their paths, among the software of this machine.
-    fn installed_command(&self, job: &ProgramSpec, setting: &Setting) -> io::Result<Command> {
-        let program = self.program();
-        let file = program.contains('/').then(|| setting.folder.join(program));
-        let command = self.site.commands.with_file(job, &self.chunk.share, file);
-        let mut command = command.ok_or(ErrorKind::NotFound)?;
-        let given: Vec<OsString> = command.get_envs().map(|(name, _)| name.to_owned()).collect();
-        let of_shell = setting.variables.iter().map(|(name, value)| (&name.0, &value.0));
-        let is_set_here = |name: &OsString| given.contains(name) && name != "LANG";
-        command.envs(of_shell.filter(|(name, _)| !is_set_here(name)));
-        command.env("HOME", &setting.home.0).env("TMPDIR", "/tmp");
-        command.env("USER", &setting.user.0).current_dir(&*setting.folder);
-        Ok(command)
-    }
-
-    /// Runs the chunk. `cpu` is the CPU time of earlier ones.
+    /// Runs the chunk. `cpu` is the CPU time of earlier ones. After a failure, `log_files` has the ends of those in its own folder.
     fn run(
         &self,
         resident: &mut Resident<'s>,
         logs: &mut Unsent,
+        log_files: &mut Vec<Piece>,
         cpu: Duration,
     ) -> Result<Verdict, Failure> {
         let Visit { site, chunk, stage, .. } = *self;
@@ -210,7 +275,7 @@ impl<'s> Visit<'_, 's> {
         // A program such as ffmpeg takes its standard input for keys that the user presses.
         let input = if has_value_argument(self.job) { &Input::from("") } else { &chunk.input };
         let job = with_slot(self.job, chunk.share.slot);
-        let job = with_values(&job, Role::Map, chunk)?;
+        let mut job = with_values(&job, Role::Map, &self.with_file_name())?;
         let gpus = site.commands.gpus(&chunk.share);
         let devices: Vec<PathBuf> = gpus.iter().flat_map(|gpu| gpu.files.clone()).collect();
         let node = Arc::clone(self.node);
@@ -220,21 +285,27 @@ impl<'s> Visit<'_, 's> {
         let paused = resident.program.take();
         let room = &*resident.room.insert(room.map_err(|error| unprepared(&error))?);
         let is_real = room.is_real();
-        let serves = site.commands.native.serves();
+        let serves = site.commands.native.serves;
+        let unpacked = self.unpack(&mut job, room)?;
+        let own = unpacked.as_ref().filter(|_| !serves);
         let began = if is_real && serves { Ok(SystemTime::now().into()) } else { self.now(room) };
         let trial = Trial {
             visit: self,
             job: &job,
             ground: &scene.ground,
             room,
+            own,
             began: began.map_err(|error| unprepared(&error))?,
             at: Instant::now(),
             // The end of a program that serves is judged alike, whatever has caused it.
             kills: if serves { Kills::UNKNOWN } else { Kills::now() },
         };
         system::set_umask(setting.umask);
-        let folder = room.place(&setting.folder);
-        let saver = if is_real {
+        let folder = match own {
+            Some(own) => own.folder.join(self.start_folder()),
+            None => room.place(&setting.folder),
+        };
+        let saver = if is_real && own.is_none() {
             checkpoint::catch_up(&job, chunk, &folder).map(|()| None)?
         } else {
             Saver::begin(&job, chunk, &folder, room.temporary(site), self.node)?
@@ -274,6 +345,10 @@ impl<'s> Visit<'_, 's> {
         let verdict = trial.judge(ended, streams);
         if has_answered && matches!(verdict, Ok(Verdict::Done(_))) {
             resident.program = Some(program);
+        } else if let Some(own) = own
+            && matches!(verdict, Err(_) | Ok(Verdict::Failed(_)))
+        {
+            *log_files = own.ends_of_logs(&job);
         }
         verdict
     }

@@ -1,12 +1,13 @@
 //! End of a chunk that runs as on its author's machine: its failure, or its output with a transaction.
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::as_here::{CHANGED, TRANSACTION};
-use essaim_jobs::native::platform;
+use essaim_jobs::native::{Files, Software, platform};
+use essaim_jobs::output::{MODES, archive_path};
 use essaim_jobs::step::{ENDING, NEAR_BYTES};
 use essaim_jobs::{Diagnostic, encode};
 use essaim_os::file::{Attributes, Form, Moment, free_bytes};
@@ -14,17 +15,18 @@ use essaim_os::native as system;
 use essaim_os::process::shell_status;
 use essaim_view::changes::{Changes, Transaction};
 use essaim_view::mirror::{Ended, Findings, Part};
-use essaim_view::places::is_wide;
+use essaim_view::places::{is_hidden_in, is_temporary, is_wide};
 use essaim_view::reason::{Reason, Text};
 use essaim_view::spelling::shell_word;
-use essaim_view::wire::Ground;
-use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec, Tail, with_archive};
+use essaim_view::wire::{Ground, Setting};
+use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec, Tail, unsaved_files, with_archive};
 
 use super::super::stage::Room;
 use super::Visit;
 use crate::error::{Failure, bounded};
 use crate::process::native::advice;
 use crate::process::native::ending::{self, Delivery, Kills, add_bytes};
+use crate::process::native::own_folder::{Left, OwnFolder};
 use crate::process::native::watch::{self, Streams};
 
 /// Free space below which a disk counts as full, in bytes.
@@ -59,6 +61,8 @@ pub(super) struct Trial<'a> {
     pub(super) job: &'a ProgramSpec,
     pub(super) ground: &'a Ground,
     pub(super) room: &'a Room<'a>,
+    /// Folder of the chunk's own, if its job has such.
+    pub(super) own: Option<&'a OwnFolder>,
     /// Time of the beginning, by the clock of the disk.
     pub(super) began: Moment,
     pub(super) at: Instant,
@@ -99,11 +103,24 @@ impl Trial<'_> {
         };
         let ended =
             Ended { began: self.began, has_checkpoints: !self.job.program.checkpoint().is_empty() };
-        let Findings { changes, parts, mut doubt, has_connected } = match (&code, stage.crew()) {
-            (Err(Mishap::Cut(_)), _) if !is_stopped => Findings::default(),
-            (_, crew) => crew.map(|crew| crew.search(ended, holdings)).unwrap_or_default(),
-        };
-        let is_live = self.job.program.as_here().is_some_and(|job| job.is_live());
+        let Findings { mut changes, mut parts, mut doubt, has_connected } =
+            match (&code, stage.crew()) {
+                (Err(Mishap::Cut(_)), _) if !is_stopped => Findings::default(),
+                (_, crew) => crew.map(|crew| crew.search(ended, holdings)).unwrap_or_default(),
+            };
+        let native = &site.commands.native;
+        let is_live = native.is_live();
+        let mut stray = None;
+        if native.files == Files::Nothing {
+            // There is no place for these changes, which are temporary files as a rule.
+            let is_visible = |path: &&Path| {
+                path.parent().is_some_and(is_temporary) && !is_hidden_in(path, Path::new("/tmp"))
+            };
+            stray = changes.paths().find(is_visible).map(Path::to_owned);
+            changes = Changes::default();
+            parts.clear();
+            doubt = doubt.filter(|_| is_stopped);
+        }
         if self.ground.terms.can_run_here && doubt.is_none() {
             doubt = match &code {
                 Err(Mishap::Host(failure)) => Some(Reason::Host(Text::of(failure))),
@@ -112,12 +129,8 @@ impl Trial<'_> {
                 {
                     Some(Reason::Host(Text::of("programs have not the rights of root there")))
                 }
-                _ => advice::of_refusal(
-                    &streams.stderr.text(),
-                    self.job,
-                    &site.commands.host.allowance,
-                )
-                .map(|_| Reason::Offline),
+                _ => advice::of_refusal(&streams.stderr.text(), &site.commands.host.allowance)
+                    .map(|_| Reason::Offline),
             };
         }
         let mut transaction = Transaction { changes, doubt, failure: None, is_long: false };
@@ -125,42 +138,99 @@ impl Trial<'_> {
         transaction.is_long = has_changes && self.at.elapsed() >= LONG;
         let delivery =
             Delivery { node: self.visit.node, ticket: chunk.ticket, heavy_bytes: NEAR_BYTES };
-        let output = |transaction: &Transaction, streams, code, to: &Delivery<'_>| {
-            self.output(transaction, &parts, streams, code, to)
+        let output = |transaction: &Transaction, left: Left, streams, code, to: &Delivery<'_>| {
+            self.output(transaction, &parts, left, streams, code, to)
         };
         let failure = match (code, &transaction.doubt) {
             (code, Some(_)) if is_live => {
-                return output(&transaction, streams, code.unwrap_or(None), &delivery)
-                    .map(Verdict::Doubted);
+                return output(
+                    &transaction,
+                    Left::default(),
+                    streams,
+                    code.unwrap_or(None),
+                    &delivery,
+                )
+                .map(Verdict::Doubted);
             }
             (_, Some(reason)) if is_stopped => self.stopped(reason, has_connected, &streams),
             (Ok(code), _) => {
-                self.check_whole(&transaction.changes, &unfinished, &streams)?;
-                return output(&transaction, streams, code, &delivery).map(Verdict::Done);
-            }
-            (Err(Mishap::Own(failure)), _) if is_live && has_changes && chunk.step.is_none() => {
-                transaction.failure = Some(failure.note());
-                return output(&transaction, streams, None, &delivery).map(Verdict::Failed);
+                // The author reports the missing output of a step, after all that this has printed.
+                let left = self.left(chunk.step.is_none()).map_err(|message| Failure::OutFile {
+                    message: bounded(message),
+                    stderr: streams.stderr.text(),
+                })?;
+                self.check_whole(&transaction.changes, &left, &unfinished, &streams)?;
+                if code.unwrap_or(0) == 0 {
+                    self.check_result(stray, &left, &streams)?;
+                    left.losses.iter().for_each(|loss| streams.remark(loss));
+                }
+                return output(&transaction, left, streams, code, &delivery).map(Verdict::Done);
             }
             (Err(Mishap::Own(failure)), _) => failure,
             (Err(Mishap::Host(failure) | Mishap::Cut(failure)), _) => return Err(failure),
         };
-        if has_changes && chunk.step.is_none() {
-            let remains = |streams, to: &Delivery<'_>| output(&transaction, streams, None, to);
+        if chunk.step.is_some() {
+            return Err(failure);
+        }
+        // The logs travel by themselves.
+        let is_log =
+            |path: &String| self.job.program.logs().iter().any(|log| archive_path(log) == *path);
+        let left = if self.job.keeps_rest {
+            self.left(false).unwrap_or_default()
+        } else {
+            Left::default()
+        };
+        let is_committed = is_live && has_changes;
+        if !left.files.keys().all(is_log) || has_changes && !is_committed {
+            let none = Transaction::default();
+            let (kept, parts) =
+                if is_committed { (&none, &[][..]) } else { (&transaction, &parts[..]) };
+            let remains =
+                |streams, to: &Delivery<'_>| self.output(kept, parts, left, streams, None, to);
             delivery.remains(&mut streams, self.room.temporary(site), remains);
         }
-        Err(failure)
+        if !is_committed {
+            return Err(failure);
+        }
+        transaction.failure = Some(failure.note());
+        output(&transaction, Left::default(), streams, None, &delivery).map(Verdict::Failed)
+    }
+
+    /// Returns what the program has left in its own folder, if it has one. Its output files may be missing unless they `are_required`.
+    fn left(&self, are_required: bool) -> Result<Left, String> {
+        let Some(own) = self.own else { return Ok(Left::default()) };
+        let returns_rest = self.visit.chunk.step.as_ref().is_some_and(|step| step.returns_rest);
+        let keeps_rest = self.job.keeps_rest || returns_rest;
+        own.search(&ProgramSpec { keeps_rest, ..self.job.clone() }, are_required)
+    }
+
+    /// Checks that a `stray` file, which cannot come home, is not the only result of the program.
+    fn check_result(
+        &self,
+        stray: Option<PathBuf>,
+        left: &Left,
+        streams: &Streams,
+    ) -> Result<(), Failure> {
+        let has_result = !streams.stdout.is_empty() || !left.files.is_empty();
+        match stray {
+            Some(path) if self.job.keeps_rest && !has_result => Err(Failure::Native {
+                message: bounded(unsaved_files(&format!("`{}`", path.display()))),
+                hint: "let it write into its working folder, or add --discard".to_owned(),
+                code: None,
+                stderr: streams.stderr.text(),
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the failure of a pack's chunk that has been stopped for a reason. The author's machine can run it instead,
     /// unless its effects could happen twice, or it needs this machine's software.
     fn stopped(&self, reason: &Reason, has_connected: bool, streams: &Streams) -> Failure {
-        let Diagnostic { message, mut hint } = reason.explain(&self.ground.setting.folder);
+        let Setting { folder, home, .. } = &self.ground.setting;
+        let Diagnostic { message, mut hint } = reason.explain_for(folder, home);
         if let Reason::Missed(path) = reason
-            && is_wide(path, &self.ground.setting.home)
+            && !is_wide(path, home)
         {
-            hint = "let it run on your machine: such a folder has too much to be sent".to_owned();
-        } else if let Reason::Missed(path) = reason {
             let option = if self.ground.is_steady(path) { "--with" } else { "--serve" };
             let repository = path.ancestors().find(|above| above.ends_with(".git"));
             let word = shell_word(repository.unwrap_or(path));
@@ -179,7 +249,9 @@ impl Trial<'_> {
         let Visit { stage, chunk, site, is_first, .. } = *self.visit;
         let job = self.job;
         let host = &site.commands.host;
-        if job.program.as_here().is_some_and(|job| job.platform != platform())
+        let native = &site.commands.native;
+        if native.software == Software::Preferred
+            && native.platform != platform()
             && (is_first || !status.success())
         {
             streams.remark(&format!(
@@ -199,7 +271,7 @@ impl Trial<'_> {
                 return Err(Mishap::Host(failure(streams)));
             }
         }
-        if site.commands.native.serves() {
+        if site.commands.native.serves {
             // Such a program reports the failures of its own in its answer.
             return Err(Mishap::Host(failure(streams)));
         } else if chunk.step.is_some()
@@ -210,7 +282,7 @@ impl Trial<'_> {
         } else if !status.code().is_some_and(|code| job.ok.contains(code)) {
             return Err(Mishap::Own(failure(streams)));
         }
-        advice::of_refusal(&streams.stderr.text(), job, &host.allowance)
+        advice::of_refusal(&streams.stderr.text(), &host.allowance)
             .iter()
             .for_each(|hint| streams.remark(hint));
         Ok(None)
@@ -229,6 +301,7 @@ impl Trial<'_> {
     fn check_whole(
         &self,
         changes: &Changes,
+        left: &Left,
         unfinished: &[PathBuf],
         streams: &Streams,
     ) -> Result<(), Failure> {
@@ -237,18 +310,26 @@ impl Trial<'_> {
             .iter()
             .filter(|file| self.room.is_real() && Attributes::at(file).is_some_and(is_new));
         let changed = changes.paths().filter(|path| unfinished.contains(&self.room.place(path)));
-        match changed.chain(real.map(PathBuf::as_path)).next() {
+        let is_open = |path: &&Path| {
+            let real = self.own.and_then(|own| own.folder.join(path).canonicalize().ok());
+            real.is_some_and(|real| unfinished.contains(&real))
+        };
+        let own =
+            left.files.keys().map(Path::new).filter(|path| !unfinished.is_empty() && is_open(path));
+        match own.chain(changed).chain(real.map(PathBuf::as_path)).next() {
             Some(path) => Err(ending::unfinished(&path.to_string_lossy(), streams.stderr.text())),
             None => Ok(()),
         }
     }
 
-    /// Joins what a program has printed, its transaction with the `parts` of its files, and its standard error. A step has an
+    /// Joins what a program has printed, its transaction with the `parts` of its files, what it has `left` in its own folder, and its
+    /// standard error. A step has an
     /// exit `status`.
     fn output(
         &self,
         transaction: &Transaction,
         parts: &[Part],
+        left: Left,
         mut streams: Streams,
         status: Option<u8>,
         delivery: &Delivery<'_>,
@@ -256,30 +337,40 @@ impl Trial<'_> {
         let encoded =
             (*transaction != Transaction::default()).then(|| (TRANSACTION, encode(transaction)));
         let ending = status.map(|status| (ENDING, streams.ending(status)));
-        let in_memory: Vec<(&str, Vec<u8>)> = encoded.into_iter().chain(ending).collect();
+        let in_memory: Vec<(&str, Vec<u8>)> =
+            [encoded, left.modes.map(|modes| (MODES, modes)), ending]
+                .into_iter()
+                .flatten()
+                .collect();
         let Streams { stdout, stderr, .. } = streams;
-        let is_needless = transaction.doubt.is_some() || self.visit.site.commands.native.serves();
+        let is_needless = transaction.doubt.is_some() || self.visit.site.commands.native.serves;
         let stderr = if is_needless { Tail::default() } else { stderr };
-        let add = |output: &mut Collector, path: &str, _| {
+        let add = |output: &mut Collector, path: &str, len| {
+            if let Some((_, bytes)) = in_memory.iter().find(|(name, _)| *name == path) {
+                return add_bytes(output, bytes);
+            }
             let part = path
                 .strip_prefix(CHANGED)
                 .and_then(|index| parts.get(index.parse::<usize>().ok()?));
-            let Some(Part(file, ranges)) = part else {
-                let mut all = in_memory.iter().filter(|(name, _)| *name == path);
-                return all.try_for_each(|(_, bytes)| add_bytes(output, bytes));
+            let added = match (part, self.own) {
+                (Some(Part(file, ranges)), _) => {
+                    let file = self.room.reach(self.visit.site, file);
+                    ranges.iter().try_for_each(|range| delivery.add(output, &file, range.clone()))
+                }
+                (None, Some(own)) => delivery.add(output, &own.folder.join(path), 0..len),
+                (None, None) => Err(ErrorKind::NotFound.into()),
             };
-            let file = self.room.reach(self.visit.site, file);
-            ranges.iter().try_for_each(|range| delivery.add(output, &file, range.clone())).map_err(
-                |error| {
-                    let message = format!("a changed file cannot be read: {error}");
-                    ChunkError::OutFile { message, stderr: stderr.text() }
-                },
-            )
+            added.map_err(|error| {
+                let message =
+                    format!("a file that the program has written cannot be read: {error}");
+                ChunkError::OutFile { message, stderr: stderr.text() }
+            })
         };
         let len = |Part(_, ranges): &Part| ranges.iter().map(|range| range.end - range.start).sum();
         let files =
             parts.iter().enumerate().map(|(index, part)| (format!("{CHANGED}{index}"), len(part)));
         let others = in_memory.iter().map(|(name, bytes)| ((*name).to_owned(), bytes.len() as u64));
-        Ok(with_archive(stdout, files.chain(others).collect(), None, add, stderr.bytes())?)
+        let all = left.files.into_iter().chain(files).chain(others).collect();
+        Ok(with_archive(stdout, all, left.tree, add, stderr.bytes())?)
     }
 }

@@ -1,6 +1,6 @@
-//! Output files of a native chunk whose processes have all ended. As in WebAssembly, a link stands
-//! for a copy of its target, unless a tree keeps it. The caller is confined, so no link leads to what the program could not
-//! have read.
+//! Output files in the own folder of a chunk whose processes have all ended. As in WebAssembly, a link stands
+//! for a copy of its target, unless a tree keeps it. The caller has the rights of the program, so no link leads to what
+//! that could not have read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,7 +14,7 @@ use essaim_jobs::{bounds, encode};
 use essaim_os::file::{AtOffset, Attributes, Form, is_executable};
 use essaim_wasi::{ProgramSpec, attributes, lost_link, too_long_path, too_many_files};
 
-use super::scratch::Scratch;
+use super::OwnFolder;
 
 /// Names of the folders in which programs keep caches, and of the file that marks any other such folder.
 const CACHES: [&str; 2] = ["__pycache__", ".cache"];
@@ -23,7 +23,7 @@ const CACHE_TAG: &str = "CACHEDIR.TAG";
 const NAMED: usize = 3;
 
 /// Length of each file in bytes, by its path in the archive of the output.
-pub(super) type Files = BTreeMap<String, u64>;
+pub type Files = BTreeMap<String, u64>;
 
 /// Empty folders and inner links, by their paths.
 type Others = BTreeMap<String, Kind<()>>;
@@ -31,34 +31,34 @@ type Others = BTreeMap<String, Kind<()>>;
 /// Finds the output files of a job, those that the program has written in the folders among them, and
 /// the rest if the job keeps that. Also returns their tree, if the job has one, or if the rest needs
 /// one. Returns a message for people if a file is missing or cannot be kept.
-pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Option<Tree>), String> {
+pub(super) fn find(own: &OwnFolder, job: &ProgramSpec) -> Result<(Files, Option<Tree>), String> {
     let mut files = Files::new();
     let mut others = Others::new();
     for path in &job.out_files {
         let plain = archive_path(path);
-        if path.ends_with('/') || job.has_trees && scratch.folder.join(&plain).is_dir() {
-            add_written(scratch, path, &mut files, job.has_trees.then_some(&mut others))?;
+        if path.ends_with('/') || job.has_trees && own.folder.join(&plain).is_dir() {
+            add_written(own, path, &mut files, job.has_trees.then_some(&mut others))?;
         } else if let Some(about) =
-            fs::metadata(scratch.folder.join(&plain)).ok().filter(|about| about.is_file())
+            fs::metadata(own.folder.join(&plain)).ok().filter(|about| about.is_file())
         {
             files.insert(plain, about.len());
         } else {
-            let but = written(scratch).map(|others| format!(", but {others}"));
+            let but = written(own).map(|others| format!(", but {others}"));
             return Err(format!(
                 "the program has not written the file `{path}`{}",
                 but.unwrap_or_default()
             ));
         }
     }
-    let has_rest = job.keeps_rest && add_rest(scratch, job, &mut files, &mut others)?;
+    let has_rest = job.keeps_rest && add_rest(own, job, &mut files, &mut others)?;
     let file = |path: &String| {
-        let about = fs::metadata(scratch.folder.join(path)).ok();
+        let about = fs::metadata(own.folder.join(path)).ok();
         let kind = Kind::File((), about.as_ref().is_some_and(is_executable));
         (path.clone(), about.and_then(|about| about.modified().ok()), kind)
     };
     others.retain(|path, _| !files.contains_key(path));
     // A folder whose files were all given is returned as an empty one. Inner folders come first.
-    for folder in folders(scratch, job).into_iter().rev() {
+    for folder in folders(own, job).into_iter().rev() {
         if !files.keys().chain(others.keys()).any(|path| Path::new(path).starts_with(&folder)) {
             others.insert(folder, Kind::Folder);
         }
@@ -69,13 +69,13 @@ pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Optio
 }
 
 /// Returns the folders that a job returns with their trees, except the working folder.
-pub(super) fn folders(scratch: &Scratch, job: &ProgramSpec) -> BTreeSet<String> {
+pub(super) fn folders(own: &OwnFolder, job: &ProgramSpec) -> BTreeSet<String> {
     let paths = job
         .out_files
         .iter()
         .filter(|path| job.has_trees && !path.ends_with('/'))
         .map(|path| archive_path(path));
-    paths.filter(|path| !path.is_empty() && scratch.folder.join(path).is_dir()).collect()
+    paths.filter(|path| !path.is_empty() && own.folder.join(path).is_dir()).collect()
 }
 
 /// Names the first of some paths, unless there are none.
@@ -89,7 +89,7 @@ pub(super) fn some_of<'a>(mut paths: impl Iterator<Item = &'a str>) -> Option<St
 /// Adds all that the program has written beside its output files, except for caches, its checkpoint, and links that leave
 /// its folder or lead to its inputs. Returns true if there is any.
 fn add_rest(
-    scratch: &Scratch,
+    own: &OwnFolder,
     job: &ProgramSpec,
     files: &mut Files,
     others: &mut Others,
@@ -97,7 +97,7 @@ fn add_rest(
     let named = job.out_files.iter().chain(job.program.checkpoint());
     let mut covered: BTreeSet<PathBuf> = named.map(|path| archive_path(path).into()).collect();
     // A saved link stands for its target.
-    let root = scratch.folder.canonicalize().unwrap_or_default();
+    let root = own.folder.canonicalize().unwrap_or_default();
     let real = |path: &String| {
         Some(root.join(path).canonicalize().ok()?.strip_prefix(&root).ok()?.to_owned())
     };
@@ -106,13 +106,13 @@ fn add_rest(
     let mut left = vec![PathBuf::new()];
     while let Some(path) = left.pop() {
         let whole = root.join(&path);
-        let is_wanted = !covered.contains(&path) && !scratch.is_given(&path);
+        let is_wanted = !covered.contains(&path) && !own.is_given(&path);
         let Some(found) = Attributes::at(&whole).filter(|_| is_wanted) else { continue };
         let name =
             || path.to_str().map(str::to_owned).ok_or_else(|| bad_name(&path.to_string_lossy()));
         match found.form {
             Form::File => drop(files.insert(name()?, found.len)),
-            Form::Link if scratch.leads_to_given(&path) => {}
+            Form::Link if own.leads_to_given(&path) => {}
             Form::Link => {
                 let name = name()?;
                 let target = fs::read_link(&whole).unwrap_or_default();
@@ -129,7 +129,7 @@ fn add_rest(
                 for entry in fs::read_dir(&whole).map_err(unread)? {
                     left.push(path.join(entry.map_err(unread)?.file_name()));
                 }
-                if left.len() == before && !scratch.has_had(&path) {
+                if left.len() == before && !own.has_had(&path) {
                     others.insert(name()?, Kind::Folder);
                 }
             }
@@ -146,14 +146,11 @@ fn is_cache(folder: &Path) -> bool {
 }
 
 /// Returns the [permissions](essaim_jobs::output::MODES) of some paths and of their folders, unless all are the usual ones.
-pub(super) fn modes<'a>(
-    scratch: &Scratch,
-    paths: impl Iterator<Item = &'a str>,
-) -> Option<Vec<u8>> {
+pub(super) fn modes<'a>(own: &OwnFolder, paths: impl Iterator<Item = &'a str>) -> Option<Vec<u8>> {
     let paths: BTreeSet<&Path> = paths.flat_map(|path| Path::new(path).ancestors()).collect();
     let unusual = |path: &Path| {
         let Attributes { form, mode, .. } =
-            Attributes::of(&scratch.folder.join(path).metadata().ok()?)?;
+            Attributes::of(&own.folder.join(path).metadata().ok()?)?;
         let is_usual = mode == 0o755 || form == Form::File && mode == 0o644;
         let name = path.to_str().filter(|name| !name.is_empty() && !is_usual)?;
         Some((name.to_owned(), mode))
@@ -163,15 +160,15 @@ pub(super) fn modes<'a>(
 }
 
 /// Names some of the files that the program has written.
-fn written(scratch: &Scratch) -> Option<String> {
+fn written(own: &OwnFolder) -> Option<String> {
     let mut files = Files::new();
-    let _ = add_written(scratch, "", &mut files, None);
+    let _ = add_written(own, "", &mut files, None);
     some_of(files.keys().map(String::as_str))
 }
 
 /// Returns the end of a log file as a piece of `stream`, if the program has written one.
-pub(super) fn end_of(scratch: &Scratch, path: &str, stream: u8) -> Option<Piece> {
-    let path = scratch.folder.join(archive_path(path));
+pub(super) fn end_of(own: &OwnFolder, path: &str, stream: u8) -> Option<Piece> {
+    let path = own.folder.join(archive_path(path));
     let len = fs::metadata(&path).ok().filter(|about| about.is_file())?.len();
     let at = len.saturating_sub(LOG_BYTES as u64);
     let mut bytes = vec![0; (len - at) as usize];
@@ -179,23 +176,11 @@ pub(super) fn end_of(scratch: &Scratch, path: &str, stream: u8) -> Option<Piece>
     Some(Piece { stream, at, bytes: bytes.into() })
 }
 
-/// Returns the path of a `saved` file that is among the files `open`.
-pub(super) fn unfinished<'a>(
-    scratch: &Scratch,
-    saved: &'a Files,
-    open: &[PathBuf],
-) -> Option<&'a String> {
-    let is_open = |path: &&String| {
-        scratch.folder.join(path).canonicalize().is_ok_and(|real| open.contains(&real))
-    };
-    if open.is_empty() { None } else { saved.keys().find(is_open) }
-}
-
 /// Adds the files that the program has written in a folder. Leaves out devices, links that lead
 /// nowhere, and links to a folder that contains them. `others` gets empty folders and inner links;
 /// with it, no link may be left out, unless the folder is collected: its path then ends with a slash.
 fn add_written(
-    scratch: &Scratch,
+    own: &OwnFolder,
     root: &str,
     files: &mut Files,
     mut others: Option<&mut Others>,
@@ -208,7 +193,7 @@ fn add_written(
         path.to_str().map(str::to_owned).ok_or_else(|| bad_name(&path.to_string_lossy()))
     };
     while let Some(folder) = left.pop() {
-        let whole = scratch.folder.join(&folder);
+        let whole = own.folder.join(&folder);
         let Ok(real) = whole.canonicalize().map(|real| real.is_dir().then_some(real)) else {
             continue;
         };
@@ -223,20 +208,20 @@ fn add_written(
         }
         for entry in entries {
             let path = folder.join(entry.map_err(unread)?.file_name());
-            let is_given = scratch.is_given(&path);
+            let is_given = own.is_given(&path);
             seen += usize::from(!is_given);
             // The end of standard error needs an entry in the index, too.
             if seen.max(files.len()) + 1 >= bounds::DATA_FILES {
                 return Err(too_many_files());
             }
-            let whole = scratch.folder.join(&path);
+            let whole = own.folder.join(&path);
             let inner = || {
                 let inside = path.strip_prefix(root).ok()?;
                 let target = fs::read_link(&whole).ok()?;
                 let is_kept =
                     |target: &&str| inside.to_str().is_some_and(|inside| is_inner(inside, target));
                 // Behind a link that was followed, the steps up would lead elsewhere.
-                let is_direct = scratch.folder.canonicalize().ok()?.join(&folder) == real;
+                let is_direct = own.folder.canonicalize().ok()?.join(&folder) == real;
                 if !is_direct {
                     return None;
                 }
@@ -244,7 +229,7 @@ fn add_written(
             };
             if let Some(others) = &mut others
                 && let Some(target) = inner()
-                && (is_given || !is_collected || !scratch.leads_to_given(&path))
+                && (is_given || !is_collected || !own.leads_to_given(&path))
             {
                 others.extend((!is_given).then_some((name(&path)?, Kind::Link(target))));
                 continue;

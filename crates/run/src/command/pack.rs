@@ -1,11 +1,11 @@
-//! Files of a detached job with `--as-here`. They are copied into the job, so the user can go on working on them.
+//! Files of a detached native job. They are copied into the job, so the user can go on working on them.
 
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use essaim_jobs::as_here::AsHere;
+use essaim_jobs::native::Native;
 use essaim_jobs::{BlobId, Description, Diagnostic, Mount, MountKind};
 use essaim_os::file::persist;
 use essaim_service::report::format::{count, size};
@@ -19,8 +19,6 @@ use essaim_view::survey::Survey;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use crate::software::Software;
-
 /// Run whose files are to be packed.
 pub struct Packing<'a> {
     /// Home folder of the job.
@@ -29,7 +27,7 @@ pub struct Packing<'a> {
     pub survey: &'a Survey,
     /// Words of the single commands, beside those of the survey.
     pub lines: &'a [&'a str],
-    pub software: &'a Software,
+
     pub reporter: &'a Reporter,
 }
 
@@ -51,11 +49,9 @@ impl Packing<'_> {
     }
 
     fn contents(&self, job: &Description) -> io::Result<Contents> {
-        let snapshot = job.program.as_here().filter(|as_here| as_here.shows_software());
-        let Some(AsHere { program, run: Some(id), .. }) = snapshot else {
-            return Contents::of(self.run, &self.software.real_folders());
-        };
-        let mut contents = Contents::of(self.run, &[])?;
+        let mut contents = Contents::of(self.run)?;
+        let snapshot = job.program.native().filter(|native| native.has_snapshot());
+        let Some(Native { program, run: Some(id), .. }) = snapshot else { return Ok(contents) };
         contents.add_software(
             self.run,
             self.survey,

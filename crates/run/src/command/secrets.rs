@@ -72,10 +72,10 @@ pub fn report_variables(home: &Path, id: BlobId, sent: &[(String, String)], repo
     reporter.warn(&Diagnostic::new(message, hint), "secrets-withheld");
 }
 
-/// Works as [`report_variables`] does, for a job that may run as here.
+/// Works as [`report_variables`] does, for a job that may be a native one.
 pub fn report_of_job(job: &Opened, service: &Service, reporter: &Reporter) {
     let Description { program, env, .. } = &job.manifest.description;
-    if let Some(id) = program.as_here().and_then(|as_here| as_here.run) {
+    if let Some(id) = program.run() {
         report_variables(service.home().dir(), id, env, reporter);
     }
 }
