@@ -3,9 +3,8 @@
 use essaim_jobs::Diagnostic;
 use essaim_net::SwarmName;
 
-use crate::args::parallel_line::Line;
 use crate::args::service::{ServiceAction, ServiceArgs};
-use crate::args::{self, Command, Global, Join};
+use crate::args::{Command, Global, Join};
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::node::{Company, NodeOptions, WAYS};
@@ -43,8 +42,14 @@ pub fn settle(console: Console, global: &Global, command: &Command) -> Result<No
             check_search(global, true)?;
         }
         // A warning would be repeated for each step of a pipeline.
-        Command::Exec(_) if !global.is_swarm_typed => check_search(global, false)?,
-        Command::Exec(_) | Command::Peers(_) | Command::Bench(_) | Command::Doctor(_) => {
+        Command::Exec(_) | Command::Parallel(_) if !global.is_swarm_typed => {
+            check_search(global, false)?
+        }
+        Command::Exec(_)
+        | Command::Parallel(_)
+        | Command::Peers(_)
+        | Command::Bench(_)
+        | Command::Doctor(_) => {
             check_name(console, global)?;
             check_search(global, false)?;
         }
@@ -53,22 +58,6 @@ pub fn settle(console: Console, global: &Global, command: &Command) -> Result<No
         _ => {}
     }
     Ok(options)
-}
-
-/// Checks the options before the verb `parallel`, which are those of its steps.
-///
-/// # Errors
-/// Returns the errors of [`settle`].
-pub fn check_line(line: &Line) -> Result<(), Fail> {
-    if line.global.is_empty() {
-        return Ok(());
-    }
-    let step = ["exec", "--", "true"].map(Into::into);
-    // Wrong settings matter only once the run needs another machine.
-    let Ok(cli) = args::parse([&["essaim".into()], &line.global[..], &step].concat()) else {
-        return Ok(());
-    };
-    settle(line.console, &cli.global, &cli.command).map(drop)
 }
 
 /// Returns the options for `essaim join`, if the user has named no swarm.

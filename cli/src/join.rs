@@ -47,7 +47,10 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
     if let Some(link) = &join.link {
         return help(console, options, join, Held::read(link).await?).await;
     }
-    let allowance = Allowance { gpus: join.gpus.clone(), ..join.native.terms().allowance };
+    let allowance = Allowance {
+        gpus: join.gpus.clone(),
+        ..join.freedoms.added_to(join.native.terms()).allowance
+    };
     crate::native::check_rights(console, &allowance, join.native.native, true);
     let options = &options.with_native(join.native());
     let hosts = join.cluster.ssh().hosts()?;

@@ -48,6 +48,7 @@ mod service;
 mod shell;
 mod slurm;
 mod stdio;
+mod step_node;
 mod swarm;
 mod swarm_change;
 mod terminal;
@@ -134,7 +135,7 @@ fn command() -> ExitCode {
         && step.node.is_none()
         && !step.detach
     {
-        return exec::step(console, &options, step, command.check_paths());
+        return exec::step(console, &options, &global, step, command.check_paths());
     }
     // The runtime panics if it cannot start its threads.
     let started = check_threads(usize::from(all_cpus()) + 2)
@@ -202,7 +203,10 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
         Command::Service(args) => service::manage(console, options, &args).await,
         Command::Run(run) => run_job(console, options, *run).await,
         Command::Exec(step) if step.detach => exec::detach(console, options, &step).await,
-        Command::Exec(step) => exec::serve(console, options, &step).await,
+        Command::Exec(step) => {
+            let machines = step_node::Machines::of(console, &[], &step.machine, step.is_native())?;
+            step_node::serve(console, options, machines).await
+        }
         Command::Parallel(_) => unreachable!("the verb is found before clap parses the line"),
         Command::Serve(serve) if serve.stdio => python::serve(console, options, &serve).await,
         Command::Serve(serve) => serve::serve(console, options, &serve).await,

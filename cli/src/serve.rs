@@ -16,7 +16,8 @@ use crate::resident::{Resident, Until};
 /// # Errors
 /// Returns an error if the node or the server cannot start.
 pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Result<(), Fail> {
-    let options = &options.with_native(serve.machine.native.given());
+    let options = &options
+        .with_native(serve.machine.native.given().map(|terms| serve.freedoms.added_to(terms)));
     let machine = serve.machine.resolved(console);
     let hosts = serve.machine.ssh.hosts()?;
     if hosts.is_empty()

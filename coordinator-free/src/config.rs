@@ -221,6 +221,11 @@ impl Config {
 }
 
 impl Tuning {
+    /// True if a late chunk may be copied. Otherwise no chunk must run twice, as long as that can be avoided.
+    pub(crate) fn has_copies(&self) -> bool {
+        self.duplicators > 0
+    }
+
     /// Returns the defaults for a job with this supply. Whoever has appended a chunk waits for it, so no result is held back.
     #[must_use]
     pub fn of(supply: Supply) -> Tuning {

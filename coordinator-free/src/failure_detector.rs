@@ -183,7 +183,7 @@ impl FailureDetector {
         threads: u16,
     ) -> Vec<NodeId> {
         // Late chunks of other jobs are copied, and the first result counts.
-        if ctx.config.tuning.duplicators > 0 || overdue.is_empty() {
+        if ctx.config.tuning.has_copies() || overdue.is_empty() {
             return overdue;
         }
         let Context { peers, decisions, now, .. } = ctx;
@@ -286,8 +286,8 @@ impl FailureDetector {
         let open = old.held.difference(&old.done);
         let idle = open.difference(ctx.ledger.sealed()).is_empty();
         let now = ctx.now;
-        let new = (ctx.config.tuning.duplicators == 0).then(|| new.clone());
-        let runs = new.as_ref().is_some_and(|new| new.load.threads > 0 && new.load.running > 0);
+        let new = (!ctx.config.tuning.has_copies()).then(|| new.clone());
+        let runs = new.as_ref().is_some_and(|new| new.load.is_running());
         let Some(peer) = ctx.peers.get_mut(&owner) else { return };
         if runs {
             // Whoever has taken its chunks over must yield them.
@@ -345,7 +345,7 @@ impl FailureDetector {
             }
             let record = ledger.record(node).or_else(|| Some(&directory.records().get(node)?.body));
             // The time limit of a chunk ends its run in any case.
-            let is_running = peer.load.threads > 0 && peer.load.running > 0;
+            let is_running = peer.load.is_running();
             // The chunks of a paused member are awaited as those of a silent one are.
             let paused_at = liveness.progress_at();
             let is_awaited = peer.load.threads == 0
@@ -353,8 +353,8 @@ impl FailureDetector {
                 && now < paused_at + (peer.stake.at(paused_at) / 2).min(self.longest_wait);
             // A member that waits for a core gives its chunks to whoever asks. After a takeover, two would hold them.
             let is_queuing = peer.load.threads == 0 && peer.load.running == 0;
-            let is_excused = (is_running || is_queuing) && config.tuning.duplicators == 0;
-            if is_awaited && config.tuning.duplicators == 0 {
+            let is_excused = (is_running || is_queuing) && !config.tuning.has_copies();
+            if is_awaited && !config.tuning.has_copies() {
                 continue;
             } else if record.is_some_and(open) && !is_excused {
                 liveness.set_stalled(true);

@@ -286,7 +286,7 @@ impl Gossip {
         let seals: Vec<_> =
             seals.into_iter().take_while(|seal| fits(seal.body.chunks.spans().len())).collect();
         let has_estate = ctx.is_author() && ctx.is_dispatched();
-        let mine = if has_estate && ctx.config.tuning.duplicators == 0 {
+        let mine = if has_estate && !ctx.config.tuning.has_copies() {
             // The heartbeat before this answer has all chunks. A newer record would lack those that busy members return.
             None
         } else if known.contains_key(&initials(&ctx.config.me)) {

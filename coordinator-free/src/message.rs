@@ -41,6 +41,13 @@ pub struct Load {
     pub blocked: u32,
 }
 
+impl Load {
+    /// True if the member runs a chunk, and has not been paused.
+    pub(crate) fn is_running(&self) -> bool {
+        self.threads > 0 && self.running > 0
+    }
+}
+
 /// Published state of a member: the chunks it holds, the chunks it has run, and its workload. Only
 /// that member writes the record, each time with a higher `seq`; of two records the higher `seq`
 /// wins (last-writer-wins register).

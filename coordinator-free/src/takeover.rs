@@ -206,7 +206,7 @@ pub(crate) fn conflicts_lost(ctx: &Context, chunks: &Chunks, other: NodeId) -> C
     }
     let both = theirs.held.difference(&ignored).intersection(&chunks.unstarted());
     // A member without waiting chunks has begun all that it holds. A second run could not be ended.
-    if ctx.config.tuning.duplicators == 0 && theirs.load.queued == 0 && theirs.load.running > 0 {
+    if !ctx.config.tuning.has_copies() && theirs.load.queued == 0 && theirs.load.running > 0 {
         return both;
     }
     let mut lost = both.intersection(&theirs.done);
@@ -285,7 +285,7 @@ fn heirs<'a>(ctx: &'a Context, from: &'a NodeId) -> impl Iterator<Item = &'a Nod
 /// True if no chunk may run twice, and a living member has not reported yet. That member may hold any chunk.
 fn is_report_missing(ctx: &Context) -> bool {
     let is_missing = |(node, peer): (&NodeId, &Peer)| peer.alive() && ctx.record_of(node).is_none();
-    ctx.config.tuning.duplicators == 0 && ctx.peers.iter().any(is_missing)
+    !ctx.config.tuning.has_copies() && ctx.peers.iter().any(is_missing)
 }
 
 /// Returns the cut-off time: a chunk without a holder since then counts as abandoned. Since then

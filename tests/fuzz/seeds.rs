@@ -8,7 +8,7 @@ use coordinator_free::message::{
 };
 use essaim_guest::codec;
 use essaim_jobs::archive::{ArchiveEntry, Index};
-use essaim_jobs::as_here::AsHere;
+
 use essaim_jobs::bounds::Text;
 use essaim_jobs::logs::{Piece, Pieces};
 use essaim_jobs::manifest::Former;
@@ -195,10 +195,10 @@ fn manifest(data: u8) -> Signed<Manifest> {
         destination: (number > 0).then(|| "small/{/}".to_owned().try_into().unwrap()),
     };
     let native = Native {
-        software: vec!["opt/bin".into()],
+        requires: vec!["sh".into()],
         checkpoint: vec!["{}.state".into()],
         step: Some(step().step),
-        as_here: Some(AsHere { unsent: Some("/opt".into()), ..AsHere::default() }),
+
         ..Native::new("run".into())
     };
     let wasm = Wasm { invoke: (data > 1).then(|| "run".into()), ..Wasm::default() };

@@ -154,8 +154,11 @@ impl Join {
 
     /// Returns the conditions for the native programs of the swarm's members, if they may run.
     pub fn native(&self) -> Option<NativeTerms> {
-        let mut terms =
-            NativeTerms { lends: true, tags: self.tags.concat(), ..self.native.given()? };
+        let mut terms = NativeTerms {
+            lends: true,
+            tags: self.tags.concat(),
+            ..self.freedoms.added_to(self.native.given()?)
+        };
         terms.allowance.gpus.clone_from(&self.gpus);
         Some(terms)
     }

@@ -14,7 +14,7 @@ const EXAMPLES: &str = "\
 Examples:
   essaim run primes 0..10_000_000            count primes on all cores
   essaim parallel -S n1,n2 gzip ::: *.log    run a one-liner on your ssh hosts
-  essaim exec -S n1,n2 --as-here -- make     run one command on the best host
+  essaim exec -S n1,n2 -- make               run one command on the best host
   essaim pair                                connect two of your machines
   essaim join                                lend this machine's cores to them
   essaim serve --invite                      let volunteers help, by a link

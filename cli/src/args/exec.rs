@@ -1,6 +1,5 @@
 //! Arguments of the command `essaim exec`.
 
-use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -10,7 +9,7 @@ use essaim_base::saved::text::{decode_string, is_wide};
 use essaim_jobs::archive::INDEX_BYTES;
 use essaim_jobs::bounds::DATA_FILES;
 use essaim_net::SwarmName;
-use essaim_run::{ExecFiles, InputOptions, JobSpec, Row, RunOptions, Settings, TABLE};
+use essaim_run::{ExecFiles, Given, InputOptions, JobSpec, Row, RunOptions, Settings, TABLE};
 
 use super::ThisMachine;
 use super::job::{JobOptions, argument};
@@ -19,9 +18,9 @@ use crate::format::size;
 
 /// Options of `essaim run` that a step has, too, each with its help here.
 const ROWS: [(&str, &str); 17] = [
-    ("as-here", "Use your files and software, and bring changes home"),
-    ("serve", "With --as-here, let it use PATH, too (can be repeated)"),
-    ("discard", "Throw away the files that --out and --log do not name"),
+    ("as-here", "Show other machines your whole project, even with --in"),
+    ("serve", "Let other machines read and change PATH, too (can be repeated)"),
+    ("discard", "Run it in a folder of its own, and save only the files of --out and --log"),
     ("checkpoint", "Keep copies of PATH, in which it saves its progress"),
     ("keep", "Delete a detached step on its machines if you stay away for TIME [default: never]"),
     ("gpus", "Give the step N GPUs, or a part of one, such as 0.5"),
@@ -32,8 +31,8 @@ const ROWS: [(&str, &str); 17] = [
         "Limit what the step prints and returns to SIZE [default: none; checked results: 64MiB]",
     ),
     ("env", "Set an environment variable, or pass that of your shell (can be repeated)"),
-    ("with", "Send a folder with software, or a command with its libraries (can be repeated)"),
-    ("no-software", "Send no software unless --with names it"),
+    ("with", "Add an environment or a command to your software (can be repeated)"),
+    ("no-software", "Let other machines run their own programs"),
     ("needs", "Use only machines that have joined with `--tag TAG` (can be repeated)"),
     ("seed", "Repeat the random numbers and the clock of WebAssembly, as `essaim run` does"),
     ("strict", "Make the floating-point results of WebAssembly identical on all processors"),
@@ -45,14 +44,14 @@ const SETTINGS: [&str; 5] = ["trust", "copies", "wrong-below", "as-here", "serve
 
 const EXAMPLES: &str = "\
 Examples:
-  essaim exec -S n1,n2 --in a.c --out a.o -- cc -c a.c
-  essaim exec --in big.log --out big.xz -- sh -c 'xz <big.log >big.xz'
-  essaim exec --detach --as-here -S n1 --checkpoint ckpt -- python train.py";
+  essaim exec -S n1,n2 -- cc -c a.c
+  essaim exec -S n1,n2 -- sh -c 'xz <big.log >big.xz'
+  essaim exec --detach -S n1 --checkpoint ckpt -- python train.py";
 
 const TOPICS: &str = "\
 In a Makefile, for `make -j 500`:
   %.o: %.c
-          essaim exec -n -S n1,n2 --in $^ --out $@ -- cc -c $<
+          essaim exec -n -S n1,n2 -- cc -c $<
 
 Many steps: They share the running essaim if it fits. Otherwise the first step
 starts one, which logs in to the hosts once, and ends within a minute of the
@@ -71,16 +70,15 @@ outputs, and 2 if the command line is wrong.";
 
 /// Run one command on the best machine, as a step of a pipeline.
 ///
-/// The command finds only the files of --in, in a folder of its own; with --as-here, it finds yours.
-/// It prints and ends as it would here, and Ctrl-C ends it. Its outputs appear whole or not at all,
-/// and are newer than its inputs. Later steps run where their inputs were made, or fetch them from there.
+/// The command runs as it would here: in your folder, with your files, software and variables. It
+/// prints and ends in the same way, and Ctrl-C ends it. Its changes come home, all or none.
 ///
 /// COMMAND is a command of the system, a path to an executable or a script, or a WebAssembly file
 /// (.wasm or .wat). No shell reads its arguments. All but WebAssembly run only on this machine, on
 /// the hosts of -S, and on those machines of a private swarm that run `essaim join --native`.
 #[derive(Debug, Clone, Args)]
 #[command(
-    override_usage = "essaim exec [OPTIONS] [--in PATH...] [--out PATH...] -- COMMAND...",
+    override_usage = "essaim exec [OPTIONS] -- COMMAND...",
     after_help = EXAMPLES,
     after_long_help = format!("{EXAMPLES}\n\n{TOPICS}"),
     mut_arg("native", |native| native.hide(true)),
@@ -88,30 +86,30 @@ outputs, and 2 if the command line is wrong.";
     mut_arg("sandbox", |sandbox| sandbox.hide(true))
 )]
 pub struct Exec {
-    /// Give the command these files and folders
+    /// Show other machines only these files and folders of your project
     ///
-    /// It finds them at the same relative paths.
+    /// A command that looks for others runs on this machine. WebAssembly gets only these, at the same
+    /// relative paths.
     #[arg(long = "in", value_name = "PATH", num_args = 0..)]
     pub inputs: Option<Vec<String>>,
-    /// Give the command the paths that FILE lists, too, as --in does
+    /// Add the paths that FILE lists to those of --in
     ///
     /// This is for more names than fit on a command line. FILE has one per line, or a zero byte
     /// after each, as `find -print0` writes them.
     #[arg(long = "in-from", value_name = "FILE", hide_short_help = true)]
     pub input_lists: Vec<PathBuf>,
-    /// Save these files and folders
+    /// Expect these files and folders as results
     ///
-    /// After a success, a missing one is an error. A folder that exists here keeps the files that
-    /// the command has not written. Its other files are saved, too, but replace none.
+    /// After a success, a missing one is an error. Their folders are made first, unless you give --as-here.
     #[arg(long = "out", value_name = "PATH", num_args = 0..)]
     pub outputs: Vec<String>,
-    /// Save these files, if they are written
+    /// Name further results, which may be missing
     #[arg(long = "log", value_name = "PATH", num_args = 0..)]
     pub logs: Vec<String>,
     /// Leave it to other machines, and print the job's name
     ///
     /// The step waits for a free core on the hosts of -S, or in your private swarm, and this
-    /// machine can be switched off. With --as-here, your project and your environment are sent
+    /// machine can be switched off. Your project and your software are sent
     /// first. `essaim attach` prints the step's output, brings its files, and ends with its exit
     /// status.
     #[arg(long, conflicts_with = "node")]
@@ -137,9 +135,6 @@ pub struct Exec {
     /// Command and its arguments, given after `--` on the command line.
     #[arg(skip)]
     pub command: Vec<String>,
-    /// Words of the command line before the command.
-    #[arg(skip)]
-    pub typed: Vec<OsString>,
 }
 
 /// Options of a step that are rows of the library's table.
@@ -201,14 +196,9 @@ impl Exec {
             given.parse("native", &"true".into())?;
         }
         self.cores.iter().try_for_each(|cores| given.parse("cores", &cores.to_string().into()))?;
-        let mut settings = Settings::read()?;
-        let of_run = settings.table.get_mut("run").and_then(|run| run.as_table_mut());
-        of_run.into_iter().for_each(|run| run.retain(|name, _| SETTINGS.contains(&name)));
-        let spec = JobSpec::new(program.clone()).args(args.to_vec());
-        let mut run = settings.choose_for(InputOptions::default(), spec, given, swarm)?;
-        run.is_of_command = true;
+        let mut run = step_options(JobSpec::new(program).args(args.to_vec()), given, swarm)?;
         run.detach = self.detach;
-        run.is_of_user = true;
+
         run.names_inputs = self.inputs.is_some() || !self.input_lists.is_empty();
         Ok(run)
     }
@@ -225,6 +215,20 @@ impl Exec {
         }
         Ok(ExecFiles { inputs, outputs: self.outputs.clone(), logs: self.logs.clone() })
     }
+}
+
+/// Returns the options of a step of this command in a swarm. The user's settings complete those that are `given`.
+///
+/// # Errors
+/// Returns an error if the settings cannot be read, or if the options do not fit the program.
+pub fn step_options(spec: JobSpec, given: Given, swarm: &SwarmName) -> Result<RunOptions, Fail> {
+    let mut settings = Settings::read()?;
+    let of_run = settings.table.get_mut("run").and_then(|run| run.as_table_mut());
+    of_run.into_iter().for_each(|run| run.retain(|name, _| SETTINGS.contains(&name)));
+    let mut run = settings.choose_for(InputOptions::default(), spec, given, swarm)?;
+    run.is_of_command = true;
+    run.is_of_user = true;
+    Ok(run)
 }
 
 /// Returns the paths that a file lists. Spaces around a line count only if a file has them in its name.

@@ -66,6 +66,9 @@ pub struct Global {
     /// File with the key of the swarm, if one is named.
     #[arg(skip)]
     pub swarm_file: Option<PathBuf>,
+    /// Those of these options that the command line has, for a process that this one starts.
+    #[arg(skip)]
+    pub typed: Vec<std::ffi::OsString>,
     /// Find machines on BitTorrent's public DHT
     ///
     /// Machines all over the internet meet there without an address. All of them need this option,

@@ -23,12 +23,41 @@ const ONLINE: [&str; 11] = [
 ];
 /// Options in the short help of the commands that have too many for one screen, in their order.
 const SHORT: [(&[&str], &str); 6] = [
-    (&["run", "bench run"], "sshlogin native as-here per-file out cpus timeout detach public"),
-    (&["exec"], "in out as-here sshlogin cores gpus memory no-stdin detach checkpoint"),
+    (&["run", "bench run"], "sshlogin native per-file out cpus timeout joblog detach public"),
+    (&["exec"], "sshlogin cores gpus memory timeout no-stdin detach checkpoint in out"),
     (&["attach"], "out results joblog tag unordered cpus sshlogin key swarm public"),
     (&["bench"], "list peers on html"),
     (&["join"], "cpus memory when hours native ssh slurm http swarm public internet"),
     (&["service install"], "system cpus memory when hours native http swarm public internet"),
+];
+/// Options of `essaim run` by their use, in their order. Those for the page and for volunteers follow.
+const OF_RUN: [(&str, &str); 11] = [
+    ("Where it runs", "sshlogin sshloginfile cpus lend sandbox"),
+    (
+        "Files and ranges as the input",
+        "range per-file files-from block lines records delimiter recstart recend format",
+    ),
+    (
+        "Values and tables as the input",
+        "csv header colsep max-args null encoding trim no-run-if-empty verbatim",
+    ),
+    ("Output", "out results joblog tag out-csv out-header unordered keep-order line-buffer"),
+    ("Failures and limits", "retries halt ok timeout wall memory max-output"),
+    ("Leaving, and going on", "detach keep resume dry-run"),
+    (
+        "The program's files and variables",
+        "env arg0 in transfer data return trc log out-file collect discard",
+    ),
+    (
+        "Commands of the system (Linux, your own machines)",
+        "native cores gpus needs checkpoint cache speculate repeat",
+    ),
+    (
+        "What other machines use for such a command",
+        "serve as-here with no-software allow-read allow-write scratch",
+    ),
+    ("WebAssembly", "seed strict invoke python fuel reduce no-reduce no-cache"),
+    ("Machines that are not yours", "trust wrong-below copies allow-browsers"),
 ];
 /// Options in `essaim --help`.
 const OVERVIEW: [&str; 6] = ["home", "json", "swarm", "public", "no-mdns", "unconfined"];
@@ -37,7 +66,9 @@ const SHARED: [&str; 5] = ["swarm", "public", "peer", "internet", "json"];
 
 /// Prepares the definition of the command line for man pages and completions. Commands that do not
 /// use the network hide its options.
-pub fn manual(mut command: Command) -> Command {
+pub fn manual(command: Command) -> Command {
+    let bench = |bench: Command| bench.mut_subcommands(by_use);
+    let mut command = command.mut_subcommands(by_use).mut_subcommand("bench", bench);
     // Only now do the commands have their own copies of the global options.
     command.build();
     command.mut_subcommands(|verb| match verb.get_name() {
@@ -53,6 +84,27 @@ pub fn manual(mut command: Command) -> Command {
         }),
         _ => hide(verb, &is_of_network),
     })
+}
+
+/// Groups the options of a verb by their use, if that is `run`.
+fn by_use(mut verb: Command) -> Command {
+    if verb.get_name() != "run" {
+        return verb;
+    }
+    let name_of = |option: &Arg| Some((option.get_long()?.to_owned(), option.get_id().clone()));
+    let mut rest: Vec<_> = verb.get_arguments().filter_map(name_of).collect();
+    let mut places = 0..;
+    // A changed option moves to the end, and clap lists the headings in the order of their options.
+    for (heading, names) in OF_RUN {
+        for name in names.split(' ') {
+            let Some(at) = rest.iter().position(|(other, _)| other == name) else { continue };
+            verb = verb.mut_arg(rest.remove(at).1, |option| {
+                option.help_heading(heading).display_order(places.next())
+            });
+        }
+    }
+    rest.into_iter()
+        .fold(verb, |verb, (_, id)| verb.mut_arg(id, |option| option.display_order(places.next())))
 }
 
 /// Returns the help that `words` request, in the form of clap's error.

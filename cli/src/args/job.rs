@@ -10,24 +10,8 @@ use essaim_run::{Change, Given, OptionKind, Row, TABLE};
 pub struct JobOptions(pub Given);
 
 impl Args for JobOptions {
-    /// Adds each row behind the option that it follows in the help.
-    fn augment_args(mut verb: Command) -> Command {
-        let own: Vec<Arg> =
-            verb.get_arguments().filter(|option| !option.is_positional()).cloned().collect();
-        let mut places = 0..;
-        for option in own {
-            verb = verb.mut_arg(option.get_id(), |option| option.display_order(places.next()));
-            let mut heading = option.get_help_heading().unwrap_or_default().to_owned();
-            let follows = |row: &&Row| Some(row.after) == option.get_long();
-            let rows = TABLE.iter().skip_while(|row| !follows(row));
-            for row in rows.take_while(|row| follows(row) || row.after.is_empty()) {
-                if !row.heading.is_empty() {
-                    heading = row.heading.to_owned();
-                }
-                verb = verb.arg(argument(row).help_heading(&heading).display_order(places.next()));
-            }
-        }
-        verb
+    fn augment_args(verb: Command) -> Command {
+        verb.args(TABLE.iter().filter(|row| !row.help.is_empty()).map(argument))
     }
 
     fn augment_args_for_update(verb: Command) -> Command {

@@ -57,6 +57,12 @@ const OF_PARALLEL: &[(&[&str], &str)] = &[
         &["--load", "--memfree", "--memsuspend", "--noswap", "--delay"],
         "leave it out: each machine runs only as many programs as it has cores and memory for",
     ),
+    (&["--cleanup"], "leave it out: other machines keep no files of a chunk"),
+    (
+        &["--allow-network", "--allow-all"],
+        "leave it out: on this machine and on the hosts of -S, a command may do all that it could in a shell; \
+         other machines get the option with `essaim join --native`",
+    ),
     (&["--nice"], "`nice essaim run` lowers the priority of the program on this machine"),
     (
         &["--quote", "--will-cite", "--plain", "--gnu"],

@@ -34,7 +34,7 @@ use self::bench::Bench;
 use self::http::{HttpArgs, Open};
 use self::invite::{Invite, InviteArgs};
 pub use self::native::NativeArgs;
-use self::native::{NATIVE, Tags};
+use self::native::{Freedoms, NATIVE, Tags};
 use self::parallel::Parallel;
 use self::programs::{Install, ListPrograms, Uninstall};
 use self::service::ServiceArgs;
@@ -44,7 +44,7 @@ use crate::shell;
 
 pub use self::convert::{Typed, job_options};
 pub use self::definition::{command, manual};
-pub use self::exec::Exec;
+pub use self::exec::{Exec, step_options};
 pub use self::global::Global;
 pub use self::hosts::{ClusterArgs, SshArgs};
 pub use self::parsing::parse;
@@ -300,6 +300,8 @@ pub struct Join {
     pub sandbox: Option<SandboxArg>,
     #[command(flatten)]
     pub native: NativeArgs,
+    #[command(flatten)]
+    pub freedoms: Freedoms,
     /// Offer all GPUs, or those with these indices or UUIDs, to native jobs that have --gpus
     ///
     /// All GPUs are those of NVIDIA or AMD that essaim can open, within CUDA_VISIBLE_DEVICES if that is set.
@@ -345,6 +347,8 @@ pub struct Serve {
     pub invite: InviteArgs,
     #[command(flatten)]
     pub machine: ThisMachine,
+    #[command(flatten)]
+    pub freedoms: Freedoms,
 }
 
 /// Options for this machine's part in a job of its user.

@@ -14,22 +14,31 @@ use crate::fail::Fail;
 pub const NATIVE: &str = "Native programs (Linux, private swarms)";
 
 /// Consent of a machine to native programs, and their rights.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub struct NativeArgs {
     /// Allow jobs that run commands of the system
     #[arg(long, help_heading = NATIVE)]
     pub native: bool,
-    /// Let native programs read and run the files in PATH on this machine
+    /// Let programs with --no-software read and run the machine's files in PATH
     ///
-    /// Otherwise they read only their chunk's files and the system's, such as /usr. They can never
+    /// Otherwise they read only their author's files and the system's, such as /usr. They can never
     /// read essaim's keys.
     #[arg(long, value_name = "PATH", value_parser = whole_path(), help_heading = NATIVE)]
     #[arg(hide_short_help = true)]
     pub allow_read: Vec<PathBuf>,
-    /// Let native programs change the files in PATH, or use the device PATH
+    /// Let native programs use the device PATH
     #[arg(long, value_name = "PATH", value_parser = whole_path(), help_heading = NATIVE)]
     #[arg(hide_short_help = true)]
     pub allow_write: Vec<PathBuf>,
+    /// Keep native programs' files in DIR, within --disk [default: /var/tmp]
+    #[arg(long, value_name = "DIR", env = "ESSAIM_SCRATCH", help_heading = NATIVE)]
+    #[arg(hide_short_help = true, hide_env_values = true)]
+    pub scratch: Option<PathBuf>,
+}
+
+/// Further rights that a machine gives to the native programs of others. The user's own commands need none.
+#[derive(Debug, Clone, Args)]
+pub struct Freedoms {
     /// Let native programs use the network, also the ports of this machine
     #[arg(long, help_heading = NATIVE, hide_short_help = true)]
     pub allow_network: bool,
@@ -39,10 +48,15 @@ pub struct NativeArgs {
     /// on time, memory and disk still hold. If essaim runs as root, the user is `nobody`.
     #[arg(long, help_heading = NATIVE, hide_short_help = true)]
     pub allow_all: bool,
-    /// Keep native programs' files in DIR, within --disk [default: /var/tmp]
-    #[arg(long, value_name = "DIR", env = "ESSAIM_SCRATCH", help_heading = NATIVE)]
-    #[arg(hide_short_help = true, hide_env_values = true)]
-    pub scratch: Option<PathBuf>,
+}
+
+impl Freedoms {
+    /// Adds these rights to some conditions.
+    pub fn added_to(&self, mut terms: Terms) -> Terms {
+        terms.allowance.has_network = self.allow_network;
+        terms.allowance.is_unconfined = self.allow_all;
+        terms
+    }
 }
 
 /// Tags of machines, given with one option.
@@ -62,9 +76,7 @@ impl NativeArgs {
     pub fn terms(&self) -> Terms {
         let read = self.allow_read.clone();
         let write = self.allow_write.clone();
-        let has_network = self.allow_network;
-        let is_unconfined = self.allow_all;
-        let allowance = Allowance { read, write, has_network, is_unconfined, gpus: None };
+        let allowance = Allowance { read, write, ..Allowance::default() };
         Terms { allowance, scratch: self.scratch.clone(), ..Terms::default() }
     }
 

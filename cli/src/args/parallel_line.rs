@@ -5,20 +5,44 @@ use std::path::Path;
 
 use clap::FromArgMatches;
 
-use super::{Global, definition};
+use super::{Cli, Global, definition};
 use crate::console::Console;
+use crate::fail::Fail;
 
 /// Command line with this verb.
 #[derive(Debug)]
 pub struct Line {
     pub console: Console,
     /// Options for all commands, which stand before the verb.
-    pub global: Vec<OsString>,
+    global: Vec<OsString>,
     /// Words behind the verb.
     pub words: Vec<OsString>,
 }
 
 impl Line {
+    /// True if options stand before the verb.
+    pub fn has_options(&self) -> bool {
+        !self.global.is_empty()
+    }
+
+    /// Parses those options, with the user's settings. A line that `has_hosts` and names no swarm gets one for the occasion,
+    /// so that no other machine gets its jobs and its variables.
+    ///
+    /// # Errors
+    /// Returns an error if the settings are wrong.
+    pub fn options(&self, has_hosts: bool) -> Result<Cli, Fail> {
+        let mut words = [&["essaim".into()], &self.global[..]].concat();
+        if has_hosts
+            && !self.global.iter().any(|word| word.to_string_lossy().starts_with("--swarm"))
+        {
+            words.push("--swarm=public".into());
+        }
+        words.push("parallel".into());
+        super::parse(words).map_err(|error| {
+            Fail::new(error.to_string().trim_start_matches("error: ").trim_end(), "")
+        })
+    }
+
     /// Divides a command line, if it has this verb, or if the command has its name.
     pub fn of(all: &[OsString]) -> Option<Line> {
         let is_link = Path::new(all.first()?).file_name().is_some_and(|name| name == "parallel");

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
-use clap::{ArgMatches, FromArgMatches};
+use clap::{ArgAction, ArgMatches, FromArgMatches};
 use essaim_jobs::Diagnostic;
 use essaim_net::SwarmName;
 use essaim_run::Settings;
@@ -134,6 +134,34 @@ fn refusal(typed: &Words, defaults: &Defaults, error: clap::Error) -> clap::Erro
     defaults.config.explain(&mut command, error)
 }
 
+/// Returns the options for all verbs that a command line has, each as one word.
+fn global_words(command: &clap::Command, matches: &ArgMatches) -> Vec<OsString> {
+    let mut words = Vec::new();
+    for option in command.get_arguments().filter(|option| option.is_global_set()) {
+        let id = option.get_id().as_str();
+        let Some(name) =
+            option.get_long().filter(|_| !matches!(option.get_action(), ArgAction::Help))
+        else {
+            continue;
+        };
+        if matches.value_source(id) != Some(ValueSource::CommandLine) {
+            continue;
+        }
+        let switch = OsString::from(format!("--{name}"));
+        match option.get_action() {
+            ArgAction::Count => {
+                words.extend(std::iter::repeat_n(switch, matches.get_count(id).into()))
+            }
+            ArgAction::SetTrue => words.push(switch),
+            _ => {
+                let values = matches.get_raw(id).into_iter().flatten();
+                words.extend(values.map(|value| [&switch, value].join("=".as_ref())));
+            }
+        }
+    }
+    words
+}
+
 /// Parses the command line.
 ///
 /// # Errors
@@ -162,6 +190,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
         || defaults.config.has(None, "disk");
     let swarm_file =
         matches.get_raw("swarm").and_then(|mut words| words.next_back()).map(PathBuf::from);
+    let of_global = global_words(&command, &matches);
     let mut cli = Cli {
         global: Global::from_arg_matches_mut(&mut matches)?,
         command: Command::from_arg_matches_mut(&mut matches)?,
@@ -175,6 +204,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
     cli.global.is_internet_typed = internet_from == Some(ValueSource::CommandLine);
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
     cli.global.is_disk_chosen = is_disk_chosen;
+    cli.global.typed = of_global;
     // --in and --out take any number of words, and so also a command without `--` before it.
     if matches!(&cli.command, Command::Exec(exec) if exec.node.is_none())
         && typed.arguments.is_none()
@@ -195,7 +225,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
         }
         Command::Exec(exec) => {
             exec.command = texts(arguments.take(), &mut command)?;
-            exec.typed = words.clone();
+
             None
         }
         Command::Config { text } => {

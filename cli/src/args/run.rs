@@ -10,7 +10,6 @@ use essaim_run::DataOption;
 use super::http::HttpArgs;
 use super::invite::InviteArgs;
 use super::job::JobOptions;
-use super::native::NATIVE as NATIVE_HEADING;
 use super::values::{data, range};
 use super::{Out, ThisMachine};
 
@@ -35,12 +34,12 @@ const MORE_EXAMPLES: &str = "
 const NATIVE: &str = "Run a command of the system, such as ffmpeg";
 const MORE_NATIVE: &str = "\
 The job uses this machine, the hosts of -S, and the machines of a private swarm that run \
-`essaim join --native`. Each looks a name up itself (see --with); a path is sent to those with the \
-same system and processor. No shell reads the arguments.
+`essaim join --native`. No shell reads the arguments.
 
-Each chunk has a folder of its own, with its input file and --data. Its standard input is empty if \
-an argument is exactly {} or {N}. It has no time limit by default, and may run twice after a \
-failure. Results are not checked, and reused only with --cache.";
+Each chunk runs as it would here: in your folder, with your files, software and variables. Other \
+machines can read your project and the paths that the command names, but no keys or tokens. A \
+chunk's changes come home, all or none. Its standard input is empty if an argument is exactly {} \
+or {N}. It has no time limit by default. Results are not checked, and reused only with --cache.";
 
 /// Explanations at the end of the long help.
 const TOPICS: &str = "\
@@ -63,8 +62,8 @@ argument with {} is repeated for each value. \\{} is not replaced.
 Repeated options: Those that name paths, hosts, tags or variables for the chunks
 can be given several times, such as --in, --return, --checkpoint, -S and --env.
 
-Files: Each chunk has files of its own, which are deleted at its end unless an
-option saves them. Here, the program reads {} and writes /out:
+Files: A chunk of WebAssembly has files of its own, which are deleted at its end
+unless an option saves them. Here, the program reads {} and writes /out:
   essaim run --per-file shrink.wasm *.png --out-file 'small/{}=/out' -- {} /out
 
 Chunk size: essaim chooses it from a few small samples, unless you give --block
@@ -77,8 +76,9 @@ you give --seed. The clock of each chunk starts when the job is submitted, and
 advances only when the program reads it or sleeps, which takes no real time.
 
 Interruption: After Ctrl-C, or if the terminal is closed, other machines go on,
-except for the hosts of -S. `essaim attach`, or the same command, gets the rest
-later, also after a crash. A second Ctrl-C within seconds cancels the job.
+except for the hosts of -S. `essaim attach` gets the rest later, also after a
+crash; so does the same command, with --resume for a native job. A second Ctrl-C
+within seconds cancels the job.
 
 Endless input: If standard input, or a single pipe or device, does not end soon,
 essaim processes it while it arrives, except with --detach or --dry-run.
@@ -142,13 +142,13 @@ pub struct Run {
     /// If a chunk runs again and prints something else, essaim warns, and prints its whole output.
     /// With -k, -o, --results, a table or `reduce`, only standard error comes early. If results are
     /// checked, only this machine's lines do.
-    #[arg(long, aliases = ["lb", "linebuffer"], help_heading = "Output", conflicts_with = "detach")]
+    #[arg(long, aliases = ["lb", "linebuffer"], conflicts_with = "detach")]
     pub line_buffer: bool,
     /// Choose where a program's `reduce` or `combine` joins the outputs
     ///
     /// With --detach, and in `essaim attach`, this machine does it alone.
     #[arg(long, value_name = "WHERE", num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "auto", help_heading = "Output")]
+    #[arg(default_missing_value = "auto")]
     #[arg(conflicts_with_all = ["no_reduce", "unordered", "tag", "results", "out_csv", "out_header"])]
     pub reduce: Option<Reduce>,
     #[command(flatten)]
@@ -160,12 +160,11 @@ pub struct Run {
     /// N is in ESSAIM_CORES and OMP_NUM_THREADS, and multiplies the default of --memory. Without
     /// --native, this option is --cpus.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=1024))]
-    #[arg(help_heading = NATIVE_HEADING)]
     pub cores: Option<u16>,
-    /// Run only this chunk, here; print its output, and keep its folder
+    /// Run only this chunk, here, and print its output
     ///
-    /// No file of yours is changed. `essaim explain` prints such a command.
-    #[arg(long, value_name = "CHUNK", help_heading = NATIVE_HEADING, hide_short_help = true)]
+    /// `essaim explain` prints such a command.
+    #[arg(long, value_name = "CHUNK", hide_short_help = true)]
     pub repeat: Option<u32>,
     #[command(flatten)]
     pub http: HttpArgs,
@@ -186,7 +185,6 @@ pub struct Run {
 
 /// Options for inputs other than text files.
 #[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Input")]
 pub struct InputArgs {
     /// Use integers as the input: 0..1000 ends with 999, 1..=1000 with 1000
     #[arg(long, value_name = "A..B", value_parser = range)]
@@ -201,12 +199,11 @@ pub struct InputArgs {
 
 /// Options for the program and its surroundings.
 #[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Program")]
 pub struct ProgramArgs {
     /// Give every chunk a file or folder, optionally under another NAME
     ///
-    /// The program finds it in its working folder, which for WebAssembly is `/`. Other chunks do
-    /// not see its changes.
+    /// The program finds it in its working folder, which for WebAssembly is `/`. With --native, a NAME
+    /// other than the file's path gives each chunk a folder of its own.
     #[arg(long, value_name = "[NAME=]FILE", value_parser = data())]
     pub data: Vec<DataOption>,
     /// Run Python scripts with this WebAssembly build of CPython [default: python.wasm in
@@ -225,13 +222,12 @@ pub struct ProgramArgs {
 
 /// Options for how and where the job runs and ends.
 #[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Job")]
 pub struct JobArgs {
     /// Continue an unfinished job, even if some options differ
     ///
     /// The job keeps its own --timeout, --retries, --halt and --keep. Other limits except --wall,
     /// the chunk size, the checks, and all that --no-cache lists must be the same; otherwise a new
-    /// job starts. Without --as-here, an unchanged command continues its job by itself.
+    /// job starts. Without --native, an unchanged command continues its job by itself.
     #[arg(long)]
     pub resume: bool,
     /// Leave the job to other machines, and print its name

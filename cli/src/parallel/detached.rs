@@ -8,11 +8,12 @@ use super::options::{Grouping, Options, path};
 use super::plan::Plan;
 use super::records::Stream;
 use super::remote::Remote;
-use crate::args::{Cli, Command};
+
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::interrupts::Interrupts;
 use crate::run::Leaver;
+use crate::step_node::Machines;
 
 /// Returns an option that needs this process while the commands run.
 fn needs_this_process(options: &Options) -> Option<&'static str> {
@@ -61,16 +62,10 @@ pub async fn leave(
     if commands.is_empty() {
         return Err(Fail::new("there is no job to detach", "give values, as after `:::`"));
     }
-    let Cli { global, command: Command::Exec(mut step) } = remote.command_line()? else {
-        unreachable!("the line has this verb");
-    };
-    step.detach = true;
-    let hosts = step.machine.ssh.hosts()?;
-    let options = global.node_options().with_native(Some(step.machine.native.terms_for(false)));
-    let mut run = step.run_options(&options.swarm_with(&hosts))?;
-    if plan.options.uses_hosts_software {
-        run.sends_software = false;
-    }
+    let (options, Machines { own, hosts, paths, .. }) = remote.machines()?;
+    let options = options.with_native(Some(paths.terms_for(false)));
+    let mut run = remote.options(&options.swarm_with(&hosts))?;
+    run.detach = true;
     if let Some((path, appends)) = job_log::place(&plan.options) {
         run.output.job_log = Some(path);
         run.output.appends_log = appends;
@@ -81,7 +76,7 @@ pub async fn leave(
         words.push(commands[0].script.clone());
     }
     let series = Series::new(run, words, !options.swarm.is_private(), console.reporter())?;
-    let leaver = Leaver::start(console, &options, step.machine.resolved(console), &hosts).await?;
+    let leaver = Leaver::start(console, &options, own, &hosts).await?;
     let interrupts = Interrupts::listen();
     let shell = plan.shell.path.to_string_lossy();
     let run = series.detach(&leaver.service, &shell, &commands).await?;

@@ -60,7 +60,7 @@ use self::schedule::{Reports, Schedule};
 use self::shell::Shell;
 use crate::args::parallel::HELP;
 use crate::args::parallel_line::Line;
-use crate::console::Console;
+
 use crate::fail::{Fail, cannot};
 use crate::stdio;
 
@@ -71,7 +71,7 @@ const SETTINGS_BYTES: u64 = 1 << 20;
 
 /// Runs a command line, and returns its exit status.
 pub fn main(line: &Line) -> ExitCode {
-    match crate::company::check_line(line).and_then(|()| run(line)) {
+    match check_company(line).and_then(|()| run(line)) {
         Ok(status) => status.into(),
         Err(fail) if fail.kind() == ErrorKind::OutputClosed => line.console.report_error(&fail),
         Err(fail) => {
@@ -79,6 +79,16 @@ pub fn main(line: &Line) -> ExitCode {
             OWN_FAILURE.into()
         }
     }
+}
+
+/// Checks the options before the verb. Wrong settings matter only once the run needs another machine.
+fn check_company(line: &Line) -> Result<(), Fail> {
+    if !line.has_options() {
+        return Ok(());
+    }
+    line.options(false).map_or(Ok(()), |cli| {
+        crate::company::settle(line.console, &cli.global, &cli.command).map(drop)
+    })
 }
 
 /// Returns the texts with the options that the user has for each command line of GNU parallel, with their places.
@@ -133,9 +143,9 @@ fn read_ahead(jobs: Stream<Job>) -> io::Result<mpsc::Receiver<Result<Job, Fail>>
     std::thread::Builder::new().name("input".into()).spawn(read).map(|_| from)
 }
 
-fn run(Line { console, global, words }: &Line) -> Result<u8, Fail> {
-    let console: Console = *console;
-    let options = parse(words)?;
+fn run(line: &Line) -> Result<u8, Fail> {
+    let console = line.console;
+    let options = parse(&line.words)?;
     if options.shows_help || options.shows_version {
         let version = concat!("essaim ", env!("CARGO_PKG_VERSION"), "\n");
         return stdio::print(if options.shows_help { HELP } else { version }.as_bytes())
@@ -160,7 +170,7 @@ fn run(Line { console, global, words }: &Line) -> Result<u8, Fail> {
     let Plan { options, shell, results, .. } = &plan;
     if options.detaches && !options.is_dry_run {
         let groups = Groups::guarded().map_err(Fail::no_thread)?;
-        let remote = Remote::new(console, &plan, global);
+        let remote = Remote::new(line, &plan);
         let runtime = tokio::runtime::Runtime::new().map_err(Fail::no_thread)?;
         essaim_os::process::raise_file_limit();
         let left = runtime.block_on(detached::leave(console, &plan, &remote, jobs));
@@ -168,7 +178,7 @@ fn run(Line { console, global, words }: &Line) -> Result<u8, Fail> {
         groups.end_all();
         return left.map(|()| 0);
     }
-    let remote = Remote::new(console, &plan, global);
+    let remote = Remote::new(line, &plan);
     let receipts = Receipts::open(options, &remote)?;
     let earlier = job_log::earlier(options)?;
     let is_done = |job: &Job| match results {

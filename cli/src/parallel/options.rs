@@ -143,10 +143,8 @@ pub struct Options {
     pub filters_hosts: bool,
     /// True if all jobs are left to other machines.
     pub detaches: bool,
-    /// True if detached jobs run the programs of their hosts.
-    pub uses_hosts_software: bool,
-    /// Options for the steps on other machines, as words of `essaim exec`.
-    pub of_steps: Vec<Word>,
+    /// Options for the steps on other machines, by their names in the library's table.
+    pub of_steps: Vec<(&'static str, Word)>,
 }
 
 /// Effect of an option. A function for a value returns `None` if that is wrong.
@@ -278,9 +276,9 @@ const ROWS: &[(&str, Effect)] = &[
     ("onall", Switch(|all| all.is_on_all = true)),
     ("nonall", Switch(|all| [all.is_on_all, all.has_no_values] = [true; 2])),
     ("detach", Switch(|all| all.detaches = true)),
-    ("serve", Value(TEXT, |all, word| filled(word).map(|name| all.of_steps.push([b"--serve=", &name[..]].concat())))),
-    ("with", Value(TEXT, |all, word| filled(word).map(|name| all.of_steps.push([b"--with=", &name[..]].concat())))),
-    ("nosoftware", Switch(|all| all.uses_hosts_software = true)),
+    ("serve", Value(TEXT, |all, word| filled(word).map(|name| all.of_steps.push(("serve", name))))),
+    ("with", Value(TEXT, |all, word| filled(word).map(|name| all.of_steps.push(("with", name))))),
+    ("nosoftware", Switch(|all| all.of_steps.push(("no-software", "true".into())))),
 
     // Without --onall, files, functions and all variables but secrets travel by themselves, and a host that is down gets no jobs.
     ("env", Value(TEXT, |all, word| filled(word).map(|names| all.variables.push(names)))),
@@ -452,13 +450,12 @@ impl Options {
             ),
             (
                 self.is_on_all && !self.of_steps.is_empty(),
-                "--onall or --nonall with --serve or --with",
+                "--onall or --nonall with --serve, --with or --no-software",
             ),
             (
                 self.is_on_all && self.tag.as_ref().is_some_and(|tag| !tag.is_empty()),
                 "--onall or --nonall with --tagstring",
             ),
-            (self.uses_hosts_software && !self.detaches, "--no-software without --detach"),
             (self.has_no_values && !self.sources.is_empty(), "--nonall with values"),
         ];
         match mistakes.into_iter().find(|(is_made, _)| *is_made) {

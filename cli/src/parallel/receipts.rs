@@ -79,7 +79,7 @@ impl Receipts {
         let log = job_log::file(options);
         let record = log.clone().or_else(|| options.results.as_deref().map(super::options::path));
         let Some(record) = record.filter(|_| !options.is_dry_run) else { return Ok(None) };
-        let nodes = remote.command_line()?.global.node_options();
+        let nodes = remote.machines()?.0;
         let homes = nodes.homes()?;
         let root = nodes.home.map_or_else(Home::root, Ok).map_err(with_hint)?;
         let real = record.canonicalize().or_else(|_| in_real_folder(&record)).unwrap_or(record);

@@ -4,16 +4,18 @@
 use std::cell::OnceCell;
 use std::collections::HashMap;
 use std::env;
-use std::ffi::OsString;
+
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
-use essaim_node::Receipt;
-use essaim_os::file::name_of_bytes;
-use essaim_run::{Series, SeriesEnd, SeriesStep};
+use essaim_base::machine::all_cpus;
+use essaim_net::SwarmName;
+use essaim_node::{Receipt, sandbox};
+
+use essaim_run::{Given, JobSpec, RunOptions, Series, SeriesEnd, SeriesStep};
 use essaim_service::Service;
 use essaim_service::report::{Event, Observer, Reporter};
 use essaim_view::secrets::is_secret_variable;
@@ -24,10 +26,13 @@ use super::attempt::{Attempt, Ending, Outcome};
 use super::options::{Grouping, path};
 use super::plan::{Plan, shown};
 use super::printer::Inlet;
-use crate::args::{self, Cli, Command};
+use crate::args::parallel_line::Line;
+use crate::args::{NativeArgs, step_options};
 use crate::console::Console;
-use crate::exec::StepNode;
+
 use crate::fail::Fail;
+use crate::node::{Machine, NodeOptions};
+use crate::step_node::{Machines, StepNode};
 
 /// Command that starts the shell with the variables of a job.
 const STARTER: &str = "/usr/bin/env";
@@ -54,9 +59,9 @@ impl Observer for Firsts {
 }
 
 /// Node whose last messages are passed on when it is dropped. They say why no host has worked.
-struct Heard<'a>(StepNode<'a>);
+struct Heard(StepNode);
 
-impl Drop for Heard<'_> {
+impl Drop for Heard {
     fn drop(&mut self) {
         self.0.finish();
     }
@@ -81,16 +86,21 @@ impl Read for Parts<'_> {
 pub struct Remote<'a> {
     console: Console,
     plan: &'a Plan,
-    /// Options that stand before the verb.
-    global: &'a [OsString],
+    line: &'a Line,
     connected: OnceCell<(Series, Service)>,
     /// Number of the jobs that other machines can run at once.
     pub slots: watch::Sender<usize>,
 }
 
 impl<'a> Remote<'a> {
-    pub fn new(console: Console, plan: &'a Plan, global: &'a [OsString]) -> Remote<'a> {
-        Remote { console, plan, global, connected: OnceCell::new(), slots: watch::Sender::new(0) }
+    pub fn new(line: &'a Line, plan: &'a Plan) -> Remote<'a> {
+        Remote {
+            console: line.console,
+            plan,
+            line,
+            connected: OnceCell::new(),
+            slots: watch::Sender::new(0),
+        }
     }
 
     /// True if the user has named other hosts.
@@ -98,32 +108,40 @@ impl<'a> Remote<'a> {
         !self.plan.places.logins.is_empty()
     }
 
-    /// Returns the line of `essaim exec` with the options of all steps.
-    pub fn command_line(&self) -> Result<Cli, Fail> {
-        let mut words: Vec<OsString> = [&["essaim".into()], self.global].concat();
-        words.extend(["exec", "--as-here"].map(Into::into));
-        if self.is_named() {
-            words.extend([
-                "--allow-network".into(),
-                format!("--sshlogin={}", self.plan.places.logins.join(",")).into(),
-            ]);
-            // In a swarm for the occasion, no other machine gets the jobs and the variables.
-            let has_swarm =
-                self.global.iter().any(|word| word.to_string_lossy().starts_with("--swarm"));
-            words.extend((!has_swarm).then(|| "--swarm=public".into()));
-        }
-        words.extend(self.plan.options.of_steps.iter().map(|word| name_of_bytes(word)));
+    /// Returns the options of the node for the steps, and their machines.
+    pub fn machines(&self) -> Result<(NodeOptions, Machines), Fail> {
+        let global = self.line.options(self.is_named())?.global;
+        let hosts =
+            self.plan.places.logins.iter().map(|login| login.parse()).collect::<Result<_, _>>()?;
+        let own = Machine { cpus: all_cpus(), lends: false, sandbox: sandbox::Kind::Process };
+        let scratch =
+            env::var_os("ESSAIM_SCRATCH").filter(|folder| !folder.is_empty()).map(Into::into);
+        let paths = NativeArgs { scratch, ..NativeArgs::default() };
+        Ok((
+            global.node_options(),
+            Machines { global: global.typed, own, hosts, paths, are_native: true },
+        ))
+    }
+
+    /// Returns the options that all steps have in a swarm.
+    pub fn options(&self, swarm: &SwarmName) -> Result<RunOptions, Fail> {
+        let options = &self.plan.options;
+        let mut all = vec![("native", "true".to_owned())];
+        all.extend(
+            options
+                .of_steps
+                .iter()
+                .map(|(name, word)| (*name, String::from_utf8_lossy(word).into_owned())),
+        );
         // All other variables travel by themselves, and so do functions.
-        let names =
-            self.plan.options.variables.iter().flat_map(|list| list.split(|byte| *byte == b','));
+        let names = options.variables.iter().flat_map(|list| list.split(|byte| *byte == b','));
         let is_secret =
             |name: &&str| env::var(name).is_ok_and(|value| is_secret_variable(name, &value));
         let secrets = names.filter_map(|name| str::from_utf8(name).ok()).filter(is_secret);
-        words.extend(secrets.map(|name| format!("--env={name}").into()));
-        words.extend(["--", STARTER].map(Into::into));
-        args::parse(words).map_err(|error| {
-            Fail::new(error.to_string().trim_start_matches("error: ").trim_end(), "")
-        })
+        all.extend(secrets.map(|name| ("env", name.to_owned())));
+        let mut spec = JobSpec::new(STARTER);
+        all.iter().for_each(|(name, value)| spec.options.add(name, value));
+        step_options(spec, Given::default(), swarm)
     }
 
     /// Returns the words of the command, with its placeholders.
@@ -150,15 +168,12 @@ impl<'a> Remote<'a> {
         } else if !self.is_named() {
             sleep(ALONE).await;
         }
-        let Cli { global, command: Command::Exec(step) } = self.command_line()? else {
-            unreachable!("the line has this verb");
-        };
-        let node_options = global.node_options();
+        let (node_options, machines) = self.machines()?;
         if !self.is_named() && !node_options.swarm.is_private() {
             return std::future::pending().await;
         }
-        let Heard(node) = &mut Heard(StepNode::of(self.console, &node_options, &step)?);
-        let run = step.run_options(&node.swarm())?;
+        let Heard(node) = &mut Heard(StepNode::of(&node_options, machines));
+        let run = self.options(&node.swarm())?;
         let (service, _reservation) = loop {
             let service = node.connect(run.limits.memory_bytes, false).await?;
             match service.reserve().await {

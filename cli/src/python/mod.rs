@@ -61,7 +61,8 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let is_public = !options.is_offline() && !options.swarm.is_private();
     let has_strangers = is_public || serve.invite.terms().is_some();
     let is_native = rights.native || serve.native_if_private && !has_strangers;
-    let options = &options.with_native(is_native.then(|| rights.terms_for(may_have_gpus)));
+    let options = &options
+        .with_native(is_native.then(|| serve.freedoms.added_to(rights.terms_for(may_have_gpus))));
     let settings = settings(&options.swarm_with(&hosts))?;
     let listener = Listener::bind_if_wanted(&serve.http).await?;
     let is_alone = options.native.is_some() && hosts.is_empty() && !options.swarm.is_private();

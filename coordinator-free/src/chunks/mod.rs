@@ -93,7 +93,7 @@ impl Chunks {
             pace: Pace::default(),
             fetch: Duration::ZERO,
             window_time: config.tuning.window_time,
-            may_copy: config.tuning.duplicators > 0,
+            may_copy: config.tuning.has_copies(),
             are_runs_binding: config.tuning.are_runs_binding,
             is_placing: config.is_placed() && config.author_key.is_some(),
             window_chunks: config.tuning.window_chunks,

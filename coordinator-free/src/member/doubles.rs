@@ -11,7 +11,7 @@ impl Member {
     /// chunks that `node` is to drop.
     pub(super) fn end_doubles(&mut self, node: NodeId, open: &ChunkSet) -> ChunkSet {
         let mut behind = ChunkSet::new();
-        if self.ctx.config.tuning.duplicators > 0 {
+        if self.ctx.config.tuning.has_copies() {
             return behind;
         }
         let Some(author) = &mut self.author else { return behind };

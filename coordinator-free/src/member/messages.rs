@@ -173,7 +173,7 @@ impl Member {
         }
         if let Some(author) = &mut self.author
             && old.seq == 0
-            && self.ctx.config.tuning.duplicators == 0
+            && !self.ctx.config.tuning.has_copies()
         {
             // If the author vanished, members that do not know the newcomer would run its chunks again.
             author.heartbeat_at = now;

@@ -53,8 +53,8 @@ impl Member {
                 let have_reported =
                     fellows.all(|(_, peer)| !peer.alive() || peer.reported_at >= since);
                 // Members that have joined since the last heartbeat are unknown here. Without copies, they are waited for.
-                let is_over = have_reported && tuning.duplicators > 0
-                    || ctx.now >= since + tuning.silence.end;
+                let is_over =
+                    have_reported && tuning.has_copies() || ctx.now >= since + tuning.silence.end;
                 if is_over { Mode::Gossiping } else { ctx.mode }
             }
             Mode::Gossiping => Mode::Gossiping,
@@ -141,7 +141,7 @@ impl Member {
     /// failure detector gives it up, and no chunk is an orphan before its report.
     pub(super) fn call_former_members(&mut self) {
         let members = std::mem::take(&mut self.ctx.config.resume.members);
-        if self.ctx.config.tuning.duplicators > 0 {
+        if self.ctx.config.tuning.has_copies() {
             return;
         }
         for node in members {
@@ -216,7 +216,7 @@ impl Member {
         heartbeat.seals.iter().try_for_each(|seal| self.on_seal(seal))?;
         self.on_record(from, &heartbeat.record)?;
         let names_nobody = heartbeat.is_dispatching && heartbeat.fellows == mode::checksum([]);
-        if names_nobody && self.ctx.config.tuning.duplicators == 0 {
+        if names_nobody && !self.ctx.config.tuning.has_copies() {
             // The author calls its former members. Its node may have connected first, and dropped what this member sent then.
             self.on_up(from);
         }

@@ -27,7 +27,7 @@ impl Member {
 
     /// Has the author's idle threads run copies of the first chunks without a final output.
     pub(super) fn overtake(&mut self) {
-        let may_copy = self.ctx.is_author() && self.ctx.config.tuning.duplicators > 0;
+        let may_copy = self.ctx.is_author() && self.ctx.config.tuning.has_copies();
         let is_idle = may_copy && self.chunks.has_idle_thread();
         if is_idle && !self.chunks.has_own_work() {
             self.idle_since.get_or_insert(self.ctx.now);

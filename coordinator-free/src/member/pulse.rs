@@ -69,7 +69,7 @@ impl Member {
     /// the author gives all chunks away, idle members ask for copies themselves.
     fn copy_late_chunks(&mut self) {
         let is_needed = !self.ctx.is_supervised() && !self.ctx.directory.records().is_empty();
-        let is_needed = is_needed && self.ctx.config.tuning.duplicators > 0;
+        let is_needed = is_needed && self.ctx.config.tuning.has_copies();
         if !is_needed || self.ended {
             return;
         }

@@ -37,10 +37,6 @@ pub struct Row {
     pub short: &'static str,
     /// Other names on the command line.
     pub aliases: &'static [&'static str],
-    /// Option of the command that this one follows in the help, unless it follows the row before.
-    pub after: &'static str,
-    /// Heading in the help that begins with this option.
-    pub heading: &'static str,
     /// Options that cannot be typed together with this one.
     pub conflicts: &'static [&'static str],
     /// Options whose settings yield to this one, and to which its own setting yields.
@@ -62,8 +58,7 @@ impl Row {
         choices: &[],
         short: "",
         aliases: &[],
-        after: "",
-        heading: "",
+
         conflicts: &[],
         excludes: &[],
         fits: |_| true,

@@ -66,7 +66,7 @@ pub static TABLE: &[Row] = rows! {
     /// The job uses this machine, the hosts of -S, and machines that have joined with --gpus. A
     /// chunk can open only the devices in CUDA_VISIBLE_DEVICES or ROCR_VISIBLE_DEVICES. Nothing
     /// limits its part of a shared device's memory.
-    "gpus": Text "N" [after: "cores", fits: |job| job.is_native],
+    "gpus": Text "N" [fits: |job| job.is_native],
         gpus => |run, gpus| run.gpus = gpus;
     /// Keep copies of PATH, in which the program saves its progress
     ///
@@ -75,26 +75,23 @@ pub static TABLE: &[Row] = rows! {
     /// good, the latest comes home. Before a machine leaves, the program gets SIGTERM, and five
     /// seconds to save.
     "checkpoint": Texts "PATH" [fits: |job| job.is_native], path => |run, path| run.checkpoint.push(path);
-    /// Use your files and software, and bring changes home
+    /// Show other machines your whole project, even if options name files
     ///
-    /// Each chunk starts in your working folder, with your shell's variables. On this machine, it
-    /// has the real files. Elsewhere, it can read your project, the paths that the command names,
-    /// and your software, but no keys or tokens. Its changes in the project and at those paths
-    /// come home, all or none.
+    /// That is the default, unless you give --in, --transfer, --trc, --data or --per-file.
     "as-here": Switch [fits: |job| job.is_native,
         excludes: &["data", "out-file", "collect", "discard"]],
         switch => |run, on| run.keeps_project = on;
-    /// With --as-here, let the program read and change PATH, too
+    /// Let other machines read and change PATH, too
     ///
     /// A file that looks like a key is served only if PATH names it.
     "serve": Texts "PATH" [fits: |job| job.is_native], path => |run, path| run.served.push(path.into());
-    /// Send a folder with software, or a command with its libraries
+    /// Add an environment or a command to your software
     ///
-    /// Chunks then find the command, or those in the folder's `bin`. An environment of venv, conda
-    /// or pixi that has the job's command is sent without this option.
+    /// Chunks find the command, or those in the folder's `bin`, before all others. A detached job
+    /// takes it along, even if nothing else names it.
     "with": Texts "PREFIX|COMMAND" [fits: |job| job.is_native],
         path => |run, path| run.with.push(path);
-    /// Send no environment unless --with names it
+    /// Let other machines run their own programs, unless you give --with
     "no-software": Switch [fits: |job| job.is_native], switch => |run, on| run.sends_software = !on;
     /// Use only machines that have joined with `--tag TAG`
     "needs": Texts "TAG" [fits: |job| job.is_native],
@@ -108,13 +105,13 @@ pub static TABLE: &[Row] = rows! {
     "cache": Switch [conflicts: &["no-cache"], fits: |job| job.is_native],
         switch => |run, on| run.reuses = on;
     /// Make a chunk of each file, instead of splitting it
-    "per-file": Switch [after: "range", fits: |job| job.has_files],
+    "per-file": Switch [fits: |job| job.has_files],
         switch => |run, on| run.input.per_file = on;
     /// Split each value into the columns {1}, {2} … at REGEX, such as '\t'
     ///
     /// On standard input, TABs separate them. Empty rows are left out. Quotation marks count only
     /// with --csv.
-    "colsep": Text "REGEX" [after: "null", short: "C", fits: |job| job.has_values],
+    "colsep": Text "REGEX" [short: "C", fits: |job| job.has_values],
         column_separator => |run, separator| run.input.column_separator = Some(separator);
     /// Read each list after `::::` as a spreadsheet's table (CSV or TSV)
     ///
@@ -149,7 +146,7 @@ pub static TABLE: &[Row] = rows! {
         positive => |run, count| run.input.values_per_chunk = Some(count);
     /// Make chunks of about SIZE bytes, such as 64KiB, or SIZE integers of a range [default: chosen
     /// from samples]
-    "block": Size "SIZE" [heading: "Chunks of the input", aliases: &["block-size"],
+    "block": Size "SIZE" [aliases: &["block-size"],
         excludes: &["per-file", "lines"], fits: |job| job.is_text || job.is_range],
         block => |run, size| run.input.block = Some(size);
     /// Make chunks of N lines, rows of CSV, or records of the options below
@@ -180,10 +177,10 @@ pub static TABLE: &[Row] = rows! {
         format => |run, format| run.input.format = format;
     /// Give each chunk the file or folder PATH, as in `--in {}_R1.fq`
     ///
-    /// The program finds it under the same path. Folders keep empty folders, executable bits, inner
-    /// links, and the order of their files' times. --transferfile and --basefile are other names
-    /// for this option.
-    "in": Texts "PATH" [after: "data", aliases: &["transferfile", "tf", "basefile", "bf"]],
+    /// The program finds it under the same path. With --native, other machines then get only the
+    /// named files of your project, and a chunk that looks for others runs here. --transferfile and
+    /// --basefile are other names for this option.
+    "in": Texts "PATH" [aliases: &["transferfile", "tf", "basefile", "bf"]],
         path => |run, path| run.add_input(path);
     /// Give each chunk the files that its values name, as `--in {}` does
     "transfer": Switch, switch => |run, on| if on { run.add_input("{}".to_owned()) };
@@ -206,13 +203,13 @@ pub static TABLE: &[Row] = rows! {
     /// Make the bits of NaN values identical on all processors
     ///
     /// Floating-point operations are then several times slower.
-    "strict": Switch [after: "no-simd", fits: |job| !job.is_native],
+    "strict": Switch [fits: |job| !job.is_native],
         switch => |run, on| run.strict = on;
     /// Limit each chunk to TIME of CPU time
     ///
     /// The default holds only for WebAssembly: a native chunk has no limit. If you set one, a
     /// native chunk may also sleep only for that long.
-    "timeout": Text "TIME" [heading: "Limits", default: "60s"],
+    "timeout": Text "TIME" [default: "60s"],
         chunk_time => |run, time| run.limits.millis = Some(time.as_millis() as u64);
     /// Limit each chunk to SIZE of memory, as in 4GiB or {2}GiB
     ///
@@ -244,8 +241,8 @@ pub static TABLE: &[Row] = rows! {
     "wall": Text "TIME" [conflicts: &["detach"]], wall_time => |run, time| run.wall = Some(time);
     /// Retry a failed chunk up to N times, each time on another machine
     ///
-    /// With --as-here, the default is 0: as in a shell, a command that has failed has run.
-    "retries": Number "N" [heading: "Failures and wrong results", default: "1"],
+    /// With --native, the default is 0: as in a shell, a command that has failed has run.
+    "retries": Number "N" [default: "1"],
         |word| number(word, 0..=100) => |run, count| run.retries = Some(count);
     /// Treat these exit statuses as success, besides 0: 0,1 for `grep`
     "ok": Text "STATUSES" [default: "0"], statuses => |run, statuses| run.ok = statuses;
@@ -276,25 +273,26 @@ pub static TABLE: &[Row] = rows! {
     /// Save the file that each chunk must write to PATH as FILE here
     ///
     /// Both can have placeholders, as in `--out-file 'small/{/}=/out.png'`. With --results, leave
-    /// out `FILE=`.
-    "out-file": Texts "[FILE=]PATH" [after: "joblog"],
+    /// out `FILE=`. With --native, each chunk then begins in a folder of its own, as it does with
+    /// --collect and --discard.
+    "out-file": Texts "[FILE=]PATH",
         out_file => |run, file| run.out_files.push(file);
     /// Save the files in each chunk's folder PATH, if any, in DIR here
     "collect": Texts "[DIR=]PATH", out_folder => |run, folder| run.out_files.push(folder);
-    /// Save a chunk's file or folder PATH here, as in `--return {.}.mp4`
+    /// Expect the file or folder PATH as a result, as in `--return {.}.mp4`
     ///
-    /// `--return .` saves all that the chunks write, as if they ran here.
+    /// For WebAssembly, `--return .` saves all that the chunks write, as if they ran here.
     "return": Texts "PATH", returned => |run, file| {
         run.out_files.push(file);
         run.has_trees = true;
     };
     /// Throw away the files that no option saves
     ///
-    /// By default, those of a native program come to your working folder, and the job fails if a
+    /// By default, those in a native chunk's own folder come to your working folder, and the job fails if a
     /// place is taken. A chunk of WebAssembly fails if it leaves one. Files in /tmp count only if
     /// there is no other result.
     "discard": Switch, switch => |run, on| run.discards = on;
-    /// As --return, but save the last 256 KiB also if the chunk fails
+    /// As --return, for a file that is also saved if the chunk fails
     "log": Texts "PATH" [fits: |job| job.is_native], returned => |run, file| {
         run.logs.push(run.out_files.len());
         run.out_files.push(file);
@@ -305,15 +303,13 @@ pub static TABLE: &[Row] = rows! {
         run.out_files.push(file);
         run.add_input("{}".to_owned());
     };
-    /// Do nothing: the files of a chunk are always removed after it
-    "cleanup": Switch, switch => |_, _| ();
     /// Print all outputs, even if the program can combine them into one
-    "no-reduce": Switch [after: "reduce"], switch => |run, on| run.no_reduce = on;
+    "no-reduce": Switch, switch => |run, on| run.no_reduce = on;
     /// Let the machines of a private swarm pass the job to their volunteers
     ///
     /// Whoever has such a link can then read the program and the inputs. The program sees the
     /// variable ESSAIM_ALLOW_BROWSERS=1.
-    "allow-browsers": Switch [after: "detach"],
+    "allow-browsers": Switch,
         switch => |run, on| run.env.extend(on.then(|| (ALLOW_BROWSERS.into(), "1".into())));
     /// Delete the job on other machines if you stay away for TIME, up to 30d
     ///

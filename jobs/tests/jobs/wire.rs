@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use essaim_jobs::as_here::AsHere;
+
 use essaim_jobs::bounds::{self, Text};
 use essaim_jobs::manifest::Former;
 use essaim_jobs::native::Native;
@@ -126,8 +126,7 @@ prop_compose! {
         let program = if options.are_results_checked() {
             Program::Wasm(Wasm { invoke: reduces.then(|| format!("run{copies}")), argv0: strict.then(|| name.clone()), seed: u64::from(retries).into() })
         } else {
-            let as_here = strict.then(|| AsHere { requires: argv.clone(), unsent: Some(name.clone()), ..AsHere::default() });
-            Native { logs: argv.clone(), checkpoint: argv.clone(), as_here, ..Native::new("run".into()) }.into()
+            Native { logs: argv.clone(), checkpoint: argv.clone(), requires: argv.clone(), has_own_folder: strict, ..Native::new("run".into()) }.into()
         };
         let description = Description {
             name, program, purpose: if strict { Purpose::Combine(JobId([copies; 32])) } else { Purpose::User },
@@ -364,7 +363,7 @@ fn the_error_for_a_description_names_the_field() {
             job.data = vec![mount(MountKind::Archive); bounds::MOUNTS + 1];
         }),
         ("kind of a data file", |job| job.data = vec![mount(MountKind::Tree)]),
-        ("kind of a data file", |job| job.data = vec![mount(MountKind::Layer(0))]),
+        ("kind of a data file", |job| job.data = vec![mount(MountKind::Pack)]),
         ("kind of a data file", |job| job.data = vec![mount(MountKind::Pack)]),
         ("length of a data file", |job| {
             job.data = vec![mount(MountKind::Archive)];
@@ -372,8 +371,7 @@ fn the_error_for_a_description_names_the_field() {
         }),
         ("data names", |job| job.data = vec![mount(MountKind::file("../up").unwrap())]),
         ("data names", |job| job.data = vec![mount(MountKind::file("").unwrap())]),
-        ("program", |job| native(job).command = "../xz".into()),
-        ("program", |job| native(job).software = vec!["/bin".into()]),
+        ("program", |job| native(job).program.clear()),
         ("program", |job| native(job).cores = 0),
         ("trust", |job| job.program = Native::new("xz".into()).into()),
         ("copies", |job| job.options.copies = 0),
@@ -421,14 +419,10 @@ fn a_description_with_too_much_is_neither_sent_nor_decoded() {
         },
         |job| native(job).requires = many(bounds::TAGS),
         |job| native(job).tags = vec![long(bounds::ARG_BYTES)],
-        |job| native(job).platform = Some(long(bounds::ARG_BYTES)),
-        |job| native(job).software = many(bounds::ENV),
+        |job| native(job).platform = long(bounds::ARG_BYTES),
+        |job| native(job).program = long(bounds::ARG_BYTES),
         |job| native(job).logs = many(essaim_jobs::logs::LOG_FILES),
         |job| native(job).checkpoint = many(essaim_jobs::checkpoint::CHECKPOINT_PATHS),
-        |job| {
-            let unsent = Some(long(bounds::ARG_BYTES));
-            native(job).as_here = Some(AsHere { unsent, ..AsHere::default() });
-        },
     ];
     for (number, spoil) in cases.iter().enumerate() {
         let mut job = Description::default();

@@ -267,10 +267,6 @@ pub fn line(typed: &Words, has_unused_values: bool) -> Option<String> {
     if sorted.program == "grep" && !sorted.has(&["ok"]) {
         added.extend(["--ok", "0,1"]);
     }
-    if !sorted.has(&["in", "transfer", "trc", "data"]) {
-        let is_own_file = |word: &&&str| Path::new(word).is_relative() && Path::new(word).is_file();
-        added.extend(command[1..].iter().filter(is_own_file).flat_map(|file| ["--in", file]));
-    }
     let for_parallel = if sorted.lists.is_empty() { None } else { parallel::start(&sorted) };
     let Sorted { before, own, lists, .. } = sorted;
     let mut words = vec!["essaim"];

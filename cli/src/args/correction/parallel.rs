@@ -6,8 +6,7 @@ use super::{Sorted, is_command};
 use crate::args::definition;
 
 /// Options of `essaim run` that `essaim parallel` has, too.
-const SHARED: [&str; 23] = [
-    "cleanup",
+const SHARED: [&str; 22] = [
     "colsep",
     "csv",
     "dry-run",

@@ -1,7 +1,5 @@
 //! Line of `essaim exec` that runs a command which was typed without `--` before it.
 
-use std::path::{Component, Path};
-
 use essaim_jobs::Diagnostic;
 
 use super::{Words, is_command, is_option, pasted, texts};
@@ -16,34 +14,9 @@ fn parsed(words: &[&str]) -> Option<clap::ArgMatches> {
     command.try_get_matches_from(words).ok()?.subcommand_matches("exec").cloned()
 }
 
-/// True if a word names a file that `--in` can give to a step.
-fn is_input(word: &str) -> bool {
-    let path = Path::new(word);
-    let stays_below = |part| matches!(part, Component::Normal(_) | Component::CurDir);
-    path.components().all(stays_below) && path.is_file()
-}
-
-/// Returns a hint with the line that runs `command` as a step. `start` is that line up to its last
-/// option. Unless those choose the inputs, the step gets the files that the command names.
-pub(super) fn hint(start: &[&str], command: &[&str]) -> Option<String> {
-    let options = parsed(start)?;
-    let is_as_here = options.get_flag("as_here");
-    let mut words = vec!["essaim"];
-    words.extend(&start[1..]);
-    let inputs = Vec::from_iter(command.iter().skip(1).filter(|word| is_input(word)));
-    let has_inputs = options.contains_id("inputs") || options.contains_id("input_lists");
-    if !is_as_here && !has_inputs && !inputs.is_empty() {
-        words.push("--in");
-        words.extend(inputs);
-    }
-    words.push("--");
-    words.extend(command);
-    let line = pasted(words);
-    Some(if is_as_here || options.contains_id("outputs") {
-        format!("to run it, write:\n{line}")
-    } else {
-        format!("to run it, write this, with --out for each file that it makes:\n{line}")
-    })
+/// Returns a hint with the line that runs `command` as a step. `start` is that line up to its last option.
+pub(super) fn hint(start: &[&str], command: &[&str]) -> String {
+    format!("to run it, write:\n{}", pasted([&["essaim"], &start[1..], &["--"], command].concat()))
 }
 
 /// Returns the message for a line of `essaim exec` whose command stands among the options.
@@ -65,5 +38,5 @@ pub fn without_dashes(typed: &Words, unexpected: Option<&str>) -> Option<Diagnos
         command.push("--");
     }
     command.extend(texts(typed.arguments.as_ref())?);
-    Some(Diagnostic::new("the command of a step goes after `--`", hint(start, &command)?))
+    Some(Diagnostic::new("the command of a step goes after `--`", hint(start, &command)))
 }

@@ -105,7 +105,7 @@ pub fn meant(typed: &Words, word: &str) -> Option<Diagnostic> {
         of_run.options.insert(at, "run".into());
         format!("to run it once per value, write:\n{}", line(&of_run, false)?)
     } else if is_command(word) {
-        step::hint(&[&words[..at], &["exec"]].concat(), &rest)?
+        step::hint(&[&words[..at], &["exec"]].concat(), &rest)
     } else {
         return None;
     };

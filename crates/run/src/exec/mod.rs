@@ -2,6 +2,7 @@
 
 mod detached;
 mod files;
+mod following;
 mod landing;
 mod outputs;
 mod series;
@@ -19,14 +20,15 @@ use essaim_jobs::step::{Step, WORDS};
 use essaim_jobs::{
     BlobId, Description, Diagnostic, FailureKind, FailureNote, JobId, encode, printable_line,
 };
-use essaim_node::{NewJob, StepEnd, StepNews};
+use essaim_node::{NewJob, StepNews};
 use essaim_os::signal::HAS_LAST_WORD;
 use essaim_service::report::{Error, Reporter};
-use essaim_service::{Claim, RunningStep, Service, StepOrder, StepUpdate, Storage};
+use essaim_service::{Claim, RunningStep, Service, StepOrder, Storage};
 use essaim_store::checkpoints::ChunkCheckpoints;
 use essaim_store::{Draft, SealedOutput};
 use essaim_view::survey::Survey;
 
+use self::following::{Followed, Following, gone};
 use self::streams::Streams;
 use crate::command::{Command, Drops, NamedPaths, Trace, secrets};
 
@@ -34,7 +36,7 @@ use crate::failures::remedy;
 use crate::files::not_stored;
 use crate::input::{OwnFiles, warn_of_moved};
 use crate::options::RunOptions;
-use crate::output::{OutputError, unreadable};
+
 use crate::program::CheckedProgram;
 
 use crate::trees::Listing;
@@ -44,8 +46,6 @@ pub use self::files::ExecFiles;
 pub(crate) use self::landing::Landing;
 pub use self::series::{Series, SeriesCommand, SeriesEnd, SeriesStep, replay};
 
-/// Number of the reports that no machine takes a step after which its user is told. They are two seconds apart.
-const PATIENCE: u32 = 3;
 /// Maximum length of the name of a detached step, in bytes.
 const DETACHED_NAME_BYTES: usize = 40;
 
@@ -257,12 +257,6 @@ impl Exec {
             command: BlobId::of(&encode(&command)),
             surroundings: survey.as_ref().map(Survey::surroundings),
         };
-        let gone = || {
-            self.error(Error::new(
-                "your running essaim has ended",
-                "unless it has said why, run the command again",
-            ))
-        };
         let order = StepOrder {
             name: self.landing.name.clone(),
             step,
@@ -271,66 +265,45 @@ impl Exec {
             ..StepOrder::default()
         };
         let Some(mut running) = service.step(work, order).await? else {
-            return if has_read { Err(gone()) } else { Ok(None) };
+            return if has_read { Err(self.error(gone())) } else { Ok(None) };
         };
         let last_word = running.last_word();
         drop(reservation);
-        let mut streams = Streams::new(&self.reporter)?;
-        let mut waited = 0;
+        let subject = &format!("step {}", self.landing.name);
+        let reporter = &self.reporter;
+        let following = Following {
+            subject,
+            reporter,
+            streams: Streams::new(reporter)?,
+            is_live: true,
+            is_impatient: false,
+        };
         let mut drops = Drops::default();
-        let end = loop {
-            match running.next().await.ok_or_else(gone)? {
-                StepUpdate::News(StepNews::Printed(run, pieces)) => {
-                    streams.add(run, &pieces).map_err(OutputError::of_step)?;
-                }
-                StepUpdate::News(StepNews::Tentative(run, pieces)) => {
-                    streams.add_tentative(run, pieces).map_err(OutputError::of_step)?;
-                }
-                StepUpdate::News(StepNews::Dropped(reason)) => {
-                    streams.begin_again();
-                    drops.add(reason);
-                }
-                StepUpdate::News(StepNews::Again(Diagnostic { message, .. })) => {
-                    let message = format!("step {} runs again: {message}", self.landing.name);
-                    self.reporter.warn(&Diagnostic::new(message, ""), "retry");
-                }
-                StepUpdate::News(StepNews::Shrunk(cores)) => {
-                    let message = format!(
-                        "step {} gets only {cores} of its cores: no machine has more",
-                        self.landing.name
-                    );
-                    self.reporter.warn(&Diagnostic::new(message, ""), "fewer-cores");
-                }
-                StepUpdate::News(StepNews::Joining(text)) => {
-                    self.reporter.warn(&text, "still-joining");
-                }
-                StepUpdate::News(StepNews::Appended(job, chunk)) => {
+        let on_news = |news| {
+            match news {
+                StepNews::Dropped(reason) => drops.add(reason),
+                StepNews::Appended(job, chunk) => {
                     *self.pushed.locked() = Some(Pushed { home: home.clone(), job, chunk, began });
                 }
-                StepUpdate::News(StepNews::Made(_) | StepNews::Begun | StepNews::Held) => {}
-                StepUpdate::News(StepNews::TakenUp(run)) => {
+                StepNews::TakenUp(run) => {
                     if let Some((trace, run)) = trace.as_mut().zip(run) {
-                        trace.take_up(service.home().dir(), run)?;
+                        trace.take_up(&home, run)?;
                     }
                     let message = format!(
-                        "step {} has gone on since its command has died, and does not start again",
-                        self.landing.name
+                        "{subject} has gone on since its command has died, and does not start again"
                     );
                     let hint = "what it prints comes at its end; Ctrl-C ends it";
-                    self.reporter.warn(&Diagnostic::new(message, hint), "taken-up");
+                    reporter.warn(&Diagnostic::new(message, hint), "taken-up");
                 }
-                StepUpdate::News(StepNews::Doubt(text)) => self.reporter.warn(&text, "doubt"),
-                StepUpdate::News(StepNews::Waiting { reasons, is_first, .. }) => {
-                    waited += 1;
-                    if is_first && waited == PATIENCE {
-                        let message = format!("step {} waits for a machine", self.landing.name);
-                        self.reporter.warn(&StepNews::with_reasons(&message, &reasons), "waiting");
-                    }
-                }
-                StepUpdate::Ended(end) => break end.map_err(|error| self.error(error))?,
+                _ => {}
             }
+            Ok(())
         };
-        last_word.withdraw();
+        let end =
+            following.until_end(&mut running, on_news).await.map_err(|error| self.error(error))?;
+        if !matches!(end, Followed::Unplaced(_)) {
+            last_word.withdraw();
+        }
         let run = trace.as_ref().map(Trace::id);
         let report_secrets = |machine: &str| {
             if let Some(run) = run.filter(|_| !machine.starts_with(&service.me().short())) {
@@ -343,11 +316,8 @@ impl Exec {
             }
         };
         match end {
-            StepEnd::Output(machine, file) => {
-                let output = SealedOutput::of_step(file.path.as_ref())
-                    .map_err(|error| unreadable(&error).of_step())?;
-                let status =
-                    streams.finish(&output).map_err(|error| self.error(error.of_step()))?;
+            Followed::Unplaced(error) => Err(self.error(error)),
+            Followed::Exited { machine, status, output } => {
                 drops.report(&self.reporter);
                 if status != 0 {
                     report_secrets(&machine);
@@ -360,8 +330,7 @@ impl Exec {
                     trace,
                 }))
             }
-            StepEnd::Failed(machine, note) => {
-                let is_shown = streams.fail().map_err(OutputError::of_step)?;
+            Followed::Failed { machine, note, is_shown } => {
                 machine.as_deref().into_iter().for_each(report_secrets);
                 let error = self.error(failure(machine.as_deref(), &note));
                 let status = match note.exit_status() {

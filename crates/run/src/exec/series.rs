@@ -7,18 +7,19 @@ use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
+use essaim_jobs::FailureNote;
 use essaim_jobs::bounds::ARG_BYTES;
 use essaim_jobs::native::{SLOT, Software};
 use essaim_jobs::step::Step;
-use essaim_jobs::{Diagnostic, FailureNote};
-use essaim_node::{Receipt, StepEnd, StepNews};
+use essaim_node::{Receipt, StepNews};
 use essaim_service::report::{Error, Reporter, Writer};
-use essaim_service::{Service, StepOrder, StepUpdate};
+use essaim_service::{Service, StepOrder};
 use essaim_store::SealedOutput;
 use essaim_view::survey::Survey;
 
+use super::following::{Followed, Following, gone};
 use super::streams::Streams;
-use super::{DETACHED_NAME_BYTES, Exec, ExecFiles, PATIENCE};
+use super::{DETACHED_NAME_BYTES, Exec, ExecFiles};
 use crate::command::secrets::{self, Secrets};
 use crate::command::{Drops, Trace};
 use crate::files::not_stored;
@@ -228,65 +229,38 @@ impl Series {
             is_for_others: true,
             ..StepOrder::default()
         };
-        let gone = || {
-            Error::new(
-                "your running essaim has ended",
-                "unless it has said why, run the command again",
-            )
-        };
         let Ok(Some(mut running)) = service.step(work, order).await else {
             return Ok(SeriesEnd::Unplaced(gone()));
         };
         let [out, errors] = step.streams;
-        let mut streams = Streams::to(out, io::stdout().is_terminal(), errors);
-        let mut waited = 0;
-        let end = loop {
-            match running.next().await {
-                Some(StepUpdate::News(StepNews::Printed(run, pieces))) if step.is_live => {
-                    streams.add(run, &pieces).map_err(OutputError::of_step)?;
-                }
-                Some(StepUpdate::News(StepNews::Tentative(run, pieces))) if step.is_live => {
-                    streams.add_tentative(run, pieces).map_err(OutputError::of_step)?;
-                }
-                Some(StepUpdate::News(StepNews::Dropped(reason))) => {
-                    streams.begin_again();
-                    self.drops.borrow_mut().add(reason);
-                }
-                Some(StepUpdate::News(StepNews::Waiting { reasons, .. })) => {
-                    waited += 1;
-                    let text = StepNews::with_reasons("jobs wait for a machine", &reasons);
-                    if waited == PATIENCE && step.is_impatient {
-                        return Ok(SeriesEnd::Unplaced(Error::new(text.message, text.hint)));
-                    } else if waited == PATIENCE {
-                        self.exec.reporter.warn(&text, "waiting");
-                    }
-                }
-                Some(StepUpdate::News(StepNews::Again(Diagnostic { message, .. }))) => {
-                    let message = format!("a job runs again: {message}");
-                    self.exec.reporter.warn(&Diagnostic::new(message, ""), "retry");
-                }
-                Some(StepUpdate::News(_)) => {}
-                Some(StepUpdate::Ended(Ok(end))) => break end,
-                Some(StepUpdate::Ended(Err(error))) => return Ok(SeriesEnd::Unplaced(error)),
-                None => return Ok(SeriesEnd::Unplaced(gone())),
-            }
+        let following = Following {
+            subject: "a job",
+            reporter: &self.exec.reporter,
+            streams: Streams::to(out, io::stdout().is_terminal(), errors),
+            is_live: step.is_live,
+            is_impatient: step.is_impatient,
         };
-        let (machine, file) = match end {
-            StepEnd::Output(machine, file) => (machine, file),
-            StepEnd::Failed(machine, note) => {
+        let on_news = |news| {
+            if let StepNews::Dropped(reason) = news {
+                self.drops.borrow_mut().add(reason);
+            }
+            Ok(())
+        };
+        Ok(match following.until_end(&mut running, on_news).await? {
+            Followed::Unplaced(error) => SeriesEnd::Unplaced(error),
+            Followed::Exited { machine, status, .. } => {
+                if status != 0 {
+                    report_secrets();
+                }
+                SeriesEnd::Exited(machine, status)
+            }
+            Followed::Failed { machine, note, .. } => {
                 if note.exit_status().is_some() {
                     report_secrets();
                 }
                 let error = super::failure(machine.as_deref(), &note);
-                return Ok(SeriesEnd::Failed(machine, note, error));
+                SeriesEnd::Failed(machine, note, error)
             }
-        };
-        let output = SealedOutput::of_step(file.path.as_ref())
-            .map_err(|error| unreadable(&error).of_step())?;
-        let status = streams.finish(&output).map_err(OutputError::of_step)?;
-        if status != 0 {
-            report_secrets();
-        }
-        Ok(SeriesEnd::Exited(machine, status))
+        })
     }
 }

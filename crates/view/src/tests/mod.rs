@@ -89,6 +89,7 @@ impl Author {
             variables: variables.map(|(name, value)| (name.into(), value.into())).into(),
             words: words.iter().map(|word| (*word).to_owned()).collect(),
             served: served.iter().map(|name| self.path(name)).collect(),
+            named: Vec::new(),
             software: Vec::new(),
         };
         let home = self.path("work/node-home");

@@ -1,7 +1,5 @@
 //! `essaim exec`: runs one step through the user's node, and ends as its command has.
 
-mod node;
-
 use std::io::{self, IsTerminal, Read};
 use std::process::ExitCode;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -17,8 +15,7 @@ use crate::fail::Fail;
 use crate::interrupts::{Interrupt, Interrupts};
 use crate::node::NodeOptions;
 use crate::run::Leaver;
-
-pub use self::node::{StepNode, serve};
+use crate::step_node::{Machines, StepNode};
 
 /// Exit status if essaim has failed, and not the command. `env` and `timeout` have the same.
 const OWN_FAILURE: u8 = 125;
@@ -30,13 +27,17 @@ const SILENCE: Duration = Duration::from_secs(5);
 pub fn step(
     console: Console,
     options: &NodeOptions,
+    global: &args::Global,
     args: &args::Exec,
     checked: Result<(), Fail>,
 ) -> ExitCode {
     // Hundreds of these processes run at once, so they start no threads.
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Fail::no_thread);
-    match checked.and(runtime).and_then(|runtime| runtime.block_on(run(console, options, args))) {
+    match checked
+        .and(runtime)
+        .and_then(|runtime| runtime.block_on(run(console, options, global, args)))
+    {
         Ok(status) => status.into(),
         Err(fail) if matches!(fail.kind(), ErrorKind::WrongUse | ErrorKind::OutputClosed) => {
             console.report_error(&fail)
@@ -48,9 +49,17 @@ pub fn step(
     }
 }
 
-async fn run(console: Console, options: &NodeOptions, args: &args::Exec) -> Result<u8, Fail> {
+async fn run(
+    console: Console,
+    options: &NodeOptions,
+    global: &args::Global,
+    args: &args::Exec,
+) -> Result<u8, Fail> {
     survive_long_files();
-    let mut node = StepNode::of(console, options, args)?;
+    let mut node = StepNode::of(
+        options,
+        Machines::of(console, &global.typed, &args.machine, args.is_native())?,
+    );
     let run = args.run_options(&node.swarm())?;
     let memory_bytes = run.limits.memory_bytes;
     let has_gpus = run.gpus > 0;

@@ -4,6 +4,7 @@
 //! messages to a second one. The step that has started it passes them on, and so does each step at its end. A third
 //! file says how far they have come.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
@@ -21,7 +22,7 @@ use essaim_service::vacating::{LABEL, label_of};
 use essaim_store::Home;
 use tokio::time::sleep;
 
-use crate::args::Exec;
+use crate::args::{NativeArgs, ThisMachine};
 use crate::console::Console;
 use crate::fail::{Fail, with_hint};
 use crate::node::{self, Machine, NodeOptions, unwritable};
@@ -39,31 +40,79 @@ const MAX_POLL: Duration = Duration::from_millis(250);
 /// Maximum length of the node's messages that are passed on at once, in bytes.
 const MESSAGES: u64 = 8 << 10;
 
+/// Machines on which the steps of a command may run.
+pub struct Machines {
+    /// Options for all verbs, as the user has typed them.
+    pub global: Vec<OsString>,
+    /// Share of this machine.
+    pub own: Machine,
+    pub hosts: Vec<Login>,
+    /// Paths for native programs.
+    pub paths: NativeArgs,
+    /// True if the steps are native commands.
+    pub are_native: bool,
+}
+
+impl Machines {
+    /// Returns the machines that the options of a verb name.
+    pub fn of(
+        console: Console,
+        global: &[OsString],
+        machine: &ThisMachine,
+        are_native: bool,
+    ) -> Result<Machines, Fail> {
+        let own = machine.resolved(console);
+        Ok(Machines {
+            global: global.to_vec(),
+            own,
+            hosts: machine.ssh.hosts()?,
+            paths: machine.native.clone(),
+            are_native,
+        })
+    }
+
+    /// Returns the arguments that make this program [`serve`] these machines.
+    fn words(&self, is_native: bool) -> Vec<OsString> {
+        let NativeArgs { allow_read, allow_write, scratch, .. } = &self.paths;
+        let mut words = self.global.clone();
+        words.extend(
+            ["exec".to_owned(), format!("--node={is_native}"), format!("--cpus={}", self.own.cpus)]
+                .map(Into::into),
+        );
+        words.extend(
+            self.hosts.iter().map(|host| format!("--sshlogin={}", host.with_cores()).into()),
+        );
+        for (name, paths) in [
+            ("--allow-read", &allow_read[..]),
+            ("--allow-write", allow_write),
+            ("--scratch", scratch.as_slice()),
+        ] {
+            words.extend(
+                paths.iter().map(|path| [name.as_ref(), path.as_os_str()].join("=".as_ref())),
+            );
+        }
+        words
+    }
+}
+
 /// Node that a step needs.
-pub struct StepNode<'a> {
-    args: &'a Exec,
+pub struct StepNode {
+    machines: Machines,
     options: NodeOptions,
-    machine: Machine,
-    hosts: Vec<Login>,
     label: String,
     /// The node's process and its lock, if this process has started it.
     started: Option<(Child, File)>,
 }
 
-impl<'a> StepNode<'a> {
-    /// Describes the node for a step.
-    pub fn of(
-        console: Console,
-        options: &NodeOptions,
-        args: &'a Exec,
-    ) -> Result<StepNode<'a>, Fail> {
-        let machine = args.machine.resolved(console);
-        let hosts = args.machine.ssh.hosts()?;
+impl StepNode {
+    /// Describes the node for the steps on some machines.
+    pub fn of(options: &NodeOptions, machines: Machines) -> StepNode {
+        let Machines { own: machine, hosts, paths, are_native, .. } = &machines;
         // One node serves all steps of a pipeline, whatever their programs.
-        let is_native = args.is_native() || !hosts.is_empty() || options.swarm.is_private();
-        let options = options.with_native(is_native.then(|| args.machine.native.terms_for(true)));
-        let logins: Vec<_> = hosts.iter().map(|host| format!("{host:?}")).collect();
-        let scratch = args.machine.native.scratch.as_ref().map(|path| path.as_os_str());
+        let is_native = *are_native || !hosts.is_empty() || options.swarm.is_private();
+        let options = options.with_native(is_native.then(|| paths.terms_for(true)));
+        let logins: Vec<_> = hosts.iter().map(Login::with_cores).collect();
+        let scratch = paths.scratch.as_ref().map(|path| path.as_os_str());
         let all = (
             env!("CARGO_PKG_VERSION"),
             options.swarm.id(),
@@ -73,12 +122,12 @@ impl<'a> StepNode<'a> {
             scratch,
         );
         let label = format!("{LABEL}{}", BlobId::of(&encode(&all)).short());
-        Ok(StepNode { args, options, machine, hosts, label, started: None })
+        StepNode { machines, options, label, started: None }
     }
 
     /// Returns a swarm of the kind that the node is in.
     pub fn swarm(&self) -> SwarmName {
-        self.options.swarm_with(&self.hosts)
+        self.options.swarm_with(&self.machines.hosts)
     }
 
     fn path(&self, extension: &str) -> Result<PathBuf, Fail> {
@@ -89,9 +138,9 @@ impl<'a> StepNode<'a> {
 
     /// Connects to the node for a step with this much memory, and perhaps with GPUs. Starts one if none runs.
     pub async fn connect(&mut self, memory_bytes: u64, has_gpus: bool) -> Result<Service, Fail> {
-        let wanted = self.options.with_native(
-            self.args.is_native().then(|| self.args.machine.native.terms_for(has_gpus)),
-        );
+        let Machines { own: machine, are_native, .. } = self.machines;
+        let wanted =
+            self.options.with_native(are_native.then(|| self.machines.paths.terms_for(has_gpus)));
         let began = Instant::now();
         let mut pause = MIN_POLL;
         // Home that a node for steps with other options is leaving.
@@ -101,10 +150,10 @@ impl<'a> StepNode<'a> {
                 let Some(service) = Service::connect(&home).await else { continue };
                 let label = label_of(service.about());
                 if label == Some(&self.label)
-                    || self.hosts.is_empty()
-                        && wanted.fits(service.about(), self.machine, memory_bytes)
+                    || self.machines.hosts.is_empty()
+                        && wanted.fits(service.about(), machine, memory_bytes)
                 {
-                    return Ok(service.with_cores(self.machine.cpus));
+                    return Ok(service.with_cores(machine.cpus));
                 } else if label.is_some() && self.options.home.is_some() && service.give_way().await
                 {
                     // A home that the user has named has room for one node.
@@ -151,7 +200,7 @@ impl<'a> StepNode<'a> {
             messages.set_len(0)?;
             private_files::write(&log.with_extension("read"), &[])?;
             let mut node = Command::new(this_executable()?);
-            node.args(&self.args.typed[1..]).arg(format!("--node={is_native}"));
+            node.args(self.machines.words(is_native));
             // The lock lasts while either process has the file.
             node.stdin(lock.try_clone()?).stdout(Stdio::null()).stderr(messages);
             apart_from_terminal(&mut node);
@@ -204,12 +253,17 @@ impl<'a> StepNode<'a> {
     }
 }
 
-/// Runs the node for steps with the options `args`, until it has been idle for a while.
+/// Runs the node for the steps on some machines, until it has been idle for a while.
 ///
 /// # Errors
 /// Returns an error if the node cannot start, or if it has neither cores nor hosts that work.
-pub async fn serve(console: Console, options: &NodeOptions, args: &Exec) -> Result<(), Fail> {
-    let StepNode { options, machine, hosts, label, .. } = StepNode::of(console, options, args)?;
+pub async fn serve(
+    console: Console,
+    options: &NodeOptions,
+    machines: Machines,
+) -> Result<(), Fail> {
+    let StepNode { options, machines, label, .. } = StepNode::of(options, machines);
+    let Machines { own: machine, hosts, .. } = machines;
     // This node outlives the step that has started it. Its options may have named such a file.
     close_inherited();
     let home = options.open_home()?;
