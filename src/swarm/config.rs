@@ -8,6 +8,7 @@ use essaim_net::{AddrError, Internet, MachineName, Multiaddr, PeerAddr, SwarmNam
 use essaim_node::sandbox::{self, Kind};
 use essaim_node::{self as node, Node, StartError, Terms, Whose};
 use essaim_store::Home;
+use essaim_worker::native;
 
 use super::Error;
 
@@ -61,6 +62,10 @@ pub struct Config {
     /// Jobs that the node may run: only its own jobs ([`Whose::Own`]), or anyone's. The latter
     /// requires a call of [`sandbox::init`].
     pub whose: Whose,
+    /// True if [`Swarm::run`](super::Swarm::run) takes native commands, on this machine and on the hosts. They run as
+    /// here: in the folder of this process, with its files and variables. The program must have called
+    /// [`sandbox::init`](crate::sandbox::init), and cannot be [public](Config::public).
+    pub native: bool,
     /// Kind of isolation used in addition to WebAssembly. `None` selects sandbox processes if
     /// [`sandbox::init`] was called, and threads of this process otherwise. Threads run only the
     /// program's own jobs.
@@ -91,6 +96,7 @@ impl Default for Config {
             cpus: all_cpus(),
             memory_bytes: half_memory(),
             whose: Whose::Own,
+            native: false,
             sandbox: None,
             upload: None,
             disk_bytes: DISK_BYTES,
@@ -130,7 +136,7 @@ impl Config {
     ///
     /// # Errors
     /// Returns an error if another setting has a meaning only among strangers then.
-    fn is_offline(&self) -> Result<bool, Error> {
+    pub(super) fn is_offline(&self) -> Result<bool, Error> {
         if self.public || self.swarm.is_private() {
             return Ok(false);
         }
@@ -157,8 +163,10 @@ impl Config {
     fn kind(&self, is_ready: bool) -> Result<Kind, Error> {
         match self.sandbox {
             Some(Kind::Process) if !is_ready => Err(Error::NoSandbox),
+            Some(Kind::None) if self.native => Err(Error::NoSandbox),
             Some(kind) => Ok(kind),
             None if is_ready => Ok(Kind::Process),
+            None if self.native => Err(Error::NoSandbox),
             None if self.whose == Whose::Own || self.cpus == 0 => Ok(Kind::None),
             None => Err(Error::NoSandbox),
         }
@@ -169,16 +177,31 @@ impl Config {
     /// # Errors
     /// Returns [`Error::NoSandbox`] if the containment is not available, and [`Error::Start`] if
     /// the node cannot start.
-    pub(super) async fn start(self) -> Result<Node, Error> {
+    pub(super) async fn start(self, is_offline: bool) -> Result<Node, Error> {
         let kind = self.kind(sandbox::is_ready())?;
-        let is_offline = self.is_offline()?;
+        if self.native && !self.swarm.is_private() {
+            let hint = "read a key file with `SwarmName::open`, or leave out `public`";
+            return Err(essaim_run::Error::new(
+                "native programs run only in a private swarm",
+                hint,
+            )
+            .into());
+        }
         let home = self
             .home
             .as_deref()
             .map_or_else(Home::open_default, essaim_service::vacating::open_vacated)
             .map_err(StartError::from)?;
         let terms = Terms { whose: self.whose, ..Terms::always(self.cpus, self.memory_bytes) };
-        let sandbox = sandbox::of(kind, &home, &terms).map_err(StartError::from)?;
+        let mut sandbox = sandbox::of(kind, &home, &terms).map_err(StartError::from)?;
+        if self.native {
+            let scratch = std::env::var_os("ESSAIM_SCRATCH")
+                .filter(|folder| !folder.is_empty())
+                .map(PathBuf::from);
+            let native =
+                native::Terms { scratch, disk_bytes: self.disk_bytes, ..native::Terms::default() };
+            sandbox = sandbox::with_native(sandbox, native, &home);
+        }
         let config = node::Config {
             home,
             name: self.name,

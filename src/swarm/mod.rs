@@ -160,13 +160,18 @@ impl Swarm {
     ///
     /// # Panics
     /// Panics if called outside of a tokio runtime.
-    pub async fn join(config: Config) -> Result<Swarm, Error> {
+    pub async fn join(mut config: Config) -> Result<Swarm, Error> {
         let engine = Engine::new(EngineConfig { threads: 1, ..EngineConfig::default() })
             .map_err(StartError::from)?;
         let settings = Settings::read()?;
+        let is_offline = config.is_offline()?;
+        if is_offline && config.native {
+            // Only a private swarm has native programs.
+            config.swarm = config.swarm.with_new_key();
+        }
         let swarm = config.swarm.clone();
         let defaults = settings.choose(JobSpec::default(), Given::default(), &swarm)?;
-        let node = config.start().await?;
+        let node = config.start(is_offline).await?;
         let service = Service::start(node.clone(), &swarm, None)?;
         let (lane, run) = Jobs::start(&service, Reporter(Arc::new(Log)));
         let leaving = watch::Sender::default();
@@ -200,8 +205,11 @@ impl Swarm {
             let swarm = config.swarm.with_new_key();
             config = Config { swarm, peers: Vec::new(), mdns: false, internet: None, ..config };
         }
-        let swarm = Swarm::join(config).await?;
         let mut ssh = Ssh::default();
+        if config.native {
+            ssh.options.push("--native".to_owned());
+        }
+        let swarm = Swarm::join(config).await?;
         ssh.logins = logins;
         ssh.command = command;
         swarm.shared.lane.service.add_hosts(ssh, Reporter(Arc::new(Log))).await?;

@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use essaim::run::JobSpec;
 use essaim::swarm::{Config, Error, Kind, StartError, Swarm, Whose, parse_listen};
 use essaim_node::JobSnapshot;
 use essaim_service::{blocking, control};
@@ -25,9 +26,9 @@ fn main() {
         cannot_run("the test finds processes in /proc");
         return;
     }
-    tokio::runtime::Runtime::new()
-        .unwrap()
-        .block_on(programs_run_in_processes_of_this_executable());
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(programs_run_in_processes_of_this_executable());
+    runtime.block_on(a_native_command_runs_in_the_folder_of_this_process());
     println!("test programs_run_in_processes_of_this_executable ... ok");
 }
 
@@ -64,6 +65,27 @@ async fn programs_run_in_processes_of_this_executable() {
         swarm.shutdown().await;
         until("all sandbox processes end", || children().is_empty());
     }
+}
+
+async fn a_native_command_runs_in_the_folder_of_this_process() {
+    let dir = tempfile::tempdir().unwrap();
+    let project = dir.path().join("project");
+    std::fs::create_dir(&project).unwrap();
+    std::fs::write(project.join("greeting"), "hello").unwrap();
+    std::env::set_current_dir(&project).unwrap();
+    let home = Some(dir.path().join("home"));
+    let config =
+        Config { home, swarm: Default::default(), cpus: 1, native: true, ..Config::default() };
+    let refused = Swarm::join(Config { public: true, ..config.clone() }).await.unwrap_err();
+    assert!(refused.to_string().contains("only in a private swarm"), "{refused}");
+
+    let swarm = Swarm::join(config).await.unwrap();
+    let script = ["-c", "echo $(cat greeting) $0 | tee $0.txt", "{}"];
+    let spec = JobSpec::new("sh").args(script).values(["ada", "bob"]).option("native", true);
+    let printed = swarm.run(spec).await.unwrap().output().await.unwrap();
+    assert_eq!(printed, b"hello ada\nhello bob\n");
+    assert_eq!(std::fs::read(project.join("bob.txt")).unwrap(), b"hello bob\n");
+    swarm.shutdown().await;
 }
 
 /// Returns the state of the jobs in which the node in a home takes part.

@@ -14,9 +14,10 @@ use essaim_os::file::name_of_bytes;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::Home;
 
-use super::command::{Command, NamedPaths};
+use super::command::Command;
 use super::files::{check, metadata};
 use super::input::{self, InPaths, Method, file_names};
+use super::named_paths::NamedPaths;
 use super::{inner_names, program, resources, variables, writes};
 use crate::compile;
 use crate::options::{DataOption, RunOptions, is_dash};

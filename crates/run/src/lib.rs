@@ -31,6 +31,7 @@ mod invocation;
 mod lanes;
 mod lines;
 
+mod named_paths;
 mod native;
 mod options;
 mod output;

@@ -30,7 +30,8 @@ use super::template::JobTemplate;
 use super::trees::Listing;
 use super::trial::{Threads, Trial};
 use super::writes;
-use crate::command::{self, Packing, ServedRun};
+use crate::command::{self, Packing};
+use crate::named_paths::ServedRun;
 use crate::options::{OutputOptions, ReducePlace, RunOptions, is_dash};
 use crate::used_files::{Purpose, UsedFiles};
 

@@ -12,7 +12,7 @@ use essaim_store::Draft;
 
 use super::cutting::Cutting;
 use super::data::Data;
-use crate::command::ServedRun;
+use crate::named_paths::ServedRun;
 use crate::options::RunOptions;
 use essaim_base::locking::Locking;
 

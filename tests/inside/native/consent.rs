@@ -60,7 +60,7 @@ fn http_accepts_a_native_job_only_if_the_node_was_started_for_it() {
     let server = Server::start(world.alone("serve").args(["--json", "--native"]));
     assert!(submit(&server, "/bin/echo", &["--native"], 422).to_string().contains("no slash"));
     assert!(
-        submit(&server, "echo", &["--native", "--allow-network"], 422)
+        submit(&server, "echo", &["--native", "--allow-read", "/etc"], 422)
             .to_string()
             .contains("does not accept")
     );

@@ -137,13 +137,14 @@ fn interrupted_jobs_of_each_kind_go_on_where_they_were() {
 }
 
 #[test]
-fn the_same_command_continues_a_native_job_and_no_hint_promises_saved_results() {
+fn the_same_command_names_its_unfinished_native_job_and_no_hint_promises_saved_results() {
     let Some(machines) = Machines::of("d315d5d0") else { return };
     let native = |list| machines.jobs(list).iter().find(|job| job["kind"] == "native").unwrap();
     let job = native("interrupted");
-    machines.check(job, machines.run("ada", &texts(&job["command"])), text(&job["output"]));
-    let left = machines.run("ada", &["jobs", "--json", "--no-mdns"]).well().unfinished_jobs();
-    assert!(left.iter().all(|other| other["job"] != job["job"]), "{left:?}");
+    let ran = machines.run("ada", &texts(&job["command"]));
+    let named = format!("job {} of the same command is not continued", &text(&job["job"])[..8]);
+    assert!(ran.stderr.contains(&named) && ran.stderr.contains("essaim attach"), "{}", ran.stderr);
+    machines.check(job, ran, text(&job["output"]));
 
     let explained = machines.run("ada", &["explain", text(&native("ended")["job"])]).well().stdout;
     let explained = String::from_utf8(explained).unwrap();

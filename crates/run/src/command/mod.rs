@@ -2,7 +2,7 @@
 //! runs as on this machine: other ones get its files and its software on demand, or in a pack.
 
 mod drops;
-mod named;
+
 mod pack;
 mod program;
 pub mod secrets;
@@ -18,11 +18,12 @@ use essaim_view::journal::JournaledRun;
 use essaim_view::survey::Survey;
 
 use crate::files::not_stored;
+use crate::named_paths::NamedPaths;
 use crate::options::{DataOption, RunOptions};
 use crate::output::complete_killed;
 
 pub use self::drops::Drops;
-pub use self::named::{NamedPaths, ServedRun};
+
 pub use self::pack::Packing;
 pub use self::trace::Trace;
 

@@ -30,7 +30,8 @@ use essaim_view::survey::Survey;
 
 use self::following::{Followed, Following, gone};
 use self::streams::Streams;
-use crate::command::{Command, Drops, NamedPaths, Trace, secrets};
+use crate::command::{Command, Drops, Trace, secrets};
+use crate::named_paths::NamedPaths;
 
 use crate::failures::remedy;
 use crate::files::not_stored;

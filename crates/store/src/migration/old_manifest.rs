@@ -359,3 +359,80 @@ impl From<OldManifest> for FirstManifest {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use essaim_jobs::native::{Files, Software};
+    use essaim_jobs::{MountKind, encode};
+
+    use super::super::manifest::{Markers, convert};
+    use super::*;
+
+    /// Returns the manifest of `run --native python --data table.csv`, with some folders of software in layers.
+    fn with_layers(folders: &[&str]) -> OldManifest {
+        let none: Vec<String> = Vec::new();
+        let native = (0_u8, "python", &none, Some("linux-x86_64"), &none, 1_u16, false);
+        let extras = (folders, 0_u16, None::<String>, false, &none);
+        let env = [
+            (NEEDS, "exe,extras".to_owned()),
+            ("VIRTUAL_ENV", "{environment}/home/ada/venv".to_owned()),
+            ("ESSAIM_NATIVE", HEXLOWER.encode(&encode(&native))),
+            ("ESSAIM_EXTRAS", HEXLOWER.encode(&encode(&extras))),
+        ];
+        let layers = (0..folders.len()).map(|number| format!("essaim/environment/{number}/0"));
+        let names = layers.chain(["table.csv".to_owned()]);
+        OldManifest {
+            version: VERSION_WITH_NEEDS,
+            name: "python".to_owned(),
+            program: BlobRef::of(b"python"),
+            role: OldRole::Map,
+            argv: Vec::new(),
+            values: 0,
+            invoke: None,
+            env: env.map(|(name, value)| (name.to_owned(), value)).into(),
+            data: names.map(|name| (name.clone(), BlobRef::of(name.as_bytes()))).collect(),
+            out_files: Vec::new(),
+            chunks: 1,
+            first_chunk: 0,
+            pages: Vec::new(),
+            options: OldOptions {
+                limits: OldLimits::USUAL,
+                strict: false,
+                ok: [1, 0, 0, 0],
+                trust: OldTrust::Own,
+                copies: 1,
+                retries: 1,
+                halt: OldHalt::Now(1),
+                reduces: false,
+                keep_seconds: 60,
+            },
+            author: [1; 32],
+            swarm: [2; 32],
+            created_ms: 3,
+            nonce: 4,
+        }
+    }
+
+    #[test]
+    fn a_job_with_layers_gets_the_same_software_on_demand() {
+        let old = with_layers(&["home/ada/venv/bin", ".essaim/bin"]);
+        let job = convert(&old, &Markers::default()).unwrap().description;
+        job.check().unwrap();
+        let native = job.program.native().unwrap();
+        assert_eq!((native.files, native.software), (Files::Live, Software::Authors));
+        assert!(native.has_own_folder && native.run.is_some());
+        let kinds: Vec<_> = job.data.iter().map(|mount| &mount.kind).collect();
+        assert_eq!(kinds, [&MountKind::file("table.csv").unwrap()]);
+        let env: Vec<_> = job.env.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let path = "PATH=/home/ada/venv/bin:/usr/local/bin:/usr/bin:/bin";
+        assert_eq!(env, ["VIRTUAL_ENV=/home/ada/venv", path]);
+    }
+
+    #[test]
+    fn a_job_without_layers_needs_no_author() {
+        let job = convert(&with_layers(&[]), &Markers::default()).unwrap().description;
+        let native = job.program.native().unwrap();
+        assert_eq!((native.files, native.software), (Files::Nothing, Software::Workers));
+        assert!(native.has_own_folder && native.run.is_none());
+    }
+}

@@ -113,7 +113,7 @@ impl NamedPaths {
     }
 
     /// Returns the paths that are served from the beginning.
-    pub(super) fn paths(&self) -> impl Iterator<Item = PathBuf> {
+    pub fn paths(&self) -> impl Iterator<Item = PathBuf> {
         let outputs = self.outputs.iter().filter(|path| !is_working_folder(path));
         self.inputs.iter().chain(outputs).chain(&self.checkpoints).cloned()
     }
