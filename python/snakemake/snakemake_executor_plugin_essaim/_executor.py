@@ -30,11 +30,8 @@ if TYPE_CHECKING:
 _INPUT_CHARACTERS = 100_000
 _AS_HERE = (
     "essaim: jobs run as here: their machines can read this project, your software and your shell's variables, except secrets,"
-    " and their changes come home\n  hint: with --essaim-declared-only, a job gets only the files that its rule declares"
+    " and their changes come home\n  hint: with --essaim-declared-only, they get only the files that a rule declares"
 )
-# Exit status of a shell that has not found a command.
-_NOT_FOUND = 127
-_SEND_COMMAND = "\n  hint: if that machine lacks a command that you have, send it with --essaim-options='--with COMMAND'\n"
 
 
 # Snakemake reads these annotations, and knows only `Optional`.
@@ -50,9 +47,7 @@ class ExecutorSettings(ExecutorSettingsBase):
     )
     declared_only: bool = field(
         default=False,
-        metadata={
-            "help": "Give a job only the files that its rule declares, and not your other files, software and variables."
-        },
+        metadata={"help": "Serve other machines only your software and the declared files. A job that needs more runs here."},
     )
 
 
@@ -87,15 +82,15 @@ class Executor(RemoteExecutor):
         hosts = [f"--sshlogin={settings.ssh}"] if settings.ssh else []
         options = shlex.split(settings.options or "")
         self._command = [command, "exec", *hosts, *options]
-        is_as_here = not settings.declared_only
-        if is_as_here:
+        if not settings.declared_only:
             self.logger.info(_AS_HERE)
-        # A Snakefile can set variables for its commands. Lists of this machine's folders would be wrong elsewhere.
+        # The variables that a Snakefile sets travel even if they are secrets, and replace those that it sets on a worker.
+        # Those with folders travel as the shell's do, since conda, modules and the step change them further.
         changed = dict(os.environ.items() - _FIRST_VARIABLES.items())
         variables = {name: value for name, value in changed.items() if not name.endswith(("PATH", "TMPDIR", "_HOME"))}
         variables |= self.envvars()
         secrets = _secrets_among(command, variables)
-        self._steps = Steps(self.workflow, variables, secrets, is_as_here)
+        self._steps = Steps(self.workflow, variables, secrets, keeps_project=not settings.declared_only)
         self._running: set[subprocess.Popen[bytes]] = set()
         self._is_cancelled = False
         self._steps.refuse(self.workflow.dag.needrun_jobs())
@@ -132,7 +127,7 @@ class Executor(RemoteExecutor):
                 inputs = [f"--in-from=/dev/fd/{listing.fileno()}"]
             try:
                 words = [*self._command, *inputs, *step.words]
-                return subprocess.Popen(words, cwd=step.folder, env=step.variables, stdin=stdin, pass_fds=passed)
+                return subprocess.Popen(words, env=step.variables, stdin=stdin, pass_fds=passed)
             except OSError as error:
                 if error.errno != errno.E2BIG:
                     raise
@@ -165,8 +160,7 @@ class Executor(RemoteExecutor):
             else:
                 self.report_job_success(info)
         elif not self._is_cancelled:
-            hint = _SEND_COMMAND if status == _NOT_FOUND else ""
-            self.report_job_error(info, msg=f"The step has ended with the exit status {status}. {hint}")
+            self.report_job_error(info, msg=f"The step has ended with the exit status {status}. ")
 
     async def check_active_jobs(self, active_jobs: list[SubmittedJobInfo]) -> AsyncIterator[SubmittedJobInfo]:
         # Each job has a thread that reports its end at once.

@@ -8,7 +8,6 @@ from __future__ import annotations
 import functools
 import inspect
 import os
-import sys
 import tempfile
 from dataclasses import dataclass, field
 from typing import Any
@@ -33,7 +32,7 @@ class Facts:
     wildcards: dict[str, str]
     # Result of `_folders` at home.
     folders: list[str]
-    # Inputs, outputs and logs, from the step's folder on.
+    # Inputs, outputs and logs, from the working folder on.
     files: dict[str, list[str]]
     # Positions of the named items in these lists, and in the params.
     names: dict[str, dict[str, tuple[int, int | None]]]
@@ -45,14 +44,14 @@ class Facts:
     pickles: dict[str, bytes] = field(default_factory=dict)
 
     @staticmethod
-    def of(job: Any, root: str, made: set[str], environment: list[str]) -> Facts:
-        """Returns the facts of a job at home. Its step runs in the folder `root`, and makes the files `made`."""
+    def of(job: Any, made: set[str], environment: list[str]) -> Facts:
+        """Returns the facts of a job at home. Its step makes the files `made`."""
         lacks_input = not made.isdisjoint(job.input)
         facts = Facts(
             rule=job.rule.name,
             wildcards=_wildcards(job),
-            folders=_folders(job, root),
-            files={kind: [_place(file, root) for file in getattr(job, kind)] for kind in _FILES},
+            folders=_folders(job),
+            files={kind: [_place(file) for file in getattr(job, kind)] for kind in _FILES},
             names={kind: dict(getattr(job, kind)._get_names()) for kind in [*_FILES, "params"]},
             is_late=[_is_late(source, value, lacks_input) for source, value in zip(job.rule.params, job.params, strict=True)],
             resources=[name for name, value in job.resources.items() if name[0] != "_" and not _is_unknown(value)],
@@ -72,13 +71,13 @@ class Facts:
         """True if these are the facts of a job."""
         return self.rule == job.rule.name and self.wildcards == _wildcards(job)
 
-    def impose(self, job: Any, root: str) -> None:
+    def impose(self, job: Any) -> None:
         """Makes a job on the worker equal to the one at home, or raises `Different`."""
         for kind in _FILES:
-            self._arrange(job, kind, root)
+            self._arrange(job, kind)
         if len(job.params) != len(self.is_late) or dict(job.params._get_names()) != self.names["params"]:
             raise Different("the list of params")
-        folders = dict(zip(_folders(job, root), self.folders, strict=True))
+        folders = dict(zip(_folders(job), self.folders, strict=True))
         Values(job.rule.workflow, self._variables(job), folders).adopt(self.pickles)
         if any(self.is_late):
             fresh, _ = job.rule.expand_params(job.wildcards_dict, job.input, job.output, job)
@@ -86,14 +85,14 @@ class Facts:
         for kind, names in self.names.items():
             getattr(job, kind)._take_names(names.items())
 
-    def _arrange(self, job: Any, kind: str, root: str) -> None:
+    def _arrange(self, job: Any, kind: str) -> None:
         """Gives the files of a job their order at home. That of a set differs in each process."""
         files = getattr(job, kind)
-        found = {_place(file, root): file for file in files}
+        found = {_place(file): file for file in files}
         if kind == "log":
             # The name of a log often has the time.
             for path in set(self.files[kind]) - set(found):
-                found[path] = IOFile(os.path.relpath(os.path.join(root, path)), rule=job.rule)
+                found[path] = IOFile(path, rule=job.rule)
         elif set(found) != set(self.files[kind]):
             raise Different(f"the list of {kind}s")
         files[:] = [found[path] for path in self.files[kind]]
@@ -119,16 +118,16 @@ def _wildcards(job: Any) -> dict[str, str]:
     return {name: str(value) for name, value in job.wildcards_dict.items()}
 
 
-def _folders(job: Any, root: str) -> list[str]:
-    """Returns the folders that have other paths on each machine."""
-    return [root.rstrip("/"), str(job.rule.workflow.sourcecache.runtime_cache_path), sys.prefix, tempfile.gettempdir()]
+def _folders(job: Any) -> list[str]:
+    """Returns the folders that a step has for itself: Snakemake's cache of the run, and the one for temporary files."""
+    return [str(job.rule.workflow.sourcecache.runtime_cache_path), tempfile.gettempdir()]
 
 
-def _place(file: Any, root: str) -> str:
+def _place(file: Any) -> str:
     """Returns a name for a file that is the same on each machine."""
     if is_flagged(file, "sourcecache_entry"):
-        return "source " + os.path.relpath(str(file.flags["sourcecache_entry"]), root)
-    return os.path.relpath(str(file), root)
+        return "source " + os.path.relpath(str(file.flags["sourcecache_entry"]))
+    return os.path.relpath(str(file))
 
 
 def _is_unknown(value: Any) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import logging
 import os
 import pickle
@@ -25,7 +24,7 @@ from ._values import Different
 _NO_PROFILE = ["--workflow-profile", "none"]
 
 
-def _guard(root: str, expected: list[Facts]) -> None:
+def _guard(expected: list[Facts]) -> None:
     """Gives each job the facts that it has at home, or lets it fail."""
     prepare = Job.prepare
 
@@ -34,7 +33,7 @@ def _guard(root: str, expected: list[Facts]) -> None:
             facts = next((facts for facts in expected if facts.describe(job)), None)
             if not facts:
                 raise Different("a wildcard")
-            facts.impose(job, root)
+            facts.impose(job)
         except Different as difference:
             raise WorkflowError(
                 f"essaim: in rule {job.rule.name}, {difference} differs on its machine, which has read the Snakefile again\n"
@@ -44,7 +43,7 @@ def _guard(root: str, expected: list[Facts]) -> None:
 
     def python(executor: Any) -> str:
         with tempfile.NamedTemporaryFile(delete=False) as file:
-            pickle.dump((root, expected), file)
+            pickle.dump(expected, file)
         return shlex.join([sys.executable, "-m", f"{__package__}._job", file.name])
 
     Job.prepare = impose_first
@@ -55,39 +54,24 @@ def _guard(root: str, expected: list[Facts]) -> None:
 def _member() -> None:
     """Runs one job of a group. The arguments are a file of `_guard`, `-m snakemake`, and those for Snakemake."""
     with open(sys.argv[1], "rb") as file:
-        _guard(*pickle.load(file))
+        _guard(pickle.load(file))
     del sys.argv[1:4]
     sys.argv += _NO_PROFILE
     snakemake.cli.main()
 
 
-def _own_cache(downloads: dict[str, bytes]) -> str:
-    """Returns a new folder for Snakemake's cache of a run, with the files that it has downloaded at home."""
-    cache = tempfile.mkdtemp()
+def _fill(cache: str, downloads: dict[str, bytes]) -> None:
+    """Writes the files that Snakemake has downloaded at home into a folder for its cache of a run."""
     for name, content in downloads.items():
         file = Path(cache, name)
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(content)
-    return cache
-
-
-def _remove_empty(top: str) -> None:
-    """Removes the empty folders in a tree. With only the declared files, they would come home."""
-    for folder, _, _ in os.walk(top, topdown=False):
-        with contextlib.suppress(OSError):
-            os.rmdir(folder)
 
 
 def _main() -> None:
     order = pickle.load(sys.stdin.buffer)
-    paths = [word for option, each in order["paths"].items() for word in [option, *map(os.path.abspath, each)]]
-    paths += ["--runtime-source-cache-path", _own_cache(order["downloads"])]
-    own = [os.path.abspath(folder) for folder in order["own"]]
-    _guard(os.path.abspath(order["root"]), order["facts"])
-    os.makedirs(order["start"], exist_ok=True)
+    _guard(order["facts"])
     os.chdir(order["start"])
-    sys.dont_write_bytecode = True
-    os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
     for name in [*order["hidden"], "SNAKEMAKE_PROFILE"]:
         os.environ.pop(name, None)
     if order["interpreter"] and os.path.exists(python := os.path.join(os.get_exec_path()[0], "python")):
@@ -96,11 +80,9 @@ def _main() -> None:
     # Snakemake reports the progress at home.
     package = os.path.join(snakemake.__path__[0], "")
     logger.addFilter(lambda record: record.levelno > logging.INFO or not record.pathname.startswith(package))
-    try:
-        snakemake.cli.main([*order["arguments"], *paths, *_NO_PROFILE])
-    finally:
-        for folder in own:
-            _remove_empty(folder)
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as cache:
+        _fill(cache, order["downloads"])
+        snakemake.cli.main([*order["arguments"], "--runtime-source-cache-path", cache, *_NO_PROFILE])
 
 
 if __name__ == "__main__":

@@ -10,9 +10,9 @@ from snakemake.common.tbdstring import TBDString
 from snakemake.utils import format as fill_in
 
 
-def is_plain(job: Any) -> bool:
+def _is_plain(job: Any) -> bool:
     """True if nothing but a shell is needed for a job."""
-    return not job.is_group() and job.is_shell and not job.benchmark
+    return not job.is_group() and job.is_shell and not job.benchmark and not job.is_shadow
 
 
 def command_of(job: Any) -> str | None:
@@ -21,7 +21,7 @@ def command_of(job: Any) -> str | None:
     `job.shellcmd` is meant for messages: it knows other variables than the rule does, such as the `config` of the main
     workflow in a module. So the rule's own function runs here, with a `shell` that only notes the command.
     """
-    if not is_plain(job):
+    if not _is_plain(job):
         return None
     commands, rule = [], job.rule.run_func
 

@@ -17,11 +17,6 @@ from snakemake.deployment.conda import Conda
 from snakemake_interface_common.exceptions import WorkflowError
 
 
-def is_environment(prefix: str) -> bool:
-    """True if a folder is a venv or a conda environment."""
-    return any(os.path.exists(os.path.join(prefix, name)) for name in ["pyvenv.cfg", "conda-meta"])
-
-
 def conda_prefix(environment: Any) -> str:
     """Returns the folder of a conda environment of Snakemake."""
     return _prefix_named(environment.name) if environment.name else str(os.path.abspath(environment.address))

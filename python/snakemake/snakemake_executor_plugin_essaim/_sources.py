@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import sys
-from inspect import getattr_static
 from pathlib import Path
 from typing import Any
 
@@ -18,14 +16,11 @@ _COPIES = "file"
 
 
 def of_workflow(workflow: Any) -> list[str]:
-    """Returns the Snakefiles, the configuration, its schemas, and the workflow's own modules of Python."""
+    """Returns the Snakefiles, the configuration, and its schemas."""
     included = [source.get_path_or_uri(secret_free=True) for source in workflow.included]
     copies = Path(workflow.sourcecache.runtime_cache_path, _COPIES)
     copied = [os.sep / copy.relative_to(copies) for copy in copies.rglob("*")]
-    modules = [Path(file) for module in list(sys.modules.values()) if (file := getattr_static(module, "__file__", None))]
-    own = [file for file in modules if file.is_relative_to(workflow.basedir) or file.is_relative_to(os.getcwd())]
-    own = [file for file in own if not file.is_relative_to(sys.prefix) and not file.is_relative_to(sys.base_prefix)]
-    files = [*included, *workflow.configfiles, *workflow.overwrite_configfiles, *copied, *own]
+    files = [*included, *workflow.configfiles, *workflow.overwrite_configfiles, *copied]
     return [os.path.abspath(file) for file in files if os.path.isfile(file)]
 
 

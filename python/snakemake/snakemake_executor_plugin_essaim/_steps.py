@@ -2,10 +2,9 @@
 
 A shell rule runs as its command. For all else, Snakemake starts again on the worker.
 
-By default, a step runs with `--as-here` in the working folder, and so finds all files and software at their usual paths.
-
-With only the declared files, a step that starts Snakemake runs in the folder that contains all its paths, and then
-changes to the workflow's folder.
+A step runs in the working folder, and finds files and software at their usual paths. With only the declared files, other
+machines are served no project, and a job that needs more runs on this one. That includes each job that starts Snakemake,
+because Python lists the workflow's folder.
 """
 
 from __future__ import annotations
@@ -13,7 +12,9 @@ from __future__ import annotations
 import functools
 import os
 import pickle
+import shlex
 import sys
+import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, TypeVar
@@ -25,7 +26,7 @@ from snakemake_interface_executor_plugins.settings import DeploymentMethod
 
 from . import _software, _sources
 from ._facts import LOCAL, Facts
-from ._shell import command_of, is_plain
+from ._shell import command_of
 
 _T = TypeVar("_T")
 
@@ -33,7 +34,7 @@ _T = TypeVar("_T")
 _ARGUMENT = 30_000
 # Memory that Snakemake itself takes on a worker, in MiB.
 _OWN_MEMORY = 256
-# Options of Snakemake that name a place on this machine, or software that essaim provides.
+# Options of Snakemake that a step replaces, or whose work is done before it starts or after it ends.
 _DROPPED = {
     "--apptainer-prefix",
     "--cache",
@@ -56,42 +57,40 @@ _ACTIVATE = (
     'export PATH="$CONDA_PREFIX/bin:$PATH"; '
     'for it in "$CONDA_PREFIX"/etc/conda/activate.d/*.sh; do if [ -e "$it" ]; then . "$it"; fi; done; '
 )
-# The view has no such variable. Its /dev/shm is the step's own, and lies on the disk. essaim throws this folder away.
+# Only a step on this machine has TMPDIR. Elsewhere, /dev/shm is the step's own, and lies on the disk. essaim throws this
+# folder away.
 _TEMPORARY = '[ -n "${TMPDIR-}" ] || { export TMPDIR=/dev/shm/tmp; command -p mkdir $TMPDIR; }; '
 
 
 @dataclass
 class Step:
-    """Arguments of `essaim exec`, its inputs, its standard input, and its folder and variables unless they are ours."""
+    """Arguments of `essaim exec`, its inputs, its standard input, and its environment variables."""
 
     words: list[str]
     inputs: list[str]
     stdin: bytes
-    folder: str | None
     variables: dict[str, str]
 
 
 @dataclass
 class _Program:
-    """Shell of a step, its script and its standard input, and what it needs beside the files and software of the job."""
+    """Shell of a step, its script and its standard input."""
 
     shell: str
     script: str
     stdin: bytes
-    inputs: list[str]
-    environments: list[str]
-    folder: str | None = None
 
 
 class Steps:
     """Translator of the jobs of a workflow, with the environment `variables` that it has declared.
 
-    The values of the `secrets` among them are in no step's input, which a host may write to its disk.
+    The values of the `secrets` among them are in no step's input, which a host may write to its disk. With
+    `keeps_project`, other machines are served the project beside the declared files.
     """
 
-    def __init__(self, workflow: Any, variables: dict[str, str], secrets: list[str], is_as_here: bool) -> None:
+    def __init__(self, workflow: Any, variables: dict[str, str], secrets: list[str], keeps_project: bool) -> None:
         self._workflow, self._variables, self._secrets = workflow, variables, secrets
-        self._is_as_here = is_as_here
+        self._keeps_project = keeps_project
         self._methods = workflow.deployment_settings.deployment_method
 
     def refuse(self, jobs: Iterable[Any]) -> None:
@@ -108,25 +107,7 @@ class Steps:
             return "has a container"
         if job.is_cwl:
             return "runs CWL"
-        return None if self._is_as_here else self._need_of_view(job)
-
-    def _need_of_view(self, job: Any) -> str | None:
-        """Returns the reason why a job cannot run with only its declared files, if there is one."""
-        if self._modules(job):
-            return "loads environment modules"
-        if self._is_plain(job):
-            return None
-        if not _software.is_environment(sys.prefix):
-            return "needs Snakemake on the other machines, which is in no venv and no conda environment here"
-        home = os.path.join(os.path.commonpath([self._workflow.workdir_init, self._workflow.basedir]), "")
-        files = [file for file in [*job.input, *job.output] if not is_flagged(file, "sourcecache_entry")]
-        if far := next((file for file in files if os.path.isabs(file) and not file.startswith(home)), None):
-            return f"is no plain shell rule, and has the absolute path {far}"
         return None
-
-    def _is_plain(self, job: Any) -> bool:
-        # With only the declared files, the folder of a step already is a shadow.
-        return is_plain(job) and not (self._is_as_here and job.is_shadow)
 
     def _conda(self, job: Any) -> str | None:
         environment = job.conda_env if DeploymentMethod.CONDA in self._methods else None
@@ -139,42 +120,44 @@ class Steps:
         """Returns the step of a job. `arguments` returns those with which Snakemake runs it elsewhere."""
         conda = _shared(job, self._conda, "conda environments")
         modules = _shared(job, self._modules, "lists of modules")
-        start = _TEMPORARY if self._is_as_here else ""
-        start += _ACTIVATE if conda else ""
+        start = _TEMPORARY + (_ACTIVATE if conda else "")
         hidden = _SEARCH_PATHS if conda and shell.conda_block_conflicting_envvars else []
-        command = command_of(job) if self._is_plain(job) else None
-        if command:
+        inputs, outputs, logs = _files(job)
+        if command := command_of(job):
+            sources = []
+            # essaim stops sending a command whose steps are dropped, and knows it by the first word of its script.
+            start = f"_rule={shlex.quote(job.rule.name)}; {start}"
             program = self._shell(job, command, hidden)
         else:
+            sources = self._sources_of(job)
+            inputs = [file for file in inputs if not is_flagged(file, "sourcecache_entry")]
             program = self._snakemake(job, arguments(), hidden, has_software=bool(conda or modules))
-        command_words = [program.shell, "-c", start + program.script]
-        environments = [*([conda] if conda else []), *program.environments]
         words = [f"--step={_name(job)}", *_resources(job, 0 if command else _OWN_MEMORY)]
-        inputs, outputs, logs = _files(job)
-        if self._is_as_here:
-            # Two steps can write different bytecode for one module, which would be a conflict.
-            words += ["--as-here", "--env=PYTHONDONTWRITEBYTECODE=1"]
+        # Two steps can write different bytecode for one module, which would be a conflict.
+        words.append("--env=PYTHONDONTWRITEBYTECODE=1")
+        if self._keeps_project:
+            words.append("--as-here")
             folders = [str(self._workflow.basedir), self._workflow.workdir_init]
             inputs += [folder for folder in folders if os.path.relpath(folder).startswith(os.pardir)]
-        elif job.is_shadow:
-            words.append("--discard")
-        if not command:
-            inputs = [file for file in inputs if not is_flagged(file, "sourcecache_entry")]
-            words.append(f"--env=ESSAIM_SNAKEMAKE={{environment}}{sys.executable}")
-        words += [f"--with={it}" for it in environments]
+            inputs += sources
+        else:
+            # This narrows a job without inputs, too.
+            words.append("--in")
+        if conda:
+            words.append(f"--with={conda}")
         # Every user of this machine can read a command line. Only the functions of bash have other names.
         words += [
             f"--env={name}" if name.isidentifier() else f"--env={name}={value}" for name, value in self._variables.items()
         ]
-        words += [f"--out={path}" for path in _distinct(outputs, program.folder)]
-        words += [f"--log={path}" for path in _distinct(logs, program.folder)]
+        words += [f"--out={path}" for path in _distinct(outputs)]
+        words += [f"--log={path}" for path in _distinct(logs)]
+        # essaim serves the software to which its own variables lead.
+        of_shell = _software.variables_with(modules) if modules else os.environ
         return Step(
-            words=[*words, "--", *command_words],
-            inputs=_distinct([*inputs, *program.inputs], program.folder),
+            words=[*words, "--", program.shell, "-c", start + program.script],
+            inputs=_distinct(inputs),
             stdin=program.stdin,
-            folder=program.folder,
-            # essaim serves the software to which its own variables lead.
-            variables={**(_software.variables_with(modules) if modules else os.environ), **self._variables},
+            variables={"TMPDIR": tempfile.gettempdir(), **of_shell, **self._variables},
         )
 
     def _shell(self, job: Any, command: str, hidden: list[str]) -> _Program:
@@ -184,35 +167,32 @@ class Steps:
         start = f"export {' '.join(f'{name}={job.threads}' for name in _THREADS)}; "
         start += f"unset {' '.join(hidden)}; " if hidden else ""
         if len(script) > _ARGUMENT:
-            return _Program(program, start + 'eval "$(cat)"', os.fsencode(script), inputs=[], environments=[])
-        return _Program(program, start + script, b"", inputs=[], environments=[])
+            return _Program(program, start + 'eval "$(cat)"', os.fsencode(script))
+        return _Program(program, start + script, b"")
 
     def _snakemake(self, job: Any, arguments: list[str], hidden: list[str], has_software: bool) -> _Program:
         """Returns the program that starts Snakemake for a job. Its standard input is the order for `_job`."""
         workflow, members = self._workflow, _members(job)
-        sources = [*self._workflow_sources, *(file for one in members for file in _sources.of_job(one))]
-        sources = [*filter(os.path.exists, sources), *self._checkpoints(members)]
-        files = [file for group in _files(job) for file in group if not is_flagged(file, "sourcecache_entry")]
-        root = _root([*files, *sources, workflow.workdir_init])
-        folder = None if self._is_as_here else root
-        place = functools.partial(os.path.relpath, start=folder or os.curdir)
         paths = {"--snakefile": [workflow.main_snakefile], "--configfiles": workflow.overwrite_configfiles}
         paths["--directory"] = [workflow.overwrite_workdir] if workflow.overwrite_workdir else []
+        places = [word for option, each in paths.items() if each for word in [option, *map(os.path.abspath, each)]]
         made = {file for one in members for file in one.output}
         order = {
-            "arguments": _for_worker(arguments),
-            "paths": {option: [place(str(path)) for path in each] for option, each in paths.items() if each},
-            "root": place(root),
-            "start": place(workflow.workdir_init),
-            "own": [] if self._is_as_here else [place(os.path.join(it, ".snakemake")) for it in [workflow.workdir_init, "."]],
+            "arguments": [*_for_worker(arguments), *places],
+            "start": workflow.workdir_init,
             "downloads": _sources.downloads(workflow),
-            "facts": [Facts.of(one, root, made, [it for it in self._variables if it not in self._secrets]) for one in members],
+            "facts": [Facts.of(one, made, [it for it in self._variables if it not in self._secrets]) for one in members],
             "hidden": hidden,
             "interpreter": has_software and not job.is_group() and (job.is_script or job.is_wrapper),
         }
-        script = f'exec "$ESSAIM_SNAKEMAKE" -m {__package__}._job'
-        environments = [sys.prefix] if _software.is_environment(sys.prefix) else []
-        return _Program("bash", script, pickle.dumps(order), sources, environments, folder)
+        script = f"exec {shlex.quote(sys.executable)} -m {__package__}._job"
+        return _Program("bash", script, pickle.dumps(order))
+
+    def _sources_of(self, job: Any) -> list[str]:
+        """Returns the files that Snakemake reads for a job, which may lie outside the project. Downloads its wrappers."""
+        members = _members(job)
+        files = [*self._workflow_sources, *(file for one in members for file in _sources.of_job(one))]
+        return [*filter(os.path.exists, files), *self._checkpoints(members)]
 
     def _checkpoints(self, members: list[Any]) -> Iterator[str]:
         """Returns the outputs of the checkpoints that the input functions of jobs may look at."""
@@ -255,13 +235,13 @@ def _files(job: Any) -> tuple[list[str], list[str], list[str]]:
     return inputs, outputs, logs
 
 
-def _distinct(files: list[str], root: str | None) -> list[str]:
-    """Returns each path once, from the folder `root` on if there is one."""
-    return list(dict.fromkeys(os.path.relpath(file, root) if root else str(file) for file in files))
+def _distinct(files: list[str]) -> list[str]:
+    """Returns each path once."""
+    return list(dict.fromkeys(map(str, files)))
 
 
 def _for_worker(arguments: list[str]) -> list[str]:
-    """Returns the arguments of Snakemake without those that hold only on this machine."""
+    """Returns the arguments of Snakemake without those that hold only for the whole run."""
     groups: list[list[str]] = [[]]
     for word in arguments:
         if word.startswith("--"):
@@ -276,13 +256,6 @@ def _for_worker(arguments: list[str]) -> list[str]:
 
 def _name(job: Any) -> str:
     return " ".join([job.name, *([] if job.is_group() else map(str, job.wildcards_dict.values()))])
-
-
-def _root(files: Iterable[str]) -> str:
-    """Returns the innermost folder that contains the working folder and all files."""
-    here = os.getcwd()
-    paths = (os.path.abspath(file) for file in files)
-    return os.path.commonpath([here, *(path if os.path.isdir(path) else os.path.dirname(path) for path in paths)])
 
 
 def _resources(job: Any, more_memory: int) -> list[str]:

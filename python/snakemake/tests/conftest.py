@@ -17,8 +17,8 @@ NO_NAMESPACES = 'echo 0 >/proc/sys/user/max_user_namespaces && exec setpriv --in
 
 
 @contextlib.contextmanager
-def swarm(prefix):
-    """Starts a worker behind the words `prefix`. Yields the options of `essaim exec` that leave all work to it."""
+def swarm(prefix, cpus=0):
+    """Starts a worker behind the words `prefix`. Yields the options of `essaim exec` for an author with `cpus` cores."""
     # `essaim stop` returns while the node still writes to its home.
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as name:
         folder = Path(name)
@@ -34,7 +34,8 @@ def swarm(prefix):
                 joined = next(event for event in map(json.loads, worker.stderr) if event["event"] == "joined")
                 with subprocess.Popen(["cat"], stdin=worker.stderr, stdout=log):
                     try:
-                        yield shlex.join([*network, f"--home={folder}/author", "--cpus=0", f"--peer={joined['addresses'][0]}"])
+                        author = [f"--home={folder}/author", f"--cpus={cpus}", f"--peer={joined['addresses'][0]}"]
+                        yield shlex.join([*network, *author])
                     finally:
                         subprocess.run([essaim, "stop", f"--home={folder}/author"], capture_output=True)
                         worker.terminate()
@@ -67,17 +68,29 @@ def options_with_tracer():
         yield words
 
 
+@pytest.fixture(scope="session")
+def options_with_author():
+    """Options with which a job can run on its author's machine, too."""
+    with swarm([], cpus=1) as words:
+        yield words
+
+
 @pytest.fixture
 def mode():
-    """Way in which jobs get their files: "view", "traced" or "declared". A test can have it as a parameter."""
+    """Way in which jobs get their files. A test can have it as a parameter.
+
+    It is "view", "traced", "declared" or "declared-or-here". Only with the last one can a job run anywhere but on the worker.
+    """
     return "view"
 
 
 @pytest.fixture
 def workflow(tmp_path, monkeypatch, request, mode):
     """Function that writes a Snakefile into the working folder, and returns the command that runs it."""
-    options = request.getfixturevalue("options_with_tracer" if mode == "traced" else "options")
-    settings = [f"--essaim-options={options}", *(["--essaim-declared-only"] if mode == "declared" else [])]
+    fixtures = {"traced": "options_with_tracer", "declared-or-here": "options_with_author"}
+    settings = [f"--essaim-options={request.getfixturevalue(fixtures.get(mode, 'options'))}"]
+    if mode.startswith("declared"):
+        settings.append("--essaim-declared-only")
     (tmp_path / "flow").mkdir()
     monkeypatch.chdir(tmp_path / "flow")
 

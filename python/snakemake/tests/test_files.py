@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 from snakemake.sourcecache import GithubFile
-from test_workflows import as_here, declared_only, in_each_mode, read, run, write_command
+from test_workflows import declared_only, in_each_mode, in_each_mode_of_snakemake, read, run, with_project, write_command
 
 
-@as_here
+@with_project
 def test_a_command_finds_and_renews_files_that_it_does_not_name(workflow):
     Path("ref").touch()
     Path("ref.index").write_text("x" * (2 << 20))
@@ -31,7 +31,7 @@ def test_a_command_finds_and_renews_files_that_it_does_not_name(workflow):
     assert "do not come home" not in said
 
 
-@as_here
+@with_project
 def test_snakemake_on_a_worker_reads_hidden_files_and_leaves_only_outputs(workflow):
     os.mkdir(".test")
     Path(".test/sheet").write_text("liver")
@@ -61,26 +61,40 @@ def test_snakemake_on_a_worker_reads_hidden_files_and_leaves_only_outputs(workfl
 
 
 @declared_only
-def test_with_the_setting_a_job_gets_only_its_inputs_and_the_sources_of_the_workflow(workflow):
-    Path("undeclared").touch()
-    Path("config.yaml").write_text("word: set")
-    Path("helper.py").write_text("")
-    Path("rules.smk").write_text('rule listed:\n    output: "listed"\n    script: "list.py"')
-    Path("list.py").write_text(
-        "import glob\nnames = sorted(glob.glob('*'))\nprint(*names, file=open(snakemake.output[0], 'w'))"
-    )
-    text = """
-        import helper
-        configfile: "config.yaml"
+@pytest.mark.parametrize("declaration", ["threads: 1", "input: 'declared'"])
+def test_with_the_setting_a_worker_is_denied_an_undeclared_file(workflow, declaration):
+    Path("declared").touch()
+    Path("undeclared").write_text("private")
+    text = f"""
         rule:
-            input: "listed"
+            {declaration}
             output: "out"
-            shell: "test ! -e undeclared; cp {input} {output}"
-        include: "rules.smk"
+            shell: "cat undeclared >{{output}}"
     """
-    said = run(workflow(text))
-    assert read("out") == "Snakefile config.yaml helper.py list.py rules.smk\n"
-    assert "jobs run as here" not in said and "lost" not in said
+    said = run(workflow(text), status=1)
+    assert "it needs undeclared, which was not served" in said and not os.path.exists("out")
+    assert "jobs run as here" not in said
+
+
+@pytest.mark.parametrize("mode", ["declared-or-here"])
+def test_with_the_setting_a_job_that_needs_more_runs_here(workflow, monkeypatch):
+    monkeypatch.delenv("TMPDIR", raising=False)
+    Path("undeclared").write_text("found\n")
+    text = """
+        rule:
+            output: "out{n}"
+            shell: "(cat undeclared; echo $TMPDIR) >{output}"
+    """
+    run(workflow(text, "--", "out1", "out2", "out3"))
+    assert [read(f"out{n}") for n in [1, 2, 3]] == ["found\n/tmp\n"] * 3
+
+
+@declared_only
+def test_with_the_setting_a_shell_rule_has_the_variables_and_can_leave_further_files(workflow, monkeypatch):
+    monkeypatch.setenv("WORD", "exported")
+    Path("undeclared").touch()
+    run(workflow('rule:\n    output: "new/out"\n    shell: "echo $WORD | tee $TMPDIR/left {output}.index >{output}"'))
+    assert read("new/out") == read("new/out.index") == "exported\n"
 
 
 @in_each_mode
@@ -97,7 +111,7 @@ def test_a_command_can_have_absolute_paths(workflow, tmp_path):
     assert read(tmp_path / "results/out") == "far\nnear\nnear\n"
 
 
-@as_here
+@with_project
 def test_the_workflow_can_lie_outside_the_working_folder(workflow, tmp_path):
     Path("sheet").write_text("liver")
     text = """
@@ -111,7 +125,7 @@ def test_the_workflow_can_lie_outside_the_working_folder(workflow, tmp_path):
     assert read(tmp_path / "work/out") == "liver"
 
 
-@as_here
+@in_each_mode
 def test_a_command_of_a_venv_runs(workflow, tmp_path, monkeypatch):
     run(["python3", "-m", "venv", "--without-pip", tmp_path / "venv"])
     write_command(tmp_path / "venv/bin/greet", "echo hello")
@@ -140,12 +154,7 @@ def test_the_conda_environment_of_a_rule_comes_before_that_of_the_shell(workflow
     assert read("out") == "own\nown\n"
 
 
-@declared_only
-def test_a_missing_command_has_a_hint(workflow):
-    said = run(workflow('rule:\n    output: "out"\n    shell: "no-such-command >{output}"'), status=1)
-    assert "--essaim-options='--with COMMAND'" in said
-
-
+@pytest.mark.parametrize("mode", ["view", "declared-or-here"])
 def test_the_other_files_of_a_shadow_rule_are_dropped(workflow):
     text = """
         rule:
@@ -178,7 +187,7 @@ def test_a_released_wrapper_comes_from_the_cache_here(workflow):
     assert "do not come home" not in said
 
 
-@in_each_mode
+@in_each_mode_of_snakemake
 def test_a_wrapper_is_downloaded_here(workflow, tmp_path):
     write_wrapper(tmp_path / "site/v1/greet")
     requests = []
@@ -208,7 +217,7 @@ def modules(tmp_path, monkeypatch):
     return 'rule:\n    output: "out"\n    envmodules: config["name"]\n    shell: "greet >{output}"'
 
 
-@as_here
+@in_each_mode
 def test_a_rule_gets_the_software_of_its_modules(workflow, modules):
     said = run(workflow(modules, "--sdm=env-modules", "--config", "name=absent"), status=1)
     assert "cannot load the modules absent" in said

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from test_workflows import as_here, read, run
+from test_workflows import read, run, with_project
 
 EDIT = """
         rule edit:
@@ -99,8 +99,8 @@ def test_jobs_do_not_draw_the_same_random_numbers(workflow):
     assert said.count("cannot be sent") == 1 and "`GENERATOR`" in said
 
 
-@as_here
-def test_paths_and_locks_are_those_of_the_worker(workflow):
+@with_project
+def test_temporary_paths_and_locks_are_those_of_the_worker(workflow):
     Path("data").write_text("found\n")
     text = """
         import os, random, tempfile, threading

@@ -11,9 +11,11 @@ from pathlib import Path
 
 import pytest
 
-as_here = pytest.mark.parametrize("mode", ["view", "traced"])
+with_project = pytest.mark.parametrize("mode", ["view", "traced"])
 declared_only = pytest.mark.parametrize("mode", ["declared"])
 in_each_mode = pytest.mark.parametrize("mode", ["view", "traced", "declared"])
+# With only the declared files, Snakemake needs the author's machine.
+in_each_mode_of_snakemake = pytest.mark.parametrize("mode", ["view", "traced", "declared-or-here"])
 
 
 def run(command, status=0):
@@ -33,7 +35,7 @@ def write_command(path, script):
 
 
 @declared_only
-def test_shell_rules_get_their_files_and_resources_and_no_snakemake(workflow):
+def test_shell_rules_need_only_their_declared_files_on_a_worker(workflow):
     Path("-it's a.txt").write_text("pear\nfig\n")
     Path("secret").touch()
     text = """
@@ -47,17 +49,17 @@ def test_shell_rules_get_their_files_and_resources_and_no_snakemake(workflow):
             log: "logs/sort"
             threads: 2
             resources: mem_mb=100
-            shell: "mkdir {output}; sort -- {input:q} >{output}/1; echo $OMP_NUM_THREADS ${{ESSAIM_SNAKEMAKE-plain}} * >{log}"
+            shell: "mkdir {output}; sort -- {input:q} >{output}/1; echo $OMP_NUM_THREADS >{log}"
     """
     command = workflow(text)
     run(command)
-    assert (read("counts/all"), read("logs/sort")) == ("2\n", "2 plain -it's a.txt logs sorted\n")
+    assert (read("counts/all"), read("logs/sort")) == ("2\n", "2\n")
     assert not os.path.exists("sorted")
     assert "Nothing to be done" in run(command)
 
 
-@in_each_mode
-def test_python_rules_benchmarks_and_checkpoints_run_with_the_snakemake_that_travels(workflow, mode):
+@in_each_mode_of_snakemake
+def test_python_rules_benchmarks_and_checkpoints_run_with_the_snakemake_of_the_author(workflow):
     Path("double.py").write_text("open(snakemake.output[0], 'w').write(2 * open(snakemake.input[0]).read())")
     text = """
         import os, sys
@@ -82,7 +84,7 @@ def test_python_rules_benchmarks_and_checkpoints_run_with_the_snakemake_that_tra
     run(workflow(text, "--config", "names=ab"))
     assert read("all") == "aabb"
     assert read("times").startswith("s\th:m:s\t")
-    assert (read("prefix") == sys.prefix) == (mode != "declared")
+    assert read("prefix") == sys.prefix
 
 
 def test_a_command_is_the_one_that_snakemake_would_run(workflow):
@@ -104,7 +106,7 @@ def test_a_command_is_the_one_that_snakemake_would_run(workflow):
     assert read("out") == "inner its-own sourced set\n"
 
 
-@as_here
+@with_project
 def test_a_command_gets_the_folders_and_patterns_that_it_names(workflow):
     os.mkdir("db")
     for name, size in {"db/small": 1, "db/big": 2 << 20, "ref": 1, "ref.index": 2 << 20}.items():
@@ -168,20 +170,18 @@ def test_the_memory_that_a_rule_demands_is_its_limit(workflow):
     assert read("out") == f"{150 << 20}\n"
 
 
-@declared_only
 def test_what_cannot_run_is_refused_by_name_before_the_first_job(workflow):
     text = """
         rule last:
             input: "first"
             output: "last"
-            envmodules: "samtools"
-            shell: "touch {output}"
+            cwl: "tool.cwl"
         rule first:
             output: "first"
             shell: "touch {output}"
     """
-    said = run(workflow(text, "--sdm=env-modules"), status=1)
-    assert "rule last loads environment modules" in said and "hint:" in said
+    said = run(workflow(text), status=1)
+    assert "rule last runs CWL" in said and "hint:" in said
     assert not os.path.exists("first")
 
 
