@@ -31,6 +31,7 @@ add_login() {
         cp server home; mount --bind tmp /tmp
         /usr/sbin/sshd -r -f /dev/null -h /home/server -o "PidFile /tmp/sshd" -o "Subsystem sftp internal-sftp" -o "SetEnv $0"' "${environment[*]}")
     within 10 "sshd runs" test -s tmp/sshd
+    [ "$1" = head ] || allow_views "$1"
 }
 
 as_root() { nsenter --target "$(<"$lab/$1/tmp/sshd")" --mount "${@:2}"; }
@@ -39,7 +40,6 @@ as_root() { nsenter --target "$(<"$lab/$1/tmp/sshd")" --mount "${@:2}"; }
 strip_bare() {
     [ -d "$lab/opt/minimal" ] || cp -a "$(debian)/usr" "$lab/opt/minimal"
     as_root "$1" sh -ec 'mount -t tmpfs none /opt/own; mount --bind /opt/minimal /usr'
-    allow_views "$1"
 }
 
 # Lets `ada` have namespaces and FUSE on the host $1.

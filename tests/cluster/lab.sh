@@ -62,7 +62,7 @@ since() { awk -v began="$1" -v now="$(now)" 'BEGIN { printf "%.2f", now - began 
 clean_up() {
     local status=$? host
     set +e
-    [ $status = 0 ] || find "$lab" -xdev -name "*.log" -not -path "*/var/*" -exec tail -v -n 15 {} +
+    [ $status = 0 ] || find "$lab" -xdev -name "*.log" -not -path "*/var/*" -not -path "*/kept/*" -exec tail -v -n 15 {} +
     for host in "${hosts[@]}"; do
         processes "$host" | xargs -r kill -9
         ip netns delete "${lab##*/}-$host"
