@@ -132,8 +132,10 @@ impl Tracer {
     /// Starts a program that sees `root`. The working folder of the command is a path in there, without links.
     pub(super) fn run(&self, mut command: Command, root: TracedRoot) -> io::Result<Running> {
         let folder = command.get_current_dir().unwrap_or(Path::new("/")).to_owned();
-        root.tree.provide(&folder, Need::Read)?;
-        command.current_dir(root.place_in_tree(&folder));
+        if root.shown_place(&folder).is_none() {
+            root.tree.provide(&folder, Need::Read)?;
+        }
+        command.current_dir(root.place(&folder));
         let greeting = Greeting::of(&mut command, self.filters.to_vec())?;
         let (ended, notice) = io::pipe()?;
         let end = Arc::default();

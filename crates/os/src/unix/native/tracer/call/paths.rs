@@ -62,16 +62,16 @@ fn process_of(path: &Path) -> Option<Tracee> {
 
 impl TracedRoot {
     /// Returns the place of a path, if it is not in the tree.
-    pub(super) fn shown_place(&self, path: &Path) -> Option<PathBuf> {
+    pub(in super::super) fn shown_place(&self, path: &Path) -> Option<PathBuf> {
         self.shown.iter().find_map(|(place, shown)| Some(joined(place, inside(path, shown)?)))
     }
 
-    pub(in super::super) fn place_in_tree(&self, path: &Path) -> PathBuf {
+    pub(super) fn place_in_tree(&self, path: &Path) -> PathBuf {
         joined(&self.folder, path.as_os_str())
     }
 
     /// Returns the place on this machine of a path without links.
-    pub(super) fn place(&self, path: &Path) -> PathBuf {
+    pub(in super::super) fn place(&self, path: &Path) -> PathBuf {
         self.shown_place(path).unwrap_or_else(|| self.place_in_tree(path))
     }
 
