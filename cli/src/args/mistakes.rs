@@ -51,7 +51,7 @@ const OF_PARALLEL: &[(&[&str], &str)] = &[
     (&["--files", "--output-as-files"], "--results DIR writes each output to a file of its own"),
     (
         &["--resume-failed", "--retry-failed"],
-        "leave it out: the same `essaim run` command runs only what failed; with --native, write --cache instead",
+        "leave it out: the same `essaim run` command runs only what failed; with --native, give --cache to each run",
     ),
     (
         &["--load", "--memfree", "--memsuspend", "--noswap", "--delay"],

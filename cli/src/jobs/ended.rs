@@ -65,13 +65,18 @@ pub fn remedy(cause: Cause, outcome: Option<&JobOutcome>) -> String {
     let has_drawn_seed = outcome.is_some_and(|outcome| outcome.seed.is_some())
         && command.is_none_or(|command| !has(command, "--seed"));
     let command = match command {
-        Some(command) if has(command, "--no-cache") => {
-            let with = if has(command, "--native") { "with --cache instead of" } else { "without" };
-            format!("{with} --no-cache, {plain}")
+        Some(command) if has(command, "--native") && has(command, "--detach") => {
+            return format!("{plain} runs all chunks again");
         }
-        Some(command) if has(command, "--native") && !has(command, "--cache") => {
-            format!("with --cache, {plain}")
+        Some(command) if has(command, "--native") && has(command, "--cache") => {
+            return format!(
+                "{plain} runs only the chunks that are not done, or whose files have changed"
+            );
         }
+        Some(command) if has(command, "--native") => {
+            return format!("{plain} runs all chunks again, as the job had no --cache");
+        }
+        Some(command) if has(command, "--no-cache") => format!("without --no-cache, {plain}"),
         _ => plain,
     };
     let effect = match cause {

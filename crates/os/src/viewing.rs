@@ -155,6 +155,10 @@ pub enum Act {
     Create,
     /// The program changes, replaces or removes the entry.
     Write,
+    /// The program opens the file for reading and writing, or creates it.
+    Change,
+    /// The program uses the network, or does something else that the observer cannot follow. The path means nothing.
+    Unknown,
 }
 
 /// Function that gets each use of an absolute path before it takes effect. The path may lead through links.

@@ -70,8 +70,8 @@ pub struct Failures {
     errors: Vec<ChunkError>,
     folds: bool,
     is_native: bool,
-    /// True if the chunks run as here, so that no later job takes their results.
-
+    /// True if the chunks have footprints, so that a later job with `--cache` can take their results.
+    is_watched: bool,
     /// True if only parts of some chunks have failed.
     has_parts: bool,
 }
@@ -96,7 +96,7 @@ impl Failures {
     pub fn add(&mut self, segment: &Segment, me: NodeId, divides: bool) {
         self.chunks += u64::from(segment.manifest.chunks);
         self.is_native |= segment.manifest.is_native();
-
+        self.is_watched |= segment.outputs.runs().has_footprints();
         self.folds |= segment.manifest.description.options.reduces;
         let mut labels = ChunkLabels::new(segment.clone());
         for index in segment.outputs.failed().iter() {
@@ -183,7 +183,12 @@ impl Failures {
             (false, _) => "",
             _ if self.has_parts => "the output is that of all other lines, records or integers",
             _ if failed == self.chunks => "there is no output; a file given with -o is unchanged",
-            _ if self.is_native => "the other chunks are done",
+            _ if self.is_watched => {
+                "the other chunks are done; the same command runs only what has failed or changed"
+            }
+            _ if self.is_native => {
+                "the other chunks are done; if each run has --cache, they do not run again"
+            }
             (_, true) => {
                 "the result is that of the other chunks; the same `essaim run` command runs only \
                  what failed"

@@ -29,7 +29,7 @@ pub struct RunOptions {
     pub tags: Vec<String>,
     /// True if a copy of a slow native chunk may run at the same time.
     pub speculates: bool,
-    /// True if a native program reuses the results of earlier jobs, as WebAssembly does.
+    /// True if a native program reuses the results of earlier jobs while their files are unchanged. Its chunks are watched.
     pub reuses: bool,
     /// Python interpreter for running a Python script: CPython compiled to WebAssembly. `None`
     /// selects `python.wasm` in essaim's data folder.

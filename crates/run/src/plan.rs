@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::time::Instant;
 
-use essaim_jobs::{BlobId, Description, Halt, Limits, Trust, bounds, encode};
+use essaim_jobs::{BlobId, Description, Diagnostic, Halt, Limits, Trust, bounds, encode};
 use essaim_os::file::is_executable;
 use essaim_os::stdio::stdin_path;
 use essaim_service::Storage;
@@ -208,6 +208,11 @@ impl Plan {
             let mut served =
                 ServedRun::new(command::begin(home.dir(), id, &survey)?, &survey, invocation.named);
             if options.detach {
+                if options.reuses {
+                    let message = "--cache has no effect with --detach, so all chunks run";
+                    let hint = "leave out --detach to run only what has changed";
+                    reporter.warn(&Diagnostic::new(message, hint), "uncached");
+                }
                 served.add_chunks(&mut draft, &description, 0).map_err(not_stored)?;
                 let packing = Packing {
                     home: home.dir(),

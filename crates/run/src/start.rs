@@ -206,9 +206,15 @@ fn report_earlier_work(reporter: &Reporter, job: &Opened, resume: bool) {
         } else {
             String::new()
         };
+        let is_watched = job.outputs.runs().has_footprints();
+        let again = if is_watched {
+            "without --cache, they run again"
+        } else {
+            "--no-cache runs them again"
+        };
         let message = format!(
             "essaim: {} of {chunks} were run before{origins}; their results are taken from this \
-             machine (--no-cache runs them again)",
+             machine ({again})",
             job.reused
         );
         reporter.report(message, "reused", json!({ "reused": job.reused, "chunks": all }));

@@ -7,7 +7,8 @@
 //!
 //! The outputs of a native program can change from job to job. So only the latest job that has had an
 //! input counts for it, even if it has no output: no gap is filled from an older one. The input may
-//! have had another number there, unless the job uses the numbers.
+//! have had another number there, unless the job uses the numbers. Such a program also reads files that no
+//! manifest names, so the caller gets each [`EarlierJob`], and keeps only the chunks whose files are unchanged.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -45,6 +46,17 @@ const SCRIPT_BYTES: u64 = 1 << 20;
 
 /// Number of the new job's chunk with the same input, for each chunk of a cached job.
 type Places = Vec<Option<u32>>;
+
+/// Cached job whose outputs a new job is about to take.
+#[derive(Debug)]
+pub struct EarlierJob<'a> {
+    /// Manifest of the cached job.
+    pub manifest: &'a Manifest,
+    /// Path of its file with the premises of its chunks, which it need not have.
+    pub footprints: PathBuf,
+    /// Number of the new job's chunk that gets the output, for each of its chunks.
+    pub places: &'a mut [Option<u32>],
+}
 
 /// Returns the hash of all inputs of each chunk in a page.
 fn page_hashes(table: &Table, number: usize) -> io::Result<Vec<BlobId>> {
@@ -325,7 +337,7 @@ fn apply_limits(places: &mut Places, theirs: &Candidate, ours: Limits) -> Interv
 }
 
 /// Copies outputs of cached jobs into a new job, and returns the number of copied outputs. Searches
-/// the jobs with the same cache key. [`candidates`] explains `is_fresh`.
+/// the jobs with the same cache key. [`candidates`] explains `is_fresh`. `sift` removes the places of outdated outputs.
 ///
 /// # Errors
 /// Returns an error if the database cannot be used. Any other fault counts as a cache miss.
@@ -336,6 +348,7 @@ pub(super) fn look_up(
     dir: &Path,
     manifest: &Manifest,
     is_fresh: bool,
+    mut sift: impl FnMut(EarlierJob<'_>),
 ) -> Result<u32, StoreError> {
     let Some(key) = store.cache_key(id)? else { return Ok(0) };
     let mut cached = store.cached_jobs()?;
@@ -369,6 +382,8 @@ pub(super) fn look_up(
         let has_moved =
             (0..).zip(&places).any(|(chunk, place)| place.is_some_and(|place| place != chunk));
         let decided = if manifest.is_native() { places.clone() } else { Vec::new() };
+        let footprints = theirs.dir.join(runs::FOOTPRINTS);
+        sift(EarlierJob { manifest: &theirs.manifest, footprints, places: &mut places });
         runs::add_limited(
             dir,
             &apply_limits(&mut places, &theirs, manifest.description.options.limits),

@@ -58,6 +58,7 @@ mod write_behind;
 pub use account::{Account, Given};
 pub use blob_cache::{BlobCache, CachedBlob};
 pub use blobs::{BlobWriter, Blobs};
+pub use cache_lookup::EarlierJob;
 pub use chunk_sizes::{ChunkSizeKey, StoredChunkSize};
 pub use clean::{CleanError, Cleaning, Space, cached_bytes};
 pub use closed_jobs::{CLOSED_KEPT, ClosedJob};

@@ -43,8 +43,11 @@ const HELPED: &str = "helped";
 const EARLIER_BOUNDS: &str = "earlier-bounds";
 /// Name of the empty file that a job has if it has accepted outputs that could not be checked.
 const UNCHECKED: &str = "unchecked";
+/// Name of the file with the premises of the chunks of a native job with `--cache`. The node reads and writes it.
+pub(super) const FOOTPRINTS: &str = "footprints";
 /// Names of the files of this module that a cached job keeps.
-pub(super) const FILES: [&str; 7] = [TIMES, LIMITED, FATAL, STOPPED, BOUND, EARLIER_BOUNDS, TABS];
+pub(super) const FILES: [&str; 8] =
+    [FOOTPRINTS, TIMES, LIMITED, FATAL, STOPPED, BOUND, EARLIER_BOUNDS, TABS];
 /// Length of the record of a chunk: the arrival in milliseconds since 1970 (64 bits), and the CPU
 /// time in microseconds (32 bits), both big-endian.
 const TIME_BYTES: usize = 12;
@@ -117,6 +120,16 @@ impl Runs {
             tabs,
             divided,
         }
+    }
+
+    /// Returns the path of the file with the premises of the job's chunks.
+    pub fn footprints(&self) -> Option<PathBuf> {
+        Some(self.dir()?.join(FOOTPRINTS))
+    }
+
+    /// True if the job's chunks are watched for `--cache`.
+    pub fn has_footprints(&self) -> bool {
+        self.footprints().is_some_and(|file| file.exists())
     }
 
     pub(super) fn dir(&self) -> Option<&Path> {

@@ -19,8 +19,8 @@ use super::inputs::{COMMAND, Files, Inputs, NOTES, PROGRAM, shortened};
 use super::layout::{AUTHOR_KEY, JOBS, job_dir, jobs_in, unless_missing};
 use super::rows::JobRow;
 use super::{
-    CacheKey, Hashes, Home, HomeError, Outputs, Store, StoreError, cache_lookup, migration,
-    result_cache,
+    CacheKey, EarlierJob, Hashes, Home, HomeError, Outputs, Store, StoreError, cache_lookup,
+    migration, result_cache,
 };
 
 /// Prefix of the folder name of a job that is still being prepared.
@@ -157,7 +157,7 @@ impl SavedJob {
     /// # Errors
     /// Returns an error if the database cannot be used, or if the disk is full.
     pub fn reuse(&self) -> Result<u32, StoreError> {
-        self.take_earlier(false)
+        self.take_earlier(false, |_| {})
     }
 
     /// True if the job's data files have not changed since the job was submitted. The files are
@@ -271,10 +271,20 @@ impl SavedJob {
 
 impl SavedJob {
     /// Works as [`SavedJob::reuse`] does. A job that `is_fresh` only continues a stopped one.
-    pub fn take_earlier(&self, is_fresh: bool) -> Result<u32, StoreError> {
+    /// `sift` removes the places of the outputs that are outdated.
+    pub fn take_earlier(
+        &self,
+        is_fresh: bool,
+        sift: impl FnMut(EarlierJob<'_>),
+    ) -> Result<u32, StoreError> {
         let manifest = &self.row.manifest.body;
-        cache_lookup::look_up(&self.home, &self.store, self.id, &self.dir, manifest, is_fresh)
+        cache_lookup::look_up(&self.home, &self.store, self.id, &self.dir, manifest, is_fresh, sift)
             .map_err(|error| error.at(&self.home))
+    }
+
+    /// Returns the path of the file with the premises of the job's chunks.
+    pub fn footprints(&self) -> PathBuf {
+        self.dir.join(super::runs::FOOTPRINTS)
     }
 
     /// Returns the share of wrong results that the job's user has asked it to stay below.

@@ -189,8 +189,8 @@ pub(crate) fn of_use(
     let Some(nearest) = end.ancestors().find(exists) else { return grants };
     let form = Attributes::at(nearest).map(|found| found.form);
     let is_new = end.parent() == Some(nearest);
-    let writes =
-        act == Act::Write && nearest == end || is_new && matches!(act, Act::Write | Act::Create);
+    let changes = matches!(act, Act::Change | Act::Write);
+    let writes = changes && nearest == end || is_new && (changes || act == Act::Create);
     let temporary = places::temporary_entry(end);
     if writes && is_new && temporary == Some(end) {
         made.insert(end.clone());

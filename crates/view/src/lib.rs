@@ -11,6 +11,7 @@
 //! | a sandbox process | [`mirror`] | fills a folder for the mount or the tracer, and lists the [`changes`] of a chunk |
 //! | the author's node | [`homecoming`] | checks these changes, and makes them, or else has a [`reason`] to drop the chunk |
 //! | the author's node | [`lessons`] | serves what the dropped chunk then uses on this machine |
+//! | the author's node | [`footprints`] | notes what each chunk has read and written, so that `--cache` can tell if its result still holds |
 //!
 //! The crate knows nothing of the network, of the cache of blobs, or of mounts. All functions block.
 
@@ -18,6 +19,7 @@
 
 pub mod changes;
 pub mod elf;
+pub mod footprints;
 pub mod homecoming;
 pub mod journal;
 mod known;

@@ -18,10 +18,15 @@ use crate::locked;
 use crate::reason::{Reason, Text};
 use crate::sight::{Fault, Pass, Sight};
 use crate::window::{AtHand, Window};
-use crate::wire::{FolderEntry, Ground, Name, PIECE_BYTES, Question, RawPath, Refusal, Use};
+use crate::wire::{
+    FolderEntry, Ground, INQUIRY_BYTES, Imprint, Imprints, Name, PIECE_BYTES, Question, RawPath,
+    Refusal, USES, Use,
+};
 
 /// Maximum number of the paths in one call.
 const PATHS: usize = 128;
+/// Maximum length of the imprints in one call, in bytes. They also fit into a question.
+const IMPRINTS_BYTES: usize = INQUIRY_BYTES - 1_024;
 
 #[derive(Serialize, Deserialize)]
 enum Call {
@@ -36,6 +41,8 @@ enum Call {
     Connect,
     WasCommitted,
     Observe(RawPath, Act),
+    /// Has a part of the footprint of the chunk, and true for the last one.
+    Footprint(Imprints, bool),
 }
 
 /// Age that an answer may have.
@@ -82,7 +89,7 @@ pub struct Beginning {
     pub ground: Ground,
     /// False if the facts about software are those of the process's previous chunk.
     pub is_other_view: bool,
-    /// True if the author's node wants to hear of the paths that the chunk uses on its machine.
+    /// True if the author's node wants to hear of the paths that the chunk uses.
     pub is_observed: bool,
     pub(crate) at_hand: Vec<AtHand>,
 }
@@ -245,6 +252,9 @@ impl Desk {
                 window.link.observe(&path, act);
                 Vec::new()
             }
+            Call::Footprint(imprints, is_last) => {
+                encode(&window.link.tell(Question::Footprint { imprints, is_last }))
+            }
         };
         Ok(encoded.into())
     }
@@ -274,10 +284,33 @@ impl Relay {
 
     /// Tells of a use that a chunk makes of a path on its author's machine.
     pub fn observe(&self, path: &Path, act: Act) {
-        if path.as_os_str().len() <= PATH_BYTES {
-            // Without the lesson, a later chunk is dropped, too.
-            let _ = self.bytes(&Call::Observe(path.into(), act));
+        let call = if path.as_os_str().len() <= PATH_BYTES {
+            Call::Observe(path.into(), act)
+        } else {
+            Call::Observe("/".into(), Act::Unknown)
+        };
+        // The call fails only if the chunk has ended, or its node.
+        let _ = self.bytes(&call);
+    }
+
+    /// Tells the author the footprint of a chunk on a host. Unless all of it arrives, no later job takes the chunk's result.
+    pub(crate) fn report_footprint(&self, imprints: impl Iterator<Item = (RawPath, Imprint)>) {
+        let tell =
+            |part, is_last| self.call(&Call::Footprint(Imprints(part), is_last)).unwrap_or(false);
+        let mut part = Vec::new();
+        let mut part_bytes = 0;
+        for imprint in imprints {
+            let bytes = encode(&imprint).len();
+            if part.len() == USES || part_bytes + bytes > IMPRINTS_BYTES {
+                if bytes > IMPRINTS_BYTES || !tell(std::mem::take(&mut part), false) {
+                    return;
+                }
+                part_bytes = 0;
+            }
+            part.push(imprint);
+            part_bytes += bytes;
         }
+        tell(part, true);
     }
 
     /// Tells the node which entries were used without a call, so that the author goes on sending them ahead.

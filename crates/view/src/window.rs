@@ -40,7 +40,7 @@ pub struct Window {
     pub(crate) ground: Ground,
     pub(crate) sight: Arc<Sight>,
     pub(crate) link: Arc<dyn Link>,
-    /// True if the author's node wants to hear of the paths that the chunk uses on its machine.
+    /// True if the author's node wants to hear of the paths that the chunk uses.
     pub(crate) is_observed: bool,
     view: Arc<View>,
     supply: Arc<Supply>,

@@ -8,6 +8,7 @@ use bytes::Bytes;
 pub use essaim_jobs::as_here::PIECE_BYTES;
 use essaim_jobs::{BlobId, ChunkIndex, JobId, NodeId, bounds};
 use essaim_os::file::{Attributes, Form, Inode, bytes_of_name};
+use essaim_os::native::Act;
 use serde::{Deserialize, Serialize};
 
 pub use crate::raw::{Raw, RawPath};
@@ -140,6 +141,24 @@ pub enum Question {
     Committed(JobId, ChunkIndex),
     /// Works as [`Question::Enter`] does, for a chunk whose program runs already, and so needs nothing ahead.
     Resume(Option<u64>),
+    /// Tells a part of the [footprint](crate::footprints) of an ended chunk that is [observed](Fact::Observed).
+    Footprint { imprints: Imprints, is_last: bool },
+}
+
+/// Paths, each with the imprint that a chunk has left on it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Imprints(
+    #[serde(deserialize_with = "bounds::seq::<_, _, USES>")] pub Vec<(RawPath, Imprint)>,
+);
+
+/// Fact about a path that a chunk has used.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Imprint {
+    /// The chunk has found this entry, or none.
+    Found(Option<Attributes>),
+    /// The chunk has listed the folder, whose names had these hashes.
+    Listed(#[serde(deserialize_with = "bounds::seq::<_, _, ENTRIES>")] Vec<u64>),
+    Changed(Act),
 }
 
 impl std::fmt::Display for Question {
@@ -156,6 +175,7 @@ impl std::fmt::Display for Question {
             Question::Name(pieces) => write!(f, "name {} pieces", pieces.len()),
             Question::Fetch { pieces, .. } => write!(f, "fetch {} pieces", pieces.len()),
             Question::Keep(_, Uses(all), _) => write!(f, "keep {} uses", all.len()),
+            Question::Footprint { imprints, .. } => write!(f, "note {} imprints", imprints.0.len()),
             Question::Used(Uses(all)) => write!(f, "note {} uses", all.len()),
         }
     }
@@ -202,7 +222,7 @@ pub struct Facts(#[serde(deserialize_with = "bounds::seq::<_, _, FACTS>")] pub V
 pub enum Fact {
     Setting(Box<Setting>),
     Terms(Box<Terms>),
-    /// The chunk runs on its author's machine, which wants to hear of the paths that it uses.
+    /// The author wants to hear of the paths that the chunk uses.
     Observed,
     /// Entry at a path, if there is one.
     Entry(RawPath, Option<FolderEntry>),

@@ -12,17 +12,16 @@ fn no_gap_of_a_failed_job_is_filled_from_an_older_one() {
     let world = private();
     let folder = open_folder(&world, "reference");
     let script = format!("cd {}; ! grep -q $1 down && cat version", folder.display());
-    let options = ["--allow-read", folder.to_str().unwrap(), "--halt", "never", "--cache"];
-    let job = |version: &str, down: &str, options: &[&str]| {
+    let job = |version: &str, down: &str| {
         fs::write(folder.join("version"), version).unwrap();
         fs::write(folder.join("down"), down).unwrap();
-        sh(&world, options, &script, &["a", "b", "c"])
+        sh(&world, &["--halt", "never", "--cache"], &script, &["a", "b", "c"])
     };
-    assert_eq!(text(job("1", "", &options[..4])), "111");
-    fails(&job("2", "b", &options[..4]), &["with --cache"]);
-    assert_eq!(text(job("2", "", &options)), "222");
-    fails(&job("3", "abc", &options[..4]), &["3 of 3 chunks failed"]);
-    assert_eq!(text(job("3", "", &options)), "333");
+    assert_eq!(text(job("1", "")), "111");
+    fails(&job("2", "b"), &["1 of 3 chunks failed"]);
+    assert_eq!(text(job("2", "")), "222");
+    fails(&job("3", "abc"), &["3 of 3 chunks failed"]);
+    assert_eq!(text(job("3", "")), "333");
 }
 
 #[test]
@@ -137,9 +136,13 @@ fn a_result_follows_its_input_to_another_place_unless_the_number_is_used() {
 }
 
 #[test]
-fn the_hint_for_an_ended_job_names_the_option_that_continues_it() {
+fn the_hint_for_an_ended_job_says_what_its_command_runs_again() {
     let world = private();
-    let job = sh(&world, &[], "[ $1 = a ]", &["a", "b"]).event("submitted")["job"].clone();
-    let attached = run(world.author("attach").arg(job.as_str().unwrap()), b"");
-    fails(&attached, &["with --cache, `"]);
+    for (options, hint) in [
+        (&[][..], "runs all chunks again, as the job had no --cache"),
+        (&["--cache"], "runs only the chunks that are not done"),
+    ] {
+        let job = sh(&world, options, "[ $1 = a ]", &["a", "b"]).event("submitted")["job"].clone();
+        fails(&run(world.author("attach").arg(job.as_str().unwrap()), b""), &[hint]);
+    }
 }

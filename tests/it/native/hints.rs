@@ -196,16 +196,16 @@ fn the_replacement_for_resume_failed_runs_only_what_has_failed() {
     let world = private();
     let folder = open_folder(&world, "marks");
     let marks = folder.to_str().unwrap();
-    let script = format!("echo $1 >>{marks}/log; test $1 = good");
+    let script = format!("echo >>{marks}/$1; test $1 = good");
     let job = |more: &[&str]| {
         let options =
             [&["--halt", "never", "--retries", "0", "--allow-write", marks], more].concat();
         sh(&world, &options, &script, &["good", "bad"])
     };
-    assert_eq!(job(&[]).status, 1);
-    fails(&job(&["--resume-failed"]), &["with --native, write --cache instead"]);
-    assert_eq!(job(&["--cache"]).status, 1);
-    assert_eq!(super::logged(&folder), ["good", "bad", "bad"]);
+    fails(&job(&["--resume-failed"]), &["with --native, give --cache to each run"]);
+    assert_eq!([job(&["--cache"]).status, job(&["--cache"]).status], [1, 1]);
+    let runs = |name| std::fs::read(folder.join(name)).unwrap().len();
+    assert_eq!(["good", "bad"].map(runs), [1, 2]);
 }
 
 #[test]

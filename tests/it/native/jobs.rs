@@ -143,15 +143,15 @@ fn files_are_not_sent_to_a_program_that_would_get_only_their_names_as_its_input(
 fn after_a_failure_only_the_missing_chunks_run_on_request() {
     let world = private();
     let folder = open_folder(&world, "shared");
-    let script = format!("cd {}; echo $1 >>log; [ $1 != b ] || [ -e go ]", folder.display());
-    let options = ["--allow-write", folder.to_str().unwrap(), "--halt", "never", "--cache"];
+    let script = format!("cd {}; echo >>$1; [ $1 != b ] || [ -e go ]", folder.display());
+    let options = ["--halt", "never", "--cache"];
     fails(
-        &sh(&world, &options[..4], &script, &["a", "b", "c"]),
-        &["with --cache runs only what failed"],
+        &sh(&world, &options, &script, &["a", "b", "c"]),
+        &["runs only what has failed or changed"],
     );
     fs::write(folder.join("go"), "").unwrap();
     sh(&world, &options, &script, &["a", "b", "c"]).well();
-    assert_eq!(logged(&folder), ["a", "b", "c", "b"]);
+    assert_eq!(["a", "b", "c"].map(|name| fs::read(folder.join(name)).unwrap().len()), [1, 2, 1]);
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn results_are_reused_only_on_request() {
         |options: &[&str]| text(sh(&world, options, "cat /proc/sys/kernel/random/uuid", &["a"]));
     let drawn = [draw(&[]), draw(&[]), draw(&["--cache"]), draw(&["--cache"]), draw(&[])];
     let repeats = drawn.array_windows().map(|[one, next]| one == next).collect::<Vec<_>>();
-    assert_eq!(repeats, [false, true, true, false]);
+    assert_eq!(repeats, [false, false, true, false]);
 }
 
 #[test]

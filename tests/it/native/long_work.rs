@@ -56,7 +56,7 @@ fn a_raised_time_limit_keeps_the_finished_chunks_with_the_option_that_the_hint_n
     let world = private();
     let folder = open_folder(&world, "shared");
     let script = format!(
-        "cd {}; echo $1 >>log; [ $1 = a ] || [ -e go ] || sleep 900; echo $1",
+        "cd {}; echo >>$1; [ $1 = a ] || [ -e go ] || sleep 900; echo $1",
         folder.display()
     );
     let job = |options: &[&str]| {
@@ -67,10 +67,10 @@ fn a_raised_time_limit_keeps_the_finished_chunks_with_the_option_that_the_hint_n
             &["a", "b"],
         )
     };
-    fails(&job(&["--timeout", "1s", "--retries", "0"]), &["--timeout", "with --cache"]);
+    fails(&job(&["--timeout", "1s", "--cache"]), &["--timeout", "has --cache"]);
     fs::write(folder.join("go"), "").unwrap();
     assert_eq!(job(&["--timeout", "1h", "--cache"]).well().stdout, b"a\nb\n");
-    assert_eq!(logged(&folder), ["a", "b", "b"]);
+    assert_eq!(["a", "b"].map(|name| fs::read(folder.join(name)).unwrap().len()), [1, 2]);
 }
 
 #[test]

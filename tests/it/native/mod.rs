@@ -1,6 +1,7 @@
 //! Tests of native programs, with the commands that every Linux has.
 
 mod as_here;
+mod cache;
 mod confinement;
 mod consent;
 mod continuing;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use essaim_base::blob::Blob;
-use essaim_jobs::ChunkIndex;
+use essaim_jobs::{ChunkIndex, NodeId};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -58,15 +58,15 @@ impl Client {
 }
 
 impl Commit {
-    /// Expects the output of a chunk of a job.
+    /// Expects the output of a chunk of a job, from a `host` or else from this machine.
     pub(super) fn of_chunk(
         audience: &Arc<Audience>,
         chunk: ChunkIndex,
-        is_own: bool,
+        host: Option<NodeId>,
         receipt: PathBuf,
     ) -> Commit {
         Commit {
-            settling: Settling::begin(audience, chunk, is_own, Some(receipt)).into(),
+            settling: Settling::begin(audience, chunk, host, Some(receipt)).into(),
             client: None,
         }
     }
@@ -75,7 +75,7 @@ impl Commit {
     pub(super) fn of_step(
         audience: &Arc<Audience>,
         chunk: ChunkIndex,
-        is_own: bool,
+        host: Option<NodeId>,
         step: &NewStep,
     ) -> Commit {
         let (receipt, token) =
@@ -86,8 +86,8 @@ impl Commit {
             token,
             awaited: step.awaited.as_ref().map(|(_, path)| path.clone()),
         };
-        let settling = Settling::begin(audience, chunk, is_own, receipt);
-        Commit { settling: settling.into(), client: (!is_own).then_some(client) }
+        let settling = Settling::begin(audience, chunk, host, receipt);
+        Commit { settling: settling.into(), client: host.map(|_| client) }
     }
 
     /// True if the commit may have to wait for a long time.

@@ -209,8 +209,13 @@ impl EventLoop {
             start_prefetch(&self.ctx, number, &manifest, watching, payer, pack);
         let recourse =
             Recourse { can_run_here: will_run, may_repeat: description.options.retries > 0 };
+        let served = run.map(|run| self.ctx.node.views.serve(run, job, None, recourse));
+        let footprints = author.as_ref().and_then(|author| author.outputs.runs().footprints());
+        if let Some((served, file)) = served.as_ref().zip(footprints) {
+            served.0.keep_footprints(&file);
+        }
         let mut state = JobState {
-            served: run.map(|run| self.ctx.node.views.serve(run, job, None, recourse)),
+            served,
             recourse,
             number,
             program: program_of(&manifest),

@@ -181,7 +181,7 @@ fn collect(
         Commit::of_chunk(
             &audience,
             chunk,
-            worker == ctx.node.me,
+            (worker != ctx.node.me).then_some(worker),
             receipts::path(ctx.node.views.home(), job, chunk),
         )
     });

@@ -85,7 +85,7 @@ impl ChunkLabels {
         self.segment.number(chunk)
     }
 
-    /// True if a new job takes this one's results only with `--cache`.
+    /// True if a new job takes this one's results only if both have `--cache`.
     #[must_use]
     pub fn needs_cache_option(&self) -> bool {
         self.segment.manifest.is_native()

@@ -168,7 +168,7 @@ impl Link for ViewLink {
         self.of
             .views
             .audience(self.of.job, self.chunk)
-            .inspect(|audience| audience.observe(path, act));
+            .inspect(|audience| audience.observe(self.chunk, path, act));
     }
 
     fn ask(&self, question: Question, room: u32) -> Answer {

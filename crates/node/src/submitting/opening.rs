@@ -10,8 +10,10 @@ use essaim_jobs::{
 };
 use essaim_net as net;
 use essaim_store::{CacheKey, Draft, Inputs, JobRow, SavedJob, StoreError, read_keepers};
+use essaim_view::footprints::Footprints;
 use essaim_view::homecoming::{Rejection, complete_interrupted, kept};
-use essaim_view::survey::are_alike;
+use essaim_view::source::first_edit;
+use essaim_view::survey::{are_alike, likeness};
 use essaim_worker::{DataFile, Input, Stretch};
 use futures::future::Either;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -71,8 +73,8 @@ impl Node {
             let row = saved.row();
             let other = &saved.row().manifest.body;
             let continued = as_continuation(other, manifest, self.home.dir());
-            let same_work =
-                cache_key(other) == cache_key(&continued) && other.pages == manifest.pages;
+            let same_work = other.pages == manifest.pages
+                && cache_key(other, self.home.dir()) == cache_key(&continued, self.home.dir());
             let seeds = manifest.description.program.seed().zip(other.description.program.seed());
             !row.remote
                 && seeds.is_none_or(|(new, old)| new.may_continue(&old))
@@ -135,7 +137,8 @@ impl Node {
     async fn open(&self, saved: SavedJob, key: Keypair, again: bool) -> Result<Job, SubmitError> {
         let id = saved.id();
         // Another version of essaim, whose engine differs, may have submitted the job.
-        let for_later = saved.cache_key()? == Some(cache_key(&saved.row().manifest.body));
+        let for_later =
+            saved.cache_key()? == Some(cache_key(&saved.row().manifest.body, self.home.dir()));
         let program = Arc::new(saved.program().map_err(StoreError::from)?);
         let program = Stretch::new(program, 0, saved.row().manifest.body.code.len, None);
         let (row, inputs, outputs) = saved.open()?;
@@ -268,13 +271,15 @@ impl Node {
         {
             return Ok(Either::Right(saved));
         }
-        let key = reuse.then(|| cache_key(&manifest));
+        let key = reuse.then(|| cache_key(&manifest, self.home.dir()));
         let row = JobRow::new(Signed::sign(manifest, &author));
         let saved = draft.save(&self.home, row, program, key)?;
         // The bound would say nothing about the results of earlier jobs.
         let may_take = asked.is_none_or(|share| share >= 1.0);
-        let take =
-            move |saved: &SavedJob| if may_take { saved.take_earlier(is_fresh) } else { Ok(0) };
+        let home = self.home.dir().to_owned();
+        let take = move |saved: &SavedJob| {
+            if reuse && may_take { take_earlier(saved, &home, is_fresh) } else { Ok(0) }
+        };
         let lookup = tokio::task::spawn_blocking(move || (take(&saved), saved));
         let (reused, saved) =
             lookup.await.map_err(|error| StoreError::Io(std::io::Error::other(error)))?;
@@ -284,6 +289,28 @@ impl Node {
         });
         self.open(saved, author, false).await.map(|job| Either::Left(Job { reused, ..job }))
     }
+}
+
+/// Gives a new job the outputs of earlier ones, as [`SavedJob::take_earlier`] does. If it has a view, they must still hold.
+fn take_earlier(saved: &SavedJob, home: &Path, is_fresh: bool) -> Result<u32, StoreError> {
+    let program = &saved.row().manifest.body.description.program;
+    let Some(run) = program.run() else { return saved.take_earlier(is_fresh, |_| {}) };
+    // The chunks of a pack have no footprints, and a program that serves reads for many chunks at once.
+    if !program.native().is_some_and(|native| native.is_live() && !native.serves) {
+        return Ok(0);
+    }
+    if is_fresh {
+        // A stopped job goes on by the rule of `essaim attach`.
+        return saved.take_earlier(true, |earlier| {
+            let run = earlier.manifest.description.program.run();
+            if run.is_some_and(|run| first_edit(home, run).is_some()) {
+                earlier.places.fill(None);
+            }
+        });
+    }
+    Footprints::create(&saved.footprints())?;
+    let Some(footprints) = Footprints::open(&saved.footprints(), home, run) else { return Ok(0) };
+    saved.take_earlier(false, |earlier| footprints.adopt(&earlier.footprints, earlier.places))
 }
 
 /// Returns the manifest that a `new` job with a view would have in the run of an `old` one, if their runs are alike.
@@ -331,10 +358,16 @@ pub fn saved_progress(saved: &SavedJob) -> Result<Progress, StoreError> {
 }
 
 /// Returns the cache key that lets later jobs find the outputs of a job. The key is valid for
-/// engines of this node's kind.
-fn cache_key(manifest: &Manifest) -> CacheKey {
+/// engines of this node's kind. The folders and the variables of a native job stand in the place of its run.
+fn cache_key(manifest: &Manifest, home: &Path) -> CacheKey {
+    let mut manifest = manifest.clone();
+    if let Some(run) =
+        manifest.description.program.native_mut().and_then(|native| native.run.as_mut())
+    {
+        *run = likeness(home, *run).unwrap_or(*run);
+    }
     CacheKey::of(
-        manifest,
+        &manifest,
         &essaim_worker::kind(&essaim_worker::tag(), manifest.description.options.strict),
     )
 }

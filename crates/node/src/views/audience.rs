@@ -2,15 +2,16 @@
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
 use essaim_base::locking::Locking;
 use essaim_jobs::{ChunkIndex, ChunkSet, JobId, NodeId};
 use essaim_os::native::Act;
+use essaim_view::footprints::Footprints;
 use essaim_view::reason::Reason;
 use essaim_view::source::{Asker, Source};
-use essaim_view::wire::{Answer, Fact, Facts, Piece, Question, Refusal};
+use essaim_view::wire::{Answer, FACTS, Fact, Facts, Piece, Question, Refusal};
 
 use super::habits::Habits;
 use super::{ServedRun, Views};
@@ -36,6 +37,8 @@ pub(super) struct Fates {
     /// Chunks whose outputs are on their way, each with the number of these.
     pub(super) arriving: HashMap<ChunkIndex, u32>,
     pub(super) committed: ChunkSet,
+    /// Chunks on this machine that are observed only for their footprints. They widen no scope.
+    unteaching: ChunkSet,
 }
 
 /// Chunks of a job, or one step.
@@ -47,9 +50,18 @@ pub struct Audience {
     pub(super) step: Option<ChunkIndex>,
     pub(super) recourse: Recourse,
     pub(super) fates: Mutex<Fates>,
+    /// Footprints of the chunks, if the job has `--cache`.
+    pub(super) footprints: OnceLock<Footprints>,
 }
 
 impl Audience {
+    /// Lets the chunks be watched, if their job has the `file` for their footprints.
+    pub fn keep_footprints(&self, file: &Path) {
+        if let Some(footprints) = Footprints::open(file, &self.views.home, self.run.id) {
+            self.footprints.get_or_init(|| footprints);
+        }
+    }
+
     /// Returns the source of the run's files. Blocks.
     pub(super) fn source(&self) -> Result<Arc<Source>, Refusal> {
         self.views.source_of(&self.run).ok_or(Refusal::NoRun)
@@ -94,9 +106,15 @@ impl Audience {
         }
         self.may_begin(chunk)?;
         let source = self.source()?;
-        let is_observed = self
-            .with_habits(&source, |habits| habits.on_beginning((self.job, chunk)))
+        let teaches = self.with_habits(&source, |habits| habits.on_beginning((self.job, chunk)))
             || source.takes_lesson();
+        let footprints = self.footprints.get();
+        if let Some(footprints) = footprints {
+            footprints.begin((chunk, None));
+            let unteaching = &mut self.fates.locked().unteaching;
+            if teaches { unteaching.discard(chunk) } else { unteaching.add(chunk) }
+        }
+        let is_observed = teaches || footprints.is_some();
         Ok(Facts(
             source
                 .for_this_machine()
@@ -108,14 +126,18 @@ impl Audience {
 
     /// Notes that a chunk has failed, so that no other one waits for its lesson. Blocks briefly.
     pub fn on_failure(&self, chunk: ChunkIndex) {
+        self.footprints.get().inspect(|footprints| footprints.forget(chunk));
         if let Some(Some(source)) = self.run.source.get() {
             self.with_habits(source, |habits| habits.on_end((self.job, chunk)));
         }
     }
 
-    /// Learns from a use that a chunk on this machine makes of a path. Blocks.
-    pub fn observe(&self, path: &Path, act: Act) {
-        self.source().iter().for_each(|source| source.learn(path, act));
+    /// Notes a use that a chunk on this machine makes of a path, or learns from it. Blocks.
+    pub fn observe(&self, chunk: ChunkIndex, path: &Path, act: Act) {
+        self.footprints.get().inspect(|footprints| footprints.observe(chunk, path, act));
+        if act != Act::Unknown && !self.fates.locked().unteaching.contains(chunk) {
+            self.source().iter().for_each(|source| source.learn(path, act));
+        }
     }
 
     /// Answers a question of a chunk on another machine. Blocks.
@@ -128,6 +150,11 @@ impl Audience {
                 return Err(Refusal::NoRun);
             }
             Question::Committed(job, earlier) => return self.views.confirm_commit(*job, *earlier),
+            Question::Footprint { imprints, is_last } => {
+                let footprints = self.footprints.get().ok_or(Refusal::NoRun)?;
+                footprints.receive((chunk, Some(asker.host)), &imprints.0, *is_last);
+                return Ok(Facts::default());
+            }
             Question::Connect => self.fates.locked().connected.add(chunk),
             Question::Enter(..) | Question::Resume(_) => {
                 self.may_begin(chunk)?;
@@ -153,6 +180,15 @@ impl Audience {
         };
         match source.answer(asker, question) {
             Err(Refusal::Withheld) if may_be_learned() => Err(Refusal::Later),
+            Ok(Facts(mut facts))
+                if let Some(footprints) = self.footprints.get()
+                    && matches!(question, Question::Enter(..))
+                    && facts.len() < FACTS =>
+            {
+                footprints.begin((chunk, Some(asker.host)));
+                facts.push(Fact::Observed);
+                Ok(Facts(facts))
+            }
             answer => answer,
         }
     }

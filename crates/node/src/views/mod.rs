@@ -132,6 +132,7 @@ impl Views {
             step,
             recourse,
             fates: Mutex::default(),
+            footprints: OnceLock::new(),
         };
         Served(Arc::clone(
             self.audiences.locked().entry((job, step)).insert_entry(Arc::new(audience)).get(),

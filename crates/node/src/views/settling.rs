@@ -32,8 +32,8 @@ pub enum Settled {
 pub struct Settling {
     audience: Arc<Audience>,
     chunk: ChunkIndex,
-    /// True if the chunk has run on this machine.
-    is_own: bool,
+    /// Other machine on which the chunk has run, unless it has run on this one.
+    host: Option<NodeId>,
     /// Path that the output gets, without its files, together with its changes.
     receipt: Option<PathBuf>,
 }
@@ -58,11 +58,11 @@ impl Settling {
     pub fn begin(
         audience: &Arc<Audience>,
         chunk: ChunkIndex,
-        is_own: bool,
+        host: Option<NodeId>,
         receipt: Option<PathBuf>,
     ) -> Settling {
         *audience.fates.locked().arriving.entry(chunk).or_default() += 1;
-        Settling { audience: Arc::clone(audience), chunk, is_own, receipt }
+        Settling { audience: Arc::clone(audience), chunk, host, receipt }
     }
 
     /// Settles an output that has arrived. `is_wanted` is asked at the last moment. Blocks.
@@ -125,8 +125,13 @@ impl Settling {
 
     /// Notes the end of a run that counts. No other one follows if it `is_final`.
     fn on_end(&self, source: &Source, is_final: bool) {
-        let Settling { ref audience, chunk, is_own, .. } = *self;
-        if !is_own {
+        let Settling { ref audience, chunk, host, .. } = *self;
+        match audience.footprints.get() {
+            Some(footprints) if is_final => footprints.end((chunk, host)),
+            Some(footprints) => footprints.forget(chunk),
+            None => {}
+        }
+        if host.is_some() {
             audience.views.on_commit(audience.job, chunk);
         }
         {
@@ -136,7 +141,7 @@ impl Settling {
                 fates.committed.add(chunk);
             }
         }
-        if !is_own {
+        if host.is_some() {
             return audience.with_habits(source, |habits| habits.on_commit());
         }
         let reason = audience.with_habits(source, |habits| habits.on_end((audience.job, chunk)));
@@ -147,7 +152,7 @@ impl Settling {
 
     /// Drops a chunk for a reason, unless a run here would be no answer.
     fn reject(&self, source: &Source, returned: &Returned, reason: &Reason) -> Settled {
-        let Settling { ref audience, chunk, is_own, .. } = *self;
+        let Settling { ref audience, chunk, host, .. } = *self;
         let (began, has_connected) = {
             let mut fates = audience.fates.locked();
             (fates.began.remove(&chunk), fates.connected.contains(chunk))
@@ -156,7 +161,7 @@ impl Settling {
         let may_learn = source.may_learn(reason);
         let obstacle = if has_connected && !audience.recourse.may_repeat {
             "it has connected to another machine, so it does not run again"
-        } else if is_own || !audience.recourse.can_run_here {
+        } else if host.is_none() || !audience.recourse.can_run_here {
             "it cannot run on this machine instead, as with --cpus 0"
         } else if returned.transaction.is_long && matches!(reason, Reason::Wrote(_)) {
             "it has run for minutes, so it does not run again"

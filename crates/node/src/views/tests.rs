@@ -93,7 +93,7 @@ impl Author {
         );
         let output =
             [b"evil".repeat(names.len()), transaction, index.to_end(), to_tail(0)].concat();
-        match Settling::begin(&self.served.0, CHUNK, false, None)
+        match Settling::begin(&self.served.0, CHUNK, Some(NodeId([1; 32])), None)
             .settle(Blob::Memory(output.into()), &|| true)
             .unwrap()
         {

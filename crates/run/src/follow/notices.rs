@@ -108,7 +108,7 @@ impl NoticeLog {
                         .as_ref()
                         .is_some_and(|labels| labels.needs_cache_option() && labels.chunks() > 1);
                     let keeps = if keeps {
-                        "with --cache, the finished chunks do not run again"
+                        "if each run has --cache, the finished chunks do not run again"
                     } else {
                         ""
                     };

@@ -5,6 +5,7 @@
 //! has the truth. At the end of a chunk, the touched paths are compared and restored. All other copies serve later chunks.
 
 mod copies;
+mod imprints;
 mod intents;
 mod originals;
 mod patchy;
@@ -158,6 +159,8 @@ impl Mirror {
         let resident = resident.transpose();
         let doubt =
             locked(&self.doubt).clone().or(resident.as_ref().err().cloned().map(Into::into));
+        // The search looks at further paths.
+        let read = if ended.is_observed { state.originals.imprints() } else { None };
         let reported = state.originals.report_use();
         let is_needless = state.originals.ground.terms.can_run_here
             && !self.has_connected.load(Ordering::Relaxed);
@@ -171,6 +174,12 @@ impl Mirror {
         });
         drop(state);
         let doubt = doubt.or(found.doubt);
+        if let (Some(read), None, false) =
+            (read, &doubt, self.has_connected.load(Ordering::Relaxed))
+        {
+            self.relay
+                .report_footprint(read.into_iter().chain(imprints::of_changes(&found.changes)));
+        }
         if let (Ok(Some(mut resident)), None) = (resident, &doubt) {
             resident.has_changes = found.changes != Changes::default();
             resident.is_connected = self.has_connected.load(Ordering::Relaxed)

@@ -13,11 +13,12 @@ use essaim_os::native::{Original, Source};
 
 use super::{Result, names};
 use crate::changes::{BLOCK_BYTES, Premise};
+use crate::footprints::name_hash;
 use crate::places::below;
 use crate::relay::{Relay, Wish};
 use crate::seen::hash_of_names;
 use crate::window::{AtHand, RENEWAL};
-use crate::wire::{FolderEntry, Ground, PIECE_BYTES, RawPath, Use};
+use crate::wire::{FolderEntry, Ground, Imprint, PIECE_BYTES, RawPath, Use};
 
 /// Entry in the listing of a folder: its name, its type, and the number of its inode.
 pub(super) type Name = (OsString, Form, u64);
@@ -250,6 +251,26 @@ impl Originals {
         entries.chain(
             self.own.listings.iter().map(|(path, known)| (&**path, Premise::Names(known.first))),
         )
+    }
+
+    /// Returns all that the chunk may have learned of the author's files. The kernel keeps the facts about software, so those of
+    /// the earlier chunks count, too. Returns `None` if the chunk has seen two listings of a folder.
+    pub(super) fn imprints(&self) -> Option<Vec<(RawPath, Imprint)>> {
+        let mut imprints = Vec::new();
+        for Answers { entries, listings, .. } in [&self.steady, &self.own] {
+            let entries = entries.iter().filter(|(path, _)| !self.is_prepared(path.as_ref()));
+            imprints
+                .extend(entries.map(|(path, known)| (path.into(), Imprint::Found(known.first))));
+            for (folder, known) in listings {
+                let names = || known.latest.iter().map(|(name, ..)| name);
+                if hash_of_names(names().cloned()) != known.first {
+                    return None;
+                }
+                let hashes = names().filter_map(|name| name_hash(folder, name));
+                imprints.push((folder.into(), Imprint::Listed(hashes.collect())));
+            }
+        }
+        Some(imprints)
     }
 
     /// Returns the hash of a file whose content the node has at hand.

@@ -68,10 +68,15 @@ pub struct Ended {
     pub began: Moment,
     /// True if it has checkpoints. These may have replaced the author's versions of its files.
     pub has_checkpoints: bool,
+    /// True if its author gets its [footprint](crate::footprints).
+    pub is_observed: bool,
 }
 
 /// Finds the changes of a chunk.
-pub(super) fn run(state: &mut State, Ended { began, has_checkpoints }: Ended) -> Result<Findings> {
+pub(super) fn run(
+    state: &mut State,
+    Ended { began, has_checkpoints, .. }: Ended,
+) -> Result<Findings> {
     state.copies.bury();
     let mut search = Search {
         state,

@@ -26,7 +26,7 @@ fn is_of_package(path: &Path, found: Option<Attributes>) -> bool {
 }
 
 /// True if an entry that had some attributes at a time cannot change without them.
-pub(super) fn is_settled(attributes: Attributes, at: SystemTime) -> bool {
+pub(crate) fn is_settled(attributes: Attributes, at: SystemTime) -> bool {
     at.duration_since(attributes.changed.into()).is_ok_and(|age| age >= SETTLED)
 }
 

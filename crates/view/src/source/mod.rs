@@ -22,6 +22,7 @@ use essaim_os::native::Act;
 
 use self::ahead::LISTED;
 use self::ledger::Ledger;
+pub(crate) use self::ledger::is_settled;
 pub use self::memory::Memory;
 use self::memory::Names;
 use self::pieces::Motive;
@@ -259,7 +260,7 @@ impl Source {
                 Question::Keep(era, Uses(all), hash) => reply.keep(*era, all, *hash)?,
                 Question::Used(Uses(all)) => reply.end(all)?,
                 // The node answers these itself.
-                Question::Connect | Question::Committed(..) => {}
+                Question::Connect | Question::Committed(..) | Question::Footprint { .. } => {}
             }
             Ok(Facts(std::mem::take(&mut reply.facts)))
         })

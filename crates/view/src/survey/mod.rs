@@ -202,16 +202,24 @@ pub(crate) fn commands_of<'a>(words: &[&'a str]) -> impl Iterator<Item = &'a str
     words.first().copied().into_iter().chain(first)
 }
 
-/// True if two runs of a home have the same folders and variables, beside those of their terminals.
+/// Returns a hash of the folders and the variables of a setting, beside those of its terminal.
+fn hash_of(Setting { folder, umask, mut variables, own, .. }: Setting) -> BlobId {
+    variables.retain(|(name, _)| !variables::is_of_terminal(name.0.as_encoded_bytes()));
+    variables.sort_by(|(one, _), (other, _)| one.0.cmp(&other.0));
+    BlobId::of(&encode(&(folder, umask, variables, own)))
+}
+
+/// True if two runs of a home have the same folders and variables, beside their secrets and those of their terminals.
 pub fn are_alike(home: &Path, runs: [BlobId; 2]) -> bool {
-    let [one, other] = runs.map(|id| {
-        let Setting { folder, umask, mut variables, own, .. } =
-            JournaledRun::open(home, id)?.setting;
-        variables.retain(|(name, _)| !variables::is_of_terminal(name.0.as_encoded_bytes()));
-        variables.sort_by(|(one, _), (other, _)| one.0.cmp(&other.0));
-        Some(encode(&(folder, umask, variables, own)))
-    });
+    let [one, other] = runs.map(|id| Some(hash_of(JournaledRun::open(home, id)?.setting)));
     one.is_some() && one == other
+}
+
+/// Returns a hash that the runs of a home share if they [are alike](are_alike), and have the same secrets.
+pub fn likeness(home: &Path, id: BlobId) -> Option<BlobId> {
+    let JournaledRun { mut setting, secrets, .. } = JournaledRun::open(home, id)?;
+    setting.variables.extend(secrets);
+    Some(hash_of(setting))
 }
 
 impl JournaledRun {

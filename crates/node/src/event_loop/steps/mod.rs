@@ -300,7 +300,7 @@ impl Steps {
         }
         let destination = Destination::Folder(step.order.folder.clone());
         let commit = step.served.as_ref().map(|Served(audience)| {
-            Commit::of_step(audience, chunk, worker == ctx.node.me, &step.order)
+            Commit::of_step(audience, chunk, (worker != ctx.node.me).then_some(worker), &step.order)
         });
         let brought = step.brought.take();
         fetch(

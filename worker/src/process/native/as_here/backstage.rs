@@ -139,6 +139,7 @@ impl Crew for Backstage {
         let beginning = self.relay.begin()?;
         let ground = beginning.ground.clone();
         let is_other_view = beginning.is_other_view;
+        let is_observed = beginning.is_observed;
         let prepare = || {
             scratch::empty(&self.prepared)?;
             let Prepared { paths, shown } =
@@ -156,7 +157,7 @@ impl Crew for Backstage {
             ground,
             shown: self.shown.borrow().clone(),
             is_other_view,
-            is_observed: false,
+            is_observed,
             resumes: self.mirror.resumes(),
         })
     }

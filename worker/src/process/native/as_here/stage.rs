@@ -7,10 +7,10 @@ use std::process::Command;
 use std::sync::Arc;
 
 use essaim_os::native::{
-    self as system, Confined, Holdings, MountedRoot, Need, Presentation, Rules, Running,
+    self as system, Act, Confined, Holdings, MountedRoot, Need, Presentation, Rules, Running,
     TracedRoot, Tree, path_of,
 };
-use essaim_view::places::{LOCAL, below};
+use essaim_view::places::{LOCAL, Trail, below};
 use essaim_view::reason::Reason;
 use essaim_view::relay::{Line, Relay};
 use essaim_wasi::ProgramSpec;
@@ -212,6 +212,7 @@ impl Room<'_> {
 
     pub(super) fn start(
         &self,
+        site: &Site,
         command: Command,
         name: &str,
         devices: &[PathBuf],
@@ -222,13 +223,27 @@ impl Room<'_> {
             }
             Room::Real(confined, Some(relay)) => {
                 let relay = Arc::clone(relay);
-                confined.start_observed(
-                    command,
-                    name,
-                    Box::new(move |path, act| relay.observe(path, act)),
-                )
+                let own = site.rules.folder.clone();
+                let observer = move |path: &Path, act| {
+                    // The files in the folder of this process come with the chunk, or go with its output.
+                    if !path.starts_with(&own) {
+                        relay.observe(path, act);
+                    } else if let Some(Trail { end, .. }) = Trail::of(path)
+                        && !end.starts_with(&own)
+                    {
+                        relay.observe(&end, act);
+                    }
+                };
+                confined.start_observed(command, name, Box::new(observer))
             }
             _ => self.confined().start(command, name, devices),
+        }
+    }
+
+    /// Tells an observing author that the result of the chunk rests on more than its program reads.
+    pub(super) fn report_gap(&self) {
+        if let Room::Real(_, Some(relay)) = self {
+            relay.observe(Path::new("/"), Act::Unknown);
         }
     }
 

@@ -142,13 +142,13 @@ impl<'s> Visit<'_, 's> {
             command
                 .env("ESSAIM_CHUNK", chunk.chunk.to_string())
                 .env("ESSAIM_SLOT", chunk.share.slot.to_string());
-            return Ok((room.start(command, self.program(), devices)?, Vec::new()));
+            return Ok((room.start(site, command, self.program(), devices)?, Vec::new()));
         } else if !room.is_real() {
             command.env(INPUTS_VARIABLE, room.temporary_for_program(site).join(OWN));
             system::suspend_descendants(std::process::id(), false);
         }
         let preamble = resident::preamble(&command);
-        let start = || room.start(command, self.program(), devices);
+        let start = || room.start(site, command, self.program(), devices);
         Ok((paused.map_or_else(start, Ok)?, preamble))
     }
 
@@ -289,7 +289,14 @@ impl<'s> Visit<'_, 's> {
         let unpacked = self.unpack(&mut job, room)?;
         let own = unpacked.as_ref().filter(|_| !serves);
         let began = if is_real && serves { Ok(SystemTime::now().into()) } else { self.now(room) };
+        // Nobody knows what a chunk has read before its checkpoint, or what the software of a host consists of.
+        let is_knowable =
+            chunk.checkpoint.is_none() && (is_real || site.commands.native.has_authors_software());
+        if !is_knowable {
+            room.report_gap();
+        }
         let trial = Trial {
+            is_observed: scene.is_observed && is_knowable,
             visit: self,
             job: &job,
             ground: &scene.ground,

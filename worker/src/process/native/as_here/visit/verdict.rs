@@ -67,6 +67,8 @@ pub(super) struct Trial<'a> {
     pub(super) began: Moment,
     pub(super) at: Instant,
     pub(super) kills: Kills,
+    /// True if the author is to hear of all that the chunk has read.
+    pub(super) is_observed: bool,
 }
 
 /// Returns the verdict on a chunk that must not begin.
@@ -101,8 +103,11 @@ impl Trial<'_> {
             Err(failure @ Failure::Native { .. }) => Err(Mishap::Host(failure)),
             Err(failure) => Err(Mishap::Cut(failure)),
         };
-        let ended =
-            Ended { began: self.began, has_checkpoints: !self.job.program.checkpoint().is_empty() };
+        let ended = Ended {
+            began: self.began,
+            has_checkpoints: !self.job.program.checkpoint().is_empty(),
+            is_observed: self.is_observed,
+        };
         let Findings { mut changes, mut parts, mut doubt, has_connected } =
             match (&code, stage.crew()) {
                 (Err(Mishap::Cut(_)), _) if !is_stopped => Findings::default(),
