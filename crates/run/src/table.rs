@@ -98,10 +98,12 @@ pub static TABLE: &[Row] = rows! {
         tags => |run, tags| run.tags.extend(tags);
     /// Let an idle machine run a copy of a slow chunk; the first result wins
     "speculate": Switch [fits: |job| job.is_native], switch => |run, on| run.speculates = on;
-    /// Reuse the results of earlier jobs, as is the default for WebAssembly
+    /// Run only the chunks that have failed, are new, or whose files have changed
     ///
-    /// The latest job with the same input counts. essaim does not notice if a machine's commands or
-    /// files have changed since.
+    /// essaim watches each chunk, which slows it, so the earlier run needs --cache, too. A result is
+    /// reused while the variables and all that the chunk has read are unchanged, its program included,
+    /// and the files that it has written are as it left them. A chunk runs again if it has used the
+    /// network, a checkpoint or a host's own software. The option has no effect with --detach.
     "cache": Switch [conflicts: &["no-cache"], fits: |job| job.is_native],
         switch => |run, on| run.reuses = on;
     /// Make a chunk of each file, instead of splitting it
