@@ -19,10 +19,25 @@
 //! In `{2}`, `{2.}`, `{2/}`, `{2//}` and `{2/.}`, a number selects one of several values. Without a
 //! number, the argument is repeated for each value. After a backslash, as in `\{}`, a placeholder
 //! is plain text.
+//!
+//! `essaim parallel` has the same parser ([`Syntax`]) with other settings, and the same [`Part`]s.
+
+mod name;
+mod part;
+mod syntax;
 
 use std::borrow::Cow;
+use std::convert::Infallible;
 
 use crate::bounds;
+
+pub use name::{Braces, Named};
+pub use part::Part;
+pub use syntax::{Meaning, Piece, Position, Syntax, USUAL};
+
+/// Syntax of the arguments in a manifest.
+const ARGUMENTS: Syntax<'static, Infallible> =
+    Syntax { renamed: &[], names: &[], extension: None, is_for_workers: true };
 
 /// Reason why placeholders cannot be replaced.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -108,28 +123,41 @@ impl PlaceholderError {
     }
 }
 
+/// Divides an argument at its placeholders.
+#[must_use]
+pub fn pieces(argument: &str) -> Vec<Piece<'_, Infallible>> {
+    ARGUMENTS.parse(argument.as_bytes())
+}
+
 /// True if the argument changes when placeholders are replaced, or if that fails.
 #[must_use]
 pub fn has_placeholder(argument: &str) -> bool {
-    match parse(argument).as_deref() {
-        Ok([]) => false,
-        Ok([Piece::Text(text)]) => *text != argument,
+    match &pieces(argument)[..] {
+        [] => false,
+        [Piece { meaning: Meaning::Text, text, .. }] => text.len() != argument.len(),
         _ => true,
     }
+}
+
+/// True if a value takes the place of some braces in an argument.
+#[must_use]
+pub fn has_value(argument: &str) -> bool {
+    pieces(argument).iter().any(|piece| matches!(piece.meaning, Meaning::Value(_)))
 }
 
 /// Returns an argument that stands for the plain text `text`.
 #[must_use]
 pub fn escape(text: &str) -> String {
     let mut escaped = String::new();
-    let mut rest = text;
-    while let Some(brace) = rest.find('{') {
-        let len = placeholder_len(&rest[brace..]);
-        let end = brace + len.unwrap_or(1);
-        escaped.extend([&rest[..brace], len.map_or("", |_| "\\"), &rest[brace..end]]);
-        rest = &rest[end..];
+    let mut end = 0;
+    for piece in pieces(text) {
+        // A gap is the backslash of the text before a placeholder, which needs another one.
+        let gap = &text[end..piece.at];
+        let is_plain = piece.meaning == Meaning::Text && gap.is_empty();
+        end = piece.at + piece.text.len();
+        escaped.extend([gap, if is_plain { "" } else { "\\" }, &text[piece.at..end]]);
     }
-    escaped + rest
+    escaped
 }
 
 /// Returns an argument for chunks that have no values. Removes the backslashes before placeholders.
@@ -138,11 +166,9 @@ pub fn escape(text: &str) -> String {
 /// # Errors
 /// Returns [`PlaceholderError::NoValues`] if the argument contains a placeholder.
 pub fn without_values(argument: &str) -> Result<String, PlaceholderError> {
-    let no_values = || PlaceholderError::NoValues { argument: argument.to_owned() };
-    let pieces = parse(argument).map_err(|_| no_values())?;
-    let texts = pieces.iter().map(|piece| match piece {
-        Piece::Text(text) | Piece::One { placeholder: text, part: Part::Whole, .. } => Ok(*text),
-        Piece::Number | Piece::Each(_) | Piece::One { .. } => Err(no_values()),
+    let texts = pieces(argument).into_iter().map(|piece| match (piece.meaning, piece.position) {
+        (Meaning::Text, _) | (Meaning::Value(Part::WHOLE), Some(_)) => Ok(as_text(piece.text)),
+        _ => Err(PlaceholderError::NoValues { argument: argument.to_owned() }),
     });
     texts.collect()
 }
@@ -190,7 +216,7 @@ pub fn replace_in_path(
     chunk: u32,
 ) -> Result<String, PlaceholderError> {
     let not_one = || PlaceholderError::NotOne { path: path.to_owned(), values };
-    if values != 1 && parse(path)?.iter().any(|piece| matches!(piece, Piece::Each(_))) {
+    if values != 1 && parse(path)?.iter().any(is_for_each_value) {
         return Err(not_one());
     }
     let input = if values > 0 { input } else { &[] };
@@ -211,7 +237,7 @@ impl Values<'_> {
     /// Appends an argument to `replaced`, with values in place of its placeholders.
     fn insert(&self, argument: &str, replaced: &mut Vec<String>) -> Result<(), PlaceholderError> {
         let pieces = parse(argument)?;
-        let is_repeated = pieces.iter().any(|piece| matches!(piece, Piece::Each(_)));
+        let is_repeated = pieces.iter().any(is_for_each_value);
         let times = if is_repeated { self.present.len() } else { 1 };
         for nth in 0..times {
             let texts = pieces.iter().map(|piece| self.text(piece, nth));
@@ -234,142 +260,48 @@ impl Values<'_> {
     /// is the index of the value for which the argument is repeated.
     fn text<'a>(
         &'a self,
-        piece: &Piece<'a>,
+        piece: &Piece<'a, Infallible>,
         nth: usize,
     ) -> Result<Option<Cow<'a, str>>, PlaceholderError> {
-        Ok(match piece {
-            Piece::Text(text) => Some(Cow::Borrowed(*text)),
-            Piece::Number => Some(Cow::Owned(self.number.to_string())),
-            Piece::Each(part) => Some(Cow::Borrowed(part.of(self.present[nth]))),
-            Piece::One { placeholder, number, part } => {
-                if !(1..=self.most).contains(number) {
-                    let placeholder = (*placeholder).to_owned();
-                    return Err(PlaceholderError::NoValue { placeholder, values: self.most });
-                }
-                self.present.get(number - 1).map(|value| Cow::Borrowed(part.of(value)))
+        let part = match piece.meaning {
+            Meaning::Value(part) => part,
+            Meaning::Number => return Ok(Some(Cow::Owned(self.number.to_string()))),
+            _ => return Ok(Some(as_text(piece.text))),
+        };
+        let value = match piece.position {
+            None => self.present.get(nth),
+            Some(position @ Position::FromStart(number)) if (1..=self.most).contains(&number) => {
+                position.of(&self.present)
             }
-        })
-    }
-}
-
-/// Piece of an argument: text or a placeholder.
-#[derive(Debug)]
-enum Piece<'a> {
-    Text(&'a str),
-    /// Number of the chunk, `{#}`.
-    Number,
-    /// Each value, such as `{}` or `{.}`.
-    Each(Part),
-    /// Value with the given number, counted from 1, such as `{2}` or `{2.}`.
-    One {
-        placeholder: &'a str,
-        number: usize,
-        part: Part,
-    },
-}
-
-impl<'a> Piece<'a> {
-    fn of(placeholder: &'a str) -> Result<Piece<'a>, PlaceholderError> {
-        let unsupported = || PlaceholderError::Unsupported { placeholder: placeholder.to_owned() };
-        let name = &placeholder[1..placeholder.len() - 1];
-        let digits = name.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, part) = name.split_at(digits);
-        let part = match part {
-            "" => Part::Whole,
-            "." => Part::Stem,
-            "/" => Part::Name,
-            "//" => Part::Folder,
-            "/." => Part::NameStem,
-            "#" if number.is_empty() => return Ok(Piece::Number),
-            _ => return Err(unsupported()),
+            Some(_) => {
+                let placeholder = as_text(piece.text).into_owned();
+                return Err(PlaceholderError::NoValue { placeholder, values: self.most });
+            }
         };
-        if number.is_empty() {
-            return Ok(Piece::Each(part));
+        Ok(value.map(|value| as_text(part.of(value.as_bytes()))))
+    }
+}
+
+/// Converts a piece of an argument, or a part of a value. Nothing is lost, because these begin and
+/// end at ASCII characters.
+fn as_text(bytes: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(bytes)
+}
+
+/// True if a piece stands for each value, as `{}` and `{.}` do.
+fn is_for_each_value(piece: &Piece<'_, Infallible>) -> bool {
+    matches!(piece.meaning, Meaning::Value(_)) && piece.position.is_none()
+}
+
+/// Divides an argument at its placeholders, if a worker can replace all of them.
+fn parse(argument: &str) -> Result<Vec<Piece<'_, Infallible>>, PlaceholderError> {
+    let pieces = pieces(argument);
+    match pieces.iter().find(|piece| piece.meaning == Meaning::Unsupported) {
+        Some(piece) => {
+            Err(PlaceholderError::Unsupported { placeholder: as_text(piece.text).into() })
         }
-        let number = number.parse().map_err(|_| unsupported())?;
-        Ok(Piece::One { placeholder, number, part })
+        None => Ok(pieces),
     }
-}
-
-/// Part of a value, which is seen as a path.
-#[derive(Debug, Clone, Copy)]
-enum Part {
-    Whole,
-    Stem,
-    Name,
-    Folder,
-    NameStem,
-}
-
-impl Part {
-    fn of(self, value: &str) -> &str {
-        match self {
-            Part::Whole => value,
-            Part::Stem => without_extension(value),
-            Part::Name => file_name(value),
-            Part::Folder => folder(value),
-            Part::NameStem => without_extension(file_name(value)),
-        }
-    }
-}
-
-fn file_name(path: &str) -> &str {
-    path.rsplit_once('/').map_or(path, |(_, name)| name)
-}
-
-fn without_extension(path: &str) -> &str {
-    match path.rsplit_once('.') {
-        Some((stem, extension)) if !extension.contains('/') => stem,
-        _ => path,
-    }
-}
-
-/// Returns the folder of a path, like the command `dirname`.
-fn folder(path: &str) -> &str {
-    let folder = path.trim_end_matches('/').rsplit_once('/').map_or("", |(folder, _)| folder);
-    match folder.trim_end_matches('/') {
-        "" if path.starts_with('/') => "/",
-        "" => ".",
-        folder => folder,
-    }
-}
-
-/// Splits an argument at its placeholders. No piece is an empty text.
-fn parse(argument: &str) -> Result<Vec<Piece<'_>>, PlaceholderError> {
-    let mut pieces = Vec::new();
-    // Bytes before `start` are in `pieces`; between `start` and `at`, there is no placeholder.
-    let mut start = 0;
-    let mut at = 0;
-    while let Some(brace) = argument[at..].find('{').map(|found| at + found) {
-        let Some(len) = placeholder_len(&argument[brace..]) else {
-            at = brace + 1;
-            continue;
-        };
-        at = brace + len;
-        let before = &argument[start..brace];
-        let placeholder = &argument[brace..at];
-        pieces.extend(match before.strip_suffix('\\') {
-            Some(before) => [Piece::Text(before), Piece::Text(placeholder)],
-            None => [Piece::Text(before), Piece::of(placeholder)?],
-        });
-        start = at;
-    }
-    pieces.push(Piece::Text(&argument[start..]));
-    pieces.retain(|piece| !matches!(piece, Piece::Text("")));
-    Ok(pieces)
-}
-
-/// Returns the length of the placeholder at the beginning of `text`, which starts with a brace.
-/// Placeholders that only GNU parallel has, such as `{%}`, `{= s/a/b/ =}` and `{#:%04d}`, count,
-/// too.
-fn placeholder_len(text: &str) -> Option<usize> {
-    if let Some(expression) = text.strip_prefix("{=") {
-        return expression.find("=}").map(|end| end + 4);
-    }
-    let end = text.find('}')?;
-    let name = text[1..end].split(":%").next()?;
-    let is_placeholder = name.bytes().all(|byte| b"0123456789+-./#%".contains(&byte));
-    is_placeholder.then_some(end + 1)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 //! the block size. Naming, hashing and storing the chunks is left to others.
 
 mod chunk_sizer;
+mod combinations;
 mod delimiter;
 mod error;
 mod frames;
@@ -19,6 +20,7 @@ mod text_splitter;
 use crate::bounds;
 
 pub use chunk_sizer::{ChunkSize, ChunkSizer, InputSize};
+pub use combinations::{Combinations, Linking};
 pub use delimiter::unescape;
 pub use error::{RangeFault, SplitError};
 pub use frames::{FramePart, FrameReader};

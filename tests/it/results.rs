@@ -374,6 +374,7 @@ fn invalid_options_are_refused_before_anything_is_run() {
     let refused: &[(&[&str], &str, i32, &str)] = &[
         (&["--halt", "sometimes"], "echo", 2, "now,fail=N"),
         (&["--halt", "now,fail=0"], "echo", 2, "now,fail=N"),
+        (&["--halt", "soon,success=1"], "echo", 2, "only after a number of failed chunks"),
         (&["-o", &folder], "echo", 2, "is a folder"),
         (&["-o", &inside], "echo", 1, "cannot write"),
         (&["--results", &file], "echo", 1, "cannot write into"),

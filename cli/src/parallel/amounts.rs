@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use regex::bytes::Regex;
+
 /// Number of jobs that one machine runs at once.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Slots {
@@ -39,8 +41,14 @@ impl Slots {
     }
 }
 
+/// Compiles a regular expression for bytes.
+pub fn pattern(text: &str) -> Option<Regex> {
+    // Letters beyond ASCII need the mode for Unicode, in which a dot matches no stray byte.
+    Regex::new(&format!("(?-u){text}")).or_else(|_| Regex::new(text)).ok()
+}
+
 /// Parses a decimal number without a sign.
-pub fn number(text: &str) -> Option<f64> {
+fn number(text: &str) -> Option<f64> {
     text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.').then(|| text.parse().ok())?
 }
 

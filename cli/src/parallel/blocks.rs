@@ -10,8 +10,7 @@ use bytes::Bytes;
 use essaim_base::blob::Blob;
 use regex::bytes::Regex;
 
-use super::amounts::unescaped;
-use super::edits::pattern;
+use super::amounts::{pattern, unescaped};
 use super::options::{Block, Options, Origin, Word};
 use super::records::{Stream, open, unread};
 use crate::fail::{Fail, cannot};
@@ -77,9 +76,9 @@ impl Separators {
 }
 
 /// Reads some lines.
-fn header(from: &mut dyn BufRead, lines: Option<usize>) -> io::Result<Blob> {
+fn header(from: &mut dyn BufRead, lines: usize) -> io::Result<Blob> {
     let mut bytes = Vec::new();
-    for _ in 0..lines.unwrap_or(0) {
+    for _ in 0..lines {
         from.read_until(b'\n', &mut bytes)?;
     }
     Ok(Blob::Memory(bytes.into()))
@@ -149,7 +148,8 @@ pub fn of_pipe(options: &Options) -> Result<Stream<Vec<Blob>>, Fail> {
     let mut all: Stream<Vec<Blob>> = Box::new(std::iter::empty());
     for path in paths {
         let mut from = BufReader::new(open(&path)?);
-        let header = header(&mut from, options.header).map_err(|error| unread(&path, &error))?;
+        let header =
+            header(&mut from, options.header_lines()).map_err(|error| unread(&path, &error))?;
         let mut pipe = Pipe {
             from,
             has_ended: false,
@@ -197,7 +197,7 @@ fn end_of_part(whole: &Blob, least: Range<u64>, separators: &Separators) -> io::
 }
 
 /// Opens a file of `--pipepart`, and returns its header and the rest.
-fn header_and_body(path: &Path, lines: Option<usize>) -> Result<(Blob, Blob), Fail> {
+fn header_and_body(path: &Path, lines: usize) -> Result<(Blob, Blob), Fail> {
     let mut file = File::open(path).map_err(|error| unread(path, &error))?;
     let hint = "--pipepart needs a file on a disk; --pipe reads any other";
     let len = file.seek(SeekFrom::End(0)).map_err(|error| cannot("cut", path, error, hint))?;
@@ -210,8 +210,8 @@ fn header_and_body(path: &Path, lines: Option<usize>) -> Result<(Blob, Blob), Fa
 /// Returns the blocks of `--pipepart` for some slots, each in parts.
 pub fn of_files(options: &Options, slots: usize) -> Result<Stream<Vec<Blob>>, Fail> {
     let separators = Separators::of(options)?;
-    let opened =
-        files(options).map(|path| Ok((path.clone(), header_and_body(path, options.header)?)));
+    let opened = files(options)
+        .map(|path| Ok((path.clone(), header_and_body(path, options.header_lines())?)));
     let opened: Vec<_> = opened.collect::<Result<_, Fail>>()?;
     let total: u64 = opened.iter().map(|(_, (header, body))| header.len() + body.len()).sum();
     let per_slot = |count: u64| total.div_ceil(count.saturating_mul(slots as u64)).max(1);

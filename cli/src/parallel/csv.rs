@@ -2,7 +2,7 @@
 
 use essaim_jobs::split::{self, List};
 use essaim_os::file::bytes_of_name;
-use essaim_run::{Header, InputOptions, Lists};
+use essaim_run::{InputOptions, Lists};
 use essaim_service::report::Reporter;
 
 use super::options::{Options, Origin, Source, Word};
@@ -20,12 +20,10 @@ pub fn read(
     options: &Options,
     reporter: &Reporter,
 ) -> Result<(Vec<Word>, Vec<Vec<Word>>), Fail> {
-    let header =
-        |line| if options.finds_header { Header::Found } else { Header::Lines(line as u64) };
     let input = InputOptions {
         csv: true,
         column_separator: options.column_separator.clone(),
-        header: options.header.map(header),
+        header: options.header,
         encoding: options.encoding,
         is_verbatim: options.is_verbatim,
         ..InputOptions::default()

@@ -1,54 +1,50 @@
-//! File of `--joblog`, with one line per job that has ended, in the columns of GNU parallel.
+//! Log of `--joblog`, with one line per job that has ended. [`log_file`] knows its format.
 
 use std::collections::HashMap;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use essaim_base::blob::Blob;
+use essaim_run::log_file::{self, Line, LogFile, Runtime};
 
 use super::attempt::{Attempt, Ending, Outcome, Times};
-use super::options::{Options, Word, path};
+use super::options::{Options, path};
 use crate::fail::{Fail, cannot};
 use crate::stdio;
 
-const HEADING: &[u8] =
-    b"Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n";
-
-/// Line of a job, which lacks the length of its output.
-#[derive(Debug)]
-pub struct Line {
-    before: String,
-    behind: Word,
-}
-
-impl Line {
-    pub fn of(attempt: &Attempt, Outcome { ending, host }: &Outcome, times: Times) -> Line {
-        let began = times.began.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        let time = times.took.as_secs_f64();
-        let sent: u64 = attempt.job.input.iter().map(Blob::len).sum();
-        let columns = match ending {
-            Ending::Status(status) => format!("\t{status}\t0\t"),
-            Ending::Signal(signal) => format!("\t0\t{signal}\t"),
-            Ending::TimedOut => "\t-1\t15\t".to_owned(),
-        };
-        let command = attempt.command.iter().map(|byte| if *byte == b'\n' { 0 } else { *byte });
-        Line {
-            before: format!("{}\t{host}\t{began:.3}\t{time:10.3}\t{sent}\t", attempt.job.number),
-            behind: columns.bytes().chain(command).chain(*b"\n").collect(),
-        }
+/// Returns the line of a job, which still lacks the length of its output.
+pub fn line(attempt: &Attempt, Outcome { ending, host }: &Outcome, times: Times) -> Line {
+    let (status, signal) = match *ending {
+        Ending::Status(status) => (status.into(), 0),
+        Ending::Signal(signal) => (0, signal),
+        Ending::TimedOut => (-1, 15),
+    };
+    Line {
+        seq: attempt.job.number,
+        host: host.clone(),
+        began: times.began.duration_since(UNIX_EPOCH).ok(),
+        runtime: Runtime::Elapsed(times.took),
+        sent: Some(attempt.job.input.iter().map(Blob::len).sum()),
+        received: 0,
+        status,
+        signal,
+        command: attempt.command.clone(),
     }
 }
 
 /// Open log.
 pub struct JobLog {
     path: PathBuf,
-    to: Box<dyn Write>,
+    file: LogFile,
 }
 
 fn unwritten(path: &Path, error: &io::Error) -> Fail {
-    cannot("write", path, error, "check the folder of --joblog, and its free space")
+    let hint = match error.kind() {
+        ErrorKind::InvalidData => "name the file that --joblog has written",
+        _ => "check the folder of --joblog, and its free space",
+    };
+    cannot("write", path, error, hint)
 }
 
 /// Returns the path of the log, and true if it is to be continued.
@@ -65,29 +61,14 @@ pub fn file(options: &Options) -> Option<PathBuf> {
 /// Returns the jobs that an earlier run has ended, by their numbers. The value is true if one has succeeded.
 pub fn earlier(options: &Options) -> Result<HashMap<u64, bool>, Fail> {
     let mut jobs = HashMap::new();
-    let Some((path, _)) = place(options).filter(|_| options.resumes) else { return Ok(jobs) };
-    let unread =
-        |error: io::Error| cannot("read", &path, error, "name the file that --joblog has written");
-    let mut from = match File::open(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(jobs),
-        opened => BufReader::new(opened.map_err(unread)?),
-    };
-    let mut bytes = Vec::new();
-    while from.read_until(b'\n', &mut bytes).map_err(unread)? > 0 {
-        let line = String::from_utf8_lossy(&bytes);
-        let columns: Vec<&str> = line.trim_start_matches('\u{feff}').splitn(9, '\t').collect();
-        match (columns[0].parse(), &columns[..]) {
-            (Ok(number), [.., status, signal, _]) if columns.len() == 9 => {
-                *jobs.entry(number).or_default() |= [*status, *signal] == ["0", "0"];
-            }
-            // A crash can leave a part of a line.
-            (Ok(_), _) => {}
-            _ if columns[0] == "Seq" || line.trim().is_empty() => {}
-            _ => return Err(unread(io::Error::other("it has a line that is of no job"))),
+    let Some(path) = file(options).filter(|_| options.resumes) else { return Ok(jobs) };
+    match log_file::read(&path, |entry| *jobs.entry(entry.seq).or_default() |= entry.has_succeeded)
+    {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(cannot("read", &path, error, "name the file that --joblog has written"))
         }
-        bytes.clear();
+        _ => Ok(jobs),
     }
-    Ok(jobs)
 }
 
 impl JobLog {
@@ -96,32 +77,20 @@ impl JobLog {
         let Some((path, continues)) = place(options).filter(|_| !options.is_dry_run) else {
             return Ok(None);
         };
-        let open = || {
-            if path == Path::new("-") {
-                return Ok((Box::new(stdio::stdout()?) as Box<dyn Write>, HEADING));
-            } else if !continues {
-                return Ok((Box::new(File::create(&path)?) as _, HEADING));
-            }
-            let file = File::options().read(true).append(true).create(true).open(&path)?;
-            let len = file.metadata()?.len();
-            let all = Blob::File { file: file.try_clone()?.into(), offset: 0, len };
-            let start = match len.checked_sub(1).map(|last| all.read(last, 1)).transpose()? {
-                None => HEADING,
-                Some(last) if last == b"\n"[..] => b"",
-                Some(_) => b"\n",
-            };
-            Ok((Box::new(file) as _, start))
+        let opened = if path == Path::new("-") {
+            stdio::stdout().and_then(|to| LogFile::printed(Box::new(to)))
+        } else if continues {
+            LogFile::continued(&path, |_| true)
+        } else {
+            LogFile::replaced(&path)
         };
-        let opened = open().and_then(|(mut to, start)| to.write_all(start).map(|()| to));
-        let to = opened.map_err(|error| unwritten(&path, &error))?;
-        Ok(Some(JobLog { path, to }))
+        let file = opened.map_err(|error| unwritten(&path, &error))?;
+        Ok(Some(JobLog { path, file }))
     }
 
-    /// Adds the line of a job whose output has some length.
-    pub fn add(&mut self, line: &Line, printed_bytes: u64) -> Result<(), Fail> {
-        let start = format!("{}{printed_bytes}", line.before);
-        self.to
-            .write_all(&[start.as_bytes(), &line.behind].concat())
-            .map_err(|error| unwritten(&self.path, &error))
+    /// Writes the line of a job whose output has some length.
+    pub fn add(&mut self, line: Line, printed_bytes: u64) -> Result<(), Fail> {
+        let added = self.file.add(&Line { received: printed_bytes, ..line });
+        added.and_then(|()| self.file.flush()).map_err(|error| unwritten(&self.path, &error))
     }
 }

@@ -5,13 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use encoding_rs::Encoding;
-use essaim_jobs::printable_line;
+use essaim_jobs::{Halt, printable_line};
 use essaim_os::file::name_of_bytes;
+use essaim_run::Header;
 use regex::bytes::Regex;
 
-use super::amounts::{Slots, duration, size, unescaped};
-use super::edits::pattern;
-use super::halt::Halt;
+use super::amounts::{Slots, duration, pattern, size, unescaped};
 use super::template::Spellings;
 use crate::fail::Fail;
 
@@ -74,10 +73,7 @@ pub struct Options {
     pub encoding: Option<&'static Encoding>,
     /// Sides of a value that lose their white space: the left and the right one.
     pub trim: Option<[bool; 2]>,
-    /// Number of the lines of the header.
-    pub header: Option<usize>,
-    /// True if `--header` has no number, so that a title may stand above the heading of a table.
-    pub finds_header: bool,
+    pub header: Option<Header>,
     pub end_of_input: Option<Word>,
     pub skips_empty: bool,
     pub skips_first: bool,
@@ -110,6 +106,7 @@ pub struct Options {
     pub timeout: Option<Duration>,
     /// Number of the attempts for a job; 0 means any number.
     pub attempts: Option<u64>,
+    /// Rule of `--halt`, unless that is `never`.
     pub halt: Option<Halt>,
     pub is_dry_run: bool,
     pub folder: Option<Word>,
@@ -212,8 +209,8 @@ const ROWS: &[(&str, Effect)] = &[
         set(&mut all.trim, matches!(word, b"n" | b"l" | b"r" | b"lr" | b"rl").then(|| b"lr".map(|side| word.contains(&side))))
     })),
     ("header", Value("`:` or a number of lines, and no regular expression", |all, word| {
-        all.finds_header = matches!(word, b":" | br".*\n");
-        set(&mut all.header, if all.finds_header { Some(1) } else { count(word) })
+        let is_found = matches!(word, b":" | br".*\n");
+        set(&mut all.header, if is_found { Some(Header::Found) } else { size(text(word)?).map(Header::Lines) })
     })),
     ("E", Value(ANY, |all, word| set(&mut all.end_of_input, Some(word.to_vec())))),
     ("r norunifempty", Switch(|all| all.skips_empty = true)),
@@ -245,7 +242,7 @@ const ROWS: &[(&str, Effect)] = &[
     ("timeout", Value("seconds, or a time such as 1h30m, and no percentage", |all, word| set(&mut all.timeout, duration(text(word)?)))),
     ("retries", Value(NUMBER, |all, word| set(&mut all.attempts, size(text(word)?)))),
     ("halt haltonerror", Value("never, or now or soon with fail, success or done, as in now,fail=1", |all, word| {
-        Halt::parse(text(word)?).map(|halt| all.halt = halt)
+        text(word)?.parse().ok().map(|halt| all.halt = (halt != Halt::Never).then_some(halt))
     })),
     ("dryrun dr", Switch(|all| all.is_dry_run = true)),
     ("wd workdir", Value("a folder other than `...`", |all, word| set(&mut all.folder, filled(word).filter(|word| word != b"...")))),
@@ -393,6 +390,11 @@ impl Options {
         }
     }
 
+    /// Returns the number of the lines of `--header`; 0 without one.
+    pub fn header_lines(&self) -> usize {
+        self.header.and_then(Header::lines).map_or(0, |lines| lines.get() as usize)
+    }
+
     /// True if jobs get blocks on their standard input instead of values.
     pub fn has_blocks(&self) -> bool {
         self.is_pipe || self.is_pipe_part
@@ -415,7 +417,7 @@ impl Options {
             (self.is_csv && reads_lines, "--csv with -0, -d, -E, -L, --trim or --skip-first-line"),
             (self.is_csv && self.has_blocks(), "--csv with --pipe or --pipepart"),
             (self.encoding.is_some() && !self.is_csv, "--encoding without --csv"),
-            (self.header == Some(0) && !self.is_csv, "--header 0 without --csv"),
+            (self.header == Some(Header::Lines(0)) && !self.is_csv, "--header 0 without --csv"),
             (
                 self.resumes && self.job_log.is_none() && self.results.is_none(),
                 "--resume without --joblog or --results",

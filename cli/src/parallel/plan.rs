@@ -12,6 +12,7 @@ use super::options::{Options, Word};
 use super::records::{self, Stream};
 use super::results::Results;
 use super::shell::Shell;
+use super::tally;
 use super::template::{Facts, Quoting, Spellings, Template};
 use super::visit::Visits;
 use crate::fail::Fail;
@@ -123,7 +124,7 @@ impl Plan {
         let results = self.results.as_ref().map(|results| &results.template);
         let templates = [Some(command), self.tag.as_ref(), self.folder.as_ref(), results];
         let needs_all = options.shuffles
-            || options.halt.is_some_and(|halt| halt.is_share)
+            || options.halt.is_some_and(tally::needs_total)
             || templates.into_iter().flatten().any(Template::needs_total);
         if options.is_pipe && needs_all {
             let message =

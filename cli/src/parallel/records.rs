@@ -4,15 +4,14 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::Path;
 
-use essaim_base::saved::heading::continues;
-use essaim_base::saved::table::{Row, is_total};
-use essaim_base::saved::text::MARK;
+use essaim_base::saved::text::LineEnds;
+use essaim_jobs::split::{Combinations, Linking};
 use essaim_service::report::Reporter;
 
+use super::amounts::pattern;
 use super::csv;
-use super::edits::pattern;
 use super::options::{Options, Origin, Source, Word};
-use super::table::{Table, filled};
+use super::table::Table;
 use crate::fail::{Fail, cannot};
 
 /// Maximum length of a value, in bytes. No system takes a command of this length.
@@ -45,28 +44,14 @@ fn read_value(from: &mut dyn BufRead, delimiter: &[u8]) -> io::Result<Option<Wor
     Ok(Some(value).filter(|value| !value.is_empty()))
 }
 
-/// Reader of the lines of a saved list, which can have the mark and the line ends of Windows.
-#[derive(Default)]
-struct SavedLines {
-    /// True if the first line ends with `\r\n`. `None` before that line.
-    has_returns: Option<bool>,
-}
-
-impl SavedLines {
-    /// Returns a line without what an editor has added. `read` has its `\n`, unless it is the last.
-    fn plain<'a>(&mut self, read: &'a [u8]) -> Result<&'a [u8], Fail> {
-        if self.has_returns.is_none()
-            && !read.ends_with(b"\n")
-            && read.trim_ascii_end().contains(&b'\r')
-        {
+/// Returns a line of a saved list without what an editor has added. `ends` is `None` before the first line, which decides it.
+fn plain_line<'a>(read: &'a [u8], ends: &mut Option<LineEnds>) -> Result<&'a [u8], Fail> {
+    match *ends.get_or_insert_with(|| LineEnds::of_start(read)) {
+        LineEnds::Any => {
             let hint = "add -d '\\r'; --verbatim takes the list for one value";
-            return Err(Fail::new("the lines of a list end with carriage returns", hint));
+            Err(Fail::new("the lines of a list end with carriage returns", hint))
         }
-        let has_returns = *self.has_returns.get_or_insert(read.ends_with(b"\r\n"));
-        let line = read.strip_prefix(MARK).unwrap_or(read);
-        let line = line.strip_suffix(b"\n").unwrap_or(line);
-        let returns = line.iter().rev().take_while(|byte| has_returns && **byte == b'\r').count();
-        Ok(&line[..line.len() - returns])
+        ends => Ok(&read[ends.first_line(read).0]),
     }
 }
 
@@ -85,15 +70,17 @@ fn values(source: &Source, options: &Options) -> Result<Stream<Word>, Fail> {
     let end = options.end_of_input.clone();
     let joins_lines = options.max_lines.is_some();
     let is_saved = matches!(source.origin, Origin::File(_)) && options.delimiter.is_none();
-    let mut saved = (is_saved && !options.is_verbatim).then(SavedLines::default);
+    let is_plain = is_saved && !options.is_verbatim;
+    let mut ends = None;
     let mut next = move || {
         let mut value: Option<Word> = None;
         while let Some(line) =
             read_value(&mut from, &delimiter).map_err(|error| unread(&path, &error))?
         {
-            let line = match &mut saved {
-                Some(saved) => saved.plain(&line)?,
-                None => line.strip_suffix(&delimiter[..]).unwrap_or(&line),
+            let line = if is_plain {
+                plain_line(&line, &mut ends)?
+            } else {
+                line.strip_suffix(&delimiter[..]).unwrap_or(&line)
             };
             if end.as_deref() == Some(line) {
                 break;
@@ -113,110 +100,6 @@ fn values(source: &Source, options: &Options) -> Result<Stream<Word>, Fail> {
     Ok(Box::new(std::iter::from_fn(move || next().transpose()).fuse()))
 }
 
-/// Takes one value of each list at a time. With `wraps`, shorter lists begin again until the longest has ended.
-fn side_by_side(mut lists: Vec<Stream<Word>>, wraps: bool) -> Stream<Vec<Word>> {
-    let wraps = wraps && lists.len() > 1;
-    let mut earlier = vec![Vec::new(); lists.len()];
-    let mut count = 0;
-    let mut next = move || {
-        let row: Vec<Option<Word>> =
-            lists.iter_mut().map(|list| list.next().transpose()).collect::<Result<_, _>>()?;
-        if !wraps || row.iter().all(Option::is_none) {
-            return Ok(row.into_iter().collect());
-        }
-        let wrapped = |(value, earlier): (Option<Word>, &mut Vec<Word>)| {
-            earlier.extend(value);
-            earlier.get(count % earlier.len().max(1)).cloned().unwrap_or_default()
-        };
-        let row = row.into_iter().zip(&mut earlier).map(wrapped).collect();
-        count += 1;
-        Ok(Some(row))
-    };
-    Box::new(std::iter::from_fn(move || next().transpose()).fuse())
-}
-
-/// Returns all combinations of the rows of some groups of lists. The last group changes fastest, and an empty one counts
-/// as one empty value.
-fn combinations(mut groups: Vec<Stream<Vec<Word>>>) -> Result<Stream<Vec<Word>>, Fail> {
-    let mut first = groups.remove(0).peekable();
-    let later: Vec<Vec<Vec<Word>>> =
-        groups.into_iter().map(Iterator::collect).collect::<Result<_, _>>()?;
-    if later.is_empty() {
-        return Ok(Box::new(first));
-    }
-    let has_stand_in = first.peek().is_none() && later.iter().any(|rows| !rows.is_empty());
-    let mut all: Stream<Vec<Word>> =
-        Box::new(first.chain(has_stand_in.then(|| Ok(vec![Word::new()]))));
-    for rows in later {
-        let rows =
-            std::sync::Arc::new(if rows.is_empty() { vec![vec![Word::new()]] } else { rows });
-        all = Box::new(all.flat_map(move |start| {
-            let rows = std::sync::Arc::clone(&rows);
-            (0..rows.len()).map(move |at| Ok([start.clone()?, rows[at].clone()].concat()))
-        }));
-    }
-    Ok(all)
-}
-
-/// Reads the heading of a list, which `--header N` puts into line `N`. Returns its names, and the rows below it.
-/// Those of a file are checked, and empty ones are left out, unless the file `is_linked` to another list.
-fn below_heading(
-    list: Stream<Word>,
-    source: &Source,
-    options: &Options,
-    is_linked: bool,
-    columns: impl Fn(&Word) -> Vec<Word> + Clone + Send + 'static,
-) -> Result<(Vec<Word>, Stream<Word>), Fail> {
-    let path = match &source.origin {
-        Origin::File(path) if !options.is_verbatim => path,
-        _ => {
-            let mut list = list;
-            return Ok((list.next().transpose()?.iter().flat_map(columns).collect(), list));
-        }
-    };
-    let split = columns.clone();
-    let is_empty =
-        move |row: &Result<Word, Fail>| row.as_ref().is_ok_and(|row| filled(&split(row)) == 0);
-    let mut rows = (1..)
-        .zip(list)
-        .skip(options.header.unwrap_or(1) - 1)
-        .filter(move |(_, row)| is_linked || !is_empty(row))
-        .peekable();
-    let heading = rows.next().map(|(_, row)| row).transpose()?;
-    let names: Vec<Word> = heading.iter().flat_map(&columns).collect();
-    let name =
-        if path == Path::new("-") { "standard input".into() } else { path.to_string_lossy() };
-    let table = Table { name: name.into_owned(), names: names.clone() };
-    // A row of a pipe runs when it arrives, so only one that looks like a sum waits for the next.
-    let checked = std::iter::from_fn(move || {
-        let (line, row) = rows.next()?;
-        Some(row.and_then(|row| {
-            let cells = columns(&row);
-            if filled(&cells) == 0 {
-                let message =
-                    format!("{}, line {line} is empty, and linked to another list", table.name);
-                return Err(Fail::new(
-                    message,
-                    "delete the line; --verbatim runs each line as it is",
-                ));
-            }
-            let is_sum = is_total(&cells) && rows.peek().is_none();
-            table.check(line, &cells, is_sum).map(|()| (Row { line, cells }, row))
-        }))
-    });
-    if !path.is_file() {
-        return Ok((names, Box::new(checked.map(|row| Ok(row?.1)))));
-    }
-    // No job starts before all rows of a file are checked.
-    let (rows, all): (Vec<Row>, Vec<Word>) = checked.collect::<Result<_, _>>()?;
-    if names.len() > 1 && continues(&rows) {
-        let message =
-            format!("{}, line {}: this looks like the heading, too", path.display(), rows[0].line);
-        return Err(Fail::new(message, "delete the line; --verbatim runs each line as it is"));
-    }
-    Ok((names, Box::new(all.into_iter().map(Ok))))
-}
-
 /// Returns the names in the headers of some sources, and the lines of each.
 fn lines(
     sources: &[Source],
@@ -231,11 +114,17 @@ fn lines(
             list.next().transpose()?;
         }
         if options.header.is_some() {
-            let has_partner = sources.iter().skip(index).take(2).any(|near| near.is_linked);
-            let is_linked = sources.len() > 1 && (options.links || has_partner);
-            let own;
-            (own, list) = below_heading(list, source, options, is_linked, columns.clone())?;
-            names.extend(own);
+            match &source.origin {
+                Origin::File(path) if !options.is_verbatim => {
+                    let has_partner = sources.iter().skip(index).take(2).any(|near| near.is_linked);
+                    let is_linked = sources.len() > 1 && (options.links || has_partner);
+                    let table = Table { path, heading_line: options.header_lines(), is_linked };
+                    let own;
+                    (own, list) = table.read(list, columns.clone())?;
+                    names.extend(own);
+                }
+                _ => names.extend(list.next().transpose()?.iter().flat_map(columns)),
+            }
         }
         lists.push(list);
     }
@@ -272,17 +161,11 @@ pub fn read(
     } else {
         lines(sources, options, &columns)?
     };
-    let mut groups: Vec<Vec<Stream<Word>>> = Vec::new();
-    for (source, list) in sources.iter().zip(lists) {
-        match groups.last_mut().filter(|_| source.is_linked || options.links) {
-            Some(group) => group.push(list),
-            None => groups.push(vec![list]),
-        }
-    }
-    let groups = groups.into_iter().map(|lists| side_by_side(lists, options.links));
+    let lists = lists.into_iter().zip(sources.iter().map(|source| source.is_linked));
+    let linking = if options.links { Linking::All } else { Linking::Marked };
     let skips_empty = options.skips_empty;
     let is_blank = |record: &Vec<Word>| record.iter().all(|value| value.trim_ascii().is_empty());
-    let records = combinations(groups.collect())?
+    let records = Combinations::new(lists, linking)?
         .filter(move |record| !skips_empty || !record.as_ref().is_ok_and(is_blank))
         .map(move |record| Ok(record?.iter().flat_map(&columns).collect()));
     Ok((names, Box::new(records)))

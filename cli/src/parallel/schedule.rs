@@ -7,6 +7,8 @@ use std::time::SystemTime;
 
 use essaim_base::locking::Locking;
 use essaim_jobs::Diagnostic;
+use essaim_jobs::halt::Counted;
+use essaim_run::log_file::Line;
 use futures::StreamExt;
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
@@ -14,8 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 use super::attempt::{Attempt, Ending, Outcome, Times};
-use super::halt::{Counted, Tally};
-use super::job_log::{JobLog, Line};
+use super::job_log::{self, JobLog};
 use super::jobs::Job;
 use super::local::Local;
 use super::plan::{Plan, shown};
@@ -23,6 +24,7 @@ use super::printer::{Inlet, Printer, unprinted};
 use super::progress::Progress;
 use super::receipts::Receipts;
 use super::remote::Remote;
+use super::tally::Tally;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::stdio::StdWriter;
@@ -114,7 +116,7 @@ impl<'a> Schedule<'a> {
         loop {
             self.start_jobs()?;
             let Reports { tally, console, .. } = &self.reports;
-            let is_at_once = tally.has_halted() && tally.halt.is_some_and(|halt| halt.is_at_once);
+            let is_at_once = tally.ends_running_jobs();
             let has_more = self.starts_jobs() && (input_end.is_none() || !self.waiting.is_empty());
             if is_at_once || !has_more && self.running.is_empty() {
                 self.remote.report_drops();
@@ -264,7 +266,7 @@ impl<'a> Schedule<'a> {
         while let Some((printed, len)) = printer.print_next(position).map_err(unprinted)? {
             let Some((job, line)) = self.unprinted.remove(&printed) else { continue };
             if let Some((log, line)) = log.as_mut().zip(line) {
-                log.add(&line, len)?;
+                log.add(line, len)?;
             }
             receipts.iter_mut().for_each(|receipts| receipts.remove(job));
         }
@@ -320,7 +322,7 @@ impl<'a> Schedule<'a> {
             let facts = self.plan.facts(job, *slot);
             results.save(job, facts, &mut self.reports.printer.locked(), *position)?;
         }
-        let line = self.reports.log.as_ref().map(|_| Line::of(attempt, outcome, times));
+        let line = self.reports.log.as_ref().map(|_| job_log::line(attempt, outcome, times));
         self.unprinted.insert(*position, (job.number, line));
         self.end_output(*position)?;
         let status = outcome.ending.status();

@@ -1,13 +1,11 @@
 //! Command with placeholders, and the line for a shell that it becomes with the values of a job.
 
+use essaim_jobs::placeholder::{self, Braces, Meaning, Named, Part, Position, Syntax, USUAL};
 use essaim_jobs::printable_line;
 
-use super::edits::Edit;
+use super::plus::{Edit, Plus};
 use super::shell::Dialect;
 use crate::fail::Fail;
-
-/// Usual spellings of the placeholders that options can rename, in the order of [`Spellings::of`].
-pub const USUAL: [&str; 7] = ["{}", "{.}", "{/}", "{//}", "{/.}", "{#}", "{%}"];
 
 /// Part of a command.
 #[derive(Clone, Debug)]
@@ -17,19 +15,18 @@ enum Piece {
     Break,
     /// All values of the job.
     Values(Edit),
-    /// Value at a position from 1 on, or from -1 backwards.
-    Value(isize, Edit),
+    Value(Position, Edit),
     /// Number of the job, or of its slot. The flag asks for leading zeros.
     Number(bool),
     Slot(bool),
     Total,
 }
 
-/// Placeholders of one command line.
+/// Settings of the placeholders of one command line.
 #[derive(Clone, Debug, Default)]
 pub struct Spellings {
     /// Spellings that replace the [`USUAL`] ones.
-    pub renamed: [Option<Vec<u8>>; 7],
+    pub renamed: [Option<Vec<u8>>; USUAL.len()],
     pub has_plus: bool,
     /// Names of the values, from a header.
     pub names: Vec<Vec<u8>>,
@@ -42,112 +39,75 @@ fn refusal(placeholder: &[u8], hint: &str) -> Fail {
     Fail::new(format!("essaim parallel has no placeholder {shown}"), hint)
 }
 
+fn refusal_of_perl() -> Fail {
+    refusal(b"{= perl expression =}", "let the shell compute the value, as with $(…) or ${…}")
+}
+
+impl Piece {
+    /// Converts a piece of the parser.
+    fn of(parsed: placeholder::Piece<'_, Plus>) -> Result<Piece, Fail> {
+        let value = |edit| match parsed.position {
+            None | Some(Position::FromStart(0) | Position::FromEnd(0)) => Piece::Values(edit),
+            Some(position) => Piece::Value(position, edit),
+        };
+        Ok(match parsed.meaning {
+            Meaning::Text => Piece::Text(parsed.text.to_vec()),
+            Meaning::Value(part) => value(Edit::Part(part)),
+            Meaning::Number => Piece::Number(false),
+            Meaning::Slot => Piece::Slot(false),
+            Meaning::Unsupported => return Err(refusal_of_perl()),
+            Meaning::Extension(Plus::Value(edit)) => value(edit),
+            Meaning::Extension(Plus::Total) => Piece::Total,
+            Meaning::Extension(Plus::PaddedNumber) => Piece::Number(true),
+            Meaning::Extension(Plus::Slot(is_padded)) => Piece::Slot(is_padded),
+            Meaning::Extension(Plus::Refused) => {
+                return Err(refusal(parsed.text, "let the shell compute the value, as with ${…}"));
+            }
+        })
+    }
+}
+
 impl Spellings {
-    /// Returns the piece for the placeholder with an index in [`USUAL`].
-    fn of(index: usize) -> Piece {
-        match index {
-            0 => Piece::Values(Edit::NONE),
-            1 => Piece::Values(Edit::Trim(false, 1)),
-            2 => Piece::Values(Edit::Trim(true, 0)),
-            3 => Piece::Values(Edit::Folder),
-            4 => Piece::Values(Edit::Trim(true, 1)),
-            5 => Piece::Number(false),
-            _ => Piece::Slot(false),
-        }
+    fn parse<'a>(&self, text: &'a [u8]) -> Vec<placeholder::Piece<'a, Plus>> {
+        let syntax = Syntax {
+            renamed: &self.renamed,
+            names: &self.names,
+            extension: self.has_plus.then_some(Plus::read),
+            is_for_workers: false,
+        };
+        syntax.parse(text)
     }
 
-    /// Reads a placeholder without a position at the beginning of a text. Returns it with its length.
-    fn plain(&self, text: &[u8]) -> Result<Option<(Piece, usize)>, Fail> {
-        if text.starts_with(b"{=") && text[2..].windows(2).any(|pair| pair == b"=}") {
-            return Err(refusal(
-                b"{= perl expression =}",
-                "let the shell compute the value, as with $(…) or ${…}",
-            ));
+    /// Checks the names in braces in a piece of a word.
+    fn check_names(&self, word: &[u8], piece: &placeholder::Piece<'_, Plus>) -> Result<(), Fail> {
+        let text = String::from_utf8_lossy(piece.text);
+        for braces in Braces::all_in(&text).filter(|_| self.checks_names) {
+            let before = text.as_bytes()[..braces.at].last().or(word[..piece.at].last());
+            // With --plus, a name can have further endings.
+            let name = braces.name.trim_end_matches(['.', '/']);
+            // The braces of `${HOME}` and `{a..z}` are the shell's, and those of `%{url}` a program's.
+            if matches!(before, Some(b'$' | b'%' | b'\\')) || name.is_empty() {
+                continue;
+            }
+            let is_text = matches!(piece.meaning, Meaning::Text) && !braces.text.contains("..");
+            match (Braces { name, ..braces }).among(&self.names) {
+                Named::Unknown if is_text => return Err(self.wrong_name("no column has", braces)),
+                Named::Several(..) => return Err(self.wrong_name("several columns have", braces)),
+                _ => {}
+            }
         }
-        let spellings = USUAL
-            .iter()
-            .zip(&self.renamed)
-            .map(|(usual, own)| own.as_deref().unwrap_or(usual.as_bytes()));
-        let found = spellings.enumerate().filter(|(_, spelling)| text.starts_with(spelling));
-        if let Some((index, spelling)) = found.max_by_key(|(_, spelling)| spelling.len()) {
-            return Ok(Some((Spellings::of(index), spelling.len())));
-        }
-        let end = text.iter().position(|byte| *byte == b'}');
-        let Some(end) = end.filter(|_| self.has_plus && text.starts_with(b"{")) else {
-            return Ok(None);
-        };
-        let piece = match &*String::from_utf8_lossy(&text[1..end]) {
-            "##" => Piece::Total,
-            "0#" => Piece::Number(true),
-            "0%" => Piece::Slot(true),
-            "slot" => Piece::Slot(false),
-            inner => match Edit::of_plus(inner) {
-                Some(Some(edit)) => Piece::Values(edit),
-                Some(None) => {
-                    return Err(refusal(
-                        &text[..=end],
-                        "let the shell compute the value, as with ${…}",
-                    ));
-                }
-                None => return Ok(None),
-            },
-        };
-        Ok(Some((piece, end + 1)))
+        Ok(())
     }
 
-    /// Checks the name in braces at the beginning of a text, if there is one. `is_text` is true if it is no placeholder.
-    fn check_name(&self, text: &[u8], is_text: bool) -> Result<(), Fail> {
-        let Some(inner) = text.strip_prefix(b"{").filter(|_| self.checks_names) else {
-            return Ok(());
-        };
-        let Some(end) = inner.iter().position(|byte| *byte == b'}') else { return Ok(()) };
-        let braces = String::from_utf8_lossy(&text[..end + 2]);
-        let word = String::from_utf8_lossy(&inner[..end]);
-        let is_word = word.starts_with(char::is_alphabetic)
-            && word.chars().all(|letter| letter.is_alphanumeric() || " _-.()%/".contains(letter))
-            && !word.contains("..");
-        let name = word.trim_end_matches(['.', '/']).as_bytes();
-        let problem = match self.names.iter().filter(|known| *known == name).count() {
-            0 if is_text && is_word => "no column has",
-            2.. if !name.is_empty() => "several columns have",
-            _ => return Ok(()),
-        };
+    fn wrong_name(&self, problem: &str, braces: Braces<'_>) -> Fail {
         let names = self.names.iter().map(|name| format!("{{{}}}", String::from_utf8_lossy(name)));
         let names = names.collect::<Vec<_>>().join(" ");
         let hint = format!(
             "the names are {names}; --colsep names their separator, --header N their line, and \
              --verbatim accepts the braces"
         );
-        Err(Fail::new(
-            printable_line(&format!("{problem} the name in `{braces}`")),
-            printable_line(&hint),
-        ))
-    }
-
-    /// Reads any placeholder at the beginning of a text. Returns it with its length.
-    fn read(&self, text: &[u8]) -> Result<Option<(Piece, usize)>, Fail> {
-        let found = self.plain(text)?;
-        let Some(inner) = text.strip_prefix(b"{").filter(|_| found.is_none()) else {
-            return Ok(found);
-        };
-        let digits =
-            inner.iter().take_while(|byte| byte.is_ascii_digit() || **byte == b'-').count();
-        let numbered =
-            String::from_utf8_lossy(&inner[..digits]).parse().ok().map(|at| (at, digits));
-        let named =
-            (1..).zip(&self.names).filter(|(_, name)| !name.is_empty() && inner.starts_with(name));
-        for (position, len) in named.map(|(at, name)| (at, name.len())).chain(numbered) {
-            let rest = inner[len..].trim_ascii_start();
-            let found = match self.plain(&[b"{", rest].concat())? {
-                Some((Piece::Values(edit), len)) if position != 0 => {
-                    (Piece::Value(position, edit), len)
-                }
-                Some(other) => other,
-                None => continue,
-            };
-            return Ok(Some((found.0, text.len() - rest.len() + found.1 - 1)));
-        }
-        Ok(None)
+        let message = format!("{problem} the name in `{}`", braces.text);
+        Fail::new(printable_line(&message), printable_line(&hint))
     }
 }
 
@@ -193,28 +153,31 @@ impl Template {
         repeats: bool,
     ) -> Result<Template, Fail> {
         // The braces of an expression in Perl may be words of their own.
-        if let Some(at) = words.join(&b' ').windows(2).position(|pair| pair == b"{=") {
-            spellings.plain(&words.join(&b' ')[at..])?;
+        let line = words.join(&b' ');
+        if let Some(at) = line.windows(2).position(|pair| pair == b"{=")
+            && matches!(spellings.parse(&line[at..])[0].meaning, Meaning::Unsupported)
+        {
+            return Err(refusal_of_perl());
         }
         let mut groups: Vec<Vec<Piece>> = Vec::new();
         for (index, word) in words.iter().enumerate() {
             groups.extend((index > 0).then(|| vec![Piece::Break]));
             let mut group = Vec::from_iter(word.is_empty().then(|| Piece::Text(Vec::new())));
-            let mut rest = &word[..];
-            while let Some(&byte) = rest.first() {
-                let found = spellings.read(rest)?;
-                // The braces of `${HOME}` are the shell's, and those of `%{url}` a program's.
-                if !matches!(word[..word.len() - rest.len()], [.., b'$' | b'%' | b'\\']) {
-                    spellings.check_name(rest, found.is_none())?;
-                }
-                let (piece, len) = found.unwrap_or((Piece::Text(vec![byte]), 1));
-                rest = &rest[len..];
-                match (group.last_mut(), piece) {
-                    (_, space @ Piece::Text(_)) if byte.is_ascii_whitespace() => {
-                        groups.extend([std::mem::take(&mut group), vec![space]]);
+            for parsed in spellings.parse(word) {
+                spellings.check_names(word, &parsed)?;
+                match Piece::of(parsed)? {
+                    Piece::Text(text) => {
+                        let is_space = u8::is_ascii_whitespace;
+                        for run in text.chunk_by(|one, next| is_space(one) == is_space(next)) {
+                            let piece = Piece::Text(run.to_vec());
+                            if is_space(&run[0]) {
+                                groups.extend([std::mem::take(&mut group), vec![piece]]);
+                            } else {
+                                group.push(piece);
+                            }
+                        }
                     }
-                    (Some(Piece::Text(text)), Piece::Text(more)) => text.extend(more),
-                    (_, piece) => group.push(piece),
+                    piece => group.push(piece),
                 }
             }
             groups.push(group);
@@ -240,7 +203,7 @@ impl Template {
     pub fn into_command(mut self, have_no_values: bool) -> Template {
         if !self.has_placeholder() && !have_no_values {
             self.groups.extend((!self.groups.is_empty()).then(|| vec![Piece::Break]));
-            self.groups.push(vec![Piece::Values(Edit::NONE)]);
+            self.groups.push(vec![Piece::Values(Edit::Part(Part::WHOLE))]);
         }
         let ends_name = |piece: &&Piece| match piece {
             Piece::Text(text) => {
@@ -324,17 +287,10 @@ impl Line {
                         self.add(&edit.apply(value), true);
                     }
                 }
-                Piece::Value(position, edit) => {
-                    let index = if *position < 0 {
-                        facts.values.len() as isize + position
-                    } else {
-                        position - 1
-                    };
-                    match usize::try_from(index).ok().and_then(|at| facts.values.get(at)) {
-                        Some(value) => self.add(&edit.apply(value), true),
-                        None => self.add(b"", false),
-                    }
-                }
+                Piece::Value(position, edit) => match position.of(facts.values) {
+                    Some(value) => self.add(&edit.apply(value), true),
+                    None => self.add(b"", false),
+                },
                 Piece::Number(is_padded) => {
                     self.add(&padded(facts.number, facts.total, *is_padded), false);
                 }

@@ -30,6 +30,7 @@ mod input;
 mod invocation;
 mod lanes;
 mod lines;
+pub mod log_file;
 
 mod named_paths;
 mod native;

@@ -146,7 +146,7 @@ impl Plan {
         ));
         // Only a job that runs has a line in the log for its failure.
         let ends_at_failure =
-            !options.dry_run && options.halt == Halt::Now(1) && options.output.job_log.is_none();
+            !options.dry_run && options.halt == Halt::default() && options.output.job_log.is_none();
         let trial = Trial {
             program: &program,
             spec,

@@ -10,7 +10,7 @@ use essaim_base::saved::format::Format;
 use essaim_jobs::manifest::{Arg, Name};
 use essaim_jobs::native::WHOLE_GPU;
 use essaim_jobs::seed::{Seed, SeedError};
-use essaim_jobs::{ExitStatuses, Halt, HaltError, OutFile, Trust, bounds, split};
+use essaim_jobs::{ExitStatuses, Halt, OutFile, Trust, bounds, split};
 use essaim_os::file::with_slashes;
 use essaim_service::report::Error;
 use essaim_service::report::format::{exact_duration, size};
@@ -235,7 +235,7 @@ fn kept(destination: Option<&str>, path: String) -> Result<OutFile, Error> {
 
 /// Parses the value of `--halt`, the rule for stopping a job when chunks fail.
 pub fn halt(text: &str) -> Result<Halt, Error> {
-    text.parse().map_err(|error: HaltError| Error::new(&error, error.hint()))
+    Halt::for_job(text).map_err(|error| Error::new(&error, error.hint()))
 }
 
 /// Parses the exit statuses that count as success, such as `0,1`.

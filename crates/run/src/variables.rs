@@ -5,13 +5,13 @@ use std::env::{self, VarError};
 use std::ffi::OsString;
 
 use essaim_jobs::native::SLOT;
-use essaim_jobs::placeholder::without_values;
+use essaim_jobs::placeholder::{has_value, without_values};
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_service::report::{Error, Reporter};
 use essaim_worker::native::path_among;
 
 use crate::command::secrets::Secrets;
-use crate::input::{InPaths, Method, has_value};
+use crate::input::{InPaths, Method};
 use crate::options::RunOptions;
 use crate::values;
 

@@ -1,6 +1,8 @@
 //! Parameters on the command line, as in GNU parallel: `::: a b :::: FILE`.
 
-use super::{SplitError, check_count};
+use std::convert::Infallible;
+
+use super::{Combinations, Linking, SplitError, check_count};
 
 /// List of parameters on the command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,18 +82,13 @@ pub fn parameter_lists<V: AsRef<[u8]>>(
     if has_some { Ok(lists) } else { Err(SplitError::EmptyList { list: lists.len() + 1 }) }
 }
 
-/// Lists of parameters, from which the inputs of chunks are combined. There is one combination for
-/// every choice of one row from each list. The last list varies fastest, as in GNU parallel.
+/// Lists of parameters, whose [`Combinations`] are the inputs of chunks.
 #[derive(Debug, Clone)]
 pub struct Parameters {
-    /// Lists of rows. Lists that are linked on the command line are one list here.
-    lists: Vec<Rows>,
+    /// Lists of rows. The flag is true if a list is linked to the one before it.
+    lists: Vec<(Rows, bool)>,
     /// Maximum number of combinations per chunk, at least 1.
     per_chunk: u64,
-    /// Number of lists on the command line.
-    count: usize,
-    /// Number of the first list with a TAB in a value, counted from 1.
-    list_with_tab: Option<usize>,
 }
 
 /// List of rows. A row consists of one or more values, joined by TABs.
@@ -146,8 +143,7 @@ impl Parameters {
     /// chunk the rest.
     #[must_use]
     pub fn new(per_chunk: u64) -> Parameters {
-        let per_chunk = per_chunk.max(1);
-        Parameters { lists: Vec::new(), per_chunk, count: 0, list_with_tab: None }
+        Parameters { lists: Vec::new(), per_chunk: per_chunk.max(1) }
     }
 
     /// Adds a list. `split` divides each entry of the list into the values of a row.
@@ -173,23 +169,10 @@ impl Parameters {
     /// # Errors
     /// Returns [`SplitError::EmptyList`] if there are no rows.
     pub fn add_rows(&mut self, list: Rows, is_linked: bool) -> Result<(), SplitError> {
-        self.count += 1;
         if list.count() == 0 {
-            return Err(SplitError::EmptyList { list: self.count });
+            return Err(SplitError::EmptyList { list: self.lists.len() + 1 });
         }
-        if list.has_tab {
-            self.list_with_tab.get_or_insert(self.count);
-        }
-        match self.lists.last_mut() {
-            Some(before) if is_linked => {
-                let mut both = Rows { columns: before.columns + list.columns, ..Rows::default() };
-                for nth in 0..before.count().min(list.count()) {
-                    both.push(&[before.row(nth), list.row(nth)]);
-                }
-                *before = both;
-            }
-            _ => self.lists.push(list),
-        }
+        self.lists.push((list, is_linked));
         Ok(())
     }
 
@@ -202,7 +185,7 @@ impl Parameters {
     /// Returns the maximum number of values per chunk.
     #[must_use]
     pub fn values_per_chunk(&self) -> usize {
-        let columns: usize = self.lists.iter().map(|list| list.columns).sum();
+        let columns: usize = self.lists.iter().map(|(list, _)| list.columns).sum();
         let combinations = self.per_chunk.min(self.combinations());
         columns.saturating_mul(usize::try_from(combinations).unwrap_or(usize::MAX))
     }
@@ -214,37 +197,31 @@ impl Parameters {
     /// Returns [`SplitError::TabInValue`] (only with several values per chunk), or
     /// [`SplitError::TooManyChunks`].
     pub fn inputs(&self) -> Result<impl ExactSizeIterator<Item = Vec<u8>>, SplitError> {
-        if let Some(list) = self.list_with_tab
+        if let Some(nth) = self.lists.iter().position(|(list, _)| list.has_tab)
             && self.values_per_chunk() > 1
         {
-            return Err(SplitError::TabInValue { list });
+            return Err(SplitError::TabInValue { list: nth + 1 });
         }
-        let all = self.combinations();
-        let per_chunk = self.per_chunk;
-        let chunks = check_count(all.div_ceil(per_chunk))?;
-        Ok((0..chunks).map(move |chunk| {
-            let begin = u64::from(chunk) * per_chunk;
-            let end = all.min(begin.saturating_add(per_chunk));
-            let rows: Vec<Vec<u8>> = (begin..end).map(|number| self.combination(number)).collect();
+        let chunks = check_count(self.combinations().div_ceil(self.per_chunk))?;
+        let per_chunk = usize::try_from(self.per_chunk).unwrap_or(usize::MAX);
+        let lists = self.lists.iter().map(|(list, is_linked)| {
+            ((0..list.count()).map(move |nth| Ok::<_, Infallible>(list.row(nth))), *is_linked)
+        });
+        let Ok(mut combinations) = Combinations::new(lists, Linking::Marked);
+        Ok((0..chunks).map(move |_| {
+            let taken = combinations.by_ref().take(per_chunk);
+            let rows: Vec<&[u8]> = taken.flat_map(|Ok(rows)| rows).collect();
             rows.join(&b'\t')
         }))
     }
 
     /// Returns the number of combinations. It is `u64::MAX` if the number is larger than 64 bits.
     fn combinations(&self) -> u64 {
-        let one = u64::from(!self.lists.is_empty());
-        self.lists.iter().fold(one, |all, list| all.saturating_mul(list.count() as u64))
-    }
-
-    /// Returns combination number `number`. The number is read in a mixed radix whose digits select
-    /// the rows.
-    fn combination(&self, mut number: u64) -> Vec<u8> {
-        let mut chosen: Vec<&[u8]> = Vec::with_capacity(self.lists.len());
-        for rows in self.lists.iter().rev() {
-            chosen.push(rows.row((number % rows.count() as u64) as usize));
-            number /= rows.count() as u64;
-        }
-        chosen.reverse();
-        chosen.join(&b'\t')
+        let counts = self.lists.iter().map(|(list, is_linked)| (list.count() as u64, *is_linked));
+        let groups = Linking::Marked.groups(counts).into_iter();
+        groups
+            .filter_map(|counts| counts.into_iter().min())
+            .reduce(u64::saturating_mul)
+            .unwrap_or(0)
     }
 }

@@ -9,6 +9,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 
 use essaim_jobs::bounds::{self, Text};
+use essaim_jobs::halt::Threshold;
 use essaim_jobs::manifest::Former;
 use essaim_jobs::native::Native;
 use essaim_jobs::wire::decode_canonical;
@@ -120,7 +121,7 @@ prop_compose! {
         let options = JobOptions {
             limits: Limits { millis: Some(millis), fuel, ..Limits::default() },
             strict, ok: (0..copies).map(|number| number * 31).collect(), trust: [Trust::Own, Trust::Audit, Trust::Quorum][retries as usize % 3], copies, retries,
-            halt: [Halt::Now(retries), Halt::Soon(retries), Halt::Never][retries as usize % 3],
+            halt: [Halt::Now, Halt::Soon, |_| Halt::Never][retries as usize % 3](Threshold::failures(retries)),
             reduces, parts_may_grow: strict, keep_seconds,
         };
         let program = if options.are_results_checked() {

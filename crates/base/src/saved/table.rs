@@ -27,8 +27,14 @@ impl Row {
     /// Returns the number of cells up to the last one that is not empty.
     #[must_use]
     pub fn filled(&self) -> usize {
-        self.cells.iter().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1)
+        filled(&self.cells)
     }
+}
+
+/// Returns the number of cells up to the last one that is not empty.
+#[must_use]
+pub fn filled(cells: &[Vec<u8>]) -> usize {
+    cells.iter().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1)
 }
 
 /// Row that cannot be read.

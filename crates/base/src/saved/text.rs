@@ -1,6 +1,7 @@
 //! Decoding of text that a person has typed or saved.
 
 use std::io;
+use std::ops::Range;
 
 use encoding_rs::{Encoding, UTF_8};
 use essaim_jobs::Diagnostic;
@@ -82,26 +83,65 @@ fn to_utf8(saved: &[u8], encoding: &'static Encoding) -> Result<String, Diagnost
     Ok(text.into_owned())
 }
 
-/// Replaces each line end by `\n`, and removes the byte order mark from each line. Joined files
-/// have several marks.
+/// Bytes that end the lines of a saved text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LineEnds {
+    /// `\n`, `\r\n` and `\r`, in any mixture.
+    Any,
+    /// `\n` alone. A `\r` is a part of its line, as in the name of a file.
+    Unix,
+    /// `\n` with all `\r` before it.
+    Windows,
+}
+
+impl LineEnds {
+    /// Returns the ends that a text shows up to its first `\n`, or in all if it has none. A reader of
+    /// a pipe cannot wait for more.
+    #[must_use]
+    pub fn of_start(start: &[u8]) -> LineEnds {
+        match start {
+            [.., b'\r', b'\n'] => LineEnds::Windows,
+            [.., b'\n'] => LineEnds::Unix,
+            _ if start.trim_ascii_end().contains(&b'\r') => LineEnds::Any,
+            _ => LineEnds::Unix,
+        }
+    }
+
+    /// Finds the first line of a text. Returns its range without its end and its byte order marks,
+    /// and the offset of the next line. Joined files have marks on later lines, too.
+    #[must_use]
+    pub fn first_line(self, text: &[u8]) -> (Range<usize>, usize) {
+        let mut start = 0;
+        while text[start..].starts_with(MARK) {
+            start += MARK.len();
+        }
+        let found = match self {
+            LineEnds::Any => memchr::memchr2(b'\n', b'\r', text),
+            LineEnds::Unix | LineEnds::Windows => memchr::memchr(b'\n', text),
+        };
+        let mut end = found.unwrap_or(text.len());
+        let next = if text[end..].starts_with(b"\r\n") { end + 2 } else { text.len().min(end + 1) };
+        while self == LineEnds::Windows && text[start..end].ends_with(b"\r") {
+            end -= 1;
+        }
+        (start..end, next)
+    }
+}
+
+/// Replaces each line end by `\n`, and removes the byte order marks from each line.
 #[must_use]
 pub fn with_line_feeds(mut text: Vec<u8>) -> Vec<u8> {
-    let end = text.len();
     let mut from = 0;
     let mut to = 0;
-    while from < end {
-        while text[from..].starts_with(MARK) {
-            from += MARK.len();
-        }
-        let len = memchr::memchr2(b'\n', b'\r', &text[from..]).unwrap_or(end - from);
-        text.copy_within(from..from + len, to);
-        from += len;
-        to += len;
-        if from < end {
-            from += if text[from..].starts_with(b"\r\n") { 2 } else { 1 };
+    while from < text.len() {
+        let (line, next) = LineEnds::Any.first_line(&text[from..]);
+        text.copy_within(from + line.start..from + line.end, to);
+        to += line.len();
+        if line.end < next {
             text[to] = b'\n';
             to += 1;
         }
+        from += next;
     }
     text.truncate(to);
     text

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
-use essaim_jobs::placeholder::has_placeholder;
+use essaim_jobs::placeholder::{Meaning, has_placeholder, has_value, pieces};
 use essaim_jobs::{Diagnostic, printable_line};
 use essaim_service::report::{Error, Reporter};
 use regex::{Captures, Regex};
@@ -20,12 +20,10 @@ const INTERPRETERS: [(&str, char); 6] =
 const BRACED: [&str; 7] = ["awk", "gawk", "mawk", "jq", "yq", "sed", "mlr"];
 
 /// Compiles a regular expression that is part of the source code.
-pub fn regex(text: &str) -> Regex {
+fn regex(text: &str) -> Regex {
     Regex::new(text).unwrap_or_else(|_| unreachable!("it is valid"))
 }
 
-/// Placeholder for a value, with the backslash or the dollar sign before it.
-static VALUE: LazyLock<Regex> = LazyLock::new(|| regex(r"([\\$]?)\{[0-9]*(?:/\.|//|/|\.)?\}"));
 /// Number in braces at the beginning of a word or a name, where a pattern seldom has one.
 static NUMBER: LazyLock<Regex> = LazyLock::new(|| regex(r"[ =/_-](\{[1-9]\})"));
 /// Parameter of a shell.
@@ -83,9 +81,14 @@ pub fn script(options: &RunOptions) -> Option<Script> {
     })
 }
 
-/// True if a value takes the place of some braces in a word.
-pub fn has_value(word: &str) -> bool {
-    VALUE.captures_iter(word).any(|found| &found[1] != "\\")
+/// Returns the first placeholder in a word that looks like a parameter of a shell, such as `${1}`.
+fn like_parameter(word: &str) -> Option<&str> {
+    let piece = pieces(word).into_iter().find(|piece| {
+        matches!(piece.meaning, Meaning::Value(_))
+            && piece.position.is_some()
+            && word[..piece.at].ends_with('$')
+    })?;
+    Some(&word[piece.at - 1..piece.at + piece.text.len()])
 }
 
 /// Makes plain text of each `${1}` or the like in the script of a shell.
@@ -153,11 +156,8 @@ fn warn_of_code(options: &RunOptions, reporter: &Reporter) {
     let warn =
         |message: String, hint| reporter.warn(&Diagnostic::new(message, hint), "placeholder");
     let variables = options.env.iter().map(|(_, value)| value);
-    let mut found = options.args.iter().chain(variables).flat_map(|arg| VALUE.captures_iter(arg));
-    if let Some(found) =
-        found.find(|found| &found[1] == "$" && found[0].as_bytes()[2].is_ascii_digit())
-    {
-        let message = format!("a value replaces the braces in `{}`", &found[0]);
+    if let Some(found) = options.args.iter().chain(variables).find_map(|arg| like_parameter(arg)) {
+        let message = format!("a value replaces the braces in `{found}`");
         warn(message, "if they are the program's own, write a backslash before them");
     } else if let Some(Script { at, is_shell }) =
         script(options).filter(|script| has_value(&options.args[script.at]))

@@ -32,7 +32,7 @@ use super::files::{OpenInput, StoredInput, not_stored, shown};
 use super::trial::{SizeChoice, Trial};
 use crate::options::RunOptions;
 
-pub use braces::{SHELLS, has_value};
+pub use braces::SHELLS;
 pub use lists::file_names;
 pub use method::Method;
 pub use own_files::{InPaths, OwnFiles, method, warn_of_moved};

@@ -1,31 +1,25 @@
 //! Placeholders with the name of a column, such as `{city}`. Workers know only numbers, so the names
 //! are replaced before a job is submitted.
 
-use std::sync::LazyLock;
-
 use essaim_jobs::manifest::Arg;
-use essaim_jobs::placeholder::has_placeholder;
+use essaim_jobs::placeholder::{Braces, Named, has_placeholder};
 use essaim_jobs::{OutFile, printable_line};
 use essaim_service::report::Error;
-use regex::{Captures, Regex};
 
 use super::braces::{self, Script};
 use crate::options::{Header, RunOptions};
-
-/// Text in braces, with the backslash before it and the ending that selects a part of a path.
-static BRACES: LazyLock<Regex> =
-    LazyLock::new(|| braces::regex(r"(\\?)\{(([^{}]+?)(/\.|//|/|\.)?)\}"));
 
 /// Returns the index of the argument that is the script of a shell.
 fn shell_script(options: &RunOptions) -> Option<usize> {
     braces::script(options).and_then(|Script { at, is_shell }| is_shell.then_some(at))
 }
 
-/// Returns the braces in a text, except for the shell's own if it `is_shell`.
-fn braces_in(text: &str, is_shell: bool) -> impl Iterator<Item = Captures<'_>> {
-    let is_parameter =
-        move |found: &Captures<'_>| is_shell && text[..found.get_match().start()].ends_with('$');
-    BRACES.captures_iter(text).filter(move |found| !is_parameter(found))
+/// Returns the braces in a text, except for the shell's own if it `is_shell`. The flag is true if a
+/// backslash stands before them.
+fn braces_in(text: &str, is_shell: bool) -> impl Iterator<Item = (Braces<'_>, bool)> {
+    Braces::all_in(text)
+        .filter(move |braces| !is_shell || !text[..braces.at].ends_with('$'))
+        .map(|braces| (braces, text[..braces.at].ends_with('\\')))
 }
 
 /// Names of the columns of a run's lists, and the placeholders that the run has.
@@ -66,11 +60,11 @@ impl Names {
 
     fn find_in(&mut self, text: &str, is_shell: bool) {
         self.are_texts |= has_placeholder(text);
-        for found in braces_in(text, is_shell).filter(|found| found[1].is_empty()) {
-            match found[3].parse() {
+        for (braces, _) in braces_in(text, is_shell).filter(|(_, is_escaped)| !is_escaped) {
+            match braces.name.parse() {
                 Ok(number) => self.highest = self.highest.max(number),
-                Err(_) if has_placeholder(&found[0]) => {}
-                Err(_) => self.used.push(found[3].to_owned()),
+                Err(_) if has_placeholder(braces.text) => {}
+                Err(_) => self.used.push(braces.name.to_owned()),
             }
         }
     }
@@ -106,8 +100,10 @@ impl Names {
             return Ok(());
         }
         let has_several = options.input.values_per_chunk.is_some_and(|rows| rows.get() > 1);
-        let is_column =
-            |found: Captures<'_>| found[1].is_empty() && self.numbers(&found[3]).next().is_some();
+        let is_column = |(braces, is_escaped): (Braces<'_>, bool)| {
+            !is_escaped
+                && matches!(braces.among(&self.columns), Named::Column(..) | Named::Several(..))
+        };
         let has_name = |(_, word): &(&str, &str)| {
             braces_in(word, true).any(is_column) || self.replace(word, true, false).is_err()
         };
@@ -133,55 +129,34 @@ impl Names {
     fn replace(&self, text: &str, is_shell: bool, has_several_rows: bool) -> Result<String, Error> {
         let mut replaced = String::new();
         let mut end = 0;
-        for found in braces_in(text, is_shell) {
-            let whole = found.get_match();
-            let braces = &found[0][found[1].len()..];
+        for (found, is_escaped) in braces_in(text, is_shell) {
+            let braces = found.text;
             let is_number =
-                found[3].parse().is_ok_and(|number: usize| number <= self.columns.len());
-            let part = found.get(4).map_or("", |part| part.as_str());
-            let meanings = [(&found[2], ""), (&found[3], part)];
-            let known = meanings.into_iter().find(|(name, _)| self.numbers(name).next().is_some());
-            let is_word = found[3].starts_with(char::is_alphabetic)
-                && found[3]
-                    .chars()
-                    .all(|character| character.is_alphanumeric() || " _-.()%/".contains(character));
-            let new = match known {
-                _ if is_number || (known.is_none() && !is_word) => continue,
-                _ if !found[1].is_empty() && has_placeholder(braces) => continue,
-                _ if !found[1].is_empty() => braces.to_owned(),
-                None => return Err(self.unknown(braces)),
-                Some((name, part)) => {
-                    format!("{{{}{part}}}", self.number(name, braces, has_several_rows)?)
+                found.name.parse().is_ok_and(|number: usize| number <= self.columns.len());
+            let new = match found.among(&self.columns) {
+                Named::Nothing => continue,
+                _ if is_number || (is_escaped && has_placeholder(braces)) => continue,
+                _ if is_escaped => braces.to_owned(),
+                Named::Unknown => return Err(self.unknown(braces)),
+                _ if has_several_rows => {
+                    let message = format!(
+                        "`{braces}` names one value, but with --max-args a chunk has several rows"
+                    );
+                    let hint = "write {} for all values, or leave out --max-args";
+                    return Err(Error::new(message, hint).wrong_use());
                 }
+                Named::Several(first, second) => {
+                    let hint = format!("write {{{first}}} or {{{second}}}");
+                    return Err(
+                        Error::new(format!("`{braces}` names several columns"), hint).wrong_use()
+                    );
+                }
+                Named::Column(number, ending) => format!("{{{number}{ending}}}"),
             };
-            replaced.extend([&text[end..whole.start()], &new]);
-            end = whole.end();
+            replaced.extend([&text[end..found.at - usize::from(is_escaped)], &new]);
+            end = found.at + braces.len();
         }
         Ok(replaced + &text[end..])
-    }
-
-    /// Returns the numbers of the columns with a name.
-    fn numbers(&self, name: &str) -> impl Iterator<Item = usize> {
-        (1..)
-            .zip(&self.columns)
-            .filter(move |(_, column)| *column == name)
-            .map(|(number, _)| number)
-    }
-
-    fn number(&self, name: &str, braces: &str, has_several_rows: bool) -> Result<usize, Error> {
-        let (message, hint) = match self.numbers(name).collect::<Vec<_>>()[..] {
-            _ if has_several_rows => (
-                format!("`{braces}` names one value, but with --max-args a chunk has several rows"),
-                "write {} for all values, or leave out --max-args".to_owned(),
-            ),
-            [first, second, ..] => (
-                format!("`{braces}` names several columns"),
-                format!("write {{{first}}} or {{{second}}}"),
-            ),
-            [number] => return Ok(number),
-            [] => return Err(self.unknown(braces)),
-        };
-        Err(Error::new(message, hint).wrong_use())
     }
 
     fn unknown(&self, braces: &str) -> Error {

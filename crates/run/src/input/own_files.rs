@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use essaim_jobs::output::archive_path;
-use essaim_jobs::placeholder::{has_placeholder, replace_placeholders, without_values};
+use essaim_jobs::placeholder::{has_placeholder, has_value, replace_placeholders, without_values};
 use essaim_jobs::{BlobRef, Diagnostic, tree};
 use essaim_service::report::{Error, Reporter};
 use essaim_store::Draft;
@@ -86,8 +86,7 @@ impl InPaths {
             Error::new(&error, error.hint()).wrong_use()
         };
         let is_own = |template: &String| {
-            method.has_values()
-                && (super::braces::has_value(template) || without_values(template).is_err())
+            method.has_values() && (has_value(template) || without_values(template).is_err())
         };
         let (own, common): (Vec<String>, Vec<String>) = templates.iter().cloned().partition(is_own);
         let common = common

@@ -1,11 +1,11 @@
 //! Divides a list of values into rows and columns, and finds its heading. Whatever could be misread
 //! is refused with its line.
 
+use essaim_base::saved::doubt::{Doubt, Shape};
 use essaim_base::saved::format::Format;
 use essaim_base::saved::heading::continues;
 use essaim_base::saved::table::{
-    self, Fault, MAX_CELLS, Row, begins_with_names, has_decimal_comma, is_number, is_total,
-    most_frequent,
+    self, Fault, MAX_CELLS, Row, begins_with_names, is_number, most_frequent,
 };
 use essaim_base::saved::text::trim;
 use essaim_jobs::printable_line;
@@ -19,12 +19,6 @@ use crate::options::Header;
 
 /// Number of first rows that show the width and the heading of a table.
 const SAMPLE_ROWS: usize = 50;
-
-/// Hint for a list whose heading may be in another line.
-const NAME_THE_LINE: &str = "--header N says which line has the names";
-
-/// Hint for a row that may not be meant as values.
-const DELETE_THE_ROW: &str = "delete the line if it has no values";
 
 /// Usual separators of columns, each as `--colsep` takes it.
 pub const SEPARATORS: [(u8, &str); 5] =
@@ -135,6 +129,14 @@ impl Reader<'_> {
         self.check_first_row(body, heading)?;
         let width = self.width(body, heading)?;
         self.check_separator(&first)?;
+        let shape = Shape {
+            heading: heading.map(|heading| heading.cells.clone()),
+            widths: width..=width,
+            is_table: self.is_table,
+            is_csv: self.separator.is_some(),
+            doubts_quotes: self.separator.is_none()
+                && (self.is_table || list.format == Some(Format::Csv)),
+        };
         let mut table = Rows::default();
         let mut gap = None;
         let mut last = None;
@@ -149,8 +151,8 @@ impl Reader<'_> {
                 continue;
             }
             skipped = skipped.or(gap);
-            self.check(&row, heading)?;
-            self.fit(&mut row, width, heading.is_some())?;
+            self.check(&row, &shape)?;
+            self.fit(&mut row, &shape)?;
             table.push(&row.cells);
             last = Some(row);
             if table.count() as u64 > self.needs.max_rows {
@@ -165,9 +167,7 @@ impl Reader<'_> {
             }
         }
         let last = last.ok_or_else(|| list.empty("values", "write one value per line"))?;
-        if self.is_table && is_total(&last.cells) {
-            self.doubt(last.line, "it looks like a sum", DELETE_THE_ROW)?;
-        }
+        self.refuse(&last, shape.doubt_of_last(&last.cells))?;
         let names: Vec<String> =
             heading.iter().flat_map(|row| &row.cells[..width]).map(|cell| text(cell)).collect();
         self.report(&table, &names);
@@ -229,7 +229,7 @@ impl Reader<'_> {
             let place = list.place(found.line);
             list.warn(
                 format!("{place}: this is the heading, and the title above it is left out"),
-                NAME_THE_LINE,
+                Doubt::SecondHeading.hint(),
             );
         }
         Ok(found)
@@ -253,7 +253,7 @@ impl Reader<'_> {
                 self.doubt(first.line, "this looks like a heading or a title", hint)
             }
             (Some(Header::Found), _) if heading.is_some() && continues(body) => {
-                self.doubt(first.line, "this looks like the heading, too", NAME_THE_LINE)
+                self.refuse(first, Some(Doubt::SecondHeading))
             }
             _ => Ok(()),
         }
@@ -295,38 +295,23 @@ impl Reader<'_> {
     }
 
     /// Checks that a row has the width of the table, and removes empty cells beyond it.
-    fn fit(&self, row: &mut Row, width: usize, has_heading: bool) -> Result<(), Error> {
-        let is_strict = has_heading || self.separator.is_some();
-        let cells = row.cells.len();
-        if cells == width || (is_strict && cells > width && row.filled() <= width) {
+    fn fit(&self, row: &mut Row, shape: &Shape) -> Result<(), Error> {
+        let width = *shape.widths.end();
+        let Some(doubt) = shape.doubt_of_width(&row.cells) else {
             row.cells.truncate(width);
             return Ok(());
-        }
-        let others = if has_heading { "the heading has" } else { "most rows have" };
-        let reason = format!("it has {}, but {others} {width}", count(cells as u64, "column"));
+        };
+        let cells = row.cells.len();
         let needed = self.needs.names.needed();
         let is_shifted = cells < width.min(needed) || (cells > width && needed > width);
-        if !is_strict && !is_shifted {
-            return self.doubt(row.line, &reason, "give all rows the same columns");
+        if shape.heading.is_none() && !shape.is_csv && !is_shifted {
+            return self.doubt(row.line, &doubt.to_string(), "give all rows the same columns");
         }
-        let hint = match (cells < width, self.separator) {
-            (true, _) => {
-                "add the missing separators; if the line is a title, --header N says which line \
-                 has the names"
-            }
-            (false, Some(_)) => {
-                "put a cell that contains the separator between quotation marks; --colsep names \
-                 the separator, and --header N the line with the names"
-            }
-            (false, None) => {
-                "--csv reads cells between quotation marks; --header N says which line has the names"
-            }
-        };
-        Err(self.list.wrong(row.line, reason, hint))
+        Err(self.list.wrong(row.line, &doubt, doubt.hint()))
     }
 
     /// Checks the cells of a row.
-    fn check(&self, row: &Row, heading: Option<&Row>) -> Result<(), Error> {
+    fn check(&self, row: &Row, shape: &Shape) -> Result<(), Error> {
         let list = self.list;
         let line = row.line;
         self.check_encoding(row, self.needs.names.are_texts)?;
@@ -334,37 +319,19 @@ impl Reader<'_> {
             let hint = "TABs separate the values of a chunk: replace it by a space";
             return Err(list.wrong(line, "a cell contains a TAB", hint));
         }
-        if heading.is_some_and(|heading| heading.cells == row.cells) {
-            self.doubt(line, "the heading is repeated", DELETE_THE_ROW)?;
-        }
-        if self.separator.is_none() {
-            self.check_plain(row)?;
-        }
-        if self.is_table
-            && let Some(cell) = row.cells.iter().find(|cell| has_decimal_comma(cell))
-        {
-            let reason = format!("the program would get the number {} with its comma", text(cell));
-            return self.doubt(line, &reason, "save the table with decimal points");
-        }
-        Ok(())
+        self.refuse(row, shape.doubt_of_cells(&row.cells))?;
+        if self.is_table || list.is_typed { Ok(()) } else { self.check_line(row) }
     }
 
-    /// Checks what a row that is not read as CSV keeps, perhaps against the user's intention.
-    fn check_plain(&self, row: &Row) -> Result<(), Error> {
+    /// Checks what a saved line without columns keeps, perhaps against the user's intention.
+    fn check_line(&self, row: &Row) -> Result<(), Error> {
         let list = self.list;
         let has = |test: fn(&[u8]) -> bool| row.cells.iter().any(|cell| test(cell));
         let is_csv_file = list.format == Some(Format::Csv);
         let keeps_spaces = list.options.trim.is_none() && !list.options.null;
-        let (reason, hint) = if (self.is_table || is_csv_file)
-            && has(|cell| cell.starts_with(b"\""))
+        let (reason, hint) = if is_csv_file
+            && has(|cell| cell.contains(&b',') || cell.contains(&b';'))
         {
-            (
-                "quotation marks would stay in the values, and protect no separator",
-                "--csv reads cells between quotation marks",
-            )
-        } else if self.is_table || list.is_typed {
-            return Ok(());
-        } else if is_csv_file && has(|cell| cell.contains(&b',') || cell.contains(&b';')) {
             ("the whole line would be one value", "--csv divides it into columns")
         } else if has(|cell| trim(cell).is_empty()) {
             ("it would be run with an empty value", "--no-run-if-empty leaves such lines out")
@@ -390,14 +357,15 @@ impl Reader<'_> {
             }
             self.doubt(row.line, "it has a zero byte", hint)?;
         }
-        if row.cells.iter().any(|cell| str::from_utf8(cell).is_err()) {
-            let hint = "for a file from Windows or Excel, add --encoding windows-1252";
-            if is_needed {
-                return Err(list.wrong(row.line, "it is not UTF-8", hint));
-            }
-            self.doubt(row.line, "it is not UTF-8", hint)?;
+        match Doubt::of_encoding(&row.cells) {
+            Some(doubt) if is_needed => Err(list.wrong(row.line, &doubt, doubt.hint())),
+            doubt => self.refuse(row, doubt),
         }
-        Ok(())
+    }
+
+    /// Refuses a row about which there is a doubt, unless the user wants the list verbatim.
+    fn refuse(&self, row: &Row, doubt: Option<Doubt>) -> Result<(), Error> {
+        doubt.map_or(Ok(()), |doubt| self.doubt(row.line, &doubt.to_string(), doubt.hint()))
     }
 
     fn doubt(&self, line: usize, reason: &str, hint: &str) -> Result<(), Error> {

@@ -9,14 +9,13 @@ use std::path::Path;
 use essaim_base::blob::Blob;
 use essaim_jobs::bounds::{self, TooLong};
 
-use essaim_jobs::placeholder::has_placeholder;
+use essaim_jobs::placeholder::{has_placeholder, has_value};
 use essaim_jobs::split::{self, InputSize, Parameters};
 use essaim_jobs::{Diagnostic, FileName};
 use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
 use essaim_service::report::Error;
 use serde_json::json;
 
-use super::braces::has_value;
 use super::parameters::check_arguments;
 use super::{Cut, InputCutter, split_failed};
 

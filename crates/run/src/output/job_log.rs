@@ -1,34 +1,28 @@
-//! Log with one line per finished chunk (`--joblog FILE`), in the format of GNU parallel's job log.
+//! Log with one line per finished chunk (`--joblog FILE`). [`log_file`] knows its format.
 //!
 //! `JobRuntime` is processor time, the mean of a batch of chunks as its peer reports it, and
-//! `Starttime` is that time before the output arrived. An unknown time is `-`, which GNU parallel
-//! accepts. A job stores all that its lines contain, so a later command can write them again.
+//! `Starttime` is that time before the output arrived. A job stores all that its lines contain, so a
+//! later command can write them again.
 
 use std::collections::HashSet;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::time::Duration;
 
 use essaim_jobs::{FailureKind, FailureNote, Limit, NodeId, Resource, printable_line};
 use essaim_node::{ChunkLabel, ChunkLabels, Segment};
-use essaim_os::file::AtOffset;
 use essaim_service::report::format::size;
 use essaim_service::report::labels::peer_label;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::{ChunkTimes, SealedOutput};
 
 use super::{OutputError, not_written, unreadable};
+use crate::log_file::{self, Entry, Line, LogFile, Runtime};
 use crate::options::is_dash;
 use crate::used_files::check_writable;
 
-const HEADER: &str = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n";
-/// Maximum length of a line in an existing log, in bytes. GNU parallel logs whole command lines.
-const MAX_LINE_BYTES: u64 = 4 << 20;
-
 /// Job log, open for appending.
 pub struct JobLog {
-    file: BufWriter<Box<dyn Write + Send>>,
+    file: LogFile,
     /// [`identity`] of each line that an earlier command may have written for the same job.
     known: HashSet<blake3::Hash>,
 }
@@ -52,7 +46,7 @@ impl JobLog {
     pub fn check(path: &Path, is_continued: bool) -> Result<(), Error> {
         let is_read = is_continued && path.is_file();
         let checked = check_writable(path)
-            .and_then(|()| if is_read { read(path, |_, _| {}).map(drop) } else { Ok(()) });
+            .and_then(|()| if is_read { log_file::read(path, |_| {}).map(drop) } else { Ok(()) });
         checked.map_err(|error| refused(path, &error))
     }
 
@@ -83,35 +77,24 @@ impl JobLog {
         reporter: &Reporter,
     ) -> io::Result<JobLog> {
         let mut known = HashSet::new();
-        let mut kept = Vec::new();
-        let mut end = 0;
-        let is_file = !is_dash(path) && path.is_file();
-        if is_file && appends {
-            end = read(path, |_, line| known.extend(continued.map(|_| identity(line))))?;
-        } else if let Some(before @ 1..) = continued
-            && is_file
-        {
-            read(path, |seq, line| {
-                if seq <= before.into() {
-                    kept.extend(line);
+        // The job writes a line again that has lost its end.
+        let is_whole = |entry: &Entry<'_>| entry.bytes.ends_with(b"\n");
+        let file = if is_dash(path) {
+            let output = reporter.0.output().map_err(|error| io::Error::other(error.parts().0))?;
+            LogFile::printed(output.0)
+        } else if appends {
+            LogFile::continued(path, |entry| {
+                if continued.is_some() && is_whole(entry) {
+                    known.insert(identity(entry.bytes));
                 }
-            })?;
-        }
-        let mut file: Box<dyn Write + Send> = if is_dash(path) {
-            reporter.0.output().map_err(|error| io::Error::other(error.parts().0))?.0
+                is_whole(entry)
+            })
+        } else if let Some(before @ 1..) = continued {
+            LogFile::continued(path, |entry| is_whole(entry) && entry.seq <= before.into())
         } else {
-            let file = File::options().append(true).create(true).open(path)?;
-            // An incomplete last line is removed. Other commands may be appending whole lines.
-            if is_file && (!appends || ends_within_line(path)?) {
-                // On Windows, a handle that appends cannot do this.
-                File::options().write(true).open(path)?.set_len(end)?;
-            }
-            Box::new(file)
-        };
-        if end == 0 {
-            file.write_all(&[HEADER.as_bytes(), &kept].concat())?;
-        }
-        Ok(JobLog { file: BufWriter::new(file), known })
+            LogFile::replaced(path)
+        }?;
+        Ok(JobLog { file, known })
     }
 
     /// Adds the line of a finished chunk, unless the log has it already. It has failed unless its files `are_saved`.
@@ -162,7 +145,7 @@ impl JobLog {
         };
         let times = segment.outputs.runs().times(chunk);
         let run = LoggedRun { chunk, worker: sealed.worker, times, received, failure };
-        let command = labels.script(chunk).unwrap_or_default().replace('\n', "\0");
+        let command = labels.script(chunk).unwrap_or_default();
         self.append(&line(segment, &run, Some(0), &command))?;
         self.flush()
     }
@@ -202,11 +185,11 @@ impl JobLog {
         self.append(&line(segment, run, label.bytes, &format!("{name} {}", input_column(&label))))
     }
 
-    fn append(&mut self, line: &str) -> Result<(), OutputError> {
-        if !self.known.is_empty() && self.known.contains(&identity(line.as_bytes())) {
+    fn append(&mut self, line: &Line) -> Result<(), OutputError> {
+        if !self.known.is_empty() && self.known.contains(&identity(&line.to_bytes())) {
             return Ok(());
         }
-        self.file.write_all(line.as_bytes()).map_err(failed)
+        self.file.add(line).map_err(failed)
     }
 
     /// Writes all lines to the file.
@@ -229,41 +212,6 @@ fn failed(error: io::Error) -> OutputError {
         OutputError::Full(_) => OutputError::Full("cannot write the log: the disk is full".into()),
         other => other,
     }
-}
-
-/// True if the last line of a file has no end.
-fn ends_within_line(path: &Path) -> io::Result<bool> {
-    let file = File::open(path)?;
-    let mut last = *b"\n";
-    file.read_at(&mut last, file.metadata()?.len().saturating_sub(1))?;
-    Ok(last != *b"\n")
-}
-
-/// Calls `each` for the lines of a log with their `Seq`, and returns the position at which the last
-/// complete line ends. `parallel --joblog +FILE` writes logs without a heading.
-///
-/// # Errors
-/// Returns an error if the file is no log.
-fn read(path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::Result<u64> {
-    let mut reader = BufReader::new(File::open(path)?);
-    let mut line = Vec::new();
-    let mut end = 0;
-    let other = || io::Error::new(ErrorKind::InvalidData, "the file is no log of a job");
-    while (&mut reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut line)? > 0
-        && line.ends_with(b"\n")
-    {
-        let columns: Vec<&[u8]> = line.splitn(9, |byte| *byte == b'\t').collect();
-        match str::from_utf8(columns[0]).ok().and_then(|seq| seq.parse().ok()) {
-            Some(seq) if columns.len() == 9 => each(seq, &line),
-            None if end == 0 && line == HEADER.as_bytes() => {}
-            _ => return Err(other()),
-        }
-        end += line.len() as u64;
-        line.clear();
-    }
-    // A short file of another kind must not be overwritten either.
-    let is_other = end == 0 && !HEADER.as_bytes().starts_with(&line);
-    if is_other || line.len() as u64 == MAX_LINE_BYTES { Err(other()) } else { Ok(end) }
 }
 
 /// Returns a hash of a line without its `Host`, which has the name of a machine only while the
@@ -304,20 +252,20 @@ fn input_column(label: &ChunkLabel) -> String {
     }
 }
 
-fn line(segment: &Segment, run: &LoggedRun, sent_bytes: Option<u64>, command: &str) -> String {
-    let seconds = |time: Option<Duration>, digits: usize| {
-        time.map_or_else(|| "-".to_owned(), |time| format!("{:.digits$}", time.as_secs_f64()))
-    };
+fn line(segment: &Segment, run: &LoggedRun, sent: Option<u64>, command: &str) -> Line {
     let cpu = run.times.and_then(|times| times.cpu);
-    let begun = run.times.map(|times| times.arrived.saturating_sub(cpu.unwrap_or_default()));
-    let begun = seconds(begun, 3);
-    let took = seconds(cpu, 6);
-    let sent = sent_bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
-    let received = run.received;
-    let (exit, signal) = run.failure.as_ref().map_or((0, 0), status);
-    let seq = u64::from(segment.number(run.chunk)) + 1;
-    let host = peer_label(&run.worker);
-    format!("{seq}\t{host}\t{begun}\t{took}\t{sent}\t{received}\t{exit}\t{signal}\t{command}\n")
+    let (status, signal) = run.failure.as_ref().map_or((0, 0), status);
+    Line {
+        seq: u64::from(segment.number(run.chunk)) + 1,
+        host: peer_label(&run.worker),
+        began: run.times.map(|times| times.arrived.saturating_sub(cpu.unwrap_or_default())),
+        runtime: Runtime::Processor(cpu),
+        sent,
+        received: run.received,
+        status,
+        signal,
+        command: command.into(),
+    }
 }
 
 #[cfg(test)]
@@ -325,6 +273,7 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::log_file::HEADING;
 
     fn row(seq: u32) -> String {
         format!("{seq}\t:\t-\t-\t0\t0\t0\t0\tx\n")
@@ -341,14 +290,14 @@ mod tests {
             assert!(JobLog::open(&path, appends, continued, &Reporter::default()).is_ok());
             fs::read_to_string(&path).unwrap()
         };
-        let cut = format!("{HEADER}{four}{one}17");
-        assert_eq!(opened(&cut, true, None), format!("{HEADER}{four}{one}"));
-        assert_eq!(opened(&cut, false, Some(3)), format!("{HEADER}{one}"));
-        assert_eq!(opened(&cut, false, Some(0)), HEADER);
-        assert_eq!(opened(&cut, false, None), HEADER);
+        let cut = format!("{HEADING}{four}{one}17");
+        assert_eq!(opened(&cut, true, None), format!("{HEADING}{four}{one}"));
+        assert_eq!(opened(&cut, false, Some(3)), format!("{HEADING}{one}"));
+        assert_eq!(opened(&cut, false, Some(0)), HEADING);
+        assert_eq!(opened(&cut, false, None), HEADING);
         assert_eq!(opened(&one, true, None), one, "a log without a heading");
-        assert_eq!(opened("Seq\tHo", true, None), HEADER);
-        for other in ["something else\n", "short", "3\tx\n", &format!("{HEADER}{HEADER}")] {
+        assert_eq!(opened("Seq\tHo", true, None), HEADING);
+        for other in ["something else\n", "short", "3\tx\n", &format!("{HEADING}{HEADING}")] {
             fs::write(&path, other).unwrap();
             assert!(JobLog::check(&path, true).is_err(), "{other:?}");
             assert!(

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use essaim_base::saved::whole;
 
+use essaim_jobs::halt::Threshold;
 use essaim_jobs::manifest::Former;
 use essaim_jobs::native::{Files, Native, Software};
 use essaim_jobs::step::Step;
@@ -301,8 +302,8 @@ fn options(old: &OldOptions, markers: &Markers, is_native: bool) -> JobOptions {
         copies: old.copies,
         retries: old.retries,
         halt: match old.halt {
-            OldHalt::Now(failures) => Halt::Now(failures),
-            OldHalt::Soon(failures) => Halt::Soon(failures),
+            OldHalt::Now(failures) => Halt::Now(Threshold::failures(failures)),
+            OldHalt::Soon(failures) => Halt::Soon(Threshold::failures(failures)),
             OldHalt::Never => Halt::Never,
         },
         reduces: old.reduces,
