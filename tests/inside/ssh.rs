@@ -332,17 +332,12 @@ fn hosts_opt_in_to_the_native_job_for_which_they_are_started() {
 
 #[test]
 #[cfg(linux)]
-fn hosts_confine_no_program_only_if_the_author_says_so() {
+fn a_program_on_a_host_gains_no_privileges() {
     let lab = Lab::new(&["one"]);
-    for (options, is_set) in [(&[][..], "1"), (&["--allow-all"], "0")] {
-        let mut command = lab.verb("run");
-        command.args(["--native", "--cpus", "0", "-S", "one"]).args(options);
-        command.args(["grep", "--", "{}", "/proc/self/status", ":::", "NoNewPrivs"]);
-        assert_eq!(
-            run(&mut command, b"").well().stdout,
-            format!("NoNewPrivs:\t{is_set}\n").as_bytes()
-        );
-    }
+    let mut command = lab.verb("run");
+    command.args(["--native", "--cpus", "0", "-S", "one"]);
+    command.args(["grep", "--", "{}", "/proc/self/status", ":::", "NoNewPrivs"]);
+    assert_eq!(run(&mut command, b"").well().stdout, b"NoNewPrivs:\t1\n");
 }
 
 #[test]

@@ -4,21 +4,29 @@
 use essaim_jobs::{ChunkIndex, ChunkSet, FailureKind, FailureNote, NodeId};
 
 use super::Member;
+use crate::author::Author;
 use crate::io::Notice;
-use crate::message::Message;
+use crate::message::{Message, Record};
 
 impl Member {
     /// True if a peer has got a chunk of the job that is not sealed: this one, if that is given.
     #[must_use]
     pub fn has_chunk_at(&self, node: &NodeId, chunk: Option<ChunkIndex>) -> bool {
-        let leased = self.author.as_ref().and_then(|author| author.verification.leased_to(node));
-        // A supervised member's own word counts for nothing.
-        let claimed = if self.ctx.is_supervised() { None } else { self.ctx.record_of(node) };
-        let mut all = leased.into_iter().chain(claimed.map(|record| &record.held));
-        all.any(|held| {
+        let Some(Author { verification, .. }) = &self.author else { return false };
+        let has = |held: &ChunkSet| {
             let open = held.difference(self.ctx.ledger.sealed());
             chunk.map_or(!open.is_empty(), |chunk| open.contains(chunk))
-        })
+        };
+        let is_claimed = |record: &Record| match self.ctx.is_supervised() {
+            false => has(&record.held),
+            // A supervised member's own word counts only for chunks that it has got before the author's node restarted.
+            true if self.ctx.config.is_open() => false,
+            true => {
+                has(&record.held.difference(self.chunks.held()).difference(&verification.given()))
+            }
+        };
+        verification.leased_to(node).is_some_and(has)
+            || self.ctx.record_of(node).is_some_and(is_claimed)
     }
 
     /// Treats an accepted output as a failure.

@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
@@ -135,9 +136,15 @@ pub struct Desk {
     fault: Mutex<Option<String>>,
     /// Latest chunk that the process has run, with the view that keeps its sight alive.
     previous: Mutex<Option<Pass>>,
+    is_answering: AtomicBool,
 }
 
 impl Desk {
+    /// True while the process waits for an answer. That lasts as long as the author is away.
+    pub fn is_answering(&self) -> bool {
+        self.is_answering.load(Ordering::Relaxed)
+    }
+
     /// True if the process has the facts about software with which a window begins.
     pub fn has_view_of(&self, window: &Window) -> bool {
         locked(&self.shown).as_ref().is_some_and(|(sight, shape)| {
@@ -198,10 +205,12 @@ impl Desk {
     pub fn serve(&self, line: &Line) -> io::Result<()> {
         loop {
             let call = line.receive(2 * PATHS * PATH_BYTES)?;
+            self.is_answering.store(true, Ordering::Relaxed);
             let window = locked(&self.window).clone().unwrap_or(Err(Refusal::NoRun));
             let answer = window
                 .map_err(|refusal| Fault::Refused("its files".into(), refusal))
                 .and_then(|window| self.answer(&window, call));
+            self.is_answering.store(false, Ordering::Relaxed);
             line.send(&answer.map_err(|fault| self.trouble(fault)))?;
         }
     }

@@ -43,7 +43,7 @@ class ExecutorSettings(ExecutorSettingsBase):
         default=None, metadata={"help": "Also use these hosts, such as n1,ada@n2, through ssh."}
     )
     options: Optional[str] = field(  # noqa: UP045
-        default=None, metadata={"help": "Further options for `essaim exec`, such as '--cpus 0 --allow-network'."}
+        default=None, metadata={"help": "Further options for `essaim exec`, such as '--cpus 0'."}
     )
     declared_only: bool = field(
         default=False,

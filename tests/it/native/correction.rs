@@ -45,11 +45,12 @@ fn the_corrected_command_does_what_the_shell_does() {
 }
 
 #[test]
-fn chunks_that_return_all_they_write_replace_no_file() {
+fn chunks_that_return_all_of_their_own_folders_replace_no_file() {
     let world = private();
+    let options = ["--discard", "--return", "."];
     let script = "echo same >both; mkdir -p out; echo $1 >out/$1";
     for _ in 0..2 {
-        text(sh(&world, &["--return", "."], script, &["1", "2"]));
+        text(sh(&world, &options, script, &["1", "2"]));
     }
     let read = |name: &str| fs::read_to_string(world.dir.path().join(name)).unwrap();
     assert_eq!(["both", "out/1", "out/2"].map(read), ["same\n", "1\n", "2\n"]);
@@ -58,23 +59,28 @@ fn chunks_that_return_all_they_write_replace_no_file() {
         ("ln -s $1 link", &["1", "2"]),
         ("echo more >>both", &["1"]),
     ] {
-        fails(&sh(&world, &["--return", "."], script, values), &["`--return .` replaces no file"]);
+        fails(&sh(&world, &options, script, values), &["`--return .` replaces no file"]);
     }
     assert_eq!(read("both"), "same\n");
 }
 
 #[test]
-fn a_file_that_a_chunk_has_removed_from_a_returned_folder_is_named() {
+fn a_file_that_a_chunk_has_moved_is_moved_here_unless_it_has_a_folder_of_its_own() {
     let world = private();
-    fs::create_dir(world.dir.path().join("tree")).unwrap();
+    let tree = world.dir.path().join("tree");
+    fs::create_dir(&tree).unwrap();
     world.file("tree/a", b"x");
-    let ran = sh(&world, &["--trc", "{}"], "mv $1/a $1/b", &["tree"]).well();
-    assert!(ran.stderr.contains("has removed `tree/a`"), "{}", ran.stderr);
+    let there = || ["a", "b", "c"].map(|name| tree.join(name).exists());
+    sh(&world, &["--trc", "{}"], "mv $1/a $1/b", &["tree"]).well();
+    assert_eq!(there(), [false, true, false]);
+    let ran = sh(&world, &["--discard", "--trc", "{}"], "mv $1/b $1/c", &["tree"]).well();
+    assert!(ran.stderr.contains("has removed `tree/b`"), "{}", ran.stderr);
+    assert_eq!(there(), [false, true, true]);
 }
 
 #[test]
 fn rights_that_no_program_gets_are_named() {
-    let words = ["--allow-network", "--dry-run", "primes", "0..9"];
+    let words = ["--allow-read", "/usr", "--dry-run", "primes", "0..9"];
     let ran = run(private().author("run").args(words), b"");
-    assert!(ran.stderr.contains("--allow-network has no effect"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("--allow-read=/usr has no effect"), "{}", ran.stderr);
 }

@@ -315,7 +315,7 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
     let Some(first) = state.window.front().map(|item| item.chunk.ticket) else {
         return MAX_POLL_INTERVAL;
     };
-    if cpu > process.used.cpu || !state.may_run() {
+    if cpu > process.used.cpu || !state.may_run() || process.viewing.is_awaited() {
         process.used.cpu = cpu;
         process.used.at = Instant::now();
     }

@@ -55,6 +55,11 @@ impl Viewing {
         }
     }
 
+    /// True while the process waits for the node, which may wait for the author.
+    pub(in crate::process) fn is_awaited(&self) -> bool {
+        self.desk.is_answering()
+    }
+
     /// Begins to answer on the connection that the process has sent.
     pub(in crate::process) fn serve(&mut self, connection: Option<File>) -> io::Result<()> {
         let (Some(connection), false) = (connection, std::mem::replace(&mut self.is_served, true))
