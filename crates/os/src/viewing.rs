@@ -69,6 +69,8 @@ pub struct MountedRoot {
     pub folder: PathBuf,
     /// Files of this machine that the root folder shows, each with its path there, where the view has an empty file.
     pub shown: Vec<(PathBuf, PathBuf)>,
+    /// Paths at or below the shown ones that programs may change. Each is the same on this machine.
+    pub writable: Vec<PathBuf>,
     /// Numbers of the user and of the group that programs seem to have.
     pub account: Option<(u32, u32)>,
 }
@@ -84,6 +86,8 @@ pub struct TracedRoot {
     pub spare: PathBuf,
     /// Files of this machine that the root folder shows, each with its path there. The first one that has a path counts.
     pub shown: Vec<(PathBuf, PathBuf)>,
+    /// Paths at or below the shown ones that programs may change. Each is the same on this machine.
+    pub writable: Vec<PathBuf>,
     /// Numbers of the user and of the group that programs seem to have.
     pub account: Option<(u32, u32)>,
 }

@@ -97,6 +97,7 @@ pub(super) fn enter(view: &MountedRoot, rules: &Rules) -> io::Result<()> {
         mount_bind_recursive(file, inside(path))?;
         set_read_only(&inside(path), true, libc::AT_RECURSIVE)?;
     }
+    view.writable.iter().try_for_each(|path| mount_bind_recursive(path, inside(path)))?;
     mount_bind_recursive("/proc", &proc)?;
     mount_bind_recursive("/sys", &sys)?;
     // A debugger writes to /proc.

@@ -81,7 +81,7 @@ impl ThisMachine {
             let resolution = RESOLUTION.map(|path| fs::read_to_string(path).unwrap_or_default());
             return ThisMachine::Bare { resolution, driver: rules.has_gpu.then(driver) };
         }
-        let paths: Vec<PathBuf> = rules.read.clone();
+        let paths: Vec<PathBuf> = rules.read.iter().chain(allowed_files(rules)).cloned().collect();
         let is_shown = |real: PathBuf| paths.iter().any(|path| real.starts_with(path));
         let entries = fs::read_dir("/").into_iter().flatten().flatten().map(|entry| entry.path());
         let links = entries
@@ -134,6 +134,11 @@ impl ThisMachine {
         }
         Ok(prepared)
     }
+}
+
+/// Returns the files and folders that the owner lets programs change. A view has them only beside the software of this machine.
+pub(super) fn allowed_files(rules: &Rules) -> impl Iterator<Item = &PathBuf> {
+    rules.write.iter().filter(|path| !is_in(path, &LOCAL))
 }
 
 /// Returns the share of a pack that has an entry. Only a folder on the way to others is marked by the lack of a length.

@@ -17,7 +17,7 @@ use essaim_wasi::ProgramSpec;
 
 use super::super::site::Site;
 use super::backstage::{Alarm, Backstage, Crew, Intercom, MEMORY, Scene};
-use super::root::ThisMachine;
+use super::root::{ThisMachine, allowed_files};
 
 /// Name of the mount point in the folder of a sandbox process.
 const MOUNT: &str = "view";
@@ -51,6 +51,21 @@ fn allowed_devices(rules: &Rules) -> impl Iterator<Item = &PathBuf> {
     rules.write.iter().filter(is_device)
 }
 
+/// Returns the parts of this machine's files in a scene that the owner lets programs change.
+fn writable(rules: &Rules, scene: &Scene) -> Vec<PathBuf> {
+    let mut parts = Vec::new();
+    for (shown, _) in scene.shown.iter().filter(|(file, path)| file == path) {
+        for allowed in allowed_files(rules) {
+            if shown.starts_with(allowed) {
+                parts.push(shown.clone());
+            } else if allowed.starts_with(shown) {
+                parts.push(allowed.clone());
+            }
+        }
+    }
+    parts
+}
+
 impl Stage {
     /// Sets a new process up, which has a `connection` to its node's desk. For a mount, the process splits, and the one that
     /// answers for the mount gets `None` when the other one has ended.
@@ -64,8 +79,9 @@ impl Stage {
         let alarm = Alarm::new(rules)?;
         let machine = ThisMachine::new(rules, &commands.native);
         let read = machine.shown().chain(["/proc", "/sys"].map(PathBuf::from)).collect();
-        let rules =
-            Rules { read, write: allowed_devices(rules).cloned().collect(), ..rules.clone() };
+        let files = allowed_files(rules).filter(|_| !commands.native.has_authors_software());
+        let write = allowed_devices(rules).chain(files).cloned().collect();
+        let rules = Rules { read, write, ..rules.clone() };
         if presentation == Presentation::Tracer {
             let confined = Confined::with_tracer(&rules, support).map_err(io::Error::other)?;
             let backstage = Backstage::new(&rules, machine, connection, alarm.clone())?;
@@ -142,6 +158,7 @@ impl Stage {
                 let root = MountedRoot {
                     folder: rules.folder.join(MOUNT),
                     shown: scene.shown.clone(),
+                    writable: writable(rules, scene),
                     account,
                 };
                 let work = File::open(&rules.work)?;
@@ -170,6 +187,7 @@ impl Stage {
                     folder: backstage.root.clone(),
                     spare: backstage.spare.clone(),
                     shown: [memory].into_iter().chain(local).chain(scene.shown.clone()).collect(),
+                    writable: writable(rules, scene),
                     account,
                 };
                 Ok(Room::Traced(confined, root))

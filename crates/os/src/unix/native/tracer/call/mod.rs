@@ -274,6 +274,7 @@ impl Call<'_> {
 impl TracedRoot {
     /// True if a program may try to change a path that is not in the tree. Other files of this machine are only shown.
     fn is_writable(&self, path: &std::path::Path) -> bool {
-        path.starts_with("/dev") || path.starts_with("/proc")
+        let is_allowed = self.writable.iter().any(|allowed| path.starts_with(allowed));
+        is_allowed || path.starts_with("/dev") || path.starts_with("/proc")
     }
 }
