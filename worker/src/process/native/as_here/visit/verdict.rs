@@ -311,9 +311,13 @@ impl Trial<'_> {
         streams: &Streams,
     ) -> Result<(), Failure> {
         let is_new = |found: Attributes| found.form == Form::File && found.changed >= self.began;
+        let own_folder = self.own.and_then(|own| own.folder.canonicalize().ok());
+        let is_users = |file: &Path| {
+            self.room.is_real() && own_folder.as_ref().is_none_or(|own| !file.starts_with(own))
+        };
         let real = unfinished
             .iter()
-            .filter(|file| self.room.is_real() && Attributes::at(file).is_some_and(is_new));
+            .filter(|file| is_users(file) && Attributes::at(file).is_some_and(is_new));
         let changed = changes.paths().filter(|path| unfinished.contains(&self.room.place(path)));
         let is_open = |path: &&Path| {
             let real = self.own.and_then(|own| own.folder.join(path).canonicalize().ok());
