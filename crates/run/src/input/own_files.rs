@@ -38,7 +38,8 @@ pub fn method(
     reporter: &Reporter,
 ) -> Result<Method, Error> {
     let input = &mut options.input;
-    let has_names = input.files_from.is_some() || !input.files.is_empty();
+    // The names in a list are not known yet, and a program would take one with a dash for an option.
+    let has_names = input.files_from.is_none() && !input.files.is_empty();
     let is_opened = !has_own_folder
         && has_names
         && input.files.iter().all(|name| is_plain_name(name))
