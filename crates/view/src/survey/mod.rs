@@ -116,8 +116,10 @@ impl Survey {
         let served =
             self.served.iter().flat_map(|path| grants(&self.folder.join(path), Role::Served));
         all.extend(served);
-        let is_own = |(_, role): &&Grant| matches!(role, Role::Project | Role::Served);
-        let own = all.iter().filter(is_own).map(|(path, _)| path.clone()).collect();
+        // A host must not put its own files in the place of a project of which it gets only some.
+        let served = all.iter().filter(|(_, role)| *role == Role::Served);
+        let served = served.map(|(path, _)| path.clone());
+        let own = self.project(&home).map(RawPath::from).into_iter().chain(served).collect();
         let typed_folder = self.variable("PWD").map(Path::new);
         let typed_folder = typed_folder.filter(|typed| {
             typed.is_absolute() && typed.canonicalize().is_ok_and(|real| real == self.folder)
