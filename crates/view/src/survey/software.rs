@@ -78,15 +78,11 @@ pub(super) fn of(survey: &Survey, home: &Path) -> Vec<Grant> {
     path.retain(|folder| folder.is_absolute());
     let commands = commands(survey, &path).into_iter().chain(PROGRAMS.into_iter().flat_map(listed));
     let mut ways = path.clone();
-    // A project with a folder `bin` is no prefix for a run that is denied that project.
     let prefix = |folder: &Path| {
-        let is_denied = |prefix: &PathBuf| {
-            survey.is_narrowed
-                && prefix.canonicalize().is_ok_and(|real| survey.folder.starts_with(real))
-        };
-        [prefix_of(folder, home), folder.to_owned()].into_iter().find(|prefix| !is_denied(prefix))
+        Some(prefix_of(folder, home)).filter(|prefix| !is_part_of_denied(survey, home, prefix))
     };
-    let mut folders: BTreeSet<PathBuf> = path.iter().filter_map(|folder| prefix(folder)).collect();
+    let of_path = |folder: &PathBuf| prefix(folder).unwrap_or_else(|| folder.clone());
+    let mut folders: BTreeSet<PathBuf> = path.iter().map(of_path).collect();
     for Trail { end, passed } in commands.filter_map(|command| Trail::of(&command)) {
         let homes = passed.iter().chain([&end]).filter_map(|file| file.parent());
         let homes = homes.filter(|folder| COMMANDS.iter().any(|name| folder.ends_with(name)));
@@ -94,13 +90,19 @@ pub(super) fn of(survey: &Survey, home: &Path) -> Vec<Grant> {
         ways.extend(passed);
     }
     folders.extend(SEARCHED.into_iter().flat_map(listed).filter(|folder| folder.is_absolute()));
-    folders.extend(survey.software.iter().map(|folder| survey.folder.join(folder)));
-    let further: Vec<PathBuf> = folders.iter().flat_map(|prefix| needed_by(prefix, home)).collect();
+    let named = Vec::from_iter(survey.software.iter().map(|folder| survey.folder.join(folder)));
+    let further: Vec<PathBuf> =
+        folders.iter().chain(&named).flat_map(|prefix| needed_by(prefix, home)).collect();
     let caches = survey.variable("XDG_CACHE_HOME").map_or(home.join(".cache"), PathBuf::from);
     let models = survey.variable("HF_HOME").map(|folder| Path::new(folder).join("hub"));
     let data =
         AT_HOME.map(|name| home.join(name)).into_iter().chain(CACHES.map(|name| caches.join(name)));
     folders.extend(data.chain(models).chain(further));
+    // `PYTHONPATH` or an editable package may lead to the project itself.
+    let has_work =
+        |folder: &Path| folder.canonicalize().is_ok_and(|real| survey.folder.starts_with(real));
+    folders.retain(|folder| !survey.is_narrowed || !has_work(folder));
+    folders.extend(named);
     let mut all: Vec<Grant> =
         ways.iter().filter(|way| way.exists()).flat_map(|way| grants(way, Role::Passage)).collect();
     all.extend(
@@ -120,6 +122,21 @@ pub(super) fn of(survey: &Survey, home: &Path) -> Vec<Grant> {
         *role != Role::Software || !is_too_wide(path, home) && !places::is_fixed(path)
     });
     all
+}
+
+/// True if a run is denied its project, and a prefix is only a part of that with a folder `bin`. An environment is no such part.
+fn is_part_of_denied(survey: &Survey, home: &Path, prefix: &Path) -> bool {
+    let is_part = |real: PathBuf| {
+        survey.folder.starts_with(&real)
+            || survey.project(home).is_some_and(|top| real.starts_with(top))
+                && !real.ancestors().any(is_environment)
+    };
+    survey.is_narrowed && prefix.canonicalize().is_ok_and(is_part)
+}
+
+/// True if a folder is a venv, or an environment of conda or pixi.
+fn is_environment(prefix: &Path) -> bool {
+    prefix.join("pyvenv.cfg").is_file() || prefix.join("conda-meta").is_dir()
 }
 
 /// Returns the files of the commands among the words of a run.
@@ -159,10 +176,10 @@ pub(crate) fn prefix_of(folder: &Path, home: &Path) -> PathBuf {
 
 /// Returns the folders that an environment of Python needs: the installation of a venv, and the editable packages.
 pub(crate) fn needed_by(prefix: &Path, home: &Path) -> Vec<PathBuf> {
-    let settings = fs::read_to_string(prefix.join("pyvenv.cfg")).unwrap_or_default();
-    if settings.is_empty() && !prefix.join("conda-meta").is_dir() {
+    if !is_environment(prefix) {
         return Vec::new();
     }
+    let settings = fs::read_to_string(prefix.join("pyvenv.cfg")).unwrap_or_default();
     let base =
         settings.lines().find_map(|line| line.strip_prefix("home")?.trim().strip_prefix('='));
     let base = base.map(|commands| prefix_of(Path::new(commands.trim()), home));
