@@ -150,6 +150,7 @@ impl Plan {
             began: began.requested,
             limit,
             keeps_results: template.reuse,
+            needs_resume: options.is_native,
         });
         let followed = Followed {
             began: began.built,
