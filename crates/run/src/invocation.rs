@@ -81,6 +81,7 @@ impl Invocation {
         }
         let has_slot = resources::hide_slots(&mut options)?;
 
+        variables::check_path(&options)?;
         let typed_variables = options.env.len();
         let of_shell = variables::of_shell(&options, &reporter)?;
         options.env.extend(of_shell);

@@ -123,11 +123,23 @@ pub fn take_of_chunks(
         }
     }
     if options.is_native && path_among(&of_chunks).is_some() {
-        let message = "--env PATH has a placeholder, but chooses the command of all chunks";
-        let hint = "let `env` choose it, as in `--native env -- PATH={} COMMAND`";
-        return Err(Error::new(message, hint).wrong_use());
+        return Err(path_of_chunks());
     }
     Ok(of_chunks)
+}
+
+/// Checks that the command of a native run can be looked up before the input is known.
+pub fn check_path(options: &RunOptions) -> Result<(), Error> {
+    if options.is_native && path_among(&options.env).is_some_and(has_value) {
+        return Err(path_of_chunks());
+    }
+    Ok(())
+}
+
+fn path_of_chunks() -> Error {
+    let message = "--env PATH has a placeholder, but chooses the command of all chunks";
+    let hint = "let `env` choose it, as in `--native env -- PATH={} COMMAND`";
+    Error::new(message, hint).wrong_use()
 }
 
 /// Checks that the placeholders in a variable's value make one text for each chunk.
