@@ -110,8 +110,8 @@ impl Confined {
                 read: vec![path_of(folder).into()],
                 listed: Vec::new(),
                 own: ["/", "/dev/shm"].map(PathBuf::from),
-                allowed: Vec::new(),
-
+                // Other programs have their sockets there. The mounts decide what can be changed.
+                allowed: root.shown.iter().map(|(_, path)| path.clone()).collect(),
                 makes_sockets: false,
             };
             Ok((rights, vec!["/dev/shm".into()]))

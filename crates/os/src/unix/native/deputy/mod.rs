@@ -175,12 +175,14 @@ impl Deputy {
         }
     }
 
-    /// Returns the kind of the place of an open file or folder, if programs may change it.
+    /// Returns the kind of the place of an open file or folder, if programs may change it. The nearest folder decides.
     fn place_of(&self, file: &OwnedFd) -> Option<Writable> {
         let path = fs::read_link(path_of(file)).ok()?;
-        let is_in = |folders: &[PathBuf]| folders.iter().any(|folder| path.starts_with(folder));
-        is_in(&self.own)
-            .then_some(Writable::Own)
-            .or(is_in(&self.allowed).then_some(Writable::Allowed))
+        path.ancestors().find_map(|above| {
+            let is_among = |folders: &[PathBuf]| folders.iter().any(|folder| folder == above);
+            is_among(&self.own)
+                .then_some(Writable::Own)
+                .or(is_among(&self.allowed).then_some(Writable::Allowed))
+        })
     }
 }
