@@ -101,7 +101,7 @@ fn compare(base: &Path, owner: u32, mut command: Command) {
 #[test]
 fn commands_leave_the_files_that_they_leave_in_a_shell_on_each_machine() {
     on_each_machine(|machine| {
-        compare(machine.world.dir.path(), machine.owner, machine.command("run", &["--as-here"]));
+        compare(machine.world.dir.path(), machine.owner, machine.own_job());
     });
 }
 
@@ -136,7 +136,7 @@ fn on_its_authors_machine_a_command_has_the_real_files_and_no_confinement() {
         let far = machine.own_file("far");
         let script = "cat far-link; echo; stat -Lc %i far-link; id -u; grep -E 'Seccomp:|TracerPid' /proc/self/status";
         symlink(&far, work.join("far-link")).unwrap();
-        let mut command = machine.command("run", &["--as-here"]);
+        let mut command = machine.own_job();
         let ran = run(with_script(command.current_dir(&work), script, &["a"]), b"");
         let mut shell = Command::new("env");
         shell.args(&machine.prefix).args(["sh", "-c", script]).current_dir(&work);

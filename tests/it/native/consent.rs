@@ -6,7 +6,7 @@ use essaim_test_support::{
     Worker, World, run, script, spawn, submitted, until, wait_for, with_path,
 };
 
-use super::{author, fails, open_folder, private, text};
+use super::{author, fails, guest_of, open_folder, private, text};
 
 #[test]
 fn joining_says_what_the_key_allows_and_needs_a_private_swarm() {
@@ -64,7 +64,8 @@ fn machines_that_do_not_suit_stand_by_and_explain_says_why() {
         Worker::with_cores(without_tool, 2),
     ];
     let mut command = author(&world, &unsuited.each_ref());
-    command.args(["--needs", "gpu", "--cores", "2", "rare-tool", ":::", "a", "b"]);
+    command.current_dir(open_folder(&world, "work"));
+    command.args(["--no-software", "--needs", "gpu", "--cores", "2", "rare-tool", ":::", "a", "b"]);
     let (process, events) = spawn(command.stdout(Stdio::piped()));
     let job = submitted(&events);
     let reasons = [
@@ -91,16 +92,16 @@ fn machines_that_do_not_suit_stand_by_and_explain_says_why() {
 }
 
 #[test]
-fn an_author_that_lacks_the_command_leaves_the_job_to_its_peers() {
+fn an_author_that_lacks_the_command_leaves_the_job_to_its_peers_on_request() {
     let world = private();
     let tools = open_folder(&world, "tools");
     script(tools.join("rare-tool"), "#!/bin/sh\necho $1\n");
     let mut join = with_path(world.alone("join"), tools.clone());
     join.args(["--native", "--allow-read"]).arg(&tools);
     let peer = Worker::start(join);
-    let mut command = author(&world, &[]);
-    command.args(["--peer", &peer.address, "rare-tool", "--", "{}", ":::", "a", "b"]);
-    let ran = run(&mut command, b"");
+    let words = ["--peer", &peer.address, "rare-tool", "--", "{}", ":::", "a", "b"];
+    fails(&run(author(&world, &[]).args(words), b""), &["no command `rare-tool`", "--no-software"]);
+    let ran = run(guest_of(&world, &[]).args(words), b"");
     assert!(ran.event("no-command")["message"].to_string().contains("no command `rare-tool`"));
     assert_eq!(text(ran), "a\nb\n");
 }

@@ -25,30 +25,26 @@ fn no_gap_of_a_failed_job_is_filled_from_an_older_one() {
 }
 
 #[test]
-fn the_same_command_continues_a_job_that_its_time_limit_has_stopped() {
+fn resume_continues_a_job_that_its_time_limit_has_stopped() {
     let world = private();
     let folder = open_folder(&world, "shared");
     let script = format!(
         "cd {}; echo $1 >>log; [ $1 = a ] || [ -e go ] || sleep 900; echo $1",
         folder.display()
     );
-    let job = |wall: &str| {
-        sh(
-            &world,
-            &["--allow-write", folder.to_str().unwrap(), "--wall", wall],
-            &script,
-            &["a", "b"],
-        )
-    };
+    let job = |options: &[&str]| sh(&world, options, &script, &["a", "b"]);
     let count = || logged(&folder).iter().filter(|line| *line == "a").count();
     // On a busy machine, the first chunk may need longer.
-    let stopped = (2..).map(|it| job(&format!("{it}s"))).find(|ran| ran.stdout == b"a\n").unwrap();
-    fails(&stopped, &["run the same command again"]);
+    let stopped = (2..)
+        .map(|it| job(&["--wall", &format!("{it}s")]))
+        .find(|ran| ran.stdout == b"a\n")
+        .unwrap();
+    fails(&stopped, &["run the same command with --resume"]);
     let before = count();
     fs::write(folder.join("go"), "").unwrap();
-    assert_eq!((text(job("1h")), count()), ("a\nb\n".to_owned(), before));
+    assert_eq!((text(job(&["--wall", "1h", "--resume"])), count()), ("a\nb\n".to_owned(), before));
     assert_eq!(
-        (text(job("1h")), count()),
+        (text(job(&["--wall", "1h"])), count()),
         ("a\nb\n".to_owned(), before + 1),
         "that job is complete"
     );
@@ -104,10 +100,11 @@ fn a_job_goes_on_only_with_the_files_that_it_has_read() {
 fn a_second_run_replaces_the_files_among_its_results_and_keeps_no_others() {
     let world = private();
     let all = world.dir.path().join("all");
-    let job = |script| sh(&world, &["--results", all.to_str().unwrap()], script, &["a"]);
+    let job =
+        |script| sh(&world, &["--results", all.to_str().unwrap(), "--return", "."], script, &["a"]);
     job("echo 1 >made").well();
     job("echo 2 >made").well();
-    assert_eq!(fs::read_to_string(all.join("000000-a.files/made")).unwrap(), "2\n");
+    assert_eq!(fs::read_to_string(all.join("000000-a/made")).unwrap(), "2\n");
     fails(&job("echo 3 >other"), &["made is no result of this run"]);
 }
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use essaim_test_support::{cannot_run, run};
+use essaim_test_support::{Worker, cannot_run, run};
 
 use super::machines::on_each_kernel;
 use super::{text, with_script};
@@ -31,9 +31,11 @@ fn thirty_everyday_commands_give_the_results_of_a_shell() {
     let expected: String = scripts.iter().map(in_shell).collect();
     assert_eq!(expected.matches("status 0\n").count(), 30, "{expected}");
     on_each_kernel(|machine| {
-        let mut command = machine.command("run", &["--discard"]);
+        let mut join = machine.join(&[]);
         // The path of a socket is short.
-        command.env_remove("ESSAIM_SCRATCH");
+        join.env_remove("ESSAIM_SCRATCH");
+        let lender = Worker::start(join);
+        let mut command = machine.job(&lender, &[]);
         let ran = run(with_script(&mut command, RUN, &scripts), b"").well();
         assert_eq!(String::from_utf8_lossy(&ran.stdout), expected, "{}", ran.stderr);
     });

@@ -121,7 +121,13 @@ fn words(leaving: Leaving, returning: Returning, files: &[&str]) -> Vec<String> 
         (_, Returning::Collected) => once("--collect=back=back"),
         (_, Returning::Results) => [once("--collect=back"), once("--results=all")].concat(),
     });
-    let script = "cp -a sent/. back";
+    // A chunk that is denied its project may not change the folders around its files.
+    let script = match returning {
+        Returning::Files | Returning::OutFiles => {
+            r#"cd sent; find . -type f | while read -r it; do cp -a "$it" "../back/$it"; done"#
+        }
+        _ => "cp -a sent/. back",
+    };
     let input = format!("sent/{}", files[0]);
     let command = match leaving {
         Leaving::Step => vec!["--", "sh", "-c", script],

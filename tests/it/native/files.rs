@@ -9,7 +9,7 @@ use essaim_test_support::{guest, noise, run};
 use super::{author, fails, open_folder, private, sh, text, with_script, worker};
 
 #[test]
-fn a_chunk_finds_its_own_files_and_the_common_ones_and_no_others() {
+fn a_chunk_finds_its_own_files_and_the_common_ones_and_in_its_own_folder_no_others() {
     let world = private();
     let peer = worker(&world, &[]);
     open_folder(&world, "reads");
@@ -21,7 +21,10 @@ fn a_chunk_finds_its_own_files_and_the_common_ones_and_no_others() {
     for workers in [&[&peer][..], &[]] {
         let mut command = author(&world, workers);
         let script = "cat ref reads/*; echo";
-        let ran = run(with_script(command.args(files), script, &["a", "b"]), b"");
+        let ran = run(with_script(command.arg("--discard").args(files), script, &["a", "b"]), b"");
+        assert_eq!(text(ran), "Ra_1a_2\nRb_1b_2\n");
+        let script = "cat ref reads/$1_1 reads/$1_2; echo";
+        let ran = run(with_script(author(&world, workers).args(files), script, &["a", "b"]), b"");
         assert_eq!(text(ran), "Ra_1a_2\nRb_1b_2\n");
     }
     fails(&sh(&world, &files, "true", &["a", "c"]), &["reads/c_1", "hint"]);
@@ -100,7 +103,12 @@ fn a_chunk_that_changes_its_files_changes_them_for_no_other() {
 #[test]
 fn a_link_that_leads_out_of_a_returned_folder_becomes_a_file() {
     let world = private();
-    let ran = sh(&world, &["--return", "back"], "mkdir back; ln -s $1 back/link", &["/etc/passwd"]);
+    let ran = sh(
+        &world,
+        &["--discard", "--return", "back"],
+        "mkdir back; ln -s $1 back/link",
+        &["/etc/passwd"],
+    );
     ran.well();
     let copy = world.dir.path().join("back/link");
     assert!(!copy.is_symlink() && fs::read(copy).unwrap() == fs::read("/etc/passwd").unwrap());
@@ -110,7 +118,7 @@ fn a_link_that_leads_out_of_a_returned_folder_becomes_a_file() {
 fn a_folder_is_returned_again_and_never_halfway() {
     let world = private();
     let mut command = world.alone("run");
-    command.current_dir(world.dir.path()).args(["--native", "--return", "d"]);
+    command.current_dir(world.dir.path()).args(["--native", "--discard", "--return", "d"]);
     with_script(&mut command, "mkdir d; echo 1 >d/b", &["1"]);
     run(&mut command, b"").well();
     run(&mut command, b"").well();
@@ -119,7 +127,7 @@ fn a_folder_is_returned_again_and_never_halfway() {
         (["--return", "d"], "mkdir d; echo 2 >d/a; ln -s ../none d/up", "the link `d/up`"),
     ] {
         let mut command = world.alone("run");
-        command.current_dir(world.dir.path()).arg("--native").args(options);
+        command.current_dir(world.dir.path()).args(["--native", "--discard"]).args(options);
         let ran = run(with_script(&mut command, script, &["d"]), b"");
         assert!(ran.stderr.contains(words), "{}", ran.stderr);
         assert!(!world.dir.path().join("d/a").exists());
@@ -152,7 +160,10 @@ fn an_output_that_exceeds_a_limit_on_files_names_it() {
         ),
     ] {
         let script = format!("mkdir d; {script}");
-        fails(&sh(&world, &["--return", "d", "--retries", "1"], &script, &["x"]), &[limit]);
+        fails(
+            &sh(&world, &["--discard", "--return", "d", "--retries", "1"], &script, &["x"]),
+            &[limit],
+        );
     }
 }
 
@@ -160,6 +171,7 @@ fn an_output_that_exceeds_a_limit_on_files_names_it() {
 fn absolute_paths_in_too_many_folders_name_that_limit() {
     let world = private();
     let mut command = author(&world, &[]);
+    command.arg("--discard");
     for number in 0..257 {
         command.arg("--in").arg(open_folder(&world, &format!("{number}/data")));
     }
@@ -172,7 +184,7 @@ fn an_input_beside_data_counts_once() {
     world.file("input", noise(1 << 20));
     world.file("model", "x");
     let mut command = world.alone("run");
-    command.args("--native --dry-run --data model --per-file cat input -- {}".split(' '));
+    command.args("--native --dry-run --discard --data model --per-file cat input -- {}".split(' '));
     let ran = run(command.current_dir(world.dir.path()), b"").well();
     let said = String::from_utf8_lossy(&ran.stdout) + ran.stderr.as_str();
     assert!(said.contains("1.0 MiB") && !said.contains("2.0 MiB"), "{said}");

@@ -2,17 +2,38 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use essaim_test_support::{Ran, Worker, World, cannot_run, run, spawn, submitted, until, wait_for};
+use essaim_test_support::{
+    Ran, Worker, World, cannot_run, copy_env, run, spawn, submitted, until, wait_for,
+};
 
+use super::hosts::has_hosts;
 use super::machines::on_each_machine;
-use super::{author, fails, logged, open_folder, private, sh, text, with_script};
+use super::{author, fails, guest_of, logged, open_folder, private, sh, text, with_script};
 
 /// Variable that names the folder with the mock devices.
 const MOCK: &str = "ESSAIM_MOCK_DEVICES";
+/// Place of that folder for a [`lender`]. A view has devices only below `/dev`.
+const MOUNTED: &str = "/dev/pts";
+
+/// Completes `essaim join --native`, which then offers the GPUs of a mock. Only it has them at [`MOUNTED`], as real devices.
+fn lender(join: &Command, root: &Path) -> Command {
+    let mount = format!(
+        r#"mount -t tmpfs none {MOUNTED}; cp -a "$0/." {MOUNTED}
+        for it in $(find {MOUNTED}/dev -type f); do
+            mknod $it.new c 1 3; chown --reference $it $it.new; chmod --reference $it $it.new; mv $it.new $it
+        done; exec "$@""#
+    );
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-ec", &mount]).arg(root);
+    command.arg(join.get_program()).args(join.get_args()).arg("--gpus").env(MOCK, MOUNTED);
+    copy_env(join, &mut command);
+    command
+}
 
 /// Creates the files of NVIDIA's driver for the devices `GPU-{name}0` and so on. As in some machines, the numbers
 /// of their files are in the opposite order.
@@ -90,6 +111,9 @@ fn add_device(path: &Path) {
 
 #[test]
 fn a_chunk_opens_only_its_own_gpus_and_can_start_cuda() {
+    if !has_hosts() {
+        return;
+    }
     if !Path::new("/usr/bin/python3").exists() {
         return cannot_run("with python3");
     }
@@ -102,11 +126,11 @@ fn a_chunk_opens_only_its_own_gpus_and_can_start_cuda() {
         /usr/bin/python3 -c \"$PROBE\" 2>/dev/null; echo $?";
     on_each_machine(|machine| {
         let root = mock(&machine.world, "a", 3);
+        let peer = Worker::start(lender(&machine.join(&[]), &root));
         let job = |gpus: &str| {
             let mut command =
-                machine.command("run", &["--gpus", gpus, "--env", &format!("PROBE={probe}")]);
-            command.env(MOCK, &root).env_remove("ESSAIM_SCRATCH");
-            run(with_script(&mut command, script, &[root.to_str().unwrap()]), b"")
+                machine.job(&peer, &["--gpus", gpus, "--env", &format!("PROBE={probe}")]);
+            run(with_script(&mut command, script, &[MOUNTED]), b"")
         };
         assert_eq!(text(job("0.5")), "GPU-a0 2 ctl\n0\n");
         assert_eq!(text(job("2")), "GPU-a0,GPU-a1 1 2 ctl\n0\n");
@@ -116,51 +140,64 @@ fn a_chunk_opens_only_its_own_gpus_and_can_start_cuda() {
 
 #[test]
 fn a_chunk_opens_only_its_own_gpu_of_amd() {
+    if !has_hosts() {
+        return;
+    }
     let world = private();
     let root = mock_amd(&world);
     let script = "cd $1/dev; echo $ROCR_VISIBLE_DEVICES $(for it in dri/renderD128 dri/renderD129 dri/renderD130 kfd; do
         (: <>$it) 2>/dev/null && echo $it; done)";
-    let mut command = author(&world, &[]);
-    command.env(MOCK, &root).args(["--gpus", "1"]);
-    let printed = text(run(with_script(&mut command, script, &[root.to_str().unwrap()]), b""));
+    let peer = Worker::start(lender(world.alone("join").arg("--native"), &root));
+    let mut command = author(&world, &[&peer]);
+    let printed = text(run(with_script(command.args(["--gpus", "1"]), script, &[MOUNTED]), b""));
     assert_eq!(printed, "GPU-c129 dri/renderD129 kfd\n");
 }
 
 #[test]
-fn other_cards_answer_with_the_error_that_rocm_accepts() {
+fn other_cards_answer_with_an_error_that_rocm_accepts() {
+    if !has_hosts() {
+        return;
+    }
     on_each_machine(|machine| {
         let root = mock_amd(&machine.world);
-        let script = "for it in 129 130; do (: <>$1/dev/dri/renderD$it) 2>&1 | sed 's/.*: //'; echo $it; done";
-        let mut command = machine.command("run", &["--gpus", "1"]);
-        command.env(MOCK, &root).env_remove("ESSAIM_SCRATCH");
-        let ran = run(with_script(&mut command, script, &[root.to_str().unwrap()]), b"");
-        assert_eq!(text(ran), "129\nOperation not permitted\n130\n");
+        let script = "for it in 129 130; do (: <$1/dev/dri/renderD$it) 2>&1 | sed 's/.*: //'; echo $it; done";
+        let peer = Worker::start(lender(&machine.join(&[]), &root));
+        let mut command = machine.job(&peer, &["--gpus", "1"]);
+        let ran = run(with_script(&mut command, script, &[MOUNTED]), b"");
+        let error = if machine.has_namespaces { "No such file" } else { "Operation not permitted" };
+        assert_eq!(text(ran), format!("129\n{error}\n130\n"));
     });
 }
 
 #[test]
 fn the_chunks_of_root_get_the_group_of_their_gpu() {
-    if fs::metadata("/proc/self").unwrap().uid() != 0 {
-        return cannot_run("as root");
+    if !has_hosts() {
+        return;
     }
-    let world = alone("gpu-group");
+    let world = private();
     let root = mock_amd(&world);
-    let job = |group: u32| {
+    let join = |group: u32| {
         for device in ["dev/dri/renderD129", "dev/dri/renderD130", "dev/kfd"] {
             chown(root.join(device), None, Some(group)).unwrap();
             fs::set_permissions(root.join(device), fs::Permissions::from_mode(0o660)).unwrap();
         }
-        let script = ": <>$1/dev/dri/renderD129 <>$1/dev/kfd; id -u";
-        let mut command = author(&world, &[]);
-        command.env(MOCK, &root).args(["--gpus", "1"]);
-        run(with_script(&mut command, script, &[root.to_str().unwrap()]), b"")
+        lender(world.alone("join").arg("--native"), &root)
     };
-    assert_eq!(text(job(993)), "65534\n");
-    fails(&job(0), &["it offers 0: chunks may not open", "renderD129", "`render`"]);
+    let peer = Worker::start(join(993));
+    let script = ": <>$1/dev/dri/renderD129 <>$1/dev/kfd; id -u";
+    let mut command = author(&world, &[&peer]);
+    let ran = run(with_script(command.args(["--gpus", "1"]), script, &[MOUNTED]), b"");
+    assert_eq!(text(ran), "65534\n");
+    let said = run(join(0).args(["--for", "1s"]), b"").stderr;
+    let words = ["chunks may not open", "renderD129", "`render`"];
+    assert!(words.iter().all(|word| said.contains(word)), "{said}");
 }
 
 #[test]
 fn the_processes_of_nccl_pass_files_to_each_other_and_reach_no_other_socket() {
+    if !has_hosts() {
+        return;
+    }
     if !Path::new("/usr/bin/python3").exists() {
         return cannot_run("with python3");
     }
@@ -176,9 +213,7 @@ data, files, *_ = socket.recv_fds(receiver, 9, 1)
 print(data.decode(), os.read(files[0], 9).decode())
 left, right = socket.socketpair(); left.sendmsg([b'stream']); print(right.recv(9).decode())
 other = sys.argv[1]
-for send in [lambda: new().sendmsg([b'x'], [], 0, other), lambda: new().sendto(b'x', other), lambda: new().connect(other)]:
-    try: send(); print('sent')
-    except OSError: print('refused')";
+eval(os.environ['THEN'])";
     on_each_machine(|machine| {
         let root = mock(&machine.world, "a", 1);
         let folder = open_folder(&machine.world, "shared");
@@ -186,15 +221,19 @@ for send in [lambda: new().sendmsg([b'x'], [], 0, other), lambda: new().sendto(b
         let other = UnixDatagram::bind(&path).unwrap();
         other.set_nonblocking(true).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o777)).unwrap();
-        let job = |gpus: &str| {
-            let mut command =
-                machine.command("run", &["--gpus", gpus, "--env", &format!("PROBE={probe}")]);
-            command.env(MOCK, &root).env_remove("ESSAIM_SCRATCH").arg("--allow-write").arg(&folder);
-            let script = "/usr/bin/python3 -c \"$PROBE\" $1 2>&1; true";
-            text(run(with_script(&mut command, script, &[path.to_str().unwrap()]), b""))
+        let join = machine.join(&["--allow-write", folder.to_str().unwrap()]);
+        let peer = Worker::start(lender(&join, &root));
+        let job = |gpus: &str, then: &str| {
+            let mut command = machine.job(&peer, &["--gpus", gpus]);
+            command.env("PROBE", probe).env("THEN", then);
+            let script = "/usr/bin/python3 -c \"$PROBE\" $1";
+            run(with_script(&mut command, script, &[path.to_str().unwrap()]), b"")
         };
-        assert_eq!(job("1"), "head memory\nstream\nrefused\nrefused\nrefused\n");
-        assert!(job("0").ends_with("Operation not permitted\n"));
+        assert_eq!(text(job("1", "0")), "head memory\nstream\n");
+        for send in ["sendmsg([b'x'], [], 0, other)", "sendto(b'x', other)", "connect(other)"] {
+            assert_eq!(job("1", &format!("new().{send}")).status, 1, "{send}");
+        }
+        fails(&job("0", "0"), &["Operation not permitted"]);
         assert!(other.recv(&mut [0]).is_err());
     });
 }
@@ -222,15 +261,18 @@ fn a_chunk_gets_no_gpu_that_another_program_uses() {
 
 #[test]
 fn a_chunk_waits_until_another_program_has_left_the_gpu_and_its_author_is_told() {
+    if !has_hosts() {
+        return;
+    }
     let world = private();
     let folder = open_folder(&world, "shared");
     let root = mock(&world, "a", 1);
     add_smi(&root);
     put(&root, "programs", "00000000:00:00.0, /home/bob/train\n");
     let mut join = world.alone("join");
-    join.args(["--native", "--gpus", "--allow-write"]).arg(&folder).env(MOCK, &root);
-    let peer = Worker::start(join);
-    let mut command = author(&world, &[&peer]);
+    join.args(["--native", "--allow-write"]).arg(&folder);
+    let peer = Worker::start(lender(&join, &root));
+    let mut command = guest_of(&world, &[&peer]);
     command.args(["--gpus", "1"]);
     let script = "echo $CUDA_VISIBLE_DEVICES >>$1/log";
     let (mut job, _events) = spawn(with_script(&mut command, script, &[folder.to_str().unwrap()]));
@@ -250,14 +292,15 @@ fn busy_and_free(world: &World) -> [Worker; 2] {
         let root = mock(world, name, 1);
         add_smi(&root);
         put(&root, "programs", programs);
-        let mut join = world.alone("join");
-        join.args(["--native", "--gpus"]).env(MOCK, &root);
-        Worker::start(join)
+        Worker::start(lender(world.alone("join").arg("--native"), &root))
     })
 }
 
 #[test]
 fn chunks_go_to_the_machine_whose_gpu_is_free() {
+    if !has_hosts() {
+        return;
+    }
     let world = private();
     let [busy, free] = busy_and_free(&world);
     let mut command = author(&world, &[&busy, &free]);
@@ -313,14 +356,14 @@ fn a_job_that_is_attached_gets_the_gpus_of_this_machine_again() {
     let folder = open_folder(&world, "shared");
     let script = "cd $1; echo >>log; [ -e go ] || sleep 900; echo $CUDA_VISIBLE_DEVICES";
     let mut command = author(&world, &[]);
-    command.env(MOCK, &root).args(["--gpus", "1", "--allow-write"]).arg(&folder);
+    command.env(MOCK, &root).args(["--gpus", "1"]);
     let (mut job, events) = spawn(with_script(&mut command, script, &[folder.to_str().unwrap()]));
     let name = submitted(&events);
     until("the chunk runs", || !logged(&folder).is_empty());
     job.kill().and_then(|()| job.wait()).unwrap();
     fs::write(folder.join("go"), "").unwrap();
     let mut attach = world.author("attach");
-    attach.env(MOCK, &root).args([&name, "--allow-write"]).arg(&folder);
+    attach.env(MOCK, &root).arg(&name);
     assert_eq!(text(run(&mut attach, b"")), "GPU-a0\n");
 }
 
@@ -339,13 +382,15 @@ fn a_job_that_no_machine_has_the_gpus_for_is_told_so() {
 
 #[test]
 fn no_gpu_is_overbooked_although_a_worker_is_killed() {
+    if !has_hosts() {
+        return;
+    }
     let world = private();
     let folder = open_folder(&world, "shared");
     let start = |(name, gpus)| {
         let mut join = world.alone("join");
-        join.args(["--native", "--gpus", "--memory", "4GiB", "--allow-write"]).arg(&folder);
-        join.env(MOCK, mock(&world, name, gpus));
-        Worker::with_cores(join, 2)
+        join.args(["--native", "--memory", "4GiB", "--allow-write"]).arg(&folder);
+        Worker::with_cores(lender(&join, &mock(&world, name, gpus)), 2)
     };
     let mut peers = [("a", 2), ("b", 1)].map(start);
     let values: Vec<String> = (0..500).map(|value| value.to_string()).collect();
@@ -358,7 +403,8 @@ fn no_gpu_is_overbooked_although_a_worker_is_killed() {
         );
         let mut command = world.alone("run");
         command
-            .args(["--json", "--native", "--cpus", "0", "--gpus", gpus, "-o"])
+            .current_dir(open_folder(&world, "work"))
+            .args(["--json", "--native", "--no-software", "--cpus", "0", "--gpus", gpus, "-o"])
             .arg(folder.join(gpus));
         command.args(peers.iter().flat_map(|peer| ["--peer", &peer.address]));
         (spawn(with_script(&mut command, &script, &[]).args(&values)), folder.join(gpus))
@@ -380,7 +426,7 @@ fn no_two_running_chunks_have_one_slot() {
     let world = private();
     let folder = open_folder(&world, "shared");
     let mut command = world.author("run");
-    command.args(["--native", "--cpus", "2", "--retries", "0", "--allow-write"]).arg(&folder);
+    command.args(["--native", "--cpus", "2", "--retries", "0"]);
     let script = "[ $2 = $ESSAIM_SLOT ] && flock -n $1/$2 sleep 0.1 && echo $2 $3";
     command.args(["sh", "--", "-c", script, "sh"]).arg(&folder).args(["{%}", "{}", ":::"]);
     let printed = text(run(command.args(["{%}"; 12]), b""));
@@ -393,6 +439,9 @@ fn no_two_running_chunks_have_one_slot() {
 
 #[test]
 fn steps_go_to_the_machine_whose_gpu_is_free() {
+    if !has_hosts() {
+        return;
+    }
     let world = private();
     let [busy, free] = busy_and_free(&world);
     let home = world.dir.path().join("author");

@@ -248,11 +248,11 @@ fn the_verbs_that_are_offered_for_a_job_take_it() {
 }
 
 #[test]
-fn the_hints_send_the_files_that_values_are_part_of() {
+fn values_that_are_parts_of_file_names_need_no_option() {
     follow("RUN --native 'cat {}.txt | wc -l' ::: a", "wc -l <a.txt", "numbers");
     let world = private();
-    let with =
-        |option| typed(&world, &format!("RUN --native {option} cat -- {{2}} ::: x ::: numbers"));
-    fails(&with("").0, &["add --in {2},"]);
-    assert_eq!(text(with("--in {2}").0), "1\n2\n");
+    for option in ["", "--in {2}"] {
+        let line = format!("RUN --native {option} cat -- {{2}} ::: x ::: numbers");
+        assert_eq!(text(typed(&world, &line).0), "1\n2\n");
+    }
 }

@@ -185,7 +185,8 @@ fn modes_survive_through_each_door() {
     let doors = [
         ("returned", &["--return", "{}"][..], "returned"),
         ("unnamed", &[], "unnamed"),
-        ("apart", &["--results", "all"], "all/000000-apart.files/apart"),
+        ("apart", &["--results", "all", "--return", "."], "all/000000-apart/apart"),
+        ("collected", &["--collect", "{}={}"], "collected"),
     ];
     for (value, options, place) in doors {
         sh(&world, options, script, &[value]).well();
@@ -199,12 +200,15 @@ fn modes_survive_through_each_door() {
 }
 
 #[test]
-fn files_that_no_option_names_come_home_unless_a_place_is_taken() {
+fn files_in_a_chunks_own_folder_that_no_option_names_come_home_unless_a_place_is_taken() {
     let world = private();
     let peer = worker(&world, &[]);
     let folder = world.dir.path().canonicalize().unwrap();
+    world.file("given", "");
     let job = |options: &[&str], script: &str| {
-        run(with_script(author(&world, &[&peer]).args(options), script, &["a", "b"]), b"")
+        let mut command = author(&world, &[&peer]);
+        command.args(["--data", "renamed=given"]).args(options);
+        run(with_script(&mut command, script, &["a", "b"]), b"")
     };
     let script = "echo $1 >$1.bam; echo index >$1.bai; ln -s $1.bam $1.link; mkdir $1.empty __pycache__; echo $1 >__pycache__/it";
     job(&["--return", "{}.bam"], script).well();
@@ -219,12 +223,11 @@ fn files_that_no_option_names_come_home_unless_a_place_is_taken() {
     );
     job(&["--discard"], script).well();
     assert_eq!(fs::read_to_string(folder.join("notes")).unwrap(), "mine");
-    fails(&job(&[], ": >~/$1.png"), &[".png`, in ~ or /tmp", "--discard"]);
 
     let pipeline = Pipeline::new(1);
     pipeline.run(&["--out", "a.o"], "echo 1 >a.o; echo 1 >a.d").well();
-    let ran = pipeline.run(&["--out", "a.o"], "echo 2 >a.o; echo 2 >a.d");
-    assert_eq!(unsaved(&ran, &pipeline.path("a.o").canonicalize().unwrap()), "2\n");
+    let ran = pipeline.run(&["--in", "--out", "a.o"], "echo 2 >a.o; echo 2 >a.d");
+    fails(&ran, &["a.d", "--serve"]);
     assert_eq!(["a.o", "a.d"].map(|name| pipeline.read(name)), ["1\n", "1\n"]);
 }
 
@@ -311,11 +314,11 @@ fn the_files_of_a_chunk_that_has_failed_for_good_come_home_or_are_kept() {
                 assert_eq!(ran.status, 1);
                 ran
             };
-            let kept = job(&["--return", "{}.model"]).event("remains")["path"].clone();
+            let kept = job(&["--out-file", "{}.saved={}.model"]).event("remains")["path"].clone();
             let kept = format!("{}{}/bad.model", kept.as_str().unwrap(), work.display());
             assert_eq!(fs::read_to_string(kept).unwrap(), "weights\n");
             assert_eq!(fs::read_dir(&work).unwrap().count(), 0);
-            job(&["--as-here"]);
+            job(&["--return", "{}.model"]);
             assert_eq!(fs::read_to_string(work.join("bad.model")).unwrap(), "weights\n");
             assert_eq!(work.join("bad.big").metadata().unwrap().len(), 3 << 20);
             ["bad.model", "bad.big"]
@@ -328,7 +331,7 @@ fn the_files_of_a_chunk_that_has_failed_for_good_come_home_or_are_kept() {
 #[test]
 fn an_interrupted_job_continues_with_its_checkpoint() {
     for (options, is_attached) in
-        [(&["--as-here"][..], false), (&["--as-here"], true), (&[], false)]
+        [(&["--as-here"][..], false), (&["--as-here"], true), (&["--discard"], false)]
     {
         let world = private();
         let work = open_folder(&world, "work");
@@ -347,13 +350,17 @@ fn an_interrupted_job_continues_with_its_checkpoint() {
         drop(first);
         let second = worker(&world, &[]);
         let mut again = line(&second);
-        if is_attached {
+        if options == ["--discard"] {
+            again = author(&world, &[&second]);
+            again.current_dir(&work).args(["--checkpoint", "ckpt", "--timeout", "60s"]);
+            with_script(again.args(["--discard", "--resume"]), script, &["a"]);
+        } else if is_attached {
             again = world.author("attach");
             again.args(["--cpus", "0", "--peer", &second.address]);
             again.arg(world.jobs(&world.dir.path().join("author"))[0]["job"].as_str().unwrap());
         }
         assert_eq!(run(&mut again, b"").well().stdout, b"1000\n", "{options:?}");
         let last = fs::read_to_string(work.join("ckpt/n")).ok();
-        assert_eq!(last.as_deref(), (!options.is_empty()).then_some("2000\n"));
+        assert_eq!(last.as_deref(), (options != ["--discard"]).then_some("2000\n"));
     }
 }

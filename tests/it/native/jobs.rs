@@ -6,7 +6,8 @@ use std::process::Stdio;
 use essaim_test_support::{guest, process, random_lines, run, script, spawn, submitted, until};
 
 use super::{
-    author, fails, logged, long_time, open_folder, private, sh, sleepers, text, with_script, worker,
+    IS_HERE, author, fails, guest_of, logged, long_time, open_folder, private, sh, sleepers, text,
+    with_script, worker,
 };
 
 #[test]
@@ -47,11 +48,10 @@ fn a_large_input_passes_through_a_command_on_a_peer() {
 fn a_script_travels_and_each_chunk_has_fresh_files() {
     let world = private();
     let path = |name: &str| world.dir.path().join(name);
-    let body = "#!/usr/bin/env sh\nfind . $TMPDIR -type f | sort | xargs; cat model/w $1 >small/${1##*/}
-        echo spoilt >model/w; mkdir -p more/deep; echo $ESSAIM_CHUNK >more/deep/$ESSAIM_CHUNK; : >$TMPDIR/t
+    let body = "#!/usr/bin/env sh\nfind . -type f | sort | xargs; cat model/w $1 >small/${1##*/}
+        echo spoilt >model/w; mkdir -p more/deep; echo $ESSAIM_CHUNK >more/deep/$ESSAIM_CHUNK
         mkdir locked; : >locked/x; chmod 0 locked";
-    // The script need not be executable on the author's machine.
-    world.file("work.sh", body);
+    script(path("work.sh"), body);
     for (name, content) in
         [("model/w", "w"), ("model/v", "v"), ("in/a", "A"), ("in/b", "B"), ("in/c", "C")]
     {
@@ -81,17 +81,12 @@ fn a_script_travels_and_each_chunk_has_fresh_files() {
 }
 
 #[test]
-fn a_data_file_is_copied_again_only_if_a_chunk_has_changed_it() {
+fn each_chunk_finds_the_data_in_its_own_folder_unchanged() {
     let world = private();
     world.file("big", "data");
-    let printed = text(sh(
-        &world,
-        &["--data", "big"],
-        "stat -c '%z %a' big; $1 big",
-        &["true", "chmod 600", "true"],
-    ));
-    let lines: Vec<&str> = printed.lines().collect();
-    assert!(lines[0] == lines[1] && lines[2].ends_with(" 644"), "{printed}");
+    let script = "stat -c '%s %a' copy; $1 copy";
+    let ran = sh(&world, &["--data", "copy=big"], script, &["chmod 600", "rm", "true"]);
+    assert_eq!(text(ran), "4 644\n".repeat(3));
 }
 
 #[test]
@@ -106,10 +101,8 @@ fn output_of_a_process_that_outlives_the_first_one_is_kept() {
 #[test]
 fn a_success_that_may_be_none_is_reported() {
     let world = private();
-    let file = world.file("unsent", "").display().to_string();
-    let said = |script| sh(&world, &[], script, &[&file]).well().event("remark").to_string();
-    assert!(said("cat $1 | wc -l").contains(&format!("--allow-read {file}")));
-    assert!(said("sleep 900 & echo early").contains("they were killed"));
+    let ran = sh(&world, &[], "sleep 900 & echo early", &["a"]).well();
+    assert!(ran.event("remark").to_string().contains("they were killed"));
     let _ = run(author(&world, &[]).args(["echo", ":::", "a"]), b"").well().event("value-on-stdin");
     // The name happens to be the whole value.
     world.file("lines", "a\nb\n");
@@ -165,16 +158,18 @@ fn failures_and_wrong_uses_are_explained() {
         "a\n"
     );
     script(world.dir.path().join("dos.sh"), "#!/bin/sh\r\necho\r\n");
-    world.file("plain.sh", "echo");
+    script(world.dir.path().join("plain.sh"), "echo");
+    world.file("text.sh", "#!/bin/sh\n");
     for (words, said) in [
         (&["./dos.sh"][..], "line ends of Windows"),
         (&["./plain.sh"], "#!/bin/sh"),
-        (&["./missing"], "cannot be read"),
+        (&["./text.sh"], "chmod +x"),
+        (&["./missing"], "no command `./missing`"),
         (&["sort | uniq"], "no shell runs it"),
         (&["--trust", "audit", "id"], "cannot be compared"),
         (&["--copies", "2", "id"], "cannot be compared"),
         (&["--fuel", "9", "id"], "only WebAssembly"),
-        (&["--out-file", "x=/out", "id"], "cannot write `/out`"),
+        (&["--out-file", "x=/out", "id"], "`/out` is not in the folder of a chunk"),
         (&["--needs", "a b", "id"], "a tag has"),
         (&["--cores", "0", "id"], "'cores'"),
         (&["--allow-read", "/no/such", "id"], "--allow-read"),
@@ -208,7 +203,7 @@ fn chunks_with_several_cores_do_not_overlap_on_them() {
     join.args(["--native", "--allow-write"]).arg(&folder);
     let peer = essaim_test_support::Worker::with_cores(join, 2);
     let script = format!("cd {}; echo in >>log; sleep 0.1; echo out >>log", folder.display());
-    let mut command = author(&world, &[&peer]);
+    let mut command = guest_of(&world, &[&peer]);
     run(with_script(command.args(["--cores", "2"]), &script, &["1", "2", "3", "4"]), b"").well();
     assert_eq!(logged(&folder), ["in", "out"].repeat(4));
 }
@@ -218,7 +213,7 @@ fn a_slow_chunk_is_copied_only_on_request() {
     let world = private();
     let folder = open_folder(&world, "shared");
     let allowed = ["--allow-write", folder.to_str().unwrap()];
-    let peer = worker(&world, &allowed);
+    let peers = [(); 2].map(|()| worker(&world, &allowed));
     // The first run of the slow chunk takes as long as the test lets it, and a copy is quick.
     let script = |wait: &str| {
         let slow = format!("echo >>log; if mkdir first; then sleep {wait}; fi");
@@ -227,8 +222,8 @@ fn a_slow_chunk_is_copied_only_on_request() {
     let values: Vec<&str> = ["quick"; 6].into_iter().chain(["slow"]).collect();
     for (options, wait, runs) in [(&[][..], "3".to_owned(), 1), (&["--speculate"], long_time(4), 2)]
     {
-        let mut command = author(&world, &[]);
-        command.args(["--peer", &peer.address]).args(allowed).args(options);
+        let mut command = guest_of(&world, &peers.each_ref());
+        command.args(options);
         run(with_script(&mut command, &script(&wait), &values), b"").well();
         assert_eq!(logged(&folder).len(), runs);
         fs::remove_file(folder.join("log")).unwrap();
@@ -242,13 +237,13 @@ fn a_failure_at_one_machine_is_retried_at_another_and_counts_against_nobody() {
     let folder = open_folder(&world, "shared");
     let allowed = ["--allow-write", folder.to_str().unwrap()];
     let peer = worker(&world, &allowed);
-    // Only the peer can write the log. The author's first chunk waits until the peer has joined.
+    // The author's first chunk waits until the peer has joined.
     let script = format!(
-        "cd {}; echo >>log && echo $1 && exit; until [ -e log ]; do sleep 0.1; done; false",
+        "cd {}; {IS_HERE} || {{ echo >>log; echo $1; exit; }}; until [ -e log ]; do sleep 0.1; done; false",
         folder.display()
     );
-    let mut command = author(&world, &[]);
-    command.args(["--peer", &peer.address]);
+    let mut command = guest_of(&world, &[]);
+    command.env("DISPLAY", ":0").args(["--retries", "2", "--peer", &peer.address]);
     let ran = run(with_script(&mut command, &script, &["a", "b", "c", "d"]), b"");
     assert!(ran.stderr.contains("retried") && !ran.stderr.contains("outvoted"), "{}", ran.stderr);
     assert_eq!(text(ran), "a\nb\nc\nd\n");
@@ -260,14 +255,14 @@ fn a_machine_is_not_called_wrong_if_its_failed_commands_succeed_at_the_author() 
     let folder = open_folder(&world, "shared");
     let allowed = ["--allow-write", folder.to_str().unwrap()];
     let peer = worker(&world, &allowed);
-    // Only the peer can write the log, and there each command fails. The author waits for three of them.
+    // On the peer, each command fails. The author waits for three of them.
     let script = format!(
-        "cd {}; echo >>log && exit 3; until [ $(stat -c %s log) -ge 3 ]; do sleep 0.1; done; echo $1",
+        "cd {}; {IS_HERE} || {{ echo >>log; exit 3; }}; until [ $(stat -c %s log) -ge 3 ]; do sleep 0.1; done; echo $1",
         folder.display()
     );
     let values = ["a", "b", "c", "d", "e", "f", "g", "h"];
-    let mut command = author(&world, &[]);
-    command.args(["--peer", &peer.address]);
+    let mut command = guest_of(&world, &[]);
+    command.env("DISPLAY", ":0").args(["--retries", "2", "--peer", &peer.address]);
     let ran = run(with_script(&mut command, &script, &values), b"");
     assert!(ran.stderr.contains("retried") && !ran.stderr.contains("banned"), "{}", ran.stderr);
     assert_eq!(text(ran), values.join("\n") + "\n");
@@ -288,7 +283,7 @@ fn a_killed_worker_and_an_interrupted_author_lose_nothing() {
     );
     let values: Vec<String> = (0..20).map(|value| value.to_string()).collect();
     let values: Vec<&str> = values.iter().map(String::as_str).collect();
-    let mut command = author(&world, &[&doomed, &lasting]);
+    let mut command = guest_of(&world, &[&doomed, &lasting]);
     let (mut first, events) =
         spawn(with_script(&mut command, &script, &values).stdout(Stdio::null()));
     let job = submitted(&events);
@@ -297,8 +292,6 @@ fn a_killed_worker_and_an_interrupted_author_lose_nothing() {
     assert!(process::signal(first.id(), "INT"));
     assert_eq!(first.wait().unwrap().code(), Some(130));
     fs::write(folder.join("go"), "").unwrap();
-    // Chunks that the doomed worker had taken, but not announced yet, wait for the author.
-    until("the worker goes on without the author", || logged(&folder).len() >= values.len() / 2);
     let mut attach = world.author("attach");
     attach.args(["--cpus", "0", "--peer", &lasting.address, &job]);
     assert_eq!(text(run(&mut attach, b"")), values.join("\n") + "\n");
@@ -309,19 +302,18 @@ fn a_killed_worker_and_an_interrupted_author_lose_nothing() {
 fn attach_continues_a_native_job_on_this_machine() {
     let world = private();
     let folder = open_folder(&world, "shared");
-    let allowed = ["--allow-write", folder.to_str().unwrap()];
     let script = format!(
         "cd {}; echo $1 >>log; [ $1 = a ] || until [ -e go ]; do sleep 0.05; done; echo $1",
         folder.display()
     );
     let mut command = author(&world, &[]);
     let (mut first, events) =
-        spawn(with_script(command.args(allowed), &script, &["a", "b"]).stdout(Stdio::piped()));
+        spawn(with_script(&mut command, &script, &["a", "b"]).stdout(Stdio::piped()));
     let job = submitted(&events);
     std::io::Read::read_exact(first.stdout.as_mut().unwrap(), &mut [0; 2]).unwrap();
     first.kill().unwrap();
     first.wait().unwrap();
     fs::write(folder.join("go"), "").unwrap();
-    assert_eq!(text(run(world.author("attach").args(allowed).arg(&job), b"")), "a\nb\n");
+    assert_eq!(text(run(world.author("attach").arg(&job), b"")), "a\nb\n");
     assert_eq!(logged(&folder).iter().filter(|line| *line == "a").count(), 1);
 }

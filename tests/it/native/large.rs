@@ -1,20 +1,17 @@
 //! Tests of large files: they pass, are sent once, and are never taken for others.
 
-use std::collections::HashSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
-use essaim_test_support::{
-    Worker, World, cannot_run, guest, noise, process, run, spawn, submitted, until,
-};
+use essaim_test_support::{Worker, World, guest, noise, process, run, spawn, submitted, until};
 
 use super::{author, open_folder, private, text, with_script, worker};
 
 /// Returns an author's command that would need hours to send a heavy file.
 fn without_upload(world: &World, workers: &[&Worker]) -> Command {
     let mut command = author(world, workers);
-    command.args(["--upload", "16KiB"]);
+    command.args(["--no-software", "--upload", "16KiB"]);
     command
 }
 
@@ -66,17 +63,20 @@ fn inputs_and_outputs_are_not_sent_to_a_swarm_that_has_them() {
     let content = noise(9 << 20);
     world.file("a", &content);
     let mut command = author(&world, &[&first]);
-    command.args(["--trc", "{}.out"]);
+    command.args(["--discard", "--trc", "{}.out"]);
     run(with_script(&mut command, "(echo; cat $1) >$1.out", &["a"]), b"").well();
     let counts = |workers: &[&Worker]| {
         let mut command = without_upload(&world, workers);
-        text(run(with_script(command.arg("--transfer"), "wc -c <$1", &["a", "a.out"]), b""))
+        text(run(
+            with_script(command.args(["--discard", "--transfer"]), "wc -c <$1", &["a", "a.out"]),
+            b"",
+        ))
     };
     let expected = format!("{}\n{}\n", content.len(), content.len() + 1);
     assert_eq!(counts(&[&first]), expected);
     // The first worker can no longer run the command, but still has the files.
     let mut command = without_upload(&world, &[&first, &second]);
-    command.args(["--transfer", "--memory", "600MiB"]);
+    command.args(["--discard", "--transfer", "--memory", "600MiB"]);
     assert_eq!(text(run(with_script(&mut command, "wc -c <$1", &["a", "a.out"]), b"")), expected);
 }
 
@@ -103,7 +103,8 @@ fn a_machine_without_room_stands_by_and_says_so() {
     let small = worker(&world, &["--disk", "16MiB"]);
     world.file("a", noise(20 << 20));
     let mut command = author(&world, &[&small]);
-    let (_author, events) = spawn(with_script(command.arg("--transfer"), "wc -c <$1", &["a"]));
+    let (_author, events) =
+        spawn(with_script(command.args(["--discard", "--transfer"]), "wc -c <$1", &["a"]));
     until_explained(&world, &submitted(&events), "raise --disk");
 }
 
@@ -113,7 +114,8 @@ fn a_chunk_whose_input_and_output_do_not_fit_together_waits_for_room_for_both() 
     let small = worker(&world, &["--disk", "16MiB"]);
     world.file("a", noise(10 << 20));
     let mut command = author(&world, &[&small]);
-    let (_author, events) = spawn(with_script(command.args(["--trc", "b"]), "cp $1 b", &["a"]));
+    let (_author, events) =
+        spawn(with_script(command.args(["--discard", "--trc", "b"]), "cp $1 b", &["a"]));
     until_explained(&world, &submitted(&events), "the files of a chunk need 20.0 MiB");
 }
 
@@ -123,7 +125,7 @@ fn an_input_that_changes_before_it_is_sent_ends_the_job_with_its_name() {
     let peer = worker(&world, &[]);
     let file = world.file("late", noise(2 << 20));
     let mut command = author(&world, &[&peer]);
-    command.arg("--transfer");
+    command.args(["--discard", "--transfer"]);
     assert!(process::signal(peer.process(), "STOP"));
     let (_author, events) = spawn(with_script(&mut command, "wc -c <$1", &["late"]));
     submitted(&events);
@@ -134,23 +136,22 @@ fn an_input_that_changes_before_it_is_sent_ends_the_job_with_its_name() {
 }
 
 #[test]
-fn the_cores_of_a_machine_share_large_data_and_a_change_stays_with_its_chunk() {
-    if !Command::new("unshare").args(["-Urm", "true"]).status().is_ok_and(|it| it.success()) {
-        return cannot_run("with user namespaces");
-    }
+fn the_cores_of_a_machine_read_large_data_and_a_change_stays_in_the_folder_of_its_chunk() {
     let world = private();
     let folder = open_folder(&world, "ref");
-    File::create(folder.join("index")).unwrap().set_len(64 << 20).unwrap();
-    let outputs = |script: &str| {
-        let mut command = world.author("run");
-        command.current_dir(world.dir.path()).args(["--native", "--cpus", "2", "--in", "ref"]);
+    File::create(folder.join("index")).unwrap().set_len(16 << 20).unwrap();
+    let mut join = world.alone("join");
+    join.arg("--native");
+    let peer = Worker::with_cores(join, 2);
+    let outputs = |options: &[&str], script: &str| {
+        let mut command = author(&world, &[&peer]);
+        command.args(["--in", "ref"]).args(options);
         text(run(with_script(&mut command, script, &["1", "2", "3", "4"]), b""))
     };
-    let files = outputs("sleep 0.5; echo $PWD $(stat -c '%i %h' ref/index)");
-    let (folders, files): (HashSet<_>, HashSet<_>) =
-        files.lines().filter_map(|line| line.split_once(' ')).unzip();
-    assert!(folders.len() > 1 && files.len() == 1, "{folders:?} {files:?}");
-    assert!(files.iter().all(|file| file.ends_with(" 1")), "gzip refuses a file with two names");
+    for options in [&[][..], &["--discard"]] {
+        let files = outputs(options, "stat -c '%s %h' ref/index");
+        assert_eq!(files, "16777216 1\n".repeat(4), "gzip refuses a file with two names");
+    }
     let script = "ls ref; tr -d '\\0' <ref/index; printf $1 1<>ref/index; head -c 1 ref/index; mv ref/index ref/$1";
-    assert_eq!(outputs(script), "index\n1index\n2index\n3index\n4");
+    assert_eq!(outputs(&["--discard"], script), "index\n1index\n2index\n3index\n4");
 }

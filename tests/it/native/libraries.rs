@@ -1,12 +1,11 @@
 //! Tests of what a venv needs outside its folder: shared libraries, and the code of editable packages.
 
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use essaim_test_support::{Ran, World, cannot_run, run};
+use essaim_test_support::{World, cannot_run, run};
 
-use super::{author, private, text};
+use super::{author, open_folder, private, text, worker};
 
 /// Script that makes a venv on an installation like uv's, whose Python needs a library by a path if `$NAME` is one.
 /// This Python loads the modules that it is given, and prints their answers.
@@ -43,9 +42,12 @@ fn built(script: &str) -> Option<World> {
     Path::new("/usr/bin/cc").exists().then(private).inspect(|world| _ = here(world, script))
 }
 
-/// Runs a script in a chunk that gets the venv.
-fn sent(command: &mut Command, script: &str) -> Ran {
-    run(command.args(["--with", "venv", "sh", "--", "-c", script, ":::", "a"]), b"").well()
+/// Runs a script on a worker, in a chunk that gets the venv. `adapt` completes the author's command.
+fn sent(world: &World, adapt: impl FnOnce(&mut Command), script: &str) -> String {
+    let peer = worker(world, &[]);
+    let mut command = author(world, &[&peer]);
+    adapt(&mut command);
+    text(run(command.args(["--with", "venv", "sh", "--", "-c", script, ":::", "a"]), b""))
 }
 
 #[test]
@@ -57,52 +59,32 @@ fn libraries_of_one_name_serve_the_files_that_they_serve_at_home() {
     let ask = "cd $VIRTUAL_ENV/lib; for first in a m z; do ../bin/python ./$first.so ./a.so ./m.so | uniq; done";
     let expected = here(&world, &format!("VIRTUAL_ENV=venv; {ask}"));
     assert_eq!(expected, "venv/lib/a\ndone\nsystem\ndone\nvenv/z\ndone\n");
-    let ran = sent(&mut author(&world, &[]), ask);
-    assert!(!ran.stderr.contains("other-library"), "{ran:?}");
-    assert_eq!(text(ran), expected);
+    assert_eq!(sent(&world, |_| {}, ask), expected);
 
     let system = world.dir.path().join("system");
-    let ran = sent(author(&world, &[]).env("LD_LIBRARY_PATH", system), ask);
-    assert_eq!(text(ran), "system\ndone\n".repeat(3));
+    let printed = sent(&world, |command| _ = command.env("LD_LIBRARY_PATH", system), ask);
+    assert_eq!(printed, "system\ndone\n".repeat(3));
 }
 
 #[test]
 fn a_module_in_a_further_folder_keeps_its_library() {
     let modules = "module ../../extra/a.so extra '$ORIGIN'; module m.so system $PWD/system";
     let Some(world) = built(&format!("{VENV}{modules}")) else { return cannot_run("with cc") };
-    let ran =
-        sent(author(&world, &[]).args(["--with", "extra"]), "python $VIRTUAL_ENV/../extra/a.so");
-    assert_eq!(text(ran), "extra\ndone\n");
-}
-
-#[test]
-fn a_library_that_another_replaces_is_named() {
-    let modules = "module a.so venv/lib/a $PWD/venv/lib/a; module m.so system $PWD/system";
-    let Some(world) = built(&format!("{VENV}{modules}")) else { return cannot_run("with cc") };
-    let ask = "python $VIRTUAL_ENV/lib/a.so";
-    let ran = sent(&mut author(&world, &[]), ask);
-    let message = ran.event("other-library")["message"].to_string();
-    assert!(message.contains("a/libword.so instead of") && message.contains("system/libword.so"));
-    assert_eq!(text(ran), "venv/lib/a\ndone\n");
-    for folder in ["system", "venv/lib/a"] {
-        let ran =
-            sent(author(&world, &[]).env("LD_LIBRARY_PATH", world.dir.path().join(folder)), ask);
-        assert!(!ran.stderr.contains("other-library"), "{ran:?}");
-        assert_eq!(text(ran), format!("{folder}\ndone\n"));
-    }
+    let narrow = |command: &mut Command| _ = command.args(["--discard", "--with", "extra"]);
+    assert_eq!(sent(&world, narrow, "python $VIRTUAL_ENV/../extra/a.so"), "extra\ndone\n");
 }
 
 #[test]
 fn a_program_that_needs_its_library_by_a_path_starts() {
     let script = format!("NAME='$ORIGIN/../lib/libpython.so'{VENV}");
     let Some(world) = built(&script) else { return cannot_run("with cc") };
-    assert_eq!(text(sent(&mut author(&world, &[]), "python")), "done\n");
-    let ran = sent(author(&world, &[]).args(["--with", "base/bin/python3.9"]), "python3.9");
-    assert_eq!(text(ran), "done\n");
+    assert_eq!(sent(&world, |command| _ = command.arg("--discard"), "python"), "done\n");
+    let with_base = |command: &mut Command| _ = command.args(["--with", "base/bin/python3.9"]);
+    assert_eq!(sent(&world, with_base, "python3.9"), "done\n");
 }
 
 #[test]
-fn an_editable_package_is_named_with_the_option_that_sends_it() {
+fn an_editable_package_comes_with_its_venv() {
     let world = private();
     let project = world.dir.path().join("project");
     let mut venv = Command::new("/usr/bin/python3");
@@ -117,21 +99,9 @@ fn an_editable_package_is_named_with_the_option_that_sends_it() {
         echo '{"url": "file://'$top'", "dir_info": {"editable": true}}' >mine-1.dist-info/direct_url.json
     "#;
     here(&world, install);
-    let job = |options: &[&str]| {
-        let python = ["--with", "project/.venv", "python", "--", "-c", "import mine", ":::", "a"];
-        run(author(&world, &[]).args(options).args(python), b"")
-    };
-    let warning = job(&["--with", "cat"]).event("editable");
-    let option = warning["hint"].as_str().unwrap().split('`').nth(1).unwrap();
-    let ran = job(&Vec::from_iter(option.split(' ')));
-    assert!(!ran.stderr.contains("\"editable\""), "{ran:?}");
+    let peer = worker(&world, &[]);
+    let mut command = author(&world, &[&peer]);
+    command.current_dir(open_folder(&world, "work")).args(["--with", "../project/.venv"]);
+    let ran = run(command.args(["python", "--", "-c", "import mine", ":::", "a"]), b"");
     assert_eq!(text(ran), "mine\n");
-
-    // If a hook finds the code, only the URL names its folder.
-    fs::create_dir(world.dir.path().join("my project")).unwrap();
-    here(
-        &world,
-        "cd project/.venv/lib/*/site-packages; echo import os >_mine.pth; sed -i s/project/my%20project/ */*.json",
-    );
-    assert!(job(&[]).event("editable")["hint"].to_string().contains("/my project'`"));
 }

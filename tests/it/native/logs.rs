@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use essaim_test_support::{World, copy_env, process, run, spawn, submitted, until, wait_for};
 
-use super::{author, fails, logged, open_folder, private, text, with_script, worker};
+use super::{author, fails, guest_of, logged, open_folder, private, text, with_script, worker};
 
 /// Returns what `essaim VERB` prints for people, in the author's home.
 fn printed(world: &World, verb: &str, words: &[&str]) -> String {
@@ -25,8 +25,8 @@ fn both_streams_of_a_remote_chunk_are_shown_while_it_runs_and_after_it_has_faile
         "echo out $1; seq 2000 >&2; printf '\\033]0;title\\007' >&2; until [ -e {}/go ]; do sleep 0.05; done; echo last; exit 3",
         folder.display()
     );
-    let mut command = author(&world, &[&peer]);
-    let mut older = author(&world, &[&peer]);
+    let mut command = guest_of(&world, &[&peer]);
+    let mut older = guest_of(&world, &[&peer]);
     assert_eq!(run(older.args(["--wall", "1s", "no-such-command", ":::", "a"]), b"").status, 124);
     let (mut job, events) = spawn(with_script(command.args(["--retries", "0"]), &script, &["a"]));
     let name = submitted(&events);
@@ -60,7 +60,7 @@ fn lines_come_while_a_remote_chunk_runs_and_come_once() {
         "echo first $1; printf 'sec'; echo note >&2; until [ -e {}/go ]; do sleep 0.05; done; echo ond $1",
         folder.display()
     );
-    let mut command = author(&world, &[&peer]);
+    let mut command = guest_of(&world, &[&peer]);
     with_script(command.arg("--line-buffer"), &script, &["a", "b"]);
     let (mut job, events) = spawn(command.stdout(Stdio::piped()));
     assert_eq!(wait_for(&events, "line-buffer")["stdout"], true);
@@ -84,8 +84,8 @@ fn lines_of_a_run_that_has_failed_are_called_void() {
         "cd {}; [ -e log ] && {{ echo good; exit; }}; echo >log; echo bad; until [ -e go ]; do sleep 0.05; done; exit 1",
         folder.display()
     );
-    let mut command = author(&world, &peers.each_ref());
-    with_script(command.arg("--line-buffer"), &script, &["a"]);
+    let mut command = guest_of(&world, &peers.each_ref());
+    with_script(command.args(["--line-buffer", "--retries", "1"]), &script, &["a"]);
     let (mut job, events) = spawn(command.stdout(Stdio::piped()));
     let mut lines = BufReader::new(job.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().unwrap(), "bad");
@@ -122,15 +122,29 @@ fn a_flood_on_standard_error_costs_no_memory_and_controls_no_terminal() {
 }
 
 #[test]
+fn the_log_file_of_a_failed_chunk_comes_home_from_its_own_folder() {
+    let world = private();
+    let peer = worker(&world, &[]);
+    let mut command = author(&world, &[&peer]);
+    command.args(["--halt", "never", "--log", "{}.log", "--out-file", "{}.out=out"]);
+    let script = "echo $1 is chunk $ESSAIM_CHUNK >$1.log; : >out; [ $1 != b ]";
+    let ran = run(with_script(&mut command, script, &["a", "b", "c"]), b"");
+    fails(&ran, &["chunk 1"]);
+    assert_eq!(ran.event("log")["path"], "b.log");
+    let read = |name: &str| fs::read_to_string(world.dir.path().join(name)).ok();
+    let expected = ["a is chunk 0\n", "b is chunk 1\n"].map(|it| Some(it.to_owned()));
+    assert_eq!(([read("a.log"), read("b.log")], read("b.out")), (expected, None));
+}
+
+#[test]
 fn the_log_file_of_a_failed_chunk_comes_home_and_explain_repeats_that_chunk() {
     let world = private();
     let peer = worker(&world, &[]);
     let mut command = author(&world, &[&peer]);
     command.args(["--halt", "never", "--retries", "0", "--log", "{}.log", "--return", "{}.out"]);
-    let script = "echo $1 is chunk $ESSAIM_CHUNK | tee $1.log; : >$1.out; [ $1 != b ]";
+    let script = "echo $1 is chunk $ESSAIM_CHUNK | tee $1.log; [ $1 != b ] && : >$1.out";
     let ran = run(with_script(&mut command, script, &["a", "b", "c"]), b"");
     fails(&ran, &["chunk 1"]);
-    assert_eq!(ran.event("log")["path"], "b.log");
     let read = |name: &str| fs::read_to_string(world.dir.path().join(name)).ok();
     let expected = ["a is chunk 0\n", "b is chunk 1\n"].map(|it| Some(it.to_owned()));
     assert_eq!(([read("a.log"), read("b.log")], read("b.out")), (expected, None));
@@ -145,10 +159,6 @@ fn the_log_file_of_a_failed_chunk_comes_home_and_explain_repeats_that_chunk() {
     let own =
         format!("essaim() {{ '{}' \"$@\"; }}; {line}", essaim_test_support::essaim().display());
     let ran = run(shell.args(["-c", &own]).current_dir(world.dir.path()), b"");
-    assert!(
-        ran.status == 1 && ran.stdout == b"b is chunk 1\n" && read("b.log").is_none(),
-        "{ran:?}"
-    );
-    let kept = ran.event("kept")["folder"].as_str().unwrap().to_owned();
-    assert_eq!(fs::read_to_string(format!("{kept}/b.log")).unwrap(), "b is chunk 1\n");
+    assert!(ran.status == 1 && ran.stdout == b"b is chunk 1\n", "{ran:?}");
+    assert_eq!(read("b.log").unwrap(), "b is chunk 1\n");
 }

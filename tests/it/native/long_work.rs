@@ -10,7 +10,8 @@ use essaim_test_support::{Process, Worker, process, run, spawn, until};
 
 use super::pipeline::Pipeline;
 use super::{
-    author, fails, logged, long_time, open_folder, private, sh, sleepers, sleeping, with_script,
+    author, fails, guest_of, logged, long_time, open_folder, private, sh, sleepers, sleeping,
+    with_script,
 };
 
 #[test]
@@ -28,7 +29,7 @@ fn stop_waits_for_a_running_chunk_and_says_so_unless_it_is_told_to_hurry() {
             "cd {}; sleep {time} & echo >>log; until [ -e go ]; do sleep 0.05; done; kill $!; echo $1",
             folder.display()
         );
-        let mut command = author(&world, &[&worker]);
+        let mut command = guest_of(&world, &[&worker]);
         let (mut job, _events) =
             spawn(with_script(command.args(["-o", "out"]), &script, &["a"]).stdout(Stdio::null()));
         until("the chunk runs", || sleepers(&time).len() == 1);
@@ -44,7 +45,7 @@ fn stop_waits_for_a_running_chunk_and_says_so_unless_it_is_told_to_hurry() {
         } else {
             fs::write(folder.join("go"), "").unwrap();
             assert!(job.wait().unwrap().success());
-            assert_eq!(fs::read(world.dir.path().join("out")).unwrap(), b"a\n");
+            assert_eq!(fs::read(world.dir.path().join("work/out")).unwrap(), b"a\n");
         }
         until("the worker has left", || !process::is_running(worker.process()));
         assert_eq!(logged(&folder).len(), 1);
@@ -123,7 +124,7 @@ fn an_owner_stops_one_job_and_another_machine_runs_it_at_once() {
     let time = long_time(22);
     let script =
         format!("cd {}; echo >>log; [ $(wc -l <log) = 2 ] || sleep {time}", folder.display());
-    let mut command = author(&world, &[&workers[0], &workers[1]]);
+    let mut command = guest_of(&world, &[&workers[0], &workers[1]]);
     let (mut job, _events) =
         spawn(with_script(&mut command, &script, &["a"]).stdout(Stdio::null()));
     until("the chunk runs", || sleepers(&time).len() == 1);
@@ -168,7 +169,8 @@ fn a_long_step_outlives_the_crash_of_its_command_but_not_its_end_or_an_edit() {
         let script = format!(
             r#"echo >>"$SIGNS/{name}"; cat {name}.in >{name}; echo began; until [ -e "$SIGNS/go" ]; do sleep 0.05; done"#
         );
-        pipeline.shell(&["-n", "--in", &format!("{name}.in"), "--out", name], &script)
+        pipeline
+            .shell(&["-n", "--no-software", "--in", &format!("{name}.in"), "--out", name], &script)
     };
     for (name, ..) in cases {
         fs::write(pipeline.path(&format!("{name}.in")), "old").unwrap();

@@ -6,7 +6,8 @@ use std::process::Stdio;
 use essaim_test_support::{process, run, spawn, until};
 
 use super::{
-    author, fails, logged, long_time, open_folder, private, sh, sleepers, with_script, worker,
+    IS_HERE, fails, guest_of, logged, long_time, open_folder, private, sh, sleepers, with_script,
+    worker,
 };
 
 #[test]
@@ -42,20 +43,14 @@ fn machines_that_lack_memory_or_a_command_use_up_no_retries() {
     let folder = open_folder(&world, "shared");
     let allowed = ["--allow-write", folder.to_str().unwrap()];
     let peer = worker(&world, &[&allowed[..], &["--memory", "32MiB"]].concat());
-    let own = open_folder(&world, "own");
-    fs::write(own.join("file"), "").unwrap();
     for fault in ["head -c 200M /dev/zero | tail -c 200M | sleep 900", "missing", "kill -KILL $$"] {
-        // Only the author can read the file. It waits until the peer has begun a chunk.
+        // The author waits until the peer has begun a chunk.
         let script = format!(
-            "cd {}; cat {}/file || {{ echo >>log; {fault}; exit; }}; until [ -e log ]; do sleep 0.05; done; echo $1",
-            folder.display(),
-            own.display()
+            "cd {}; {IS_HERE} || {{ echo >>log; {fault}; exit; }}; until [ -e log ]; do sleep 0.05; done; echo $1",
+            folder.display()
         );
-        let mut command = author(&world, &[]);
-        command
-            .args(["--peer", &peer.address, "--retries", "0", "--allow-read"])
-            .arg(&own)
-            .args(allowed);
+        let mut command = guest_of(&world, &[]);
+        command.env("DISPLAY", ":0").args(["--peer", &peer.address, "--retries", "0"]);
         let ran = run(with_script(&mut command, &script, &["a", "b", "c"]), b"").well();
         assert!(ran.stdout == b"a\nb\nc\n" && ran.event("done")["retried"] != 0, "{ran:?}");
         fs::remove_file(folder.join("log")).unwrap();
@@ -79,7 +74,7 @@ fn sigterm_to_all_processes_of_a_worker_neither_fails_nor_cuts_a_chunk() {
             "{start} cd {}; [ -e log ] || {{ echo >log; sleep {time}; }}; echo $1",
             folder.display()
         );
-        let mut command = author(&world, &[&doomed, &next]);
+        let mut command = guest_of(&world, &[&doomed, &next]);
         with_script(command.args(["--retries", "0", "-o", "out"]), &script, &["a"]);
         let (mut job, events) = spawn(command.stdout(Stdio::null()));
         until("a worker runs the chunk", || {
@@ -92,6 +87,6 @@ fn sigterm_to_all_processes_of_a_worker_neither_fails_nor_cuts_a_chunk() {
         until("the chunk has ended", || sleepers(&time).is_empty());
         process::signal(busy[0], "TERM");
         assert!(job.wait().unwrap().success(), "{:?}", events.try_iter().collect::<Vec<_>>());
-        assert_eq!(fs::read(world.dir.path().join("out")).unwrap(), b"a\n");
+        assert_eq!(fs::read(world.dir.path().join("work/out")).unwrap(), b"a\n");
     }
 }

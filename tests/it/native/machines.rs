@@ -6,9 +6,9 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::PathBuf;
 use std::process::Command;
 
-use essaim_test_support::{Ran, World, cannot_run, copy_env, essaim, run};
+use essaim_test_support::{Ran, Worker, World, cannot_run, copy_env, essaim, run};
 
-use super::{open_folder, private, with_script};
+use super::{guest_of, open_folder, private, with_script};
 
 /// Number of the plain user and group, if the test is root.
 pub const USER: u32 = 4_242;
@@ -82,18 +82,53 @@ fn on_machines(has_first_landlock: bool, test: impl Fn(&Machine)) {
 }
 
 impl Machine {
-    /// Returns the command `essaim VERB --native` with the given options.
-    pub fn command(&self, verb: &str, options: &[&str]) -> Command {
-        let inner = self.world.author(verb);
+    /// Returns the command `essaim VERB` of the machine's owner.
+    pub fn command(&self, verb: &str) -> Command {
+        let inner = self.world.at(&self.path("owner"), verb);
         let mut command = Command::new("env");
         command.args(&self.prefix).arg(self.path("essaim-command")).args(inner.get_args());
         copy_env(&inner, &mut command);
-        command.args(["--native", "--cpus", "1"]).args(options).current_dir(self.world.dir.path());
+        command.current_dir(self.world.dir.path());
         command
     }
 
-    pub fn sh(&self, options: &[&str], script: &str, value: &str) -> Ran {
-        run(with_script(&mut self.command("run", options), script, &[value]), b"")
+    /// Returns the command for a native job of the owner on this machine.
+    pub fn own_job(&self) -> Command {
+        let mut command = self.command("run");
+        command.args(["--native", "--cpus", "1"]);
+        command
+    }
+
+    /// Returns the command by which the machine lends itself to native programs.
+    pub fn join(&self, options: &[&str]) -> Command {
+        let mut command = self.command("join");
+        command.arg("--native").args(options);
+        command
+    }
+
+    pub fn lend(&self, options: &[&str]) -> Worker {
+        Worker::start(self.join(options))
+    }
+
+    /// Gives the command of another user folders of its own.
+    pub fn as_other_user(&self, mut command: Command) -> Command {
+        for name in ["XDG_RUNTIME_DIR", "XDG_DATA_HOME", "XDG_CACHE_HOME", "ESSAIM_SCRATCH"] {
+            command.env(name, open_folder(&self.world, &format!("other/{name}")));
+        }
+        command
+    }
+
+    /// Returns the command of another user for a job on the `lender`. It brings no files and no software, and each chunk has a
+    /// folder of its own.
+    pub fn job(&self, lender: &Worker, options: &[&str]) -> Command {
+        let mut command = self.as_other_user(guest_of(&self.world, &[lender]));
+        command.arg("--discard").args(options);
+        command
+    }
+
+    /// Runs a script for `sh` as such a [job](Machine::job).
+    pub fn sh(&self, lender: &Worker, script: &str, value: &str) -> Ran {
+        run(with_script(&mut self.job(lender, &[]), script, &[value]), b"")
     }
 
     pub fn path(&self, name: &str) -> PathBuf {

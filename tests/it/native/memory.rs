@@ -2,7 +2,7 @@
 
 use essaim_test_support::{Worker, World, guest, run};
 
-use super::{author, fails, logged, open_folder, private, sh, text, with_script, worker};
+use super::{author, fails, guest_of, logged, open_folder, private, sh, text, with_script, worker};
 
 /// Script that holds as many MiB as its argument says for a moment, and prints that. It holds a multiple of 7 for ever.
 const HOLD: &str = "perl -e '$n = shift; vec($a, ($n << 20) - 1, 8) = 1; sleep($n % 7 ? 1 : 9999); print qq($n\\n)' $1";
@@ -46,7 +46,7 @@ fn chunks_that_outgrow_a_machine_take_turns() {
         echo end >>log; echo $1",
         folder.display()
     );
-    let mut command = author(&world, &[&peer]);
+    let mut command = guest_of(&world, &[&peer]);
     let ran = run(with_script(command.args(["--retries", "0"]), &script, &["a", "b", "c"]), b"");
     assert_eq!(text(ran), "a\nb\nc\n");
     // One of the first two has to go, and nothing takes its place.

@@ -25,6 +25,7 @@ mod long_work;
 mod losses;
 mod machines;
 mod memory;
+mod narrowing;
 mod once;
 mod pipeline;
 mod placeholders;
@@ -42,7 +43,7 @@ use std::path::Path;
 use std::process::Command;
 
 use essaim_test_support::native::{author, fails, open_folder, private, worker};
-use essaim_test_support::{Ran, World, run};
+use essaim_test_support::{Ran, Worker, World, run};
 
 /// Completes a command with a script for `sh`, which gets each of `values` as `$1`.
 fn with_script<'a>(command: &'a mut Command, script: &str, values: &[&str]) -> &'a mut Command {
@@ -53,6 +54,17 @@ fn with_script<'a>(command: &'a mut Command, script: &str, values: &[&str]) -> &
 fn sh(world: &World, options: &[&str], script: &str, values: &[&str]) -> Ran {
     run(with_script(author(world, &[]).args(options), script, values), b"")
 }
+
+/// Returns the author's command for a job that uses the software of the `workers`, and the paths that they allow. Its project is
+/// the folder `work`, so a test and its chunks can meet in a folder beside that.
+fn guest_of(world: &World, workers: &[&Worker]) -> Command {
+    let mut command = author(world, workers);
+    command.arg("--no-software").current_dir(open_folder(world, "work"));
+    command
+}
+
+/// Condition for `sh` that holds only on the author's machine, if that has the variable `DISPLAY`.
+const IS_HERE: &str = "[ -n \"$DISPLAY\" ]";
 
 /// Returns the lines that chunks have appended to the file `log` in a folder.
 fn logged(folder: &Path) -> Vec<String> {

@@ -78,12 +78,13 @@ impl Lab {
 #[test]
 fn a_large_file_travels_and_lies_once_whichever_option_names_it() {
     let mut lab = Lab::new(|_, _| {});
-    // With `--as-here`, the commands travel, too.
+    // The commands travel, too.
     let mut command = author(&lab.world, &[&lab.worker]);
     run(with_script(command.arg("--as-here"), COUNT, &["model/notes"]), b"").well();
     lab.before = lab.bytes();
     for options in [
-        &["--data", "model/weights=model/weights"][..],
+        &["--discard", "--data", "model"][..],
+        &["--data", "model/weights=model/weights"],
         &["--data", "model"],
         &["--in", "model"],
         &["--in", "{}"],

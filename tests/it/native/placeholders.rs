@@ -145,7 +145,9 @@ impl Case<'_> {
         let mut command = world.author("run");
         command.current_dir(&folder).args(["--cpus", "1", &format!("--{}={value}", self.option)]);
         if self.is_native {
-            command.arg("--native").arg(world.file("program", format!("#!/bin/sh\n{script}\n")));
+            let program = world.dir.path().join("program");
+            essaim_test_support::script(program.clone(), &format!("#!/bin/sh\n{script}\n"));
+            command.arg("--native").arg(program);
         } else {
             command.arg(guest("environment"));
         }

@@ -84,7 +84,7 @@ fn this_machine_keeps_all_variables() {
 }
 
 #[test]
-fn a_folder_travels_without_the_secrets_that_nothing_names() {
+fn a_chunks_own_folder_lacks_the_secrets_that_nothing_names() {
     let world = private();
     open_folder(&world, "in/.ssh");
     let key = "-----BEGIN OPENSSH PRIVATE KEY-----\n";
@@ -94,7 +94,13 @@ fn a_folder_travels_without_the_secrets_that_nothing_names() {
         world.file(name, content);
     }
     let list = |options: &[&str]| {
-        run(author(&world, &[]).args(options).args(["ls", "--", "-A", "in", ":::", "in"]), b"")
+        run(
+            author(&world, &[])
+                .arg("--discard")
+                .args(options)
+                .args(["ls", "--", "-A", "in", ":::", "in"]),
+            b"",
+        )
     };
     for option in [&["--in", "in"], &["--data", "in"], &["--in", "{}"]] {
         let ran = list(option);

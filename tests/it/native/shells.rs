@@ -2,7 +2,7 @@
 
 use essaim_test_support::{run, script, with_path};
 
-use super::{author, open_folder, private, sh, text};
+use super::{author, open_folder, private, sh, text, worker};
 
 #[test]
 fn the_parameters_of_a_shell_are_its_own() {
@@ -11,7 +11,7 @@ fn the_parameters_of_a_shell_are_its_own() {
     assert!(!ran.stderr.contains("placeholder"), "{}", ran.stderr);
     assert_eq!(text(ran), "liver_R1 1\n(echo code)_R1 1\n");
     let ran =
-        sh(&world, &["--header", ":"], "dose=x; echo ${dose}${1}${TMPDIR:+y}", &["dose", "a"]);
+        sh(&world, &["--header", ":"], "dose=x; echo ${dose}${1}${ESSAIM_SLOT:+y}", &["dose", "a"]);
     assert_eq!(text(ran), "xay\n");
 }
 
@@ -32,32 +32,30 @@ fn a_value_that_becomes_code_is_reported() {
 fn a_program_gets_the_path_that_was_typed_or_the_user_is_told() {
     let world = private();
     let whole = world.file("a", "").display().to_string();
-    let echo =
-        |file| run(author(&world, &[]).args(["--per-file", "echo", file, "--", "{}"]), b"").well();
-    let ran = echo("./a");
+    let echo = |options: &[&str], file| {
+        let words = ["--per-file", "echo", file, "--", "{}"];
+        run(author(&world, &[]).args(options).args(words), b"").well()
+    };
+    assert_eq!(text(echo(&[], &whole)), format!("{whole}\n"));
+    let ran = echo(&["--discard"], "./a");
     assert!(ran.stdout == b"./a\n" && !ran.stderr.contains("other-name"), "{ran:?}");
-    let message = echo(&whole).event("other-name")["message"].to_string();
+    let message = echo(&["--discard"], &whole).event("other-name")["message"].to_string();
     assert!(message.contains(&format!("gets {whole} as {}", &whole[1..])), "{message}");
 }
 
 #[test]
-fn a_command_that_is_another_one_in_the_shell_is_reported() {
+fn a_command_on_a_worker_is_the_one_of_the_users_shell() {
     let world = private();
-    let folder = open_folder(&world, "venv/bin");
+    let peer = worker(&world, &[]);
+    let folder = open_folder(&world, "tools/bin");
     script(folder.join("tr"), "#!/bin/sh\necho own\n");
-    world.file("work.sh", "#!/bin/sh\necho a | tr a b\n");
-    let job = |words: &[&str]| {
-        let mut command = with_path(author(&world, &[]), folder.clone());
-        run(command.args(words).args([":::", "a"]), b"").well()
-    };
-    let own = format!("your shell runs {}/tr as `tr`", folder.display());
-    for words in [&["tr", "--", "a", "b"][..], &["sh", "--", "-c", "cat|tr a b"], &["./work.sh"]] {
-        let message = job(words).event("other-command")["message"].to_string();
-        assert!(message.contains(&own) && message.contains("/bin/tr on this machine"), "{message}");
+    let work = open_folder(&world, "work");
+    script(work.join("work.sh"), "#!/bin/sh\ntr a b </dev/null\n");
+    for words in [&["tr", "--", "a", "b"][..], &["sh", "--", "-c", "tr a b"], &["./work.sh"]] {
+        let mut command = with_path(author(&world, &[&peer]), folder.clone());
+        assert_eq!(
+            text(run(command.current_dir(&work).args(words).args([":::", "a"]), b"")),
+            "own\n"
+        );
     }
-    let ran = job(&["--allow-read", folder.to_str().unwrap(), "tr"]);
-    let message = ran.event("other-command")["message"].to_string();
-    assert!(message.ends_with("chunks run each other machine's own\""), "{message}");
-    assert_eq!(text(ran), "own\n");
-    assert!(!job(&["sh", "--", "-c", "echo tr"]).stderr.contains("other-command"));
 }

@@ -5,12 +5,19 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use essaim_test_support::{Ran, World, noise, run, spawn, submitted};
+use essaim_test_support::{World, run};
 
 use super::software::conda;
-use super::{author, open_folder, private, text};
+use super::{open_folder, private, text, worker};
 
-const GREET: [&str; 5] = ["env/bin/greet", "--", "{}", ":::", "a"];
+/// Detaches a job with the environment of [`conda`] from a home, and returns its name.
+fn detach(world: &World, home: &str, peer: &str) -> String {
+    let mut command = world.at(&world.dir.path().join(home), "run");
+    command.args(["--json", "--native", "--detach", "--cpus", "0", "--peer", peer]);
+    command.args(["../env/bin/greet", "--", "{}", ":::", "a"]);
+    let ran = run(command.current_dir(open_folder(world, "work")), b"").well();
+    ran.event("submitted")["job"].as_str().unwrap().to_owned()
+}
 
 fn cache(world: &World) -> PathBuf {
     world.dir.path().join("cache/essaim/software")
@@ -32,34 +39,18 @@ fn cleaned_mib(clean: &mut Command, kind: &str) -> [u64; 2] {
 #[test]
 fn jobs_that_start_together_pack_their_software_once() {
     let world = private();
-    let prefix = conda(&world);
-    let greet = |home: &str| {
-        let mut command = world.at(&world.dir.path().join(home), "run");
-        command.args(["--json", "--native", "--cpus", "1"]).args(GREET);
-        run(command.current_dir(world.dir.path()), b"").well()
-    };
-    let packers = || {
-        let all: [Ran; 4] = std::thread::scope(|scope| {
-            ["a", "b", "c", "d"]
-                .map(|home| scope.spawn(move || greet(home)))
-                .map(|job| job.join().unwrap())
-        });
-        all.iter().filter(|ran| ran.event("software")["new_bytes"] != 0).count()
-    };
-    assert_eq!((packers(), cached_mib(&world)), (1, 3));
-    fs::write(prefix.join("share/more"), noise(2 << 20)).unwrap();
-    assert_eq!((packers(), cached_mib(&world)), (1, 5));
-}
-
-#[test]
-fn software_is_stored_once_whatever_travels_beside_it() {
-    let world = private();
     conda(&world);
-    for other in ["one", "two"] {
-        open_folder(&world, other);
-        run(author(&world, &[]).args(["--with", other]).args(GREET), b"").well();
-        assert_eq!(cached_mib(&world), 3);
-    }
+    let peer = worker(&world, &[]);
+    let address = &peer.address;
+    std::thread::scope(|scope| {
+        for home in &["a", "b", "c"] {
+            scope.spawn(|| detach(&world, home, address));
+        }
+    });
+    let together = cached_mib(&world);
+    fs::remove_dir_all(cache(&world)).unwrap();
+    detach(&world, "d", address);
+    assert!(together >= 3 && together == cached_mib(&world), "{together}");
 }
 
 #[test]
@@ -74,13 +65,13 @@ fn the_least_recently_used_software_leaves_a_full_cache() {
         file.set_modified(SystemTime::now() - Duration::from_secs(hours * 3_600)).unwrap();
         file
     };
-    let held = plant("layer-held", 1, 4);
+    let held = plant("part-held", 1, 4);
     essaim_os::file::try_lock_shared(&held).unwrap();
-    plant("layer-older", 8 << 30, 3);
-    plant("layer-newer", 1, 2);
-    run(author(&world, &[]).args(GREET), b"").well();
+    plant("part-older", 8 << 30, 3);
+    plant("part-newer", 1, 2);
+    detach(&world, "author", &worker(&world, &[]).address);
     let stay =
-        ["layer-held", "layer-older", "layer-newer"].map(|name| cache(&world).join(name).exists());
+        ["part-held", "part-older", "part-newer"].map(|name| cache(&world).join(name).exists());
     assert_eq!(stay, [true, false, true]);
 }
 
@@ -88,20 +79,17 @@ fn the_least_recently_used_software_leaves_a_full_cache() {
 fn clean_frees_software_unless_a_job_in_any_home_needs_it() {
     let world = private();
     conda(&world);
+    let peer = worker(&world, &[]);
     let clean = |options: &[&str]| cleaned_mib(world.bare("clean").args(options), "software");
-    // Without a core, the job stays unfinished.
-    let mut waiting = world.author("run");
-    waiting.args(["--native", "--cpus", "0"]).args(GREET).current_dir(world.dir.path());
-    let (process, events) = spawn(&mut waiting);
-    let job = submitted(&events);
-    assert_eq!(clean(&[]), [0, 3]);
-    drop(process);
-    assert_eq!(clean(&[]), [0, 3]);
-    assert_eq!(text(run(world.author("attach").arg(job), b"")), "a hello hello\n");
+    let job = detach(&world, "author", &peer.address);
+    let packed = cached_mib(&world);
+    assert!(packed >= 3);
+    assert_eq!(clean(&[]), [0, packed]);
+    let mut attach = world.author("attach");
+    assert_eq!(text(run(attach.args(["--peer", &peer.address, &job]), b"")), "a hello hello\n");
 
-    assert_eq!((clean(&["--dry-run"]), cached_mib(&world)), ([3, 0], 3));
-    assert_eq!((clean(&[]), cached_mib(&world)), ([3, 0], 0));
-    assert_eq!(text(run(author(&world, &[]).args(GREET), b"")), "a hello hello\n");
+    assert_eq!((clean(&["--dry-run"]), cached_mib(&world)), ([packed, 0], packed));
+    assert_eq!((clean(&[]), cached_mib(&world)), ([packed, 0], 0));
 }
 
 #[test]
@@ -114,13 +102,13 @@ fn the_summary_has_the_command_that_frees_large_outputs() {
             command.args(options).args([
                 "--no-mdns",
                 "--native",
-                "--return",
-                "out",
+                "--out-file",
+                "out=made",
                 "sh",
                 "--",
                 "-c",
             ]);
-            command.args(["yes | head -c $0 >out", "{}", ":::", size]);
+            command.args(["yes | head -c $0 >made", "{}", ":::", size]);
             run(command.current_dir(world.dir.path()), b"").well().stderr
         };
         assert!(!summary("2M").contains("essaim clean"));

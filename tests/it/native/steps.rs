@@ -11,7 +11,8 @@ use std::time::{Duration, SystemTime};
 
 use essaim_test_support::native::{fails, open_folder, private, worker};
 use essaim_test_support::{
-    Process, Worker, World, essaim, guest, noise, process, run, script, until, with_path,
+    Process, Worker, World, essaim, guest, noise, process, random_lines, run, script, until,
+    with_path,
 };
 use serde_json::Value;
 
@@ -55,14 +56,25 @@ fn a_step_prints_and_ends_as_its_command_does() {
 }
 
 #[test]
-fn outputs_appear_and_are_newer_than_the_inputs() {
+fn outputs_of_a_steps_own_folder_appear_and_are_newer_than_the_inputs() {
     let pipeline = Pipeline::new(1);
     let names = ["a b", "it's \"x\"", "-rf", "{}"];
     names.iter().for_each(|name| fs::write(pipeline.path(name), name).unwrap());
     let future = SystemTime::now() + Duration::from_secs(3_600);
     fs::File::open(pipeline.path("a b")).unwrap().set_modified(future).unwrap();
-    let words =
-        ["--in", "a b", names[1], "{}", "--in=-rf", "--out", "new/{#} all", "tree", "--log", "log"];
+    let words = [
+        "--discard",
+        "--in",
+        "a b",
+        names[1],
+        "{}",
+        "--in=-rf",
+        "--out",
+        "new/{#} all",
+        "tree",
+        "--log",
+        "log",
+    ];
     let script = "cat ./-rf a* it* {} >'new/{#} all'; mkdir -p tree/empty; echo 1 >tree/x; chmod +x tree/x; echo noted >log";
 
     let missing = pipeline.run(&words, &format!("{script}; rm -r tree; echo printed"));
@@ -79,7 +91,9 @@ fn outputs_appear_and_are_newer_than_the_inputs() {
             .all(|name| modified(&pipeline.path(name)) > future)
     );
     fs::write(pipeline.path("tree/mine"), "stays").unwrap();
-    pipeline.run(&["--in", "tree/x", "--out", "tree"], "test -x tree/x && echo 2 >>tree/x").well();
+    pipeline
+        .run(&["--discard", "--in", "tree/x", "--out", "tree"], "test -x tree/x && echo 2 >>tree/x")
+        .well();
     assert_eq!([pipeline.read("tree/x"), pipeline.read("tree/mine")], ["1\n2\n", "stays"]);
     assert_eq!(pipeline.names(), ["-rf", "a b", "it's \"x\"", "log", "new", "tree", "{}"]);
 
@@ -99,7 +113,7 @@ fn a_folder_that_has_got_only_some_of_its_files_does_not_look_new() {
     fs::create_dir_all(pipeline.path("tree/25/in-the-way")).unwrap();
     let old = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000_000);
     fs::File::open(pipeline.path("tree")).unwrap().set_modified(old).unwrap();
-    let ran = pipeline.run(&["--out", "tree"], "cd tree; touch $(seq 50)");
+    let ran = pipeline.run(&["--discard", "--out", "tree"], "cd tree; touch $(seq 50)");
     fails(&ran, &["cannot write tree", "hint:"]);
     assert_eq!(modified(&pipeline.path("tree")), old);
 }
@@ -122,19 +136,13 @@ fn an_output_folder_that_exists_here_exists_for_the_step() {
 }
 
 #[test]
-fn what_will_differ_from_a_run_in_the_shell_is_named() {
+fn what_a_steps_own_folder_changes_from_a_run_in_the_shell_is_named() {
     let pipeline = Pipeline::new(0);
     fs::write(pipeline.path("a"), "x").unwrap();
-    let words = ["--in", "a", "--out", "b", "--log", "logs/none"];
-    let recorded = format!("echo {} >b", pipeline.path("a").display());
-    let unsaid = [
-        ("mv a b", "has removed `a`; "),
-        ("ln -s a b", "copies of their targets: `b`"),
-        ("cp a b; ln -s /etc c", "are not saved: `c`; "),
-        (&recorded, "has another path where the step runs"),
-    ]
-    .into_iter()
-    .filter(|(script, said)| !pipeline.run(&words, script).well().stderr.contains(said));
+    let words = ["--discard", "--in", "a", "--out", "b", "--log", "logs/none"];
+    let unsaid = [("mv a b", "has removed `a`; "), ("ln -s a b", "copies of their targets: `b`")]
+        .into_iter()
+        .filter(|(script, said)| !pipeline.run(&words, script).well().stderr.contains(said));
     assert_eq!(unsaid.collect::<Vec<_>>(), []);
     fs::remove_file(pipeline.path("b")).unwrap();
     assert_eq!(pipeline.run(&words, "mkdir -p b/empty; ln -s empty b/link").well().stderr, "");
@@ -162,7 +170,7 @@ fn paths_that_leave_the_working_folder_lead_to_the_same_files_as_here() {
     let ran = pipeline.run(&["--in", &format!("{side}/a"), own], &script).well();
     assert_eq!(
         String::from_utf8_lossy(&ran.stdout),
-        format!("-I./../side ./own {}s\n", pipeline.world.dir.path().join("work").display())
+        format!("-I{side} {own} {}s\n", pipeline.world.dir.path().join("work").display())
     );
 }
 
@@ -183,10 +191,11 @@ fn a_wrong_step_is_refused_with_a_hint() {
     for (words, status, said) in [
         (&["--in", "x"][..], 2, "no command"),
         (&["--in", "x", "--", "true"], 125, "x"),
-        (&["--out", "..", "--", "true"], 2, "cannot be an output"),
-        (&["--out", "/dev/null", "--", "true"], 2, "cannot be an output"),
+        (&["--discard", "--out", "..", "--", "true"], 2, "cannot be an output"),
+        (&["--discard", "--out", "/dev/null", "--", "true"], 2, "cannot be an output"),
         (&["--out", "../x", "x", "--", guest("echo").to_str().unwrap()], 2, "both"),
-        (&["--", "no-such-command"], 125, "no machine runs the step"),
+        (&["--", "no-such-command"], 2, "no command `no-such-command`"),
+        (&["--no-software", "--", "no-such-command"], 125, "no machine runs the step"),
         (&["--needs", "moon", "--", "true"], 125, "no machine runs the step"),
         (&["--timeout", "1s", "--", "sleep", "600"], 125, "1 s"),
     ] {
@@ -209,7 +218,11 @@ fn both_streams_are_live_and_a_signal_ends_the_command() {
         assert_eq!(pipeline.run(&[], "echo next").well().stdout, b"next\n");
     }
     let mut step = Process(
-        pipeline.shell(&[], &format!("exec >&2; {WAIT}")).stderr(Stdio::piped()).spawn().unwrap(),
+        pipeline
+            .shell(&["--no-software"], &format!("exec >&2; {WAIT}"))
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap(),
     );
     assert_eq!(
         BufReader::new(step.0.stderr.take().unwrap()).lines().next().unwrap().unwrap(),
@@ -234,7 +247,17 @@ fn many_steps_share_one_node_and_fill_each_core_once() {
         let name = format!("out{number}");
         // Different commands have different open jobs.
         let shell = ["sh", "bash"][number % 2];
-        let mut step = pipeline.exec(&["--out", &name, "--", shell, "-c", script, "sh", &name]);
+        let mut step = pipeline.exec(&[
+            "--no-software",
+            "--out",
+            &name,
+            "--",
+            shell,
+            "-c",
+            script,
+            "sh",
+            &name,
+        ]);
         let process = Process(step.spawn().unwrap());
         (name, process)
     };
@@ -327,24 +350,27 @@ fn checked_steps_share_one_job_and_each_runs_twice() {
 }
 
 #[test]
-fn a_step_runs_where_its_input_was_made_or_fetches_it_from_there() {
+fn a_step_with_its_own_folder_runs_where_its_input_was_made_or_fetches_it_from_there() {
     let mut pipeline = Pipeline::new(0);
     pipeline.workers = ["left", "right"].map(|tag| worker(&pipeline.world, &["--tag", tag])).into();
     for side in ["left", "right"] {
         let script = format!("head -c 600000 /dev/urandom >{side}");
-        pipeline.run(&["--needs", side, "--out", side], &script).well();
+        pipeline.run(&["--discard", "--needs", side, "--out", side], &script).well();
     }
     // Both machines join the open job of the steps without a tag.
     until("both machines take such steps", || {
-        let steps = [0, 1]
-            .map(|_| Process(pipeline.shell(&["--step", "any"], "sleep 0.3").spawn().unwrap()));
+        let steps = [0, 1].map(|_| {
+            Process(pipeline.shell(&["--discard", "--step", "any"], "sleep 0.3").spawn().unwrap())
+        });
         steps.into_iter().for_each(|mut step| assert!(step.0.wait().unwrap().success()));
         let timeline = pipeline.timeline();
         let runs = timeline["runs"].as_array().unwrap();
         runs[runs.len() - 1]["machine"] != runs[runs.len() - 2]["machine"]
     });
     for side in ["left", "right"] {
-        let ran = pipeline.run(&["--step", "near", "--in", side], &format!("cat {side}")).well();
+        let ran = pipeline
+            .run(&["--discard", "--step", "near", "--in", side], &format!("cat {side}"))
+            .well();
         assert!(ran.stdout == fs::read(pipeline.path(side)).unwrap());
         let timeline = pipeline.timeline();
         let runs = timeline["runs"].as_array().unwrap();
@@ -359,7 +385,9 @@ fn a_step_runs_where_its_input_was_made_or_fetches_it_from_there() {
     };
     let before = read();
     let left = fs::read(pipeline.path("left")).unwrap();
-    let ran = pipeline.run(&["--needs", "right", "--in", "left"], "cksum <left").well();
+    let ran = pipeline
+        .run(&["--discard", "--no-software", "--needs", "right", "--in", "left"], "cksum <left")
+        .well();
     assert!(read() - before < 600_000, "{}", read() - before);
     assert_eq!(ran.stdout, run(&mut Command::new("cksum"), &left).stdout);
 }
@@ -370,7 +398,7 @@ fn a_step_of_a_killed_worker_runs_again_and_what_it_has_printed_is_not_mixed() {
         let mut pipeline = Pipeline::new(2);
         let first = if status == 0 { "" } else { "od -N 16 -x /dev/urandom; " };
         let (mut step, _) = pipeline.start(
-            &["--out", "out"],
+            &["--no-software", "--out", "out"],
             &format!("{first}printf half >out; {WAIT}; echo done; echo ' whole' >>out"),
         );
         let machine = pipeline.timeline()["runs"][0]["machine"].as_str().unwrap().to_owned();
@@ -396,7 +424,7 @@ fn a_step_of_a_killed_worker_runs_again_and_what_it_has_printed_is_not_mixed() {
 fn a_step_runs_again_if_its_worker_falls_silent_while_the_output_travels() {
     let pipeline = Pipeline::in_world(private(), 2, &["--upload", "200KB"]);
     let script = r#"if mkdir "$SIGNS/first" 2>/dev/null; then head -c 90000000 /dev/urandom; else echo again; fi >out"#;
-    let mut step = pipeline.shell(&["--out", "out"], script);
+    let mut step = pipeline.shell(&["--no-software", "--out", "out"], script);
     let step = step.stderr(Stdio::piped()).spawn().unwrap();
     until("the first run has begun", || pipeline.signs.join("first").exists());
     let first = || pipeline.timeline()["runs"][0].take();
@@ -413,13 +441,13 @@ fn a_step_runs_again_if_its_worker_falls_silent_while_the_output_travels() {
 fn after_the_node_was_killed_the_same_step_succeeds() {
     let pipeline = Pipeline::new(1);
     let script = format!("printf half >out; {WAIT}; echo ' whole' >>out");
-    let (mut step, _) = pipeline.start(&["--out", "out"], &script);
+    let (mut step, _) = pipeline.start(&["--no-software", "--out", "out"], &script);
     process::signal(pipeline.nodes()[0], "KILL");
     assert_eq!((step.0.wait().unwrap().code(), pipeline.names()), (Some(125), Vec::new()));
     // The worker ends the orphan, which has its only core.
     pipeline.run(&[], "true").well();
     fs::write(pipeline.signs.join("go"), "").unwrap();
-    pipeline.run(&["--out", "out"], &script).well();
+    pipeline.run(&["--no-software", "--out", "out"], &script).well();
     assert_eq!(pipeline.read("out"), "half whole\n");
 }
 
@@ -431,6 +459,7 @@ fn a_full_disk_leaves_no_part_of_an_output() {
     let step = || {
         run(
             &mut pipeline.exec(&[
+                "--discard",
                 "--out",
                 out.to_str().unwrap(),
                 "--",
@@ -463,7 +492,7 @@ fn a_file_can_list_the_inputs() {
     }
     write("lines", "\u{feff}a \r\n \n\nb c");
     write("zeros", "d\ne\0");
-    let words = ["--in-from", "lines", "--in-from", "zeros", "--in", "f"];
+    let words = ["--discard", "--in-from", "lines", "--in-from", "zeros", "--in", "f"];
     assert_eq!(pipeline.run(&words, "printf '%s|' *").well().stdout, b"a|b c|d\ne|f|");
     write("many", &"a\n".repeat(70_000));
     for (list, reason) in [("none", "No such"), ("many", "65536 paths"), ("/dev/zero", "more than")]
@@ -519,8 +548,12 @@ fn steps_say_once_that_their_hosts_are_still_joining() {
 fn a_step_says_that_the_worker_is_still_fetching_its_program() {
     let pipeline = Pipeline::new(0);
     let worker = worker(&pipeline.world, &[]);
-    script(pipeline.path("large"), &format!("#!/bin/sh\nexit\n{:?}", noise(2 << 20)));
-    let words = ["--peer", &worker.address, "--upload", "16KiB", "--", "./large"];
+    let data = random_lines(32_000).replace(['\n', '\\'], "");
+    let large = format!(
+        r#"(module (memory (export "memory") 40) (data (i32.const 0) "{data}") (func (export "_start")))"#
+    );
+    fs::write(pipeline.path("large.wat"), large).unwrap();
+    let words = ["--peer", &worker.address, "--upload", "16KiB", "--", "./large.wat"];
     let mut said = String::new();
     until("a step speaks of the worker", || {
         said = run(&mut pipeline.exec(&words), b"").well().stderr;

@@ -6,8 +6,8 @@ use essaim_test_support::http::Server;
 use essaim_test_support::{World, run, script, with_path};
 use serde_json::json;
 
-use super::machines::{USER, on_each_machine};
-use super::{author, fails, open_folder, private, sh, text, with_script, worker};
+use super::machines::on_each_machine;
+use super::{author, fails, guest_of, open_folder, private, sh, text, with_script, worker};
 
 /// Returns `essaim exec` for a step on this machine.
 fn exec(world: &World) -> Command {
@@ -69,12 +69,17 @@ fn the_path_of_a_job_chooses_its_command() {
         }
     }
     for (name, output) in [("echo", "own\n"), ("rare", "own\n"), ("/bin/echo", "a\n")] {
-        assert_eq!(text(run(exec(&world).args([&allowed, &path, "--", name, "a"]), b"")), output);
+        assert_eq!(text(run(exec(&world).args([&path, "--", name, "a"]), b"")), output);
     }
     let alone = World::new("path");
-    let job = |path: &str| run(author(&alone, &[]).args([path, "echo", ":::", "a"]), b"");
-    fails(&job(&path), &["chunks may not read its command `echo`"]);
-    fails(&job("--env=PATH=/nowhere"), &["no command `echo` in the PATH of --env"]);
+    let words = ["--env=PATH=/nowhere", "echo", ":::", "a"];
+    fails(&run(author(&alone, &[]).args(words), b""), &["there is no command `echo`"]);
+    fails(
+        &run(guest_of(&alone, &[]).args(words), b""),
+        &["no command `echo` in the PATH of --env"],
+    );
+    let ran = run(guest_of(&world, &[&peer]).args([&path, "rare", ":::", "a"]), b"");
+    assert_eq!(text(ran), "own\n");
 }
 
 #[test]
@@ -122,17 +127,17 @@ fn openmp_is_limited_to_the_cores_unless_the_user_chooses_the_threads() {
     let script = "echo ${OMP_THREAD_LIMIT-none}";
     assert_eq!(text(sh(&world, &[], script, &["a"])), "1\n");
     assert_eq!(text(sh(&world, &["--env", "OMP_NUM_THREADS=4"], script, &["a"])), "none\n");
-    let step = run(exec(&world).args(["--", "printenv", "OMP_THREAD_LIMIT", "USER"]), b"");
-    assert!(text(step).starts_with("1\n"));
+    let step = run(exec(&world).args(["--", "printenv", "OMP_THREAD_LIMIT"]), b"");
+    assert_eq!(text(step), "1\n");
 }
 
 #[test]
 fn a_chunk_knows_its_user_even_without_a_local_account() {
     on_each_machine(|machine| {
-        let mut command = machine.command("run", &[]);
-        let script = "echo $USER; id -un || true";
-        let printed = text(run(with_script(command.env("USER", "ada"), script, &["a"]), b""));
-        let (variable, account) = printed.trim_end().split_once('\n').unwrap();
-        assert_eq!(variable, if machine.owner == USER { "ada" } else { account });
+        let lender = machine.lend(&[]);
+        let mut command = machine.as_other_user(author(&machine.world, &[&lender]));
+        command.current_dir(open_folder(&machine.world, "work")).env("USER", "ada");
+        let ran = run(with_script(&mut command, "echo $USER; id -un", &["a"]), b"");
+        assert_eq!(text(ran), "ada\nada\n");
     });
 }

@@ -22,7 +22,8 @@ fn logs(events: &Events, peer: &Worker, words: &[&str]) {
 fn the_log_names_a_peer_without_the_command() {
     let world = private();
     let mut peer = worker(&world, &["-v"]);
-    let (_job, events) = spawn(author(&world, &[&peer]).args(["-v", "no-such-tool", ":::", "x"]));
+    let (_job, events) =
+        spawn(author(&world, &[&peer]).args(["-v", "--no-software", "no-such-tool", ":::", "x"]));
     logs(&events, &peer, &["stands by", "no-such-tool"]);
     peer.logs(&["job{id=", "no-such-tool"]);
     peer.logs(&["peer{id=", " connected"]);
