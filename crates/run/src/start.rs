@@ -149,8 +149,7 @@ impl Plan {
         let time_limit = options.wall.map(|limit| TimeLimit {
             began: began.requested,
             limit,
-            keeps_results: template.reuse,
-            needs_resume: options.is_native,
+            keeps_results: template.reuse && (options.reuses || !options.is_native),
         });
         let followed = Followed {
             began: began.built,

@@ -16,8 +16,6 @@ pub struct TimeLimit {
     pub limit: Duration,
     /// True if finished chunks are not run again when the user repeats the command.
     pub keeps_results: bool,
-    /// True if the repeated command continues the job only with `--resume`, as a native one does.
-    pub needs_resume: bool,
 }
 
 impl TimeLimit {
@@ -34,10 +32,7 @@ impl TimeLimit {
             progress.sealed,
             count(progress.chunks.into(), "chunk")
         );
-        let hint = if self.keeps_results && self.needs_resume {
-            "to continue it, run the same command with --resume and a longer --wall: finished \
-             chunks are not run again"
-        } else if self.keeps_results {
+        let hint = if self.keeps_results {
             "to continue it, run the same command again, with a longer --wall: finished chunks are \
              not run again"
         } else {
