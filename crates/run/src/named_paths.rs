@@ -42,6 +42,21 @@ fn make_folder_of(output: &Path) -> io::Result<()> {
     output.parent().map_or(Ok(()), fs::create_dir_all)
 }
 
+/// Checks that the placeholders in the path of each output make one path for the first chunk.
+fn check_outputs(options: &RunOptions, method: &Method) -> Result<(), Error> {
+    let values = method.values_for(&[], &options.out_files);
+    let input = match method {
+        Method::Values(parameters) => parameters.inputs().ok().and_then(|mut all| all.next()),
+        _ => Some(b"input".to_vec()),
+    };
+    let Some(input) = input else { return Ok(()) };
+    for file in &options.out_files {
+        replace_in_path(file.path.as_str(), values, &input, 0)
+            .map_err(|error| Error::new(&error, error.hint()).wrong_use())?;
+    }
+    Ok(())
+}
+
 impl NamedPaths {
     /// Checks the paths of a step.
     ///
@@ -73,6 +88,7 @@ impl NamedPaths {
         method: &Method,
         files: &[OsString],
     ) -> Result<NamedPaths, Error> {
+        check_outputs(options, method)?;
         let filled = |templates: &[String]| -> Result<Vec<PathBuf>, Error> {
             Ok(InPaths::of(templates, method, files)?.all().map(PathBuf::from).collect())
         };

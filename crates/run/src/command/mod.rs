@@ -11,6 +11,7 @@ mod trace;
 use std::path::{Component, Path, PathBuf};
 
 use essaim_jobs::native::{Files, Native, platform};
+use essaim_jobs::placeholder::has_placeholder;
 use essaim_jobs::{BlobId, printable_line};
 use essaim_os::file::IS_LIKE_WORKERS;
 use essaim_service::report::Error;
@@ -146,6 +147,11 @@ impl Command {
             let path = printable_line(&path.to_string_lossy());
             let message = format!("--serve {path}: there is no such file or folder");
             return Err(Error::new(message, "name one in a folder that exists here").wrong_use());
+        }
+        let is_template = |path: &Path| has_placeholder(&path.to_string_lossy()) && !path.exists();
+        if options.served.iter().any(|path| is_template(path)) {
+            let hint = "name the folder of these files, or name them with --in";
+            return Err(Error::new("--serve takes no placeholders", hint).wrong_use());
         }
         let mut survey = survey_of(words, &options.env)?;
         survey.served.clone_from(&options.served);
