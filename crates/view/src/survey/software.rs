@@ -103,8 +103,9 @@ pub(super) fn of(survey: &Survey, home: &Path) -> Vec<Grant> {
         |folder: &Path| folder.canonicalize().is_ok_and(|real| survey.folder.starts_with(real));
     folders.retain(|folder| !survey.is_narrowed || !has_work(folder));
     folders.extend(named);
-    let mut all: Vec<Grant> =
-        ways.iter().filter(|way| way.exists()).flat_map(|way| grants(way, Role::Passage)).collect();
+    // A search also passes the folders above one that is missing.
+    let existing = ways.iter().filter_map(|way| way.ancestors().find(|above| above.exists()));
+    let mut all: Vec<Grant> = existing.flat_map(|way| grants(way, Role::Passage)).collect();
     all.extend(
         folders
             .iter()
