@@ -277,8 +277,9 @@ fn all_processes_of_a_chunk_pause_with_their_node_and_die_with_it() {
         }
         assert!(process::signal(lender.process(), "KILL"));
         let scratch = machine.path(&format!("essaim-native-{}", machine.owner));
-        until("nothing is left", || {
-            sleepers(&time).is_empty() && fs::read_dir(&scratch).unwrap().count() == 0
+        until("only the place for software is left", || {
+            let mut entries = fs::read_dir(&scratch).unwrap().flatten();
+            sleepers(&time).is_empty() && entries.all(|entry| entry.file_name() == "pieces")
         });
     });
 }

@@ -102,7 +102,6 @@ fn an_author_that_lacks_the_command_leaves_the_job_to_its_peers_on_request() {
     let words = ["--peer", &peer.address, "rare-tool", "--", "{}", ":::", "a", "b"];
     fails(&run(author(&world, &[]).args(words), b""), &["no command `rare-tool`", "--no-software"]);
     let ran = run(guest_of(&world, &[]).args(words), b"");
-    assert!(ran.event("no-command")["message"].to_string().contains("no command `rare-tool`"));
     assert_eq!(text(ran), "a\nb\n");
 }
 

@@ -25,29 +25,17 @@ fn no_gap_of_a_failed_job_is_filled_from_an_older_one() {
 }
 
 #[test]
-fn resume_continues_a_job_that_its_time_limit_has_stopped() {
+fn a_job_that_its_time_limit_has_stopped_is_not_promised_to_continue() {
     let world = private();
-    let folder = open_folder(&world, "shared");
-    let script = format!(
-        "cd {}; echo $1 >>log; [ $1 = a ] || [ -e go ] || sleep 900; echo $1",
-        folder.display()
-    );
-    let job = |options: &[&str]| sh(&world, options, &script, &["a", "b"]);
-    let count = || logged(&folder).iter().filter(|line| *line == "a").count();
+    let script = "echo $1 >>log; [ $1 = a ] || [ -e go ] || sleep 900; echo $1";
+    let job = |wall: &str| sh(&world, &["--wall", wall], script, &["a", "b"]);
+    let count = || logged(world.dir.path()).iter().filter(|line| *line == "a").count();
     // On a busy machine, the first chunk may need longer.
-    let stopped = (2..)
-        .map(|it| job(&["--wall", &format!("{it}s")]))
-        .find(|ran| ran.stdout == b"a\n")
-        .unwrap();
-    fails(&stopped, &["run the same command with --resume"]);
+    let stopped = (2..).map(|it| job(&format!("{it}s"))).find(|ran| ran.stdout == b"a\n").unwrap();
+    fails(&stopped, &["allow more time with --wall"]);
     let before = count();
-    fs::write(folder.join("go"), "").unwrap();
-    assert_eq!((text(job(&["--wall", "1h", "--resume"])), count()), ("a\nb\n".to_owned(), before));
-    assert_eq!(
-        (text(job(&["--wall", "1h"])), count()),
-        ("a\nb\n".to_owned(), before + 1),
-        "that job is complete"
-    );
+    world.file("go", "");
+    assert_eq!((text(job("1h")), count()), ("a\nb\n".to_owned(), before + 1));
 }
 
 #[test]

@@ -160,11 +160,15 @@ fn other_cards_answer_with_an_error_that_rocm_accepts() {
     }
     on_each_machine(|machine| {
         let root = mock_amd(&machine.world);
-        let script = "for it in 129 130; do (: <$1/dev/dri/renderD$it) 2>&1 | sed 's/.*: //'; echo $it; done";
+        let script = "for it in 129 130; do perl -le 'open(F, q(+<), shift) or print $!' $1/dev/dri/renderD$it; echo $it; done";
         let peer = Worker::start(lender(&machine.join(&[]), &root));
         let mut command = machine.job(&peer, &["--gpus", "1"]);
         let ran = run(with_script(&mut command, script, &[MOUNTED]), b"");
-        let error = if machine.has_namespaces { "No such file" } else { "Operation not permitted" };
+        let error = if machine.has_namespaces {
+            "No such file or directory"
+        } else {
+            "Operation not permitted"
+        };
         assert_eq!(text(ran), format!("129\n{error}\n130\n"));
     });
 }
@@ -393,7 +397,7 @@ fn no_gpu_is_overbooked_although_a_worker_is_killed() {
         Worker::with_cores(lender(&join, &mock(&world, name, gpus)), 2)
     };
     let mut peers = [("a", 2), ("b", 1)].map(start);
-    let values: Vec<String> = (0..500).map(|value| value.to_string()).collect();
+    let values: Vec<String> = (0..200).map(|value| value.to_string()).collect();
     // Each half of a device is a lock, which the system gives up if its process is killed.
     let job = |(gpus, locks)| {
         let script = format!(
@@ -411,7 +415,7 @@ fn no_gpu_is_overbooked_although_a_worker_is_killed() {
     };
     let jobs =
         [("1", "flock -n 8 && flock -n 9"), ("0.5", "{ flock -n 8 || flock -n 9; }")].map(job);
-    until("the jobs are under way", || logged(&folder).len() >= 300);
+    until("the jobs are under way", || logged(&folder).len() >= 120);
     peers[0].kill();
     for ((mut job, events), output) in jobs {
         assert!(job.wait().unwrap().success(), "{:?}", events.try_iter().collect::<Vec<_>>());

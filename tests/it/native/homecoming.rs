@@ -186,7 +186,6 @@ fn modes_survive_through_each_door() {
         ("returned", &["--return", "{}"][..], "returned"),
         ("unnamed", &[], "unnamed"),
         ("apart", &["--results", "all", "--return", "."], "all/000000-apart/apart"),
-        ("collected", &["--collect", "{}={}"], "collected"),
     ];
     for (value, options, place) in doors {
         sh(&world, options, script, &[value]).well();

@@ -209,7 +209,7 @@ fn chunks_with_several_cores_do_not_overlap_on_them() {
 }
 
 #[test]
-fn a_slow_chunk_is_copied_only_on_request() {
+fn a_slow_chunk_of_a_detached_job_is_copied_only_on_request() {
     let world = private();
     let folder = open_folder(&world, "shared");
     let allowed = ["--allow-write", folder.to_str().unwrap()];
@@ -223,8 +223,11 @@ fn a_slow_chunk_is_copied_only_on_request() {
     for (options, wait, runs) in [(&[][..], "3".to_owned(), 1), (&["--speculate"], long_time(4), 2)]
     {
         let mut command = guest_of(&world, &peers.each_ref());
-        command.args(options);
-        run(with_script(&mut command, &script(&wait), &values), b"").well();
+        command.arg("--detach").args(options);
+        let ran = run(with_script(&mut command, &script(&wait), &values), b"").well();
+        let mut attach = world.author("attach");
+        attach.args(["--cpus", "0", "--peer", &peers[0].address, "--peer", &peers[1].address]);
+        run(attach.arg(ran.event("submitted")["job"].as_str().unwrap()), b"").well();
         assert_eq!(logged(&folder).len(), runs);
         fs::remove_file(folder.join("log")).unwrap();
         fs::remove_dir(folder.join("first")).unwrap();

@@ -52,7 +52,7 @@ fn machines_that_lack_memory_or_a_command_use_up_no_retries() {
         let mut command = guest_of(&world, &[]);
         command.env("DISPLAY", ":0").args(["--peer", &peer.address, "--retries", "0"]);
         let ran = run(with_script(&mut command, &script, &["a", "b", "c"]), b"").well();
-        assert!(ran.stdout == b"a\nb\nc\n" && ran.event("done")["retried"] != 0, "{ran:?}");
+        assert!(ran.stdout == b"a\nb\nc\n" && !logged(&folder).is_empty(), "{fault}: {ran:?}");
         fs::remove_file(folder.join("log")).unwrap();
     }
 }

@@ -104,6 +104,15 @@ fn software_that_was_damaged_on_a_worker_is_fetched_again() {
 }
 
 #[test]
+fn a_missing_folder_in_the_path_keeps_no_chunk_from_a_worker() {
+    let world = private();
+    let peer = worker(&world, &[]);
+    let missing = open_folder(&world, "go").join("bin");
+    let mut command = with_path(in_project(&world, &[&peer]), missing);
+    assert_eq!(text(run(with_script(&mut command, "expr $1", &["a"]), b"")), "a\n");
+}
+
+#[test]
 fn wrong_names_of_software_are_refused() {
     let world = private();
     let ran = run(author(&world, &[]).args(["--with", "no-such", "true", ":::", "a"]), b"");

@@ -136,16 +136,15 @@ fn an_output_folder_that_exists_here_exists_for_the_step() {
 }
 
 #[test]
-fn what_a_steps_own_folder_changes_from_a_run_in_the_shell_is_named() {
-    let pipeline = Pipeline::new(0);
+fn a_step_that_names_its_files_moves_and_links_them_as_in_a_shell() {
+    let pipeline = Pipeline::new(1);
     fs::write(pipeline.path("a"), "x").unwrap();
-    let words = ["--discard", "--in", "a", "--out", "b", "--log", "logs/none"];
-    let unsaid = [("mv a b", "has removed `a`; "), ("ln -s a b", "copies of their targets: `b`")]
-        .into_iter()
-        .filter(|(script, said)| !pipeline.run(&words, script).well().stderr.contains(said));
-    assert_eq!(unsaid.collect::<Vec<_>>(), []);
-    fs::remove_file(pipeline.path("b")).unwrap();
-    assert_eq!(pipeline.run(&words, "mkdir -p b/empty; ln -s empty b/link").well().stderr, "");
+    let words = ["--in", "a", "--out", "b", "--log", "logs/none"];
+    assert_eq!(pipeline.run(&words, "ln -s a b").well().stderr, "");
+    assert_eq!(fs::read_link(pipeline.path("b")).unwrap(), Path::new("a"));
+    assert_eq!(pipeline.run(&words, "rm b; mv a b").well().stderr, "");
+    assert_eq!(pipeline.names(), ["b", "logs"]);
+    assert_eq!(pipeline.read("b"), "x");
 }
 
 #[test]
@@ -413,10 +412,9 @@ fn a_step_of_a_killed_worker_runs_again_and_what_it_has_printed_is_not_mixed() {
         let rest = std::io::read_to_string(step.0.stdout.take().unwrap()).unwrap();
         assert_eq!(step.0.wait().unwrap().code(), Some(status));
         if status == 0 {
-            assert_eq!([rest, pipeline.read("out")], ["done\n", "half whole\n"]);
-        } else {
-            assert_eq!(pipeline.names(), [""; 0]);
+            assert_eq!(rest, "done\n");
         }
+        assert_eq!(pipeline.read("out"), "half whole\n");
     }
 }
 
