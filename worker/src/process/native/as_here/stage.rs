@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use essaim_os::native::{
-    self as system, Act, Confined, Holdings, MountedRoot, Need, Presentation, Rules, Running,
+    self as system, Act, Confined, Deed, Holdings, MountedRoot, Need, Presentation, Rules, Running,
     TracedRoot, Tree, path_of,
 };
 use essaim_view::places::{LOCAL, Trail, below};
@@ -163,7 +163,16 @@ impl Stage {
                 };
                 let work = File::open(&rules.work)?;
                 let intercom = Arc::clone(intercom);
-                let witness = Arc::new(move |deed| intercom.witness(deed));
+                let allowed = root.writable.clone();
+                let witness = Arc::new(move |deed| match &deed {
+                    // A lock on a file of this machine means nothing to the author's.
+                    Deed::Lock(file, _)
+                        if allowed.iter().any(|it| Path::new(file).starts_with(it)) =>
+                    {
+                        true
+                    }
+                    _ => intercom.witness(deed),
+                });
                 let confined = Confined::in_view(
                     &Rules { devices, ..rules.clone() },
                     commands.host.support,
