@@ -397,7 +397,7 @@ fn no_gpu_is_overbooked_although_a_worker_is_killed() {
         Worker::with_cores(lender(&join, &mock(&world, name, gpus)), 2)
     };
     let mut peers = [("a", 2), ("b", 1)].map(start);
-    let values: Vec<String> = (0..200).map(|value| value.to_string()).collect();
+    let values: Vec<String> = (0..500).map(|value| value.to_string()).collect();
     // Each half of a device is a lock, which the system gives up if its process is killed.
     let job = |(gpus, locks)| {
         let script = format!(
@@ -415,7 +415,7 @@ fn no_gpu_is_overbooked_although_a_worker_is_killed() {
     };
     let jobs =
         [("1", "flock -n 8 && flock -n 9"), ("0.5", "{ flock -n 8 || flock -n 9; }")].map(job);
-    until("the jobs are under way", || logged(&folder).len() >= 120);
+    until("the jobs are under way", || logged(&folder).len() >= 300);
     peers[0].kill();
     for ((mut job, events), output) in jobs {
         assert!(job.wait().unwrap().success(), "{:?}", events.try_iter().collect::<Vec<_>>());

@@ -223,7 +223,7 @@ fn a_slow_chunk_of_a_detached_job_is_copied_only_on_request() {
     for (options, wait, runs) in [(&[][..], "3".to_owned(), 1), (&["--speculate"], long_time(4), 2)]
     {
         let mut command = guest_of(&world, &peers.each_ref());
-        command.arg("--detach").args(options);
+        command.args(["--detach", "--discard"]).args(options);
         let ran = run(with_script(&mut command, &script(&wait), &values), b"").well();
         let mut attach = world.author("attach");
         attach.args(["--cpus", "0", "--peer", &peers[0].address, "--peer", &peers[1].address]);

@@ -93,10 +93,10 @@ fn sleeping(time: &str) -> impl Iterator<Item = u32> {
     all.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(is_sleeper)
 }
 
-/// Returns the state of each process that runs `sleep TIME`. `T` is stopped.
+/// Returns the state of each process that runs `sleep TIME`. `T` is stopped, also by a tracer.
 fn sleepers(time: &str) -> Vec<char> {
     let state = |id| {
         fs::read_to_string(format!("/proc/{id}/stat")).ok()?.rsplit(") ").next()?.chars().next()
     };
-    sleeping(time).filter_map(state).collect()
+    sleeping(time).filter_map(state).map(|state| state.to_ascii_uppercase()).collect()
 }

@@ -142,7 +142,8 @@ fn a_step_that_names_its_files_moves_and_links_them_as_in_a_shell() {
     let words = ["--in", "a", "--out", "b", "--log", "logs/none"];
     assert_eq!(pipeline.run(&words, "ln -s a b").well().stderr, "");
     assert_eq!(fs::read_link(pipeline.path("b")).unwrap(), Path::new("a"));
-    assert_eq!(pipeline.run(&words, "rm b; mv a b").well().stderr, "");
+    fs::remove_file(pipeline.path("b")).unwrap();
+    assert_eq!(pipeline.run(&words, "mv a b").well().stderr, "");
     assert_eq!(pipeline.names(), ["b", "logs"]);
     assert_eq!(pipeline.read("b"), "x");
 }
