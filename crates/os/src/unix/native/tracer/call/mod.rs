@@ -93,6 +93,8 @@ impl Call<'_> {
         };
         let thread = self.tracee.0.cast_unsigned();
         Some(match self.deeds.of(&Attempt { thread, number, arguments: self.arguments, read })? {
+            // A lock on a file of this machine means nothing to the author's.
+            Deed::Lock(place, _) if self.root.is_allowed(place.as_ref()) => return None,
             Deed::Lock(place, lock) => Deed::Lock(self.root.seen_as(place.into()).into(), lock),
             deed => deed,
         })
@@ -274,7 +276,11 @@ impl Call<'_> {
 impl TracedRoot {
     /// True if a program may try to change a path that is not in the tree. Other files of this machine are only shown.
     fn is_writable(&self, path: &std::path::Path) -> bool {
-        let is_allowed = self.writable.iter().any(|allowed| path.starts_with(allowed));
-        is_allowed || path.starts_with("/dev") || path.starts_with("/proc")
+        self.is_allowed(path) || path.starts_with("/dev") || path.starts_with("/proc")
+    }
+
+    /// True if the owner of this machine lets programs change a path.
+    fn is_allowed(&self, path: &std::path::Path) -> bool {
+        self.writable.iter().any(|allowed| path.starts_with(allowed))
     }
 }
