@@ -181,6 +181,17 @@ fn a_chunk_makes_and_uses_a_socket_in_an_allowed_folder() {
 }
 
 #[test]
+fn a_lock_in_an_allowed_folder_is_a_matter_of_its_machine() {
+    on_each_machine(|machine| {
+        let file = machine.own_file("lock");
+        let held = fs::File::open(&file).unwrap();
+        held.lock().unwrap();
+        let lender = machine.lend(&["--allow-write", &file]);
+        assert_eq!(text(machine.sh(&lender, "flock -n $1 true || echo taken", &file)), "taken\n");
+    });
+}
+
+#[test]
 fn a_kernel_without_landlock_names_the_real_reason() {
     // Runs a command in which `landlock_create_ruleset` fails with the given error.
     const REFUSE: &str = "
