@@ -26,7 +26,7 @@ pub struct NativeArgs {
     #[arg(long, value_name = "PATH", value_parser = whole_path(), help_heading = NATIVE)]
     #[arg(hide_short_help = true)]
     pub allow_read: Vec<PathBuf>,
-    /// Let native programs use the device PATH
+    /// Let native programs use the device PATH, and those with --no-software write in PATH
     #[arg(long, value_name = "PATH", value_parser = whole_path(), help_heading = NATIVE)]
     #[arg(hide_short_help = true)]
     pub allow_write: Vec<PathBuf>,

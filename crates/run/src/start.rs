@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 
 use super::combine::{CombineLane, Combiner};
 use super::divide::Divider;
-use super::follow::{Followed, Reader, Stream, TimeLimit};
+use super::follow::{Followed, Reader, Sequel, Stream, TimeLimit};
 use super::handle::{Channels, Run};
 use super::input;
 use super::invocation::Invocation;
@@ -149,7 +149,11 @@ impl Plan {
         let time_limit = options.wall.map(|limit| TimeLimit {
             began: began.requested,
             limit,
-            keeps_results: template.reuse && (options.reuses || !options.is_native),
+            sequel: match template.description.program.run() {
+                Some(_) if !template.is_streamed => Sequel::Resume,
+                _ if template.reuse && (options.reuses || !options.is_native) => Sequel::Cache,
+                _ => Sequel::None,
+            },
         });
         let followed = Followed {
             began: began.built,

@@ -97,6 +97,8 @@ pub static TABLE: &[Row] = rows! {
     "needs": Texts "TAG" [fits: |job| job.is_native],
         tags => |run, tags| run.tags.extend(tags);
     /// Let an idle machine run a copy of a slow chunk; the first result wins
+    ///
+    /// A command that sees your files as they are never has a copy, so this needs --detach.
     "speculate": Switch [fits: |job| job.is_native], switch => |run, on| run.speculates = on;
     /// Run only the chunks that have failed, are new, or whose files have changed
     ///
@@ -238,8 +240,8 @@ pub static TABLE: &[Row] = rows! {
         positive => |run, fuel| run.limits.fuel = Some(fuel.get());
     /// Stop the job after TIME of real time, such as 2h [default: no limit]
     ///
-    /// The same command then continues it. Finished chunks do not run again, except with
-    /// --no-cache, or if standard input was endless.
+    /// The same command then continues it, a native one with --resume. Finished chunks do not run
+    /// again, except with --no-cache, or if standard input was endless.
     "wall": Text "TIME" [conflicts: &["detach"]], wall_time => |run, time| run.wall = Some(time);
     /// Retry a failed chunk up to N times, each time on another machine
     ///

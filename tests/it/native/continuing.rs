@@ -25,17 +25,19 @@ fn no_gap_of_a_failed_job_is_filled_from_an_older_one() {
 }
 
 #[test]
-fn a_job_that_its_time_limit_has_stopped_is_not_promised_to_continue() {
+fn a_job_that_its_time_limit_has_stopped_goes_on_with_resume() {
     let world = private();
     let script = "echo $1 >>log; [ $1 = a ] || [ -e go ] || sleep 900; echo $1";
-    let job = |wall: &str| sh(&world, &["--wall", wall], script, &["a", "b"]);
+    let job = |options: &[&str]| sh(&world, options, script, &["a", "b"]);
     let count = || logged(world.dir.path()).iter().filter(|line| *line == "a").count();
     // On a busy machine, the first chunk may need longer.
-    let stopped = (2..).map(|it| job(&format!("{it}s"))).find(|ran| ran.stdout == b"a\n").unwrap();
-    fails(&stopped, &["allow more time with --wall"]);
+    let mut tries = (2..).map(|it| job(&["--wall", &format!("{it}s")]));
+    let stopped = tries.find(|ran| ran.stdout == b"a\n").unwrap();
+    assert_eq!(stopped.status, 124);
+    fails(&stopped, &["with --resume"]);
     let before = count();
     world.file("go", "");
-    assert_eq!((text(job("1h")), count()), ("a\nb\n".to_owned(), before + 1));
+    assert_eq!((text(job(&["--resume"])), count()), ("a\nb\n".to_owned(), before));
 }
 
 #[test]

@@ -40,7 +40,7 @@ use super::view::JobView;
 
 pub use self::ended::Ended;
 pub use self::stream::Stream;
-pub use self::time_limit::TimeLimit;
+pub use self::time_limit::{Sequel, TimeLimit};
 pub use super::output::Reader;
 
 /// Interval between two looks at the progress of a run.
@@ -276,7 +276,7 @@ async fn follow(
     let is_left = followed.keeps || matches!(result, Err(Stop::Left(_) | Stop::Now(_)));
     let (kept, remains) = course.end(&home, is_left);
     let has_promised =
-        is_out_of_time && followed.time_limit.is_some_and(|limit| limit.keeps_results);
+        is_out_of_time && followed.time_limit.is_some_and(|limit| limit.sequel == Sequel::Cache);
     if has_promised && end.progress.sealed > 0 && matches!(home.job(id), Ok(None)) {
         reporter.warn(&time_limit::not_kept(), "not-kept");
     }
@@ -393,7 +393,11 @@ impl State<'_> {
         let limit = if self.is_out_of_time { self.time_limit } else { None };
         let progress = self.course.total().progress;
         let is_fold_cut = limit.is_some() && self.folds && progress.sealed == progress.chunks;
-        done.map_err(|stop| match limit.map_or(stop, |limit| Stop::Over(limit.error(&progress))) {
+        let at_limit = |limit: TimeLimit| match limit.sequel {
+            Sequel::Resume => Stop::Left(limit.error(&progress)),
+            Sequel::None | Sequel::Cache => Stop::Over(limit.error(&progress)),
+        };
+        done.map_err(|stop| match limit.map_or(stop, at_limit) {
             Stop::Over(error) if is_fold_cut || self.has_combining_failed => {
                 let note = Box::new(note_of(&error));
                 Stop::NotFolded(error, note)
@@ -417,13 +421,19 @@ impl State<'_> {
     fn tick(&mut self) -> Result<(), Stop> {
         let service = self.service;
         // Jobs that were left, for example after Ctrl-C, continue without a time limit.
-        let is_over = self.time_limit.is_some_and(|limit| limit.is_over());
-        if is_over && !self.is_out_of_time && !self.course.lanes().is_left() {
+        if let Some(limit) = self.time_limit.filter(TimeLimit::is_over)
+            && !self.is_out_of_time
+            && !self.course.lanes().is_left()
+        {
             self.is_out_of_time = true;
-            self.course.opened().for_each(|job| job.outputs.runs().set_stopped());
             // A running fold cannot be cancelled otherwise.
             self.stop.stop();
-            self.course.jobs.lanes.cancel();
+            if limit.sequel == Sequel::Resume {
+                self.course.jobs.lanes.leave(Duration::ZERO);
+            } else {
+                self.course.opened().for_each(|job| job.outputs.runs().set_stopped());
+                self.course.jobs.lanes.cancel();
+            }
         }
         if self.course.opened().any(Opened::is_cancelled) {
             self.course.jobs.lanes.cancel_transient();

@@ -14,8 +14,18 @@ pub struct TimeLimit {
     pub began: Instant,
     /// Maximum time from the start of the command to the end of the run.
     pub limit: Duration,
-    /// True if finished chunks are not run again when the user repeats the command.
-    pub keeps_results: bool,
+    pub sequel: Sequel,
+}
+
+/// Way in which a run goes on after its time limit has stopped it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sequel {
+    /// It begins anew.
+    None,
+    /// The job is cancelled, and the same command finds its results in the cache.
+    Cache,
+    /// The job is left as after Ctrl-C, so that no finished command changes its files twice.
+    Resume,
 }
 
 impl TimeLimit {
@@ -32,11 +42,15 @@ impl TimeLimit {
             progress.sealed,
             count(progress.chunks.into(), "chunk")
         );
-        let hint = if self.keeps_results {
-            "to continue it, run the same command again, with a longer --wall: finished chunks are \
-             not run again"
-        } else {
-            "allow more time with --wall"
+        let hint = match self.sequel {
+            Sequel::None => "allow more time with --wall",
+            Sequel::Cache => {
+                "to continue it, run the same command again, with a longer --wall: finished chunks \
+                 are not run again"
+            }
+            Sequel::Resume => {
+                "to continue it, run the same command with --resume: finished chunks are not run again"
+            }
         };
         Error::new(message, hint).of_kind(ErrorKind::TimedOut)
     }
