@@ -13,7 +13,7 @@ use crate::format::count;
 /// Maximum number of the files that the text for people names.
 const NAMED: usize = 40;
 
-/// Files that a job has been given. Without `--as-here`, there are none.
+/// Files that a job has been given. Only a native job has any.
 pub struct Given(BTreeSet<PathBuf>);
 
 impl Given {

@@ -72,7 +72,7 @@ struct Report {
     seed: Option<String>,
     /// Commands that show more of a failed chunk.
     more: Option<DebugCommands>,
-    /// Files that the chunks of a job with `--as-here` have been given.
+    /// Files that the chunks of a native job have been given.
     given: Given,
 }
 

@@ -529,7 +529,7 @@ impl Node {
         let _ = self.commands.send(Command::Step(Box::new(step))).await;
     }
 
-    /// Returns the source of the files of a run with `--as-here` that has an unfinished step.
+    /// Returns the source of the files of a native run that has an unfinished step.
     pub async fn files_of(
         &self,
         run: essaim_jobs::BlobId,

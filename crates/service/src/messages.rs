@@ -177,7 +177,7 @@ pub struct StepOrder {
     pub step: Step,
     /// File of the step that is the output of another one, and will have this path once it has arrived.
     pub awaited: Option<(BlobRef, PathBuf)>,
-    /// Identifier under which the home has the journal of a step with `--as-here`.
+    /// Identifier under which the home has the journal of a native step.
     pub run: Option<BlobId>,
     /// Record that the changes of such a step have been made.
     pub receipt: Option<essaim_node::Receipt>,
@@ -194,7 +194,7 @@ pub struct StepOrder {
 pub struct Claim {
     /// Hash of the command line and of the working folder.
     pub command: BlobId,
-    /// Hash of the variables of a step with `--as-here`.
+    /// Hash of the variables of a native step.
     pub surroundings: Option<BlobId>,
 }
 

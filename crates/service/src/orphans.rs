@@ -76,7 +76,7 @@ impl Orphans {
 /// Keeper of what a step needs once its first client has died.
 pub struct Guardian {
     identity: Identity,
-    /// Run of a step with `--as-here`.
+    /// Run of a native step.
     run: Option<BlobId>,
     /// Source of that run's files. The node forgets it at the end of the step.
     files: Option<Arc<Source>>,

@@ -32,7 +32,7 @@ pub struct NewStep {
     pub blobs: Vec<BlobRef>,
     /// One of them that is the output of another step, and has not arrived yet. It will be the file with this path.
     pub awaited: Option<(BlobRef, PathBuf)>,
-    /// Identifier under which the home has the journal of a step with `--as-here`.
+    /// Identifier under which the home has the journal of a native step.
     pub run: Option<BlobId>,
     /// Record that the changes of such a step have been made.
     pub receipt: Option<Receipt>,
@@ -91,7 +91,7 @@ pub enum StepNews {
     Appended(JobId, u32),
     /// A run has started its program.
     Begun,
-    /// The step has outlived an earlier client, whose run with `--as-here` has this identifier.
+    /// The step has outlived an earlier client, whose native run has this identifier.
     TakenUp(Option<BlobId>),
     /// No machine takes the steps of the job.
     Waiting {

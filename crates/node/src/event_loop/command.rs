@@ -67,7 +67,7 @@ pub enum Command {
     ExpectHosts(StartingHosts),
     /// Asks for the latest steps of this node's user.
     Timeline(oneshot::Sender<Timeline>),
-    /// Asks for the runs of this node's user with `--as-here`.
+    /// Asks for the native runs of this node's user.
     Views(oneshot::Sender<Arc<Views>>),
     /// Asks if a peer has got a step, or else any chunk of a job.
     Holds(NodeId, JobId, Option<essaim_jobs::ChunkIndex>, oneshot::Sender<bool>),
