@@ -40,10 +40,13 @@ impl Bench {
         run(&mut self.verb(verb, words), b"")
     }
 
-    /// Returns a command that runs a script on the hosts. `$M` is the folder for marks, which only a script without a view can change.
+    /// Returns a command that runs a script on the hosts. `$M` is the folder for marks, which the hosts show only beside their own software.
     fn exec(&self, hosts: &str, options: &[&str], script: &str) -> Command {
         let mut command = self.verb("exec", &["-n", "--cpus", "0", "-S", hosts]);
-        command.args(options).arg("--allow-write").arg(&self.marks);
+        command.args(options);
+        if script.contains("$M") {
+            command.args(["--no-software", "--allow-write"]).arg(&self.marks);
+        }
         command.arg(format!("--env=M={}", self.marks.display())).args(["--", "sh", "-c", script]);
         command
     }
@@ -260,10 +263,23 @@ fn a_host_keeps_detached_jobs_until_they_are_fetched_unless_they_have_a_time() {
     const DAY: u64 = 24 * 3_600;
     let bench = Bench::new(&["a"]);
     // A job that ends before its author has left is not kept.
-    let wait = format!("until [ -e {}/go ]; do sleep 0.1; done", bench.marks.display());
-    let script = format!("{wait}; echo run");
+    let wait = awaiting("go");
+    let script = format!("M={}; {wait}; echo run", bench.marks.display());
     let marks = format!("--allow-write={}", bench.marks.display());
-    let words = ["--detach", "--native", &marks, "-S", "a", "sh", "--", "-c", &script, ":::", "1"];
+    let words = [
+        "--detach",
+        "--native",
+        "--no-software",
+        &marks,
+        "-S",
+        "a",
+        "sh",
+        "--",
+        "-c",
+        &script,
+        ":::",
+        "1",
+    ];
     let run_job = text(bench.run("run", &words));
     let step = bench.detach("a", &[], &format!("{wait}; echo step"));
     let limited = bench.detach("a", &["--keep", "2d"], &wait);

@@ -354,7 +354,16 @@ fn each_machine_looks_for_an_allowed_path_itself() {
     let job = |host: &str, cores: &str| {
         let mut command = lab.verb("run");
         command
-            .args(["--json", "--native", "--cpus", cores, "-S", host, "--allow-read"])
+            .args([
+                "--json",
+                "--native",
+                "--cpus",
+                cores,
+                "-S",
+                host,
+                "--no-software",
+                "--allow-read",
+            ])
             .arg(&link);
         run(command.args(["cat", "--"]).arg(link.join("{}")).args([":::", "chr1"]), b"")
     };

@@ -20,14 +20,30 @@ fn printed(command: &mut Command) -> String {
     String::from_utf8(run(command, b"").stdout).unwrap()
 }
 
-/// Native job at a peer, whose chunks run until the shared folder has a file `go`.
+/// Job at a peer, whose chunks do not end by themselves.
 struct Held {
     author: Process,
     log: PathBuf,
 }
 
 impl Held {
-    /// Returns when the first chunk has begun. `words` are further options, and the input.
+    /// Starts a job, with `words` as its program, options and input.
+    fn of(world: &World, peer: &Worker, words: &[&str]) -> Held {
+        let log = world.dir.path().join("log");
+        let mut command = of(world, "ada", "run");
+        command.args(["--cpus", "0", "--peer", &peer.address]).args(words);
+        command.current_dir(world.dir.path()).stderr(fs::File::create(&log).unwrap());
+        command.env("ESSAIM_TEST_TIMERS", "Reports.line_every=100ms");
+        Held { author: Process(command.spawn().unwrap()), log }
+    }
+
+    /// Starts a job of WebAssembly that never ends.
+    fn endless(world: &World, peer: &Worker, words: &[&str]) -> Held {
+        let program = guest("loop");
+        Held::of(world, peer, &[&["--timeout", "1h", program.to_str().unwrap()], words].concat())
+    }
+
+    /// Starts a native job whose chunks run until the shared folder has a file `go`. Returns when the first has begun.
     fn start(world: &World, peer: &Worker, shared: &Path, words: &[&str]) -> Held {
         let hold = world.dir.path().join("hold");
         let text = format!(
@@ -35,14 +51,10 @@ impl Held {
             shared.display()
         );
         script(hold.clone(), &text);
-        let log = world.dir.path().join("log");
-        let mut command = of(world, "ada", "run");
-        command.args(["--native", "--cpus", "0", "--peer", &peer.address]).arg(hold).args(words);
-        command.current_dir(world.dir.path()).stderr(fs::File::create(&log).unwrap());
-        command.env("ESSAIM_TEST_TIMERS", "Reports.line_every=100ms");
-        let author = Process(command.spawn().unwrap());
+        let native = ["--native", "--no-software", hold.to_str().unwrap()];
+        let held = Held::of(world, peer, &[&native, words].concat());
         until("a chunk runs", || shared.join("begun").exists());
-        Held { author, log }
+        held
     }
 
     fn said(&self) -> String {
@@ -61,17 +73,24 @@ impl Held {
 #[test]
 fn leaving_a_job_to_one_peer_is_no_failure() {
     let world = private();
+    let peer = worker(&world, &[]);
+    let said = Held::endless(&world, &peer, &[":::", "a", "b"]).leave();
+    assert!(said.contains("it goes on elsewhere, with one copy of its"), "{said}");
+}
+
+#[test]
+fn a_native_job_is_not_said_to_go_on_without_its_author() {
+    let world = private();
     let shared = open_folder(&world, "shared");
     let peer = worker(&world, &["--allow-write", shared.to_str().unwrap()]);
     let said = Held::start(&world, &peer, &shared, &[":::", "a", "b"]).leave();
-    assert!(said.contains("it goes on elsewhere, with one copy of its"), "{said}");
+    assert!(said.contains("its commands need this machine's files, so the others wait"), "{said}");
 }
 
 #[test]
 fn files_that_no_peer_takes_are_reported() {
     let world = private();
-    let shared = open_folder(&world, "shared");
-    let peer = worker(&world, &["--allow-write", shared.to_str().unwrap(), "--disk", "16MiB"]);
+    let peer = worker(&world, &["--disk", "16MiB"]);
     let names: Vec<String> = (0..24).map(|number| format!("input{number}")).collect();
     let bytes = noise(1_000_000);
     let mut words = vec!["--per-file"];
@@ -79,16 +98,15 @@ fn files_that_no_peer_takes_are_reported() {
         world.file(name, [name.as_bytes(), &bytes].concat());
         words.push(name);
     }
-    let said = Held::start(&world, &peer, &shared, &words).leave();
+    let said = Held::endless(&world, &peer, &words).leave();
     assert!(said.contains("no other machine has taken some of its files"), "{said}");
 }
 
 #[test]
 fn a_job_is_not_promised_to_a_peer_that_has_ended() {
     let world = private();
-    let shared = open_folder(&world, "shared");
-    let mut peer = worker(&world, &["--allow-write", shared.to_str().unwrap()]);
-    let job = Held::start(&world, &peer, &shared, &[":::", "a"]);
+    let mut peer = worker(&world, &[]);
+    let job = Held::endless(&world, &peer, &[":::", "a"]);
     until("the peer is shown", || job.said().contains("1 other machine working"));
     peer.kill();
     let said = job.leave();

@@ -76,9 +76,9 @@ you give --seed. The clock of each chunk starts when the job is submitted, and
 advances only when the program reads it or sleeps, which takes no real time.
 
 Interruption: After Ctrl-C, or if the terminal is closed, other machines go on,
-except for the hosts of -S. `essaim attach` gets the rest later, also after a
-crash; so does the same command, with --resume for a native job. A second Ctrl-C
-within seconds cancels the job.
+except for the hosts of -S, and with a native job. `essaim attach` gets the rest
+later, also after a crash; so does the same command, with --resume for a native
+job. A second Ctrl-C within seconds cancels the job.
 
 Endless input: If standard input, or a single pipe or device, does not end soon,
 essaim processes it while it arrives, except with --detach or --dry-run.

@@ -54,7 +54,7 @@ fn files_are_transferred_and_returned_as_by_gnu_parallel() {
     run(&mut command, b"").well();
     let mut command = world.author("run");
     command.current_dir(world.dir.path()).args(["--cpus", "0", "--peer", &peer.address]);
-    command.args(["--transferfile", "{}", "--return", "{.}.copy", "--cleanup"]).arg(guest("copy"));
+    command.args(["--transferfile", "{}", "--return", "{.}.copy"]).arg(guest("copy"));
     run(command.args(["--", "{}", "{.}.copy", ":::", "in/a b.txt"]), b"").well();
     for name in ["in/a b.out", "in/a b.copy"] {
         assert!(fs::read(world.dir.path().join(name)).unwrap() == content, "{name}");

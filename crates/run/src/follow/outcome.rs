@@ -148,6 +148,13 @@ fn left(course: &Course, service: &Service) -> Error {
             format!("detached from {here}; your running essaim goes on{unread}"),
             format!("{attach} gets the rest, {cancel} ends it"),
         )
+    } else if total.handed.is_some() && first.manifest.description.program.is_live() {
+        (
+            format!(
+                "interrupted {here}; its commands need this machine's files, so the others wait{unread}"
+            ),
+            format!("{attach} continues it, {cancel} ends it"),
+        )
     } else if total.handed.is_some() {
         let elsewhere = elsewhere(&total, &key_file(service, first.id));
         (

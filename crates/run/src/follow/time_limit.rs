@@ -20,7 +20,7 @@ pub struct TimeLimit {
 /// Way in which a run goes on after its time limit has stopped it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sequel {
-    /// It begins anew.
+    /// The same command begins anew.
     None,
     /// The job is cancelled, and the same command finds its results in the cache.
     Cache,
