@@ -67,6 +67,11 @@ impl Console {
         }
     }
 
+    /// Returns these settings with `--quiet`.
+    pub fn quiet(self) -> Console {
+        Console { quiet: true, ..self }
+    }
+
     /// Writes a minor event, which must not push a QR code out of the terminal.
     pub fn mention(self, message: String, name: &str, fields: Value) {
         if !print_passing(&message) {

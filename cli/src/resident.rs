@@ -164,6 +164,8 @@ impl Resident<'_> {
                 reason = &mut due => break Some(reason),
             }
         };
+        // A later step would pass these messages on, though they do not concern it.
+        let console = if options.label.is_some() { console.quiet() } else { console };
         // A signal may come from a system that is shutting down, and an allocation ends in any case.
         let is_asked = reason.is_none() && service.is_leaving();
         let because = reason.as_ref().map(|reason| format!(", as {reason}")).unwrap_or_default();

@@ -43,10 +43,8 @@ impl Bench {
     /// Returns a command that runs a script on the hosts. `$M` is the folder for marks, which the hosts show only beside their own software.
     fn exec(&self, hosts: &str, options: &[&str], script: &str) -> Command {
         let mut command = self.verb("exec", &["-n", "--cpus", "0", "-S", hosts]);
-        command.args(options);
-        if script.contains("$M") {
-            command.args(["--no-software", "--allow-write"]).arg(&self.marks);
-        }
+        command.args(options).arg("--allow-write").arg(&self.marks);
+        command.args(script.contains("$M").then_some("--no-software"));
         command.arg(format!("--env=M={}", self.marks.display())).args(["--", "sh", "-c", script]);
         command
     }
@@ -461,7 +459,8 @@ fn a_long_step_outlasts_the_loss_of_its_login_and_ctrl_c_still_ends_it() {
         SSH.trim_end().replace("env -i", &format!("echo $$ >\"$HOSTS/link\"; {pass} | env -i"));
     script(bench.lab.path("bin/ssh"), &format!("{ssh} | {pass}\n"));
     let script = format!("echo run >>$M/log; sleep 11; touch $M/long; {}; echo $M", awaiting("go"));
-    let (mut step, _events) = spawn(&mut bench.exec("a", &[], &script));
+    // A step that names no files would get this machine's folder of marks.
+    let (mut step, _events) = spawn(&mut bench.exec("a", &["--in"], &script));
     let (mut other, _events) = spawn(&mut bench.exec("a", &[], "sleep 900 # interrupted"));
     until("the step is a long one", || bench.marks.join("long").exists());
     let worker = bench.worker("a").unwrap();

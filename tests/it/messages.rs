@@ -51,7 +51,8 @@ impl Held {
             shared.display()
         );
         script(hold.clone(), &text);
-        let native = ["--native", "--no-software", hold.to_str().unwrap()];
+        // With a folder of its own, a chunk gets the peer's shared folder, and not the project's.
+        let native = ["--native", "--no-software", "--discard", hold.to_str().unwrap()];
         let held = Held::of(world, peer, &[&native, words].concat());
         until("a chunk runs", || shared.join("begun").exists());
         held

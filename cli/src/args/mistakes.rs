@@ -58,11 +58,6 @@ const OF_PARALLEL: &[(&[&str], &str)] = &[
         "leave it out: each machine runs only as many programs as it has cores and memory for",
     ),
     (&["--cleanup"], "leave it out: other machines keep no files of a chunk"),
-    (
-        &["--allow-network", "--allow-all"],
-        "leave it out: on this machine and on the hosts of -S, a command may do all that it could in a shell; \
-         other machines get the option with `essaim join --native`",
-    ),
     (&["--nice"], "`nice essaim run` lowers the priority of the program on this machine"),
     (
         &["--quote", "--will-cite", "--plain", "--gnu"],
@@ -132,6 +127,12 @@ fn better(words: &[OsString], has_values: bool, error: &clap::Error) -> Option<D
         ),
         ErrorKind::ArgumentConflict => with("leave out one of the options"),
         ErrorKind::TooManyValues if is_of_peers => with("--peers --on 4 measures four machines"),
+        ErrorKind::UnknownArgument if matches!(&*option, "--allow-network" | "--allow-all") => {
+            with(
+                "leave it out: here and on the hosts of -S, a command may do all that it could in a shell; \
+             other machines get the option with `essaim join --native`",
+            )
+        }
         ErrorKind::UnknownArgument if has("--slurm") => {
             with("the options of sbatch go after `--`, as in `essaim join --slurm 4 -- --mem=8G`")
         }

@@ -110,10 +110,15 @@ mod tests {
                 let path = entry.unwrap().path();
                 let name = path.file_stem().unwrap().to_str().unwrap();
                 // The outputs of a job are the user's own files, and get the usual permissions.
-                let is_output =
-                    ["run/src/output", "exec/outputs.rs", "used_files.rs", "log_file.rs"]
-                        .iter()
-                        .any(|it| path.ends_with(it));
+                let is_output = [
+                    "run/src/output",
+                    "exec/outputs.rs",
+                    "used_files.rs",
+                    "log_file.rs",
+                    "named_paths.rs",
+                ]
+                .iter()
+                .any(|it| path.ends_with(it));
                 if name.ends_with("tests") || name == "private_files" || is_output {
                     continue;
                 }

@@ -55,6 +55,7 @@ const FOLLOWED: &[(&str, bool, &str, &str, &str)] = &[
     ("--files --output-as-files", true, "--results DIR", "--results dir @echo ::: a", ""),
     ("--resume-failed --retry-failed", true, "leave it out", "@echo ::: a", "a\n"),
     ("--load --memfree --memsuspend --noswap --delay", true, "leave it out", "@echo ::: a", "a\n"),
+    ("--cleanup", true, "leave it out", "@echo ::: a", "a\n"),
     ("--nice", true, "`nice essaim run`", "@echo ::: a", "a\n"),
     ("--quote --will-cite --plain --gnu", true, "leave it out", "@echo ::: a", "a\n"),
 ];
