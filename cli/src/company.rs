@@ -43,7 +43,7 @@ pub fn settle(console: Console, global: &Global, command: &Command) -> Result<No
         }
         // A warning would be repeated for each step of a pipeline.
         Command::Exec(_) | Command::Parallel(_) if !global.is_swarm_typed => {
-            check_search(global, false)?
+            check_search(global, false)?;
         }
         Command::Exec(_)
         | Command::Parallel(_)

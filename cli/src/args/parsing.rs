@@ -150,7 +150,7 @@ fn global_words(command: &clap::Command, matches: &ArgMatches) -> Vec<OsString> 
         let switch = OsString::from(format!("--{name}"));
         match option.get_action() {
             ArgAction::Count => {
-                words.extend(std::iter::repeat_n(switch, matches.get_count(id).into()))
+                words.extend(std::iter::repeat_n(switch, matches.get_count(id).into()));
             }
             ArgAction::SetTrue => words.push(switch),
             _ => {

@@ -6,6 +6,9 @@ use super::Part;
 /// Usual spellings of the placeholders, in the order of [`Meaning::usual`].
 pub const USUAL: [&str; 7] = ["{}", "{.}", "{/}", "{//}", "{/.}", "{#}", "{%}"];
 
+/// Reader of further placeholders, which gets the text between the braces.
+pub type Extension<X> = fn(&[u8]) -> Option<X>;
+
 /// Settings of the parser. `X` is the type of the placeholders that an extension adds.
 #[derive(Debug)]
 pub struct Syntax<'a, X> {
@@ -13,8 +16,7 @@ pub struct Syntax<'a, X> {
     pub renamed: &'a [Option<Vec<u8>>],
     /// Names of the values. A name selects a value as its number does.
     pub names: &'a [Vec<u8>],
-    /// Reader of further placeholders, which gets the text between the braces.
-    pub extension: Option<fn(&[u8]) -> Option<X>>,
+    pub extension: Option<Extension<X>>,
     /// True if the text is an argument in a manifest. There, a backslash makes a placeholder plain
     /// text, and the placeholders that a worker cannot replace are [`Meaning::Unsupported`].
     pub is_for_workers: bool,

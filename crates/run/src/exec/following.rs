@@ -72,7 +72,7 @@ impl Following<'_> {
                     on_news(news)?;
                 }
                 StepNews::Again(reason) => {
-                    warn(format!("{subject} runs again: {}", reason.message), "retry")
+                    warn(format!("{subject} runs again: {}", reason.message), "retry");
                 }
                 StepNews::Shrunk(cores) => {
                     warn(

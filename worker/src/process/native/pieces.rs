@@ -43,8 +43,7 @@ pub(super) fn keep(scratch: &Path, name: BlobRef, content: &Input, most: u64) ->
     }
     let draft = NamedTempFile::new_in(&folder)?;
     content.copy_to(draft.as_file())?;
-    draft.persist(path(scratch, name))?;
-    Ok(())
+    essaim_os::file::persist(draft, &path(scratch, name))
 }
 
 /// Removes the pieces that were used longest ago, until the others have at most `most` bytes. Returns the number of
