@@ -33,7 +33,7 @@ use crate::bounds;
 
 pub use name::{Braces, Named};
 pub use part::Part;
-pub use syntax::{Meaning, Piece, Position, Syntax, USUAL};
+pub use syntax::{Extension, Meaning, Piece, Position, Syntax, USUAL};
 
 /// Syntax of the arguments in a manifest.
 const ARGUMENTS: Syntax<'static, Infallible> =

@@ -16,6 +16,7 @@ pub struct Syntax<'a, X> {
     pub renamed: &'a [Option<Vec<u8>>],
     /// Names of the values. A name selects a value as its number does.
     pub names: &'a [Vec<u8>],
+    /// Extension, if there is one.
     pub extension: Option<Extension<X>>,
     /// True if the text is an argument in a manifest. There, a backslash makes a placeholder plain
     /// text, and the placeholders that a worker cannot replace are [`Meaning::Unsupported`].
