@@ -32,7 +32,8 @@ impl Held {
         let log = world.dir.path().join("log");
         let mut command = of(world, "ada", "run");
         command.args(["--cpus", "0", "--peer", &peer.address]).args(words);
-        command.current_dir(world.dir.path()).stderr(fs::File::create(&log).unwrap());
+        // The shared folder is the peer's only if it lies outside the project.
+        command.current_dir(open_folder(world, "project")).stderr(fs::File::create(&log).unwrap());
         command.env("ESSAIM_TEST_TIMERS", "Reports.line_every=100ms");
         Held { author: Process(command.spawn().unwrap()), log }
     }
@@ -45,14 +46,13 @@ impl Held {
 
     /// Starts a native job whose chunks run until the shared folder has a file `go`. Returns when the first has begun.
     fn start(world: &World, peer: &Worker, shared: &Path, words: &[&str]) -> Held {
-        let hold = world.dir.path().join("hold");
+        let hold = open_folder(world, "project").join("hold");
         let text = format!(
             "#!/bin/sh\ncd {}; echo >>begun; until [ -e go ]; do sleep 0.1; done",
             shared.display()
         );
         script(hold.clone(), &text);
-        // With a folder of its own, a chunk gets the peer's shared folder, and not the project's.
-        let native = ["--native", "--no-software", "--discard", hold.to_str().unwrap()];
+        let native = ["--native", "--no-software", hold.to_str().unwrap()];
         let held = Held::of(world, peer, &[&native, words].concat());
         until("a chunk runs", || shared.join("begun").exists());
         held
@@ -95,8 +95,9 @@ fn files_that_no_peer_takes_are_reported() {
     let names: Vec<String> = (0..24).map(|number| format!("input{number}")).collect();
     let bytes = noise(1_000_000);
     let mut words = vec!["--per-file"];
+    open_folder(&world, "project");
     for name in &names {
-        world.file(name, [name.as_bytes(), &bytes].concat());
+        world.file(&format!("project/{name}"), [name.as_bytes(), &bytes].concat());
         words.push(name);
     }
     let said = Held::endless(&world, &peer, &words).leave();
