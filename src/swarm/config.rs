@@ -64,7 +64,7 @@ pub struct Config {
     pub whose: Whose,
     /// True if [`Swarm::run`](super::Swarm::run) takes native commands, on this machine and on the hosts. They run as
     /// here: in the folder of this process, with its files and variables. The program must have called
-    /// [`sandbox::init`](crate::sandbox::init), and cannot be [public](Config::public).
+    /// [`sandbox::init`], and cannot be [public](Config::public).
     pub native: bool,
     /// Kind of isolation used in addition to WebAssembly. `None` selects sandbox processes if
     /// [`sandbox::init`] was called, and threads of this process otherwise. Threads run only the

@@ -3,7 +3,7 @@
 
 use super::Part;
 
-/// Usual spellings of the placeholders, in the order of [`Meaning::usual`].
+/// Usual spellings of the placeholders.
 pub const USUAL: [&str; 7] = ["{}", "{.}", "{/}", "{//}", "{/.}", "{#}", "{%}"];
 
 /// Reader of further placeholders, which gets the text between the braces.
