@@ -35,9 +35,8 @@ pub(super) fn begin(
     commands: mpsc::WeakSender<Command>,
 ) {
     net.answer_questions(Arc::new(move |peer, bytes| {
-        let holds = |job, step| {
-            ask(&commands, |reply| Command::Holds(peer, job, step, reply)).unwrap_or(false)
-        };
+        let holds =
+            |job, step| ask(&commands, |reply| Command::Holds(peer, job, step, reply)).flatten();
         let of_host = |question| ask(&commands, |reply| Command::Asked(question, reply));
         let Some(question) = bytes.strip_prefix(&[MARK]) else {
             return views.answer_peer(peer, bytes, holds);

@@ -69,8 +69,8 @@ pub enum Command {
     Timeline(oneshot::Sender<Timeline>),
     /// Asks for the native runs of this node's user.
     Views(oneshot::Sender<Arc<Views>>),
-    /// Asks if a peer has got a step, or else any chunk of a job.
-    Holds(NodeId, JobId, Option<essaim_jobs::ChunkIndex>, oneshot::Sender<bool>),
+    /// Asks if a peer has got a step, or else any chunk of a job. A job that is not open has no answer.
+    Holds(NodeId, JobId, Option<essaim_jobs::ChunkIndex>, oneshot::Sender<Option<bool>>),
     /// Offers later jobs to the given peers alone.
     OnlyWith(HashSet<NodeId>),
     /// Ends a job on all its members, using a statement signed by the author. Reports the number of
@@ -146,10 +146,7 @@ impl EventLoop {
             Command::Holds(peer, job, step, reply) => {
                 answer(
                     reply,
-                    self.ctx
-                        .jobs
-                        .get(&job)
-                        .is_some_and(|state| state.member.has_chunk_at(&peer, step)),
+                    self.ctx.jobs.get(&job).map(|state| state.member.has_chunk_at(&peer, step)),
                 );
             }
             Command::Views(reply) => answer(reply, Arc::clone(&self.ctx.node.views)),

@@ -197,19 +197,24 @@ impl Views {
         run.source.get_or_init(open).clone()
     }
 
-    /// Answers the encoded question of a peer. `holds` says if that has got a step, or else any chunk of a job. Blocks.
+    /// Answers the encoded question of a peer. `holds` says if that has got a step, or else any chunk of a job, and says
+    /// nothing of a job that is not open. Blocks.
     pub fn answer_peer(
         &self,
         peer: NodeId,
         inquiry: &[u8],
-        holds: impl FnOnce(JobId, Option<ChunkIndex>) -> bool,
+        holds: impl Fn(JobId, Option<ChunkIndex>) -> Option<bool>,
     ) -> Vec<u8> {
         let answer = || {
             let Inquiry { job, chunk, question, room } =
                 decode(inquiry, INQUIRY_BYTES).map_err(|_| Refusal::NoRun)?;
+            // A node that has just started may be about to continue the job.
+            if self.audience(job, chunk).is_none() && holds(job, None).is_none() {
+                return Err(Refusal::Later);
+            }
             let audience = self.audience(job, chunk).ok_or(Refusal::NoRun)?;
             // The news that the peer has taken a chunk from another one may be on its way.
-            if audience.admits(peer, || holds(job, audience.step)) {
+            if audience.admits(peer, || holds(job, audience.step) == Some(true)) {
                 let began = Instant::now();
                 let answer = audience.answer_peer(Asker { host: peer, chunk, room }, &question);
                 let facts = answer.as_ref().map(|Facts(all)| all.len());

@@ -58,7 +58,7 @@ impl Author {
 
     fn ask(&self, peer: NodeId, question: Question) -> Answer {
         let inquiry = encode(&Inquiry { question, job: JOB, chunk: CHUNK, room: 0 });
-        decode(&self.views.answer_peer(peer, &inquiry, |_, _| peer == HOLDER), ANSWER_BYTES)
+        decode(&self.views.answer_peer(peer, &inquiry, |_, _| Some(peer == HOLDER)), ANSWER_BYTES)
             .unwrap()
     }
 
@@ -160,4 +160,16 @@ fn a_chunk_that_has_connected_does_not_begin_again_after_its_host_is_lost() {
         [author.served.0.answer_own(CHUNK, &enter), author.ask(HOLDER, enter)],
         [repeated.clone(), repeated]
     );
+}
+
+#[test]
+fn a_question_waits_for_a_job_that_is_not_open_yet() {
+    let author = Author::new();
+    let question = Question::Connect;
+    let inquiry = encode(&Inquiry { question, job: JobId([99; 32]), chunk: CHUNK, room: 0 });
+    let answers = [None, Some(true)].map(|holds| {
+        let answer = author.views.answer_peer(HOLDER, &inquiry, |_, _| holds);
+        decode::<Answer>(&answer, ANSWER_BYTES).unwrap()
+    });
+    assert_eq!(answers, [Err(Refusal::Later), Err(Refusal::NoRun)]);
 }
