@@ -208,11 +208,13 @@ impl Views {
         let answer = || {
             let Inquiry { job, chunk, question, room } =
                 decode(inquiry, INQUIRY_BYTES).map_err(|_| Refusal::NoRun)?;
-            // A node that has just started may be about to continue the job.
-            if self.audience(job, chunk).is_none() && holds(job, None).is_none() {
-                return Err(Refusal::Later);
-            }
-            let audience = self.audience(job, chunk).ok_or(Refusal::NoRun)?;
+            let audience = match self.audience(job, chunk) {
+                Some(audience) => audience,
+                // A node that has just started may be about to continue the job.
+                None if holds(job, None).is_none() => return Err(Refusal::Later),
+                // The job may have been opened meanwhile.
+                None => self.audience(job, chunk).ok_or(Refusal::NoRun)?,
+            };
             // The news that the peer has taken a chunk from another one may be on its way.
             if audience.admits(peer, || holds(job, audience.step) == Some(true)) {
                 let began = Instant::now();
