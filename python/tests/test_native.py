@@ -100,11 +100,32 @@ def test_a_future_runs_once_it_is_sent_and_only_one_that_waits_can_be_cancelled(
             time.sleep(0.01)
 
     futures = [native.submit(wait, number) for number in range(8)]
-    until((tmp_path / "1").exists)
-    assert (futures[0].running(), futures[0].cancel(), futures[7].running(), futures[7].cancel()) == (True, False, False, True)
-    (tmp_path / "go").touch()
+    try:
+        until((tmp_path / "1").exists)
+        assert (futures[0].running(), futures[0].cancel()) == (True, False)
+        assert (futures[7].running(), futures[7].cancel()) == (False, True)
+    finally:
+        # Calls that wait for ever would stop all later tests of this pool.
+        (tmp_path / "go").touch()
     native.gather(futures[:7])
     assert sorted(os.listdir(tmp_path)) == [*"0123456", "go"]
+
+
+def test_calls_begin_in_their_order(native, tmp_path):
+    def wait(folder, number):
+        (folder / str(number)).touch()
+        while not (folder / "go").exists():
+            time.sleep(0.01)
+
+    for folder in [tmp_path / str(attempt) for attempt in range(60)]:
+        folder.mkdir()
+        results = native.map(wait, [folder] * 6, range(6), chunksize=1)
+        try:
+            until(lambda folder=folder: len(os.listdir(folder)) == 2)
+            assert sorted(os.listdir(folder)) == ["0", "1"]
+        finally:
+            (folder / "go").touch()
+        list(results)
 
 
 def test_a_shutdown_and_an_exception_let_the_running_calls_end(key, tmp_path):

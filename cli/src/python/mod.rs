@@ -33,7 +33,7 @@ use self::cores::PeerCores;
 use self::files::KnownFiles;
 use self::frames::{Client, Frame, JobRequest, Request};
 use self::here::Runs;
-use self::step::{Addressee, PushedStep, order_of};
+use self::step::{Addressee, PushedStep, Queue, order_of};
 use crate::args::Serve;
 use crate::args::http::HttpArgs;
 use crate::console::Console;
@@ -116,6 +116,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         visit: None,
         jobs: BTreeMap::new(),
         pushed: BTreeMap::new(),
+        queue: Queue::default(),
         runs: Runs::default(),
         drops: Default::default(),
         lane,
@@ -200,6 +201,7 @@ struct Server {
     /// Jobs by the tag of the request that has submitted or attached them.
     jobs: BTreeMap<u64, Held>,
     pushed: BTreeMap<u64, PushedStep>,
+    queue: Queue,
     runs: Runs,
     drops: std::sync::Arc<std::sync::Mutex<essaim_run::Drops>>,
     /// Lane of the run that these jobs belong to.
@@ -307,7 +309,8 @@ impl Server {
         let order = order_of(&mut job);
         let work = self.work(job, inputs)?;
         self.cores.search();
-        self.pushed.insert(tag, PushedStep::start(self.service.clone(), work, order, run, to));
+        let step = PushedStep::start(self.service.clone(), &mut self.queue, work, order, run, to);
+        self.pushed.insert(tag, step);
         Ok(())
     }
 

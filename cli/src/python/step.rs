@@ -13,7 +13,7 @@ use essaim_run::Drops;
 use essaim_service::{Service, StepOrder};
 use essaim_store::SealedOutput;
 use serde_json::{Value, json};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::followed::{send_failure, send_output, unread};
@@ -26,6 +26,12 @@ pub struct PushedStep {
     _task: JoinSet<()>,
     /// Latest reason why no machine has taken the step, in the form of a finding.
     waiting: Arc<Mutex<Option<Value>>>,
+}
+
+/// Steps on their way to the node. Each waits until the node has the one before it, so calls begin in their order.
+#[derive(Default)]
+pub struct Queue {
+    latest: Option<oneshot::Receiver<()>>,
 }
 
 /// Client that gets the events of a step.
@@ -58,6 +64,7 @@ impl PushedStep {
     /// Starts a step of a run.
     pub fn start(
         service: Service,
+        queue: &mut Queue,
         mut work: NewJob,
         order: StepOrder,
         run: Run,
@@ -69,9 +76,17 @@ impl PushedStep {
         let (to, mut news) = mpsc::channel(1);
         let latest = Arc::clone(&waiting);
         let order = StepOrder { run: Some(run.locked().id()), ..order };
+        let (turn, passed) = oneshot::channel();
+        let before = queue.latest.replace(passed);
         task.spawn(async move {
+            if let Some(before) = before {
+                // The step before passes its turn on by dropping it.
+                let _ = before.await;
+            }
+            let mut turn = Some(turn);
             let follow = async {
                 while let Some(next) = news.recv().await {
+                    drop(turn.take());
                     if let StepNews::Made(preview) = &next {
                         send_preview(preview, &folder, tag, &client);
                     }

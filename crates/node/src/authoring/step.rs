@@ -87,7 +87,7 @@ pub enum StepNews {
     Made(Preview),
     /// Earlier steps may have wrong outputs.
     Doubt(Diagnostic),
-    /// The step has checkpoints, and is the chunk with this number in a job. Its client removes them from the node's home.
+    /// The step is the chunk with this number in a job. Its client removes its checkpoints from the node's home.
     Appended(JobId, u32),
     /// A run has started its program.
     Begun,

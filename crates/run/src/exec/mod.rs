@@ -283,7 +283,7 @@ impl Exec {
         let on_news = |news| {
             match news {
                 StepNews::Dropped(reason) => drops.add(reason),
-                StepNews::Appended(job, chunk) => {
+                StepNews::Appended(job, chunk) if self.has_checkpoint() => {
                     *self.pushed.locked() = Some(Pushed { home: home.clone(), job, chunk, began });
                 }
                 StepNews::TakenUp(run) => {

@@ -115,9 +115,7 @@ impl Steps {
             ctx.node.blobs.serve(served_as(id), Arc::clone(&order.inputs));
             state.member.set_input_bytes(inputs.bytes);
         }
-        if state.checkpoints.is_some() {
-            let _ = order.news.try_send(StepNews::Appended(id.job, id.chunk.0));
-        }
+        let _ = order.news.try_send(StepNews::Appended(id.job, id.chunk.0));
         let served =
             order.run.map(|run| ctx.node.views.serve(run, id.job, Some(id.chunk), state.recourse));
         let step = Step {
