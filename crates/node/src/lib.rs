@@ -42,6 +42,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use authoring::own_nodes::OwnNodes;
 use essaim_base::machine;
 use essaim_jobs::{AuthorId, JobId, Keypair, Manifest, NodeId};
 use essaim_net as net;
@@ -184,6 +185,9 @@ impl Node {
         let search = format!("{:?}", (config.mdns, config.internet.is_some(), &config.peers));
         let seeks_peers = config.mdns || config.internet.is_some() || !config.peers.is_empty();
         let keys = KeyFolder::new(Home::key_places(Some(config.home.dir())));
+        // A peer decides whose node this is when it connects, which it can as soon as the network has started.
+        let named = config.home.store().own_peers()?;
+        let own_nodes = OwnNodes::new(NodeId(keypair.public()), &config, named);
         let (net, events) = net::start_with(
             net::Config {
                 seed,
@@ -228,6 +232,7 @@ impl Node {
             search,
             keypair,
             author: &author,
+            own_nodes,
             blobs: Arc::clone(&blobs),
             sandbox,
             requests: requested,

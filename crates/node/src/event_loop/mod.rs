@@ -131,6 +131,7 @@ pub struct Parts<'a> {
     pub keypair: Keypair,
     /// Key pair of the node's user.
     pub author: &'a Keypair,
+    pub own_nodes: OwnNodes,
     pub blobs: Arc<Blobs>,
     pub sandbox: Sandbox,
     pub requests: watch::Receiver<OwnerRequest>,
@@ -191,10 +192,10 @@ impl EventLoop {
         let store = config.home.store();
         let me = net.node();
         let swarm = config.swarm.id();
-        let named = store.own_peers()?;
+
         let incarnation = store.next_incarnation(since_1970())?;
         let closed = store.closed_jobs(since_1970().as_millis() as u64)?;
-        let own_nodes = OwnNodes::new(me, config, named);
+
         let gauges = ProgressGauges::default();
         let quota_owners = QuotaOwners::default();
         let (reporter, reports, disk) =
@@ -267,7 +268,7 @@ impl EventLoop {
                 announcements: AtomicU64::new(incarnation),
             },
             jobs: JobTable::default(),
-            peers: Peers::new(own_nodes),
+            peers: Peers::new(parts.own_nodes),
         };
         let event_loop = EventLoop {
             ctx,
