@@ -1,6 +1,6 @@
 //! Archive: many files in one blob, such as the data files of a job. It begins with the contents of
 //! the files, one after another. The index of the files follows, and then the length of the index
-//! in [`TAIL_BYTES`] bytes (little-endian).
+//! in [`TAIL_BYTES`] bytes (little-endian). Outputs, trees and checkpoints have this form, each with an index of its own.
 
 use std::io::{self, ErrorKind};
 
@@ -67,14 +67,14 @@ impl Index {
 }
 
 /// Returns the end of a blob with the index `index`.
-pub(crate) fn end_of(index: &impl Serialize) -> Vec<u8> {
+pub fn end_of(index: &impl Serialize) -> Vec<u8> {
     let mut end = encode(index);
     end.extend((end.len() as u64).to_le_bytes());
     end
 }
 
-/// Reads the index at the end of a blob, and returns it with its offset.
-pub(crate) fn read_end<T: DeserializeOwned>(
+/// Reads the index at the end of a blob, and returns it with its offset. The arguments and errors are those of [`Index::read`].
+pub fn read_end<T: DeserializeOwned>(
     len: u64,
     read: impl Fn(u64, u64) -> io::Result<Bytes>,
 ) -> io::Result<(T, u64)> {

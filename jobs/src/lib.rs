@@ -20,6 +20,7 @@ pub mod chunk_index;
 pub mod description;
 pub mod diagnostic;
 pub mod failure;
+pub mod frame;
 pub mod halt;
 pub mod id;
 pub mod interval;

@@ -2,14 +2,14 @@
 //! gets all that the node knows already.
 
 use std::fs::File;
-use std::io::{self, BufReader, Read, Write};
+use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use essaim_jobs::bounds::{self, PATH_BYTES};
-use essaim_jobs::{BlobId, decode, encode};
+use essaim_jobs::{BlobId, decode, encode, frame};
 use essaim_os::file::Attributes;
 use essaim_os::native::Act;
 use serde::de::DeserializeOwned;
@@ -95,28 +95,18 @@ pub struct Beginning {
     pub(crate) at_hand: Vec<AtHand>,
 }
 
-/// Connection on which each message follows its length in four bytes (little-endian), and is answered before the next one.
+/// Connection on which each message is a [frame], and is answered before the next one.
 #[derive(Debug)]
 pub struct Line(pub File);
 
 impl Line {
     pub fn send(&self, message: &impl Serialize) -> io::Result<()> {
-        let mut framed = vec![0; 4];
-        postcard::to_extend(message, &mut framed).map_err(io::Error::other)?;
-        let len = u32::try_from(framed.len() - 4).map_err(io::Error::other)?;
-        framed[..4].copy_from_slice(&len.to_le_bytes());
-        // With one write, the other end wakes once.
-        (&self.0).write_all(&framed)
+        frame::write(&self.0, message)
     }
 
     /// Waits for a message of at most `most` bytes.
     pub fn receive<T: DeserializeOwned>(&self, most: usize) -> io::Result<T> {
-        let mut from = BufReader::new(&self.0);
-        let mut len = [0; 4];
-        from.read_exact(&mut len)?;
-        let mut message = vec![0; (u32::from_le_bytes(len) as usize).min(most)];
-        from.read_exact(&mut message)?;
-        decode(&message, most).map_err(io::Error::other)
+        frame::Reader::new(&self.0, most).receive()
     }
 
     /// Sends a message to a process that is trusted, and waits for its answer.

@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use essaim_jobs::Roles;
+use essaim_jobs::frame;
 use essaim_os::channel::{FromParent, to_parent};
 use essaim_os::confine::{self, Purpose};
 use essaim_os::file::AtOffset;
@@ -15,7 +16,6 @@ use essaim_os::stdio::{stderr_file, stdout_file};
 use essaim_wasi::{Chunk, Data, DataFile, Disk, Handle, Input, PART_BYTES};
 use serde::{Deserialize, Serialize};
 
-use super::frame;
 use crate::engine::{EngineConfig, Interrupt, Mode, Unstarted};
 use crate::error::{ProgramError, bounded};
 use crate::message::{ProgramId, Report, Request};
@@ -132,7 +132,7 @@ pub(super) fn run(mode: Mode, nice: u8, memory_bytes: u64, file_bytes: u64) -> R
 pub(super) fn next_request(
     from: &mut frame::Reader<FromParent>,
 ) -> Result<Option<Request>, String> {
-    let mut request = match from.next::<Request>() {
+    let mut request = match from.receive::<Request>() {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
         request => request.map_err(|error| error.to_string())?,
     };

@@ -6,12 +6,12 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use essaim_jobs::frame::{self, Reader};
 use essaim_os::channel::{FILES, ToChild};
 use essaim_os::file::is_regular;
 use essaim_wasi::{Handle, ProgramSpec};
 
 use super::child;
-use super::frame::{self, Reader};
 use super::handle::Clock;
 use super::native::viewing::{Entry, Viewing};
 use super::queue::{Batch, Item, Service, WorkerState};

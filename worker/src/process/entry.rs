@@ -4,11 +4,11 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use essaim_jobs::frame;
 use essaim_os::channel::to_parent;
 use serde::Serialize;
 
 use super::child::{Broken, COMPILE, Message, RUN, compile, run};
-use super::frame;
 use super::native::{Standing, as_here};
 use super::protection::{CHECK, Protection};
 use crate::engine::Mode;

@@ -11,7 +11,7 @@ mod child;
 mod compile;
 mod conversation;
 mod entry;
-mod frame;
+
 mod handle;
 mod local;
 pub mod native;

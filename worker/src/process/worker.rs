@@ -6,13 +6,13 @@ use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
+use essaim_jobs::frame::{self, Reader};
 use essaim_os::channel::ToChild;
 use essaim_os::confine::Purpose;
 use essaim_os::process::{Death, Resource, death, describe_end, has_cpu_time, limit};
 
 use super::child::{self, Broken, Message};
 use super::conversation::{Process, Sorted, StartedChunk, now_under_way, send, sort};
-use super::frame::{self, Reader};
 use super::handle::Handle;
 use super::native::as_here;
 use super::native::viewing::Entry;
@@ -158,7 +158,7 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
     let charged = clock.read();
     let mut node = Reader::new(ours, frame::REPORTS_BYTES);
     node.get_ref().set_read_timeout(START_WITHIN).map_err(cannot)?;
-    let first = node.next::<Message>();
+    let first = node.receive::<Message>();
     match first {
         Ok(Message::Ready) => {}
         other => {
@@ -197,7 +197,7 @@ fn receive(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> io::Re
     process.used.heard = None;
     loop {
         process.node.get_ref().set_read_timeout(interval.max(MIN_POLL_INTERVAL))?;
-        match process.node.next::<Message>() {
+        match process.node.receive::<Message>() {
             Ok(Message::Reports(reports)) => {
                 process.used.heard = None;
                 if !handle_reports(shared, worker, process, reports)? {

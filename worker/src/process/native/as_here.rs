@@ -12,6 +12,7 @@ use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 
+use essaim_jobs::frame;
 use essaim_os::channel::{FromParent, to_parent};
 use essaim_os::{confine, native as system, stdio};
 
@@ -24,7 +25,6 @@ use super::terms::Standing;
 use crate::error::bounded;
 use crate::message::Request;
 use crate::process::child::{Broken, Message, next_request};
-use crate::process::frame;
 
 pub(crate) use super::host::CHECK;
 

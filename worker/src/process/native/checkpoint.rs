@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
+use essaim_jobs::frame;
 use essaim_os::channel::ToParent;
 use essaim_os::file::{Attributes, Form};
 use essaim_os::native::{self as system, send_file};
@@ -21,7 +22,6 @@ use super::TERMINATED;
 use crate::error::{Failure, bounded};
 use crate::message::Report;
 use crate::process::child::Message;
-use crate::process::frame;
 
 /// Shortest time between two looks at the files, and between two copies of them.
 const LOOK_GAP: Duration = Duration::from_millis(250);

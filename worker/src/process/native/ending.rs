@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use essaim_jobs::frame;
 use essaim_os::channel::ToParent;
 use essaim_os::file::AtOffset;
 use essaim_os::native::{send_file, was_terminated};
@@ -21,7 +22,6 @@ use super::{TERMINATED, advice, terminated};
 use crate::error::{Failure, bounded};
 use crate::message::Report;
 use crate::process::child::Message;
-use crate::process::frame;
 
 /// Exit status by which a shell reports a program that it cannot start.
 const NOT_STARTED: i32 = 126;

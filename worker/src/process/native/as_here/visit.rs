@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use essaim_jobs::Role;
+use essaim_jobs::frame;
 use essaim_jobs::logs::{Piece, Unsent};
 use essaim_jobs::output::archive_path;
 use essaim_os::channel::ToParent;
@@ -36,7 +37,6 @@ use crate::error::{Failure, bounded};
 use crate::message::Report;
 use crate::meter::Spent;
 use crate::process::child::Message;
-use crate::process::frame;
 
 /// Name of the folder with the files that have come with a chunk, among its temporary ones.
 const OWN: &str = "tmp-chunk";

@@ -1,19 +1,15 @@
-//! A checkpoint as one file: the contents of its files, their list, and the length of that. Each long file begins a piece,
-//! so its pieces stay the same while it does, or only grows.
+//! A checkpoint as one [archive]. Each long file begins a piece, so its pieces stay the same while it does, or only grows.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::checkpoint::{PIECE_BYTES, PIECES};
-use essaim_jobs::{bounds, decode, encode};
+use essaim_jobs::{archive, bounds};
 use essaim_os::file::{Attributes, Form, set_mode, symlink};
 use essaim_view::wire::RawPath;
 use essaim_wasi::Input;
 use serde::{Deserialize, Serialize};
-
-/// Maximum length of the list, in bytes.
-const LIST_BYTES: u64 = 64 << 20;
 
 /// File, folder or link in a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +61,7 @@ pub(super) fn list(folder: &Path, paths: &[String]) -> io::Result<Vec<Item>> {
 
 /// Packs the entries of a folder into a file without a name. Also returns its length.
 pub(super) fn pack(items: &[Item], folder: &Path, temporary: &Path) -> io::Result<(File, u64)> {
-    let most = PIECES as u64 * PIECE_BYTES - LIST_BYTES;
+    let most = PIECES as u64 * PIECE_BYTES - 2 * archive::INDEX_BYTES as u64;
     let files = || items.iter().filter(|item| item.is_file());
     if files().fold(0, |len, item| item.position(len) + item.attributes.len) > most {
         return Err(io::Error::other(format!("it has more than {} GiB", most >> 30)));
@@ -77,21 +73,14 @@ pub(super) fn pack(items: &[Item], folder: &Path, temporary: &Path) -> io::Resul
         let mut content = File::open(folder.join(&*item.path))?.take(item.attributes.len);
         io::copy(&mut content, &mut packed)?;
     }
-    let list = encode(&items);
+    let end = archive::end_of(&items);
+    if end.len() > archive::INDEX_BYTES {
+        return Err(io::Error::other("the paths of its files are too long"));
+    }
     packed.seek(SeekFrom::Start(len))?;
-    packed.write_all(&list)?;
-    packed.write_all(&(list.len() as u64).to_le_bytes())?;
+    packed.write_all(&end)?;
     let len = packed.stream_position()?;
     Ok((packed, len))
-}
-
-/// Returns the list of a packed checkpoint.
-fn items_in(packed: &Input) -> io::Result<Vec<Item>> {
-    let malformed = || io::Error::from(io::ErrorKind::InvalidData);
-    let end = packed.len().checked_sub(8).ok_or_else(malformed)?;
-    let len = packed.part(end, 8).bytes()?.first_chunk().copied().map(u64::from_le_bytes);
-    let len = len.filter(|len| *len <= end.min(LIST_BYTES)).ok_or_else(malformed)?;
-    decode(&packed.part(end - len, len).bytes()?, LIST_BYTES as usize).map_err(|_| malformed())
 }
 
 /// Entry of a checkpoint, as its author finds it.
@@ -120,8 +109,10 @@ pub fn saved_in(packed: &Input) -> io::Result<Vec<Saved>> {
         }
         Saved { path: item.path.into(), attributes: item.attributes, target: item.target, at }
     };
-    let all = items_in(packed)?.into_iter().map(place).collect();
-    if len <= packed.len() { Ok(all) } else { Err(io::ErrorKind::InvalidData.into()) }
+    let (items, _): (Vec<Item>, _) =
+        archive::read_end(packed.len(), |at, len| packed.part(at, len).bytes())?;
+    let all = items.into_iter().map(place).collect();
+    if len <= packed.len() { Ok(all) } else { Err(archive::malformed()) }
 }
 
 /// Replaces what is at some paths in a folder with a packed checkpoint. The process is confined as its program is.

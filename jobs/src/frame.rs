@@ -9,20 +9,20 @@ use serde::de::DeserializeOwned;
 
 /// Maximum length of an encoded message, in bytes. There is room for the longest input, and for the
 /// fields around it.
-pub(super) const FRAME_BYTES: usize = essaim_jobs::bounds::BLOB_BYTES as usize + (1 << 20);
+pub const FRAME_BYTES: usize = crate::bounds::BLOB_BYTES as usize + (1 << 20);
 /// Maximum length of an encoded message from a sandbox process, in bytes. A program that has broken
 /// out of WebAssembly can make the node reserve no more.
-pub(super) const REPORTS_BYTES: usize = 8 << 20;
+pub const REPORTS_BYTES: usize = 8 << 20;
 /// Maximum number of bytes per read from the socket.
 const PIECE: usize = 64 << 10;
 
 /// Writes a message as one frame: its length, then its encoded content.
-pub(super) fn write(mut to: impl Write, message: &impl Serialize) -> io::Result<()> {
+pub fn write(mut to: impl Write, message: &impl Serialize) -> io::Result<()> {
     to.write_all(&frame(message)?)
 }
 
 /// Encodes a message as one frame: its length, then its encoded content.
-pub(super) fn frame(message: &impl Serialize) -> io::Result<Vec<u8>> {
+pub fn frame(message: &impl Serialize) -> io::Result<Vec<u8>> {
     let mut frame = vec![0; 4];
     postcard::to_extend(message, &mut frame).map_err(io::Error::other)?;
     let length = frame.len() - 4;
@@ -35,7 +35,8 @@ pub(super) fn frame(message: &impl Serialize) -> io::Result<Vec<u8>> {
 
 /// Reader that decodes messages from a stream of bytes. A partial frame is kept when the reader
 /// times out.
-pub(super) struct Reader<R> {
+#[derive(Debug)]
+pub struct Reader<R> {
     from: R,
     /// Maximum length of a message, in bytes.
     most: usize,
@@ -46,15 +47,17 @@ pub(super) struct Reader<R> {
 
 impl<R: Read> Reader<R> {
     /// Creates a reader that refuses messages of more than `most` bytes.
-    pub(super) fn new(from: R, most: usize) -> Reader<R> {
+    pub fn new(from: R, most: usize) -> Reader<R> {
         Reader { from, most, buffer: Vec::new(), used: 0 }
     }
 
-    pub(super) fn get_ref(&self) -> &R {
+    /// Returns the stream.
+    pub fn get_ref(&self) -> &R {
         &self.from
     }
 
-    pub(super) fn get_mut(&mut self) -> &mut R {
+    /// Returns the stream, for a change of its settings.
+    pub fn get_mut(&mut self) -> &mut R {
         &mut self.from
     }
 
@@ -63,7 +66,7 @@ impl<R: Read> Reader<R> {
     /// # Errors
     /// Returns `UnexpectedEof` at the end, `WouldBlock` or `TimedOut` at the reader's timeout, and
     /// `InvalidData` for a malformed frame.
-    pub(super) fn next<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+    pub fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
         loop {
             if let Some(message) = self.parse()? {
                 return Ok(message);
@@ -110,12 +113,14 @@ impl<R: Read> Reader<R> {
 }
 
 /// True if the error is a timeout.
-pub(super) fn is_timeout(error: &io::Error) -> bool {
+pub fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test may fail")]
+
     use super::*;
 
     /// Reader that returns a few bytes at a time, and times out in between.
@@ -142,7 +147,7 @@ mod tests {
         let mut reader = Reader::new(Slow(bytes, false), FRAME_BYTES);
         let mut timeouts = 0;
         let mut next = || loop {
-            match reader.next::<Vec<u32>>() {
+            match reader.receive::<Vec<u32>>() {
                 Err(error) if is_timeout(&error) => timeouts += 1,
                 other => return other,
             }
@@ -157,7 +162,7 @@ mod tests {
     fn a_frame_that_is_too_long_is_refused_before_it_is_read() {
         for (length, most) in [(u32::MAX, FRAME_BYTES), (REPORTS_BYTES as u32 + 1, REPORTS_BYTES)] {
             let bytes = length.to_le_bytes();
-            let error = Reader::new(&bytes[..], most).next::<u32>().unwrap_err();
+            let error = Reader::new(&bytes[..], most).receive::<u32>().unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidData);
         }
     }
