@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use essaim_base::saved::text::LineEnds;
 use essaim_os::file::AtOffset;
+use tempfile::NamedTempFile;
 
 pub(crate) const HEADING: &str =
     "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n";
@@ -146,7 +147,7 @@ impl LogFile {
     /// # Errors
     /// Returns an error if the file cannot be written.
     pub fn replaced(path: &Path) -> io::Result<LogFile> {
-        LogFile::open(path, path.is_file().then_some(0), &[])
+        LogFile::open(path, path.is_file().then_some(0))
     }
 
     /// Continues a log, or begins one if there is none. Only the entries stay that `keeps` accepts.
@@ -173,20 +174,26 @@ impl LogFile {
                 cut = fragment;
             }
         }
-        LogFile::open(path, cut, &moved)
+        match cut {
+            Some(cut) if !moved.is_empty() => {
+                replace_end(path, cut, &moved)?;
+                LogFile::open(path, None)
+            }
+            _ => LogFile::open(path, cut),
+        }
     }
 
-    /// Opens a log, and puts the lines `moved` in place of all from the offset `cut` on.
-    fn open(path: &Path, cut: Option<u64>, moved: &[u8]) -> io::Result<LogFile> {
+    /// Opens a log, and removes all from the offset `cut` on.
+    fn open(path: &Path, cut: Option<u64>) -> io::Result<LogFile> {
         let mut file = File::options().append(true).create(true).open(path)?;
         if let Some(cut) = cut {
             // On Windows, a handle that appends cannot do this.
             File::options().write(true).open(path)?.set_len(cut)?;
         }
         let is_empty = !path.is_file() || file.metadata()?.len() == 0;
-        let heading = if is_empty { HEADING } else { "" };
-        file.write_all(&[heading.as_bytes(), moved].concat())?;
-        if !is_empty && ends_within_line(path)? {
+        if is_empty {
+            file.write_all(HEADING.as_bytes())?;
+        } else if ends_within_line(path)? {
             file.write_all(b"\n")?;
         }
         Ok(LogFile(BufWriter::new(Box::new(file))))
@@ -217,11 +224,38 @@ fn ends_within_line(path: &Path) -> io::Result<bool> {
     Ok(last != *b"\n")
 }
 
+/// Puts `lines` in place of all from the offset `cut` on. A crash leaves the old log or the new one.
+fn replace_end(path: &Path, cut: u64, lines: &[u8]) -> io::Result<()> {
+    let path = path.canonicalize()?;
+    let old = File::open(&path)?;
+    let mut new = NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
+    new.as_file().set_permissions(old.metadata()?.permissions())?;
+    io::copy(&mut old.take(cut).chain(lines), &mut new)?;
+    new.as_file().sync_all()?;
+    new.persist(path)?;
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn entries_behind_one_that_goes_are_never_off_the_disk() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let log_of = |numbers: &[u8]| {
+            let lines = numbers.iter().map(|seq| format!("{seq}\t:\t-\t-\t0\t0\t0\t0\tx\n"));
+            HEADING.to_owned() + &lines.collect::<String>()
+        };
+        fs::write(&path, log_of(&[1, 3, 2])).unwrap();
+        let old = File::open(&path).unwrap();
+        LogFile::continued(&path, |entry| entry.seq < 3).unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), log_of(&[1, 2]));
+        assert_eq!(io::read_to_string(old).unwrap(), log_of(&[1, 3, 2]), "it was cut in place");
+    }
 
     #[test]
     fn a_log_that_an_editor_has_saved_is_continued() {
