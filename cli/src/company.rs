@@ -42,11 +42,12 @@ pub fn settle(console: Console, global: &Global, command: &Command) -> Result<No
             check_search(global, true)?;
         }
         // A warning would be repeated for each step of a pipeline.
-        Command::Exec(_) | Command::Parallel(_) if !global.is_swarm_typed => {
+        Command::Exec(_) | Command::Parallel(_) | Command::Spread(_) if !global.is_swarm_typed => {
             check_search(global, false)?;
         }
         Command::Exec(_)
         | Command::Parallel(_)
+        | Command::Spread(_)
         | Command::Peers(_)
         | Command::Bench(_)
         | Command::Doctor(_) => {

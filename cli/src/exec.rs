@@ -18,7 +18,7 @@ use crate::run::Leaver;
 use crate::step_node::{Machines, StepNode};
 
 /// Exit status if essaim has failed, and not the command. `env` and `timeout` have the same.
-const OWN_FAILURE: u8 = 125;
+pub const OWN_FAILURE: u8 = 125;
 /// Time after which the user is told that a step waits for its standard input.
 const SILENCE: Duration = Duration::from_secs(5);
 

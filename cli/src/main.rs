@@ -32,6 +32,7 @@ mod new;
 mod node;
 mod node_failure;
 mod node_reports;
+mod others;
 mod pair;
 mod parallel;
 mod peers;
@@ -47,6 +48,7 @@ mod serve;
 mod service;
 mod shell;
 mod slurm;
+mod spread;
 mod stdio;
 mod step_node;
 mod swarm;
@@ -99,7 +101,6 @@ fn command() -> ExitCode {
         return answered
             .map_or_else(|fail| Console::default().report_error(&fail), |()| ExitCode::SUCCESS);
     }
-    raise_file_limit();
     let (order, words) = match remote_worker::order(words) {
         Ok(started) => started,
         Err(fail) => return Console::default().report_error(&fail),
@@ -131,6 +132,10 @@ fn command() -> ExitCode {
     {
         return console.report_error(&fail);
     }
+    if let Command::Spread(build) = &command {
+        return spread::main(console, &options, &global, build, command.check_paths());
+    }
+    raise_file_limit();
     if let Command::Exec(step) = &command
         && step.node.is_none()
         && !step.detach
@@ -207,7 +212,9 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
             let machines = step_node::Machines::of(console, &[], &step.machine, step.is_native())?;
             step_node::serve(console, options, machines).await
         }
-        Command::Parallel(_) => unreachable!("the verb is found before clap parses the line"),
+        Command::Parallel(_) | Command::Spread(_) => {
+            unreachable!("the verb has a runtime of its own")
+        }
         Command::Serve(serve) if serve.stdio => python::serve(console, options, &serve).await,
         Command::Serve(serve) => serve::serve(console, options, &serve).await,
         Command::Open(open) => http::open(console, options, &open).await,

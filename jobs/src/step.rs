@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::archive::ArchivePath;
 use crate::bounds::{self, TooLong};
 use crate::placeholder::escape;
 use crate::tree::TreeRef;
@@ -29,6 +30,8 @@ pub const NEAR_BYTES: u64 = 256 << 10;
 pub const ENDING: &str = "/dev/ending";
 /// Number of the first bytes of standard error that this entry has. Of the rest, it has only the end.
 pub const ERRORS_BYTES: usize = 16 << 20;
+/// Path of the entry with a [`ProcessEnd`] in the output of a step.
+pub const PROCESS_END: &str = "/dev/process";
 
 /// Command line of a step, and the files that it returns. Nothing in it is a placeholder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +51,54 @@ pub struct Step {
     pub returns_rest: bool,
     /// Seed that takes the place of the job's, if the program is WebAssembly.
     pub seed: Option<Seed>,
+    /// Process on the author's machine for which the step stands, if its program is native.
+    pub process: Option<Box<Process>>,
+}
+
+/// Process of a build that runs as a step. Its arguments are those of the step, and its variables those of its run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Process {
+    /// Path of its executable, which takes the place of the job's program.
+    #[serde(deserialize_with = "bounds::text::<_, { bounds::PATH_BYTES }>")]
+    pub file: String,
+    /// First word of its command line.
+    #[serde(deserialize_with = "bounds::text::<_, { bounds::PATH_BYTES }>")]
+    pub name: String,
+    /// Path without links of the file that is its standard input, and the offset in it.
+    pub input: Option<(ArchivePath, u64)>,
+    /// Kind of its standard output.
+    pub output: Outlet,
+    /// Kind of its standard error, unless that is the same file. It is then a part of standard output.
+    pub errors: Option<Outlet>,
+    /// Limit of its stack, in bytes.
+    pub stack_bytes: Option<u64>,
+}
+
+/// Kind of the file into which a [`Process`] prints. A program may print other bytes into each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outlet {
+    /// The file is a pipe, whose reader may want only the beginning of an endless stream.
+    Pipe,
+    /// The file is a regular one, in which a program can go back.
+    File,
+    /// The file is a terminal, for which programs use colours.
+    Terminal,
+}
+
+impl Outlet {
+    /// Maximum number of the bytes that a process prints into a pipe or a terminal. With more, it fails by its limit.
+    pub const STREAM_BYTES: u64 = 64 << 20;
+}
+
+/// Facts about the end of a [`Process`], beside its [`ENDING`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProcessEnd {
+    /// Signal that has ended it.
+    pub signal: Option<u8>,
+    /// Offset at which it has left its standard input, if that is a file.
+    pub offset: Option<u64>,
+    /// Processor time, with that of its children.
+    pub cpu: Duration,
 }
 
 impl Step {

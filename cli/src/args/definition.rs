@@ -14,7 +14,8 @@ const EXAMPLES: &str = "\
 Examples:
   essaim run primes 0..10_000_000            count primes on all cores
   essaim parallel -S n1,n2 gzip ::: *.log    run a one-liner on your ssh hosts
-  essaim exec -S n1,n2 -- make               run one command on the best host
+  essaim spread -S n1,n2 make -j 32          build on all of them
+  essaim exec -S n1,n2 -- ./simulate         run one command on the best host
   essaim pair                                connect two of your machines
   essaim join                                lend this machine's cores to them
   essaim serve --invite                      let volunteers help, by a link
@@ -96,6 +97,7 @@ fn with_options(verb: Command) -> Command {
         "serve" => super::Serve::augment_args,
         "service" => super::ServiceArgs::augment_args,
         "shell" => super::Setup::augment_args,
+        "spread" => super::Spread::augment_args,
         "stop" => super::Stop::augment_args,
         "swarm" => super::SwarmKeys::augment_args,
         "uninstall" => super::Uninstall::augment_args,

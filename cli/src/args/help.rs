@@ -10,7 +10,7 @@ use super::global::{GENERAL, NETWORK};
 
 /// All commands, grouped by their purpose. The most useful ones come first.
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("run jobs", &["run", "parallel", "exec", "bench"]),
+    ("run jobs", &["run", "parallel", "spread", "exec", "bench"]),
     ("follow jobs", &["jobs", "top", "logs", "attach", "explain", "cancel", "results"]),
     ("connect machines", &["pair", "peers", "serve", "invite", "open", "swarm"]),
     ("lend this machine", &["join", "status", "pause", "resume", "stop", "service"]),
@@ -18,11 +18,13 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("maintain essaim", &["doctor", "config", "clean", "shell"]),
 ];
 /// Commands that connect to other machines.
-const ONLINE: [&str; 11] = [
-    "run", "exec", "attach", "cancel", "jobs", "serve", "join", "peers", "pair", "bench", "doctor",
+const ONLINE: [&str; 12] = [
+    "run", "spread", "exec", "attach", "cancel", "jobs", "serve", "join", "peers", "pair", "bench",
+    "doctor",
 ];
 /// Options in the short help of the commands that have too many for one screen, in their order.
-const SHORT: [(&[&str], &str); 6] = [
+const SHORT: [(&[&str], &str); 7] = [
+    (&["spread"], "sshlogin cpus always never"),
     (&["run", "bench run"], "sshlogin native per-file out cpus timeout joblog detach public"),
     (&["exec"], "sshlogin cores gpus memory timeout no-stdin detach checkpoint in out"),
     (&["attach"], "out results joblog tag unordered cpus sshlogin key swarm public"),

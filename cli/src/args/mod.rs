@@ -19,6 +19,7 @@ mod parsing;
 pub mod programs;
 mod run;
 pub mod service;
+mod spread;
 pub mod swarm;
 mod values;
 
@@ -49,6 +50,7 @@ pub use self::global::Global;
 pub use self::hosts::{ClusterArgs, SshArgs};
 pub use self::parsing::parse;
 pub use self::run::{Reduce, Run};
+pub use self::spread::Spread;
 
 /// Short help of the option `--native` of `essaim join`.
 const JOIN_NATIVE_HELP: &str = "Let your private swarm run any program here";
@@ -75,6 +77,7 @@ pub enum Command {
     Run(Box<Run>),
     Exec(Box<Exec>),
     Parallel(Parallel),
+    Spread(Box<Spread>),
     New(New),
     Install(Install),
     Programs(ListPrograms),

@@ -112,6 +112,7 @@ impl Command {
         let machine = match self {
             Command::Run(run) => &run.machine,
             Command::Exec(exec) => &exec.machine,
+            Command::Spread(build) => &build.machine,
             Command::Attach(attach) => &attach.machine,
             Command::Serve(serve) => &serve.machine,
             Command::Join(join)

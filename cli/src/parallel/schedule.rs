@@ -109,7 +109,7 @@ impl<'a> Schedule<'a> {
     ) -> Result<u8, Fail> {
         let mut attending = std::pin::pin!(self.remote.attend());
         let mut is_attending = true;
-        let mut slots = self.remote.slots.subscribe();
+        let mut slots = self.remote.others.slots.subscribe();
         let mut positions = 0..;
         // End of the input. The jobs before an error in it still run.
         let mut input_end = None;
@@ -119,7 +119,7 @@ impl<'a> Schedule<'a> {
             let is_at_once = tally.ends_running_jobs();
             let has_more = self.starts_jobs() && (input_end.is_none() || !self.waiting.is_empty());
             if is_at_once || !has_more && self.running.is_empty() {
-                self.remote.report_drops();
+                self.remote.others.report_drops();
                 return input_end.unwrap_or(Ok(())).map(|()| self.reports.tally.status());
             }
             let wants_job =
@@ -194,7 +194,8 @@ impl<'a> Schedule<'a> {
             let is_local =
                 self.running_here < self.plan.places.here || self.plan.options.is_dry_run;
             let elsewhere = self.running.len() - self.running_here;
-            let has_slot = is_local || self.uses_others && elsewhere < *self.remote.slots.borrow();
+            let has_slot =
+                is_local || self.uses_others && elsewhere < *self.remote.others.slots.borrow();
             let Some(waiting) = self.waiting.pop_front_if(|_| has_slot) else { break };
             self.start(waiting, is_local)?;
         }

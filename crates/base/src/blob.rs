@@ -1,6 +1,7 @@
 //! Blobs: immutable byte sequences in memory or in files, each identified by its hash. The network
 //! sends them, and the store keeps them.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::sync::Arc;
 use std::{fmt, io};
@@ -154,6 +155,34 @@ impl Blob {
             }
         }
         Ok(len)
+    }
+}
+
+/// Reader of some blobs, one after another.
+#[derive(Debug)]
+pub struct BlobReader {
+    blobs: VecDeque<Blob>,
+    /// Number of the bytes of the first one that have been read.
+    at: u64,
+}
+
+impl BlobReader {
+    /// Begins with the first byte of the first blob.
+    pub fn new(blobs: impl IntoIterator<Item = Blob>) -> BlobReader {
+        BlobReader { blobs: blobs.into_iter().collect(), at: 0 }
+    }
+}
+
+impl io::Read for BlobReader {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        while let Some(blob) = self.blobs.front() {
+            if self.at < blob.len() {
+                return blob.read_at(into, self.at).inspect(|len| self.at += *len as u64);
+            }
+            self.blobs.pop_front();
+            self.at = 0;
+        }
+        Ok(0)
     }
 }
 

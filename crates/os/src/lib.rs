@@ -11,6 +11,7 @@ mod attributes;
 #[cfg(not(target_os = "linux"))]
 mod battery;
 mod common;
+mod following;
 mod locks;
 #[cfg(not(linux))]
 mod no_native;
@@ -162,8 +163,8 @@ pub mod process {
     pub use crate::system::process::{
         CPU_TIME_STEP, ancestors, apart_from_terminal, bare_command, begin_bare, close_inherited,
         close_window, cpu_time, death, describe_end, has_cpu_time, is_single_threaded,
-        kill_lock_holder, limit, raise_file_limit, set_suspended, shell_status, this_executable,
-        thread_cpu_nanos, with_main_stack,
+        kill_lock_holder, limit, raise_file_limit, set_suspended, shell_status, signal_of,
+        this_executable, thread_cpu_nanos, with_main_stack,
     };
 }
 
@@ -192,6 +193,9 @@ pub mod native {
     use crate::system::native as system;
 
     pub use crate::common::{Rules, Support, Usage};
+    pub use crate::following::{
+        Activity, Channel, Course, CpuTime, Heritage, OpenFile, Replay, Sighting,
+    };
     pub use crate::viewing::{
         Act, Deed, Found, Grip, Holding, Holdings, Identity, Listed, MountedRoot, Need, Observer,
         Obstacle, Original, Presentation, Source, TracedRoot, Tree, Witness,
@@ -201,6 +205,7 @@ pub mod native {
         keep, open_scratch, path_of, reaped_cpu, remove_all, scratch_path, send_file,
         share_new_files, support, suspend_descendants, usage, was_terminated, why_no_landlock,
     };
+    pub use system::{Follower, limit_stack, open_terminal, redirect};
     pub use system::{
         Server, account_number, announce_leaving, can_use_device, expect_leaving, hold_inode,
         holdings, in_copy, is_leaving, mount_view, own_mounts, set_mode_without_links, set_umask,

@@ -1,6 +1,7 @@
 //! Native programs on systems that cannot confine them. [`support`] refuses, so that a node starts
 //! none, and each way to start one fails.
 
+use std::ffi::OsString;
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -8,7 +9,8 @@ use std::process::{Child, Command, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::{Rules, Support, Usage};
+use crate::common::{Interrupt, Rules, Support, Usage};
+use crate::following::{Activity, Course, Heritage, Replay, Sighting};
 use crate::viewing::{MountedRoot, Observer, Obstacle, Presentation, TracedRoot, Tree, Witness};
 
 const REASON: &str = "only Linux can do that";
@@ -263,3 +265,69 @@ pub fn account_number() -> (u32, u32) {
 
 /// Does nothing.
 pub fn set_umask(_: u16) {}
+
+/// Does nothing.
+pub fn limit_stack(_: &mut Command, _: Option<u64>) {}
+
+/// Does nothing.
+pub fn redirect(_: &mut Command, _: [Option<File>; 3], _: bool) {}
+
+/// Fails.
+pub fn open_terminal() -> io::Result<(File, File)> {
+    refused()
+}
+
+/// Tracer of a command. There is none.
+#[derive(Debug)]
+pub struct Follower(!);
+
+#[allow(missing_docs, reason = "as on Linux")]
+impl Follower {
+    pub fn start(_: Command) -> io::Result<Follower> {
+        refused()
+    }
+
+    pub fn first(&self) -> u32 {
+        match self.0 {}
+    }
+
+    pub async fn next(&mut self) -> Sighting {
+        match self.0 {}
+    }
+
+    pub fn resume(&self, _: u32, _: Course) {
+        match self.0 {}
+    }
+
+    pub fn replay(&mut self, _: u32, _: Replay) {
+        match self.0 {}
+    }
+
+    pub fn interrupt(&self, _: Interrupt) {
+        match self.0 {}
+    }
+
+    pub fn parent(&self, _: u32) -> Option<u32> {
+        match self.0 {}
+    }
+
+    pub fn words(&self, _: u32) -> Vec<OsString> {
+        match self.0 {}
+    }
+
+    pub fn heritage(&self, _: u32) -> io::Result<Heritage> {
+        match self.0 {}
+    }
+
+    pub fn output(&self, _: u32) -> Option<(u64, u64)> {
+        match self.0 {}
+    }
+
+    pub fn activity(&self, _: u32) -> Activity {
+        match self.0 {}
+    }
+
+    pub fn is_doomed(&self, _: u32) -> bool {
+        match self.0 {}
+    }
+}

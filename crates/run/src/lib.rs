@@ -67,7 +67,8 @@ pub use essaim_view::survey::Survey;
 pub use self::command::{Drops, Trace};
 pub use self::delays::{Delays, preparation, summary};
 pub use self::exec::{
-    Exec, ExecFiles, Series, SeriesCommand, SeriesEnd, SeriesStep, StepOutput, replay,
+    Exec, ExecFiles, Series, SeriesCommand, SeriesEnd, SeriesProcess, SeriesStep, StepOutput,
+    replay,
 };
 pub use self::finished::Finished;
 pub use self::follow::{Ended, Orders, Reader};

@@ -19,6 +19,7 @@ const WRITABLE: u64 = 2;
 /// Tags of the entries of the dynamic section.
 const NEEDED: u64 = 1;
 const STRTAB: u64 = 5;
+const STRSZ: u64 = 10;
 const RUNPATH: u64 = 29;
 pub const RPATH: u8 = 15;
 /// Lengths of the file's header, of that of a segment, and of an entry, in bytes.
@@ -53,6 +54,8 @@ pub struct Needs {
     pub runpath_at: Option<u64>,
     /// Parts of the file that the loader reads: its symbols, and the data that it relocates.
     pub loaded: Vec<Range<u64>>,
+    /// Part of the file with the names of its libraries, and of the symbols that it needs or offers.
+    pub names: Range<u64>,
 }
 
 fn number(bytes: &[u8]) -> u64 {
@@ -117,6 +120,7 @@ impl Needs {
             libraries: needed.filter_map(|(_, at)| text(*at)).collect(),
             runpath_at: runpath.map(|nth| dynamic.start + (nth * ENTRY_BYTES) as u64),
             loaded: segments(LOAD).filter(is_loaded).map(extent).collect(),
+            names: strings..strings.saturating_add(position(STRSZ).map_or(0, |nth| entries[nth].1)),
         })
     }
 }

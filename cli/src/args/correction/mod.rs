@@ -42,11 +42,13 @@ impl Words {
         let behind_dashes = |words: &mut Vec<OsString>| {
             words.iter().position(|word| word == "--").map(|at| words.split_off(at).split_off(1))
         };
-        // The command of a step is only text.
-        let is_step = options
-            .iter()
-            .find(|word| ["exec", "run", "submit", "--"].iter().any(|verb| word == verb))
-            .is_some_and(|verb| verb == "exec");
+        let verbs = ["exec", "spread", "run", "submit", "--"];
+        let verb = options.iter().find_map(|word| verbs.into_iter().find(|verb| word == verb));
+        // The command of a step is only text, and that of a build begins by itself.
+        let is_step = verb == Some("exec");
+        if verb == Some("spread") {
+            return Words { options, lists: None, arguments: None };
+        }
         let first_list =
             options.iter().position(|word| !is_step && split::begins_list(word.as_encoded_bytes()));
         let mut lists = first_list.map(|at| options.split_off(at));

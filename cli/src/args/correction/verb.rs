@@ -11,12 +11,13 @@ use super::{LIST_BYTES, Words, is_command, line, pasted, step, texts};
 use crate::args::definition;
 
 /// Verbs, each with the words that people try for it. A word can stand for several verbs.
-const SYNONYMS: [(&str, &[&str]); 28] = [
+const SYNONYMS: [(&str, &[&str]); 29] = [
     ("swarm leave", &["leave", "unpair"]),
     ("stop", &["finish", "leave", "quit", "exit", "shutdown", "disconnect", "down"]),
     ("join", &["lend", "start", "connect", "volunteer", "work", "worker", "up"]),
     ("run", &["submit", "start", "map", "compute"]),
     ("exec", &["execute", "step"]),
+    ("spread", &["build", "make", "distcc"]),
     ("cancel", &["kill", "abort", "delete", "remove", "rm"]),
     ("uninstall", &["remove", "rm"]),
     ("swarm remove", &["remove", "kick"]),

@@ -159,6 +159,11 @@ pub fn shell_status(status: ExitStatus) -> Option<i32> {
     status.code().or_else(|| Some(128 + status.signal()?))
 }
 
+/// Returns the signal that has ended a process, if one has.
+pub fn signal_of(status: ExitStatus) -> Option<u8> {
+    status.signal()?.try_into().ok()
+}
+
 /// Describes the end of a process, as in `was ended by signal 11`.
 pub fn describe_end(status: ExitStatus) -> String {
     match status.signal() {

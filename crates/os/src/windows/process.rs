@@ -195,3 +195,8 @@ pub fn cpu_time(pid: u32) -> Duration {
     let process = unsafe { owned(OpenProcess(PROCESS_QUERY_LIMITED_INFORMATION, 0, pid)) };
     process.map_or(Duration::ZERO, |process| time_of(process.as_raw_handle(), GetProcessTimes))
 }
+
+/// Returns the signal that has ended a process. Windows has none.
+pub fn signal_of(_: ExitStatus) -> Option<u8> {
+    None
+}

@@ -45,7 +45,7 @@ use crate::{resources, variables};
 
 pub use self::files::ExecFiles;
 pub(crate) use self::landing::Landing;
-pub use self::series::{Series, SeriesCommand, SeriesEnd, SeriesStep, replay};
+pub use self::series::{Series, SeriesCommand, SeriesEnd, SeriesProcess, SeriesStep, replay};
 
 /// Maximum length of the name of a detached step, in bytes.
 const DETACHED_NAME_BYTES: usize = 40;
@@ -228,7 +228,7 @@ impl Exec {
             logs: paths(true),
             folder: folder.clone(),
             returns_rest: *returns_rest,
-            seed: None,
+            ..Step::default()
         }
     }
 

@@ -3,14 +3,16 @@
 //! Steps that run at the same time share a run, so that a worker learns each fact about the software once.
 
 use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::ffi::OsString;
 use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
-use essaim_jobs::FailureNote;
 use essaim_jobs::bounds::ARG_BYTES;
 use essaim_jobs::native::{SLOT, Software};
-use essaim_jobs::step::Step;
+use essaim_jobs::step::{Process, Step};
+use essaim_jobs::{BlobId, FailureNote, encode};
 use essaim_node::{Receipt, StepNews};
 use essaim_service::report::{Error, Reporter, Writer};
 use essaim_service::{Service, StepOrder};
@@ -38,7 +40,8 @@ pub struct Series {
     secrets: Secrets,
     /// True once a step has failed.
     has_failed: Cell<bool>,
-    latest: RefCell<Weak<RefCell<Shared>>>,
+    /// Runs that steps can join, by the surroundings of these.
+    latest: RefCell<HashMap<Option<BlobId>, Weak<RefCell<Shared>>>>,
     drops: RefCell<Drops>,
 }
 
@@ -66,6 +69,17 @@ pub struct SeriesStep<'a> {
     pub receipt: Option<Receipt>,
     /// True if the step gives up once it has waited for a machine.
     pub is_impatient: bool,
+    /// Process for which the step stands, in place of the program of the series.
+    pub process: Option<SeriesProcess>,
+}
+
+/// Process that a command of this one has started, with its surroundings.
+#[derive(Debug)]
+pub struct SeriesProcess {
+    pub process: Process,
+    /// Working folder, without links.
+    pub folder: PathBuf,
+    pub variables: Vec<(OsString, OsString)>,
 }
 
 /// Command of a series that is detached.
@@ -81,7 +95,7 @@ pub struct SeriesCommand {
 #[derive(Debug)]
 pub enum SeriesEnd {
     /// The command has ended on a machine with a status. Its changes are made, and its streams have got all its output.
-    Exited(String, u8),
+    Exited(String, u8, SealedOutput),
     /// The step has failed.
     Failed(Option<String>, FailureNote, Error),
     /// No machine has run the step.
@@ -152,21 +166,42 @@ impl Series {
         service: &Service,
         step: &SeriesStep<'_>,
     ) -> Result<Rc<RefCell<Shared>>, Error> {
-        let latest =
-            self.latest.borrow().upgrade().filter(|shared| shared.borrow().steps < STEPS_PER_RUN);
-        let shared = match latest {
+        let key = step.process.as_ref().map(|SeriesProcess { process, folder, variables }| {
+            BlobId::of(&encode(&(&process.file, folder.as_os_str(), variables)))
+        });
+        let mut latest = self.latest.borrow_mut();
+        latest.retain(|_, run| run.upgrade().is_some_and(|run| run.borrow().steps < STEPS_PER_RUN));
+        let shared = match latest.get(&key).and_then(Weak::upgrade) {
             Some(shared) => shared,
-            None => Rc::new(RefCell::new(Shared {
-                trace: Trace::begin(service.home().dir(), &self.survey)?,
-                steps: 0,
-            })),
+            None => {
+                let of_process = step.process.as_ref().map(|process| self.survey_of(process));
+                let survey = of_process.as_ref().unwrap_or(&self.survey);
+                let trace = Trace::begin(service.home().dir(), survey)?;
+                Rc::new(RefCell::new(Shared { trace, steps: 0 }))
+            }
         };
-        self.latest.replace(Rc::downgrade(&shared));
+        latest.insert(key, Rc::downgrade(&shared));
         let values = step.values.iter().filter_map(|value| value.to_str());
-        let script = step.arguments.last().map(String::as_str);
+        // The last argument of any other step is its script.
+        let count = if step.process.is_some() { usize::MAX } else { 1 };
+        let words = step.arguments.iter().rev().take(count).map(String::as_str);
         shared.borrow_mut().steps += 1;
-        shared.borrow_mut().trace.name(values.chain(script))?;
+        shared.borrow_mut().trace.name(values.chain(words))?;
         Ok(shared)
+    }
+
+    /// Describes the run of a process. It has the project of this one.
+    fn survey_of(&self, SeriesProcess { process, folder, variables }: &SeriesProcess) -> Survey {
+        let origin = &self.survey.folder;
+        let from_origin = |paths: &[PathBuf]| paths.iter().map(|path| origin.join(path)).collect();
+        Survey {
+            folder: folder.clone(),
+            origin: Some(origin.clone()),
+            variables: variables.clone(),
+            words: vec![process.file.clone()],
+            served: from_origin(&self.survey.served),
+            ..Survey::default()
+        }
     }
 
     /// Submits commands for a `shell` as one job. The run ends once peers have taken that over.
@@ -223,7 +258,11 @@ impl Series {
         };
         let order = StepOrder {
             name: step.name,
-            step: Step { argv: step.arguments, ..Step::default() },
+            step: Step {
+                argv: step.arguments,
+                process: step.process.map(|own| Box::new(own.process)),
+                ..Step::default()
+            },
             run: Some(run),
             receipt: step.receipt,
             is_for_others: true,
@@ -248,11 +287,11 @@ impl Series {
         };
         Ok(match following.until_end(&mut running, on_news).await? {
             Followed::Unplaced(error) => SeriesEnd::Unplaced(error),
-            Followed::Exited { machine, status, .. } => {
+            Followed::Exited { machine, status, output } => {
                 if status != 0 {
                     report_secrets();
                 }
-                SeriesEnd::Exited(machine, status)
+                SeriesEnd::Exited(machine, status, output)
             }
             Followed::Failed { machine, note, .. } => {
                 if note.exit_status().is_some() {

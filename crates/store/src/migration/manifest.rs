@@ -237,7 +237,7 @@ fn program(old: &OldManifest, variables: &Variables) -> Program {
 }
 
 fn step(OldStep { argv, outputs, logs, folder, returns_rest }: OldStep) -> Step {
-    Step { argv, outputs, logs, folder, returns_rest, seed: None }
+    Step { argv, outputs, logs, folder, returns_rest, ..Step::default() }
 }
 
 /// Returns the variables with which a job finds its software on its author's machine. The `folders` with its commands

@@ -39,6 +39,8 @@ const MARKS: [&str; 8] = [
 pub struct Survey {
     /// Working folder, without links.
     pub folder: PathBuf,
+    /// Folder in which the user has given a command that has started this one. The project is the one around it.
+    pub origin: Option<PathBuf>,
     /// Environment variables of the command.
     pub variables: Vec<(std::ffi::OsString, std::ffi::OsString)>,
     /// Program and arguments, as far as all chunks share them.
@@ -91,7 +93,8 @@ impl Survey {
     /// Returns the git work tree around the working folder, or else the nearest folder with a mark, or else the working folder.
     /// None of them may be too wide.
     pub fn project(&self, home: &Path) -> Option<&Path> {
-        let folders = self.folder.ancestors().take_while(|folder| !is_too_wide(folder, home));
+        let folder = self.origin.as_ref().unwrap_or(&self.folder);
+        let folders = folder.ancestors().take_while(|folder| !is_too_wide(folder, home));
         let nearest_with = |names: &[&str]| {
             folders.clone().find(|folder| names.iter().any(|name| folder.join(name).exists()))
         };

@@ -40,7 +40,7 @@ const SEARCHED: [&str; 24] = [
 /// Variables with the path of a command.
 const PROGRAMS: [&str; 2] = ["CONDA_EXE", "MAMBA_EXE"];
 /// Software and data for it in the home folder.
-const AT_HOME: [&str; 18] = [
+const AT_HOME: [&str; 20] = [
     ".local/lib",
     ".local/pipx",
     ".local/share/pipx",
@@ -54,6 +54,8 @@ const AT_HOME: [&str; 18] = [
     ".conda/environments.txt",
     ".npm/_npx",
     ".rustup",
+    ".cargo/registry/src",
+    ".cargo/git/checkouts",
     ".julia/packages",
     ".texlive",
     "R",

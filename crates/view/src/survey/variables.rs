@@ -32,6 +32,8 @@ const LOCAL: [&str; 18] = [
 ];
 /// Beginnings of the names of such variables.
 const LOCAL_FAMILIES: [&str; 4] = ["DBUS_", "XDG_SESSION", "SLURM_", "ESSAIM_"];
+/// Variables that can name the job server of make.
+const MAKE_FLAGS: [&str; 3] = ["MAKEFLAGS", "MFLAGS", "CARGO_MAKEFLAGS"];
 /// Variables that are local only if they name a folder. `TEMP=310` is a temperature.
 const LOCAL_FOLDERS: [&str; 2] = ["TMP", "TEMP"];
 /// Beginnings of the names of the variables that differ between two terminals of a user.
@@ -111,7 +113,7 @@ pub(super) fn local(survey: &Survey) -> Vec<Variable> {
 /// Returns the variables of a run in a working folder, without the secret ones.
 pub(super) fn of(survey: &Survey, folder: &Path) -> Vec<Variable> {
     let variable = |(name, value): &(OsString, OsString)| match value.to_str() {
-        Some(flags) if name == "MAKEFLAGS" || name == "MFLAGS" => {
+        Some(flags) if MAKE_FLAGS.iter().any(|other| name == other) => {
             (name.into(), (&without_job_server(flags)).into())
         }
         _ => (name.into(), value.into()),

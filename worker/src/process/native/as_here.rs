@@ -3,6 +3,7 @@
 //! confined like the programs that it starts, so they gain nothing by misleading it.
 
 mod backstage;
+mod redirections;
 mod resident;
 mod root;
 mod stage;

@@ -14,7 +14,7 @@ use essaim_os::channel::ToParent;
 use essaim_os::file::AtOffset;
 use essaim_os::native::{send_file, was_terminated};
 use essaim_os::process::{describe_end, shell_status};
-use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec, Tail};
+use essaim_wasi::{ChunkError, Collector, Output, ProgramSpec};
 
 use super::host::NativeMachine;
 use super::watch::Streams;
@@ -133,7 +133,9 @@ pub(super) fn of_step(
         0 => advice::of_refusal(&errors, &host.allowance),
         _ => advice::of_failure(&errors, job, &host.allowance),
     };
-    let death = status.code().is_none().then(|| format!("the program {}", describe_end(status)));
+    // The parent of a process reports its death.
+    let is_told = status.code().is_none() && streams.process_end.is_none();
+    let death = is_told.then(|| format!("the program {}", describe_end(status)));
     death.as_deref().into_iter().chain(hint).for_each(|remark| streams.remark(remark));
     Ok(Some(code as u8))
 }
@@ -169,8 +171,7 @@ impl Delivery<'_> {
             // The length of the file shows an error.
             let drain = Box::new(move |_, bytes: Bytes| drop((&*parts).write_all(&bytes)));
             let stdout = Collector::new(u64::MAX, Some(drain));
-            let empty = Streams { stdout, stderr: Tail::default(), errors: None };
-            let made = output(empty, &Delivery { heavy_bytes: u64::MAX, ..*self });
+            let made = output(Streams::new(stdout), &Delivery { heavy_bytes: u64::MAX, ..*self });
             let made = made.map_err(|failure| io::Error::other(failure.note().message))?;
             (&*file).write_all(&made.bytes)?;
             let len = made.passed + made.bytes.len() as u64;

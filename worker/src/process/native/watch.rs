@@ -7,7 +7,7 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::logs::{STDERR, STDOUT, Unsent};
-use essaim_jobs::step::ERRORS_BYTES;
+use essaim_jobs::step::{ERRORS_BYTES, ProcessEnd};
 use essaim_jobs::{Limits, printable_line};
 use essaim_os::native::{Running, reaped_cpu, usage};
 use essaim_wasi::{Collector, Input, Tail};
@@ -51,6 +51,8 @@ pub(super) struct Watch<'a> {
     pub(super) is_stopped: &'a dyn Fn() -> bool,
     /// Maximum size of the chunk's files, in bytes.
     pub(super) disk_bytes: u64,
+    /// Maximum length of standard output alone, in bytes.
+    pub(super) printed_bytes: u64,
     /// True if the program serves many chunks.
     pub(super) serves: bool,
     /// Memory that the chunk has asked for, in bytes, if that may grow.
@@ -79,9 +81,26 @@ pub(super) struct Streams {
     pub(super) stderr: Tail,
     /// Beginning of standard error, if the chunk is a step.
     pub(super) errors: Option<Vec<u8>>,
+    /// True if standard output has standard error, too.
+    pub(super) are_merged: bool,
+    /// End of the process for which a step stands.
+    pub(super) process_end: Option<ProcessEnd>,
 }
 
 impl Streams {
+    /// Begins the streams of a chunk that is no step.
+    pub(super) fn new(stdout: Collector) -> Streams {
+        let stderr = Tail::default();
+        Streams { stdout, stderr, errors: None, are_merged: false, process_end: None }
+    }
+
+    /// Notes bytes of standard output. Messages among them can show that this machine has refused something.
+    pub(super) fn note_printed(&mut self, bytes: &[u8]) {
+        if self.are_merged {
+            self.stderr.write(bytes);
+        }
+    }
+
     fn write_stderr(&mut self, bytes: &[u8]) {
         self.stderr.write(bytes);
         self.errors
@@ -165,7 +184,8 @@ impl Watch<'_> {
             let printed = pass(&mut program.stdout, |pipe| pipe.read(&mut piece), false);
             let (start, output) = piece[..printed].split_at(printed.min(frame - head.len()));
             head.extend_from_slice(start);
-            let fits = streams.stdout.add(output);
+            let fits = streams.stdout.add(output) && streams.stdout.len() <= self.printed_bytes;
+            streams.note_printed(output);
             self.logs.write(STDOUT, if self.serves { &[] } else { output });
             let stderr_len = pass(&mut program.stderr, |pipe| pipe.read(&mut piece), false);
             streams.write_stderr(&piece[..stderr_len]);
@@ -175,7 +195,7 @@ impl Watch<'_> {
             }
             let announced = head.first_chunk().copied().map(u64::from_le_bytes);
             if !fits || announced > Some(self.limits.output_bytes) {
-                let bytes = self.limits.output_bytes;
+                let bytes = self.limits.output_bytes.min(self.printed_bytes);
                 let stderr = streams.stderr.text();
                 return Err(Failure::OutputTooLarge { bytes, stderr });
             } else if announced == Some(streams.stdout.len()) {

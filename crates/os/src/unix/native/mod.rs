@@ -30,7 +30,8 @@ pub use holdings::holdings;
 pub use keeper::{dismiss, in_copy, keep, split, support, was_terminated};
 pub use landlock_calls::why_no_landlock;
 pub use leaving::{announce_leaving, expect_leaving, is_leaving};
-pub use running::Running;
+pub use running::{Running, limit_stack, open_terminal, redirect};
+pub use tracer::Follower;
 pub use tree::{
     end_descendants, files_being_written, reaped_cpu, suspend_descendants, terminate_descendants,
     usage,

@@ -3,13 +3,18 @@
 use std::fs::File;
 use std::io::{self, PipeReader};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::process::ExitStatusExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::process::{Pid, PidfdFlags, WaitOptions, pidfd_open, wait};
+use rustix::process::{
+    Pid, PidfdFlags, Resource, Rlimit, WaitOptions, getrlimit, pidfd_open, setrlimit, wait,
+};
+use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
+use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stdout};
+use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 
 /// Program that was started. Its pipes never block, and are `None` once the caller has closed them.
 #[derive(Debug)]
@@ -98,4 +103,47 @@ impl Running {
             }
         }
     }
+}
+
+/// Gives a command files in place of the pipes for its three standard streams. If they `are_merged`, standard error is the same
+/// as standard output.
+#[allow(unsafe_code, reason = "the pipes of the standard library are put in place before")]
+pub fn redirect(
+    command: &mut Command,
+    [input, output, errors]: [Option<File>; 3],
+    are_merged: bool,
+) {
+    // SAFETY: between fork and exec, the closure only makes system calls.
+    unsafe {
+        command.pre_exec(move || {
+            input.iter().try_for_each(dup2_stdin)?;
+            output.iter().try_for_each(dup2_stdout)?;
+            errors.iter().try_for_each(dup2_stderr)?;
+            if are_merged {
+                dup2_stderr(stdout())?;
+            }
+            Ok(())
+        });
+    }
+}
+
+/// Sets the limit of a command's stack, in bytes. The command does not start if this machine allows less.
+#[allow(unsafe_code, reason = "the limit is for the child alone")]
+pub fn limit_stack(command: &mut Command, bytes: Option<u64>) {
+    let limit = Rlimit { current: bytes, ..getrlimit(Resource::Stack) };
+    // SAFETY: between fork and exec, the closure only makes a system call.
+    unsafe { command.pre_exec(move || Ok(setrlimit(Resource::Stack, limit)?)) };
+}
+
+/// Opens a terminal that passes all bytes as they are. Returns the end for a reader, which never blocks, and that for a program.
+pub fn open_terminal() -> io::Result<(File, File)> {
+    let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
+    let reader = openpt(flags)?;
+    unlockpt(&reader)?;
+    let terminal = ioctl_tiocgptpeer(&reader, flags)?;
+    let mut settings = tcgetattr(&terminal)?;
+    settings.make_raw();
+    tcsetattr(&terminal, OptionalActions::Now, &settings)?;
+    rustix::io::ioctl_fionbio(&reader, true)?;
+    Ok((reader.into(), terminal.into()))
 }

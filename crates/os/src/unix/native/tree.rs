@@ -46,7 +46,7 @@ pub(super) fn children(parent: u32) -> Vec<u32> {
 }
 
 /// Calls `visit` for each descendant of a process, before its children are listed.
-fn walk(root: u32, mut visit: impl FnMut(u32)) {
+pub(super) fn walk(root: u32, mut visit: impl FnMut(u32)) {
     let mut left = vec![root];
     while let Some(parent) = left.pop() {
         for child in children(parent) {
@@ -131,8 +131,25 @@ pub fn reaped_cpu() -> Duration {
         libc::getrusage(libc::RUSAGE_CHILDREN, &raw mut used);
         used
     };
-    let time = |time: libc::timeval| Duration::new(time.tv_sec as u64, time.tv_usec as u32 * 1_000);
-    time(used.ru_utime) + time(used.ru_stime)
+    duration_of(used.ru_utime) + duration_of(used.ru_stime)
+}
+
+pub(super) fn duration_of(time: libc::timeval) -> Duration {
+    Duration::new(time.tv_sec as u64, time.tv_usec as u32 * 1_000)
+}
+
+/// Returns the fields of proc_pid_stat(5), from the state on. The name before them can be any text.
+pub(super) fn status_fields(status: &str) -> &str {
+    status.rsplit(") ").next().unwrap_or_default()
+}
+
+/// True unless all threads of a process with some [fields](status_fields) sleep by their own wish. Waiting for the disk is none.
+pub(super) fn is_busy(pid: u32, fields: &str) -> bool {
+    let works = |fields: &str| fields.starts_with(['R', 'D']);
+    let of_thread = |thread: PathBuf| fs::read_to_string(thread.join("stat")).ok();
+    let has_threads = fields.split(' ').nth(17) != Some("1");
+    works(fields)
+        || has_threads && threads(pid).filter_map(of_thread).any(|stat| works(status_fields(&stat)))
 }
 
 /// Measures the descendants of a process. Above `memory_bytes`, pages that several of them share
@@ -146,21 +163,14 @@ pub fn usage(root: u32, memory_bytes: u64) -> Usage {
     };
     walk(root, |pid| {
         let status = read(format!("/proc/{pid}/stat"));
-        // The fields of proc_pid_stat(5), from the state on. The name before them can be any text.
-        let fields = |status: &str| status.rsplit(") ").next().unwrap_or_default().to_owned();
-        let status = fields(&status);
-        let reaped = number(&status, 13) + number(&status, 14);
-        let count = number(&status, 17);
+        let status = status_fields(&status);
+        let reaped = number(status, 13) + number(status, 14);
+        let count = number(status, 17);
         usage.cpu +=
             cpu_time(pid) + Duration::from_millis(reaped * 1_000 / clock_ticks_per_second());
         usage.threads += count;
-        // A thread that waits for the disk does not sleep by its own wish.
-        let is_busy = |status: &str| status.starts_with(['R', 'D']);
-        let of_thread = |thread: PathBuf| fs::read_to_string(thread.join("stat")).ok();
-        usage.is_busy = usage.is_busy
-            || is_busy(&status)
-            || count > 1 && threads(pid).filter_map(of_thread).any(|stat| is_busy(&fields(&stat)));
-        sizes.push((pid, number(&status, 21) * page_size() as u64));
+        usage.is_busy = usage.is_busy || is_busy(pid, status);
+        sizes.push((pid, number(status, 21) * page_size() as u64));
     });
     usage.memory_bytes = sizes.iter().map(|(_, resident)| resident).sum();
     if usage.memory_bytes > memory_bytes {

@@ -279,6 +279,16 @@ impl Room<'_> {
         if let Room::Traced(_, root) = self { below(&root.folder, path) } else { path.to_owned() }
     }
 
+    /// Opens a file of the author's for reading, as a program would. Its path has no links.
+    pub(super) fn open(&self, path: &Path) -> io::Result<File> {
+        match self {
+            Room::Traced(_, root) => root.tree.provide(path, Need::Read)?,
+            Room::Real(_, Some(relay)) => relay.observe(path, Act::Look),
+            Room::Real(_, None) | Room::Mounted(..) => {}
+        }
+        File::open(self.place(path))
+    }
+
     /// Returns the path at which this process finds a file of the mirror.
     pub(super) fn reach(&self, site: &Site, file: &Path) -> PathBuf {
         match (self, file.strip_prefix(&site.rules.work)) {

@@ -15,11 +15,12 @@ use essaim_jobs::Role;
 use essaim_jobs::frame;
 use essaim_jobs::logs::{Piece, Unsent};
 use essaim_jobs::output::archive_path;
+use essaim_jobs::step::{Outlet, Process};
 use essaim_os::channel::ToParent;
 use essaim_os::file::Moment;
 use essaim_os::native::{self as system, Running};
 use essaim_view::wire::Setting;
-use essaim_wasi::{Chunk, Collector, Given, Input, ProgramSpec, Tail, with_values};
+use essaim_wasi::{Chunk, Collector, Given, Input, ProgramSpec, with_values};
 
 use self::verdict::{Trial, Verdict};
 use super::super::checkpoint::{self, Saver};
@@ -28,8 +29,9 @@ use super::super::ending::{self, Kills};
 use super::super::own_folder::OwnFolder;
 use super::super::site::Site;
 use super::super::terminated;
-use super::super::watch::{Streams, THREADS, Watch};
+use super::super::watch::{self, Streams, THREADS, Watch};
 use super::backstage::Scene;
+use super::redirections::Redirections;
 use super::resident::{self, INPUTS_VARIABLE, Resident};
 use super::root::DRIVER;
 use super::stage::{Room, Stage};
@@ -99,8 +101,13 @@ impl<'s> Visit<'_, 's> {
         frame::write(&**self.node, &Message::Reports(reports))
     }
 
+    /// Returns the process of the author's for which the chunk stands.
+    fn process(&self) -> Option<&Process> {
+        self.chunk.step.as_ref()?.process.as_deref()
+    }
+
     fn program(&self) -> &str {
-        &self.site.commands.native.program
+        self.process().map_or(&self.site.commands.native.program, |process| &process.file)
     }
 
     /// Returns the present time by the clock of the chunk's disk.
@@ -142,7 +149,8 @@ impl<'s> Visit<'_, 's> {
             command
                 .env("ESSAIM_CHUNK", chunk.chunk.to_string())
                 .env("ESSAIM_SLOT", chunk.share.slot.to_string());
-            return Ok((room.start(site, command, self.program(), devices)?, Vec::new()));
+            let name = self.process().map_or(self.program(), |process| &process.name);
+            return Ok((room.start(site, command, name, devices)?, Vec::new()));
         } else if !room.is_real() {
             command.env(INPUTS_VARIABLE, room.temporary_for_program(site).join(OWN));
             system::suspend_descendants(std::process::id(), false);
@@ -318,13 +326,21 @@ impl<'s> Visit<'_, 's> {
             Saver::begin(&job, chunk, &folder, room.temporary(site), self.node)?
         };
         let command = self.command(&job, setting, room);
-        let started = command.and_then(|command| self.start(paused, command, room, &devices));
+        let mut redirections = None;
+        let started = command.and_then(|mut command| {
+            self.process()
+                .inspect(|process| system::limit_stack(&mut command, process.stack_bytes));
+            let open =
+                |process| Redirections::open(process, &mut command, room, room.temporary(site));
+            redirections = self.process().map(open).transpose()?;
+            self.start(paused, command, room, &devices)
+        });
         let pass = say.clone();
         let drain = Box::new(move |at, bytes| pass(Report::Part { ticket, at, bytes }));
         let mut streams = Streams {
-            stdout: Collector::new(job.limits.output_bytes, Some(drain)),
-            stderr: Tail::default(),
             errors: chunk.step.as_ref().map(|_| Vec::new()),
+            are_merged: self.process().is_some_and(|process| process.errors.is_none()),
+            ..Streams::new(Collector::new(job.limits.output_bytes, Some(drain)))
         };
         let mut watch = Watch {
             limits: job.limits,
@@ -334,6 +350,7 @@ impl<'s> Visit<'_, 's> {
             written_bytes: &|| stage.crew().map_or(0, |crew| crew.written_bytes()),
             is_stopped: &|| stage.is_alarmed(),
             disk_bytes: host.disk_bytes,
+            printed_bytes: self.process().map_or(u64::MAX, |_| Outlet::STREAM_BYTES),
             serves,
             asked: job.limits.first_memory_bytes,
             ticket,
@@ -347,7 +364,14 @@ impl<'s> Visit<'_, 's> {
                 return trial.judge(Err(ending::not_started(self.program(), &error)), streams);
             }
         };
+        redirections.iter_mut().for_each(|streams| streams.connect(&mut program));
         let ended = watch.follow(&mut program, preamble, input, cpu, &mut streams);
+        if let (Some(redirections), Ok(Some(status))) = (redirections, &ended) {
+            let spent = watch::cpu().saturating_sub(cpu);
+            redirections
+                .finish(*status, spent, &mut streams)
+                .map_err(|error| unprepared(&error))?;
+        }
         let has_answered = matches!(ended, Ok(None));
         let verdict = trial.judge(ended, streams);
         if has_answered && matches!(verdict, Ok(Verdict::Done(_))) {

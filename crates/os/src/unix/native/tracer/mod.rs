@@ -8,6 +8,7 @@
 mod buffer;
 mod call;
 mod calls;
+mod follower;
 mod loading;
 pub(super) mod observer;
 mod session;
@@ -33,6 +34,8 @@ use super::filter::{self, Calls};
 use super::running::{End, Running};
 use super::{deputy, tree};
 use crate::viewing::{Need, Obstacle, TracedRoot};
+
+pub use self::follower::Follower;
 
 /// Handle of the thread that traces the programs of this process, one after another.
 #[derive(Debug)]

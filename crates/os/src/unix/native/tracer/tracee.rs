@@ -7,6 +7,9 @@ use std::time::{Duration, Instant};
 use rustix::io::{Errno, Result};
 use rustix::process::{WaitId, WaitIdOptions, waitid};
 
+use super::super::tree::duration_of;
+use crate::following::CpuTime;
+
 const IS_X86: bool = cfg!(target_arch = "x86_64");
 /// Number of the general registers, and the indices of some among them (`user_regs_struct`).
 const REGISTERS: usize = if IS_X86 { 27 } else { 34 };
@@ -96,6 +99,14 @@ impl Registers {
         self.0[NEXT_CALL] = number.cast_unsigned();
     }
 
+    /// Lets a thread whose call has ended execute the same instruction again, for a call without an effect.
+    pub(super) fn repeat_call(&mut self) {
+        // With the result of an interrupted call, the kernel would set the thread back once more.
+        self.set_result(Ok(0));
+        self.set_next_call(libc::SYS_getpid);
+        self.0[INSTRUCTION] -= if IS_X86 { 2 } else { 4 };
+    }
+
     pub(super) fn instruction(&self) -> u64 {
         self.0[INSTRUCTION]
     }
@@ -112,12 +123,31 @@ fn checked(result: i64) -> Result<u64> {
 
 /// Waits for an event of the thread `of`, or of any if that is -1. `flags` are those of wait(2). With `WNOHANG`, the result
 /// is `None` if there is none. Fails if no thread is left.
-#[allow(unsafe_code, reason = "the crates in use do not tell the events of tracing")]
 pub(super) fn wait(of: i32, flags: i32) -> Result<Option<(Tracee, Event)>> {
+    wait_into(of, flags, None)
+}
+
+/// Works as [`wait`] does, and also returns the time of the thread's process, with that of its collected children.
+#[allow(unsafe_code, reason = "the structure has no constructor")]
+pub(super) fn wait_timed(of: i32, flags: i32) -> Result<Option<(Tracee, Event, CpuTime)>> {
+    // SAFETY: the structure consists of numbers.
+    let mut used: libc::rusage = unsafe { std::mem::zeroed() };
+    let next = wait_into(of, flags, Some(&mut used))?;
+    let cpu = CpuTime { user: duration_of(used.ru_utime), system: duration_of(used.ru_stime) };
+    Ok(next.map(|(tracee, event)| (tracee, event, cpu)))
+}
+
+#[allow(unsafe_code, reason = "the crates in use do not tell the events of tracing")]
+fn wait_into(
+    of: i32,
+    flags: i32,
+    used: Option<&mut libc::rusage>,
+) -> Result<Option<(Tracee, Event)>> {
     let mut status = 0;
-    // SAFETY: the call writes only to the status.
+    let used = used.map_or(std::ptr::null_mut(), std::ptr::from_mut);
+    // SAFETY: the call writes only to the status, and to the structure if there is one.
     let wait =
-        || checked(unsafe { libc::waitpid(of, &raw mut status, flags | libc::__WALL) }.into());
+        || checked(unsafe { libc::wait4(of, &raw mut status, flags | libc::__WALL, used) }.into());
     let thread = rustix::io::retry_on_intr(wait)?;
     let signal = libc::WSTOPSIG(status);
     let event = match status >> 16 {
@@ -173,6 +203,19 @@ impl Tracee {
             | libc::PTRACE_O_TRACEEXEC
             | if depend { libc::PTRACE_O_EXITKILL } else { 0 };
         self.request(libc::PTRACE_SEIZE as u32, 0, options as usize)
+    }
+
+    /// Stops tracing what a stopped thread starts from now on. If the thread `depends` on the calling one, it ends with it.
+    pub(super) fn leave_children(self, depends: bool) -> Result<()> {
+        let options =
+            libc::PTRACE_O_TRACESYSGOOD | if depends { libc::PTRACE_O_EXITKILL } else { 0 };
+        let options = options | libc::PTRACE_O_TRACEEXEC;
+        self.request(libc::PTRACE_SETOPTIONS as u32, 0, options as usize)
+    }
+
+    /// Lets a stopped thread go on without a tracer.
+    pub(super) fn detach(self) -> Result<()> {
+        self.request(libc::PTRACE_DETACH as u32, 0, 0)
     }
 
     /// Lets the thread go on, with a signal unless that is 0.

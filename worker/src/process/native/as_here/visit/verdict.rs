@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use essaim_jobs::as_here::{CHANGED, TRANSACTION};
 use essaim_jobs::native::{Files, Software, platform};
 use essaim_jobs::output::{MODES, archive_path};
-use essaim_jobs::step::{ENDING, NEAR_BYTES};
+use essaim_jobs::step::{ENDING, NEAR_BYTES, PROCESS_END};
 use essaim_jobs::{Diagnostic, encode};
 use essaim_os::file::{Attributes, Form, Moment, free_bytes};
 use essaim_os::native as system;
@@ -33,6 +33,9 @@ use crate::process::native::watch::{self, Streams};
 const FULL_BYTES: u64 = 1 << 20;
 /// Time from which a chunk is too dear to be repeated for the place of its results.
 const LONG: Duration = Duration::from_secs(120);
+
+/// Exit status for SIGILL. The program may have been built for its author's processor, as with `-march=native`.
+const ILLEGAL_INSTRUCTION: i32 = 132;
 
 /// Output of a chunk.
 pub(super) enum Verdict {
@@ -272,7 +275,7 @@ impl Trial<'_> {
                 return Err(Mishap::Host(watch::no_room(host.disk_bytes, streams.stderr.text())));
             }
             self.check_room()?;
-            if self.kills.explain(status) {
+            if self.kills.explain(status) || shell_status(status) == Some(ILLEGAL_INSTRUCTION) {
                 return Err(Mishap::Host(failure(streams)));
             }
         }
@@ -345,9 +348,10 @@ impl Trial<'_> {
     ) -> Result<Output, Failure> {
         let encoded =
             (*transaction != Transaction::default()).then(|| (TRANSACTION, encode(transaction)));
+        let process_end = streams.process_end.map(|end| (PROCESS_END, encode(&end)));
         let ending = status.map(|status| (ENDING, streams.ending(status)));
         let in_memory: Vec<(&str, Vec<u8>)> =
-            [encoded, left.modes.map(|modes| (MODES, modes)), ending]
+            [encoded, left.modes.map(|modes| (MODES, modes)), ending, process_end]
                 .into_iter()
                 .flatten()
                 .collect();

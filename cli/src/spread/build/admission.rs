@@ -1,0 +1,118 @@
+//! Admission of the held programs, in their order: to a free core here, or else to the node, which chooses a machine.
+
+use std::time::Instant;
+
+use futures::future::AbortHandle;
+
+use super::super::kinds::Kind;
+use super::super::sending::Sending;
+use super::program::{Program, Role, State};
+use super::{Build, REST};
+
+/// Numbers of the programs that take cores.
+struct Load {
+    here: usize,
+    sent: usize,
+    /// Keys of the programs here that are on trial. Those of the project count as one, since each test is another program.
+    trials: Vec<Option<String>>,
+}
+
+#[derive(PartialEq)]
+enum Place {
+    Here,
+    Away,
+}
+
+fn trial_key(program: &Program) -> Option<String> {
+    (!program.is_own).then(|| program.key.clone())
+}
+
+impl Build<'_> {
+    fn load(&self) -> Load {
+        let programs = || self.programs.values();
+        let busy =
+            programs().filter(|program| matches!(program.state, State::Here { is_busy: true }));
+        Load {
+            here: busy.clone().count(),
+            sent: programs().filter(|program| matches!(program.state, State::Sent(_))).count(),
+            trials: busy.filter(|program| program.role == Role::Trial).map(trial_key).collect(),
+        }
+    }
+
+    /// Returns the place of a held program, unless it has to wait on. `behind` others are waiting after it.
+    fn place(&self, program: &Program, load: &Load, behind: usize) -> Option<Place> {
+        let is_resting = self.refused.is_some_and(|refused| refused.elapsed() < REST);
+        let can_go = matches!(program.state, State::Held(Some(_))) && !is_resting;
+        let slots = self.slots.filter(|_| can_go);
+        let cores = match (program.role, slots) {
+            (Role::Light, _) => return Some(Place::Here),
+            (Role::Trial, _) => {
+                let key = trial_key(program);
+                let alike = load.trials.iter().filter(|other| **other == key).count();
+                return (alike < self.cores.max(1)).then_some(Place::Here);
+            }
+            (_, None) => self.cores.max(1),
+            (Role::Work, Some(_)) => self.cores,
+            (Role::Sent, Some(_)) => 0,
+        };
+        // The node queues one step behind each that runs. The last programs wait here instead, for whichever core is free first.
+        let window = slots.unwrap_or(0) * if behind >= cores { 2 } else { 1 };
+        if load.here < cores {
+            Some(Place::Here)
+        } else {
+            (load.sent < window).then_some(Place::Away)
+        }
+    }
+
+    /// Lets those held programs begin for which there is room. Returns the ones that are to be sent.
+    pub fn admit(&mut self) -> Vec<Sending> {
+        let mut load = self.load();
+        let mut sendings = Vec::new();
+        for behind in (0..self.waiting.len()).rev() {
+            let Some(process) = self.waiting.pop_front() else { break };
+            let Some(mut program) = self.programs.remove(&process) else { continue };
+            if matches!(program.role, Role::Trial | Role::Work) && program.kind == Kind::Other {
+                program.role = program.role_for(self.reputes.get(&program.key));
+            }
+            let place = self.place(&program, &load, behind);
+            if place == Some(Place::Here) {
+                let is_busy = program.role != Role::Light;
+                load.here += usize::from(is_busy);
+                if program.role == Role::Trial {
+                    load.trials.push(trial_key(&program));
+                }
+                program.state = State::Here { is_busy };
+                program.since = Instant::now();
+                self.follower.resume(process, program.course());
+                if program.kind == Kind::Tracing {
+                    continue;
+                }
+            } else if place == Some(Place::Away) {
+                load.sent += 1;
+                sendings.extend(self.send(process, &mut program));
+            } else {
+                self.waiting.push_back(process);
+            }
+            self.programs.insert(process, program);
+        }
+        let cores = self.cores + self.slots.unwrap_or(0);
+        self.summary.set_demand(load.here + load.sent + self.waiting.len(), cores);
+        sendings
+    }
+
+    fn send(&mut self, process: u32, program: &mut Program) -> Option<Sending> {
+        let (handle, cancelling) = AbortHandle::new_pair();
+        let State::Held(order) = std::mem::replace(&mut program.state, State::Sent(handle)) else {
+            return None;
+        };
+        self.note_drivers(program.starter);
+        let is_impatient = self.cores > 0 && program.role != Role::Sent;
+        Some(Sending {
+            process,
+            order: *order?,
+            paths: self.paths.clone(),
+            is_impatient,
+            cancelling,
+        })
+    }
+}
