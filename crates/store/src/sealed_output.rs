@@ -14,7 +14,7 @@ use essaim_jobs::archive::{ArchiveEntry, ArchivePath, INDEX_BYTES, Index, malfor
 use essaim_jobs::as_here::{CHANGED, EARLIER_CHANGES, TRANSACTION};
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::{MODES, SEEDED, STDERR, STDERR_BYTES, archive_range, to_tail};
-use essaim_jobs::step::ENDING;
+use essaim_jobs::step::{ENDING, PROCESS_END};
 use essaim_jobs::tree::{ATTRIBUTES, Kind, Tree};
 use essaim_jobs::{FailureKind, FailureNote, NodeId, bounds, decode};
 
@@ -191,7 +191,8 @@ fn parts(output: &Blob) -> io::Result<(Written, Tree)> {
             written.stderr = String::from_utf8_lossy(&bytes).into_owned();
         } else if path.as_str() == ATTRIBUTES && tree.is_none() {
             tree = Some(Tree::read(content.len(), |at, len| content.read(at, len as usize))?);
-        } else if ![ENDING, TRANSACTION, EARLIER_CHANGES, MODES, SEEDED].contains(&path.as_str())
+        } else if ![ENDING, PROCESS_END, TRANSACTION, EARLIER_CHANGES, MODES, SEEDED]
+            .contains(&path.as_str())
             && !path.as_str().starts_with(CHANGED)
         {
             written.files.push((path.as_str().to_owned(), content));
