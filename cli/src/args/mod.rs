@@ -211,9 +211,10 @@ pub struct Clean {
     /// Show how much space would be freed, and delete nothing
     #[arg(long, short = 'n')]
     pub dry_run: bool,
-    /// Only forget the paths that essaim has learned to serve for this project
+    /// Only forget what essaim has learned for this project
     ///
-    /// `essaim explain` lists them.
+    /// That is the paths that it serves, which `essaim explain` lists, and the programs that
+    /// `essaim spread` sends.
     #[arg(long, conflicts_with = "job")]
     pub forget: bool,
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use essaim_jobs::printable_line;
-use essaim_run::Survey;
 use essaim_view::lessons::Lessons;
 use essaim_view::scope::Role;
+use essaim_view::survey::project_here;
 use serde_json::json;
 
 use crate::console::{Console, print, print_text};
@@ -38,8 +38,7 @@ fn reason(role: Role) -> Option<&'static str> {
 impl Served {
     /// Reads the lessons in the user's homes.
     pub fn here(options: &NodeOptions) -> Result<Served, Fail> {
-        let survey = Survey::of_this_process(Vec::new()).unwrap_or_default();
-        let project = survey.project(&survey.home().1).unwrap_or(&survey.folder).to_owned();
+        let project = project_here();
         let mut lessons =
             Vec::from_iter(options.homes()?.iter().map(|home| Lessons::of(home, &project)));
         let grants = lessons.iter_mut().flat_map(Lessons::news);
@@ -85,6 +84,7 @@ impl Served {
     pub fn forget(&self, console: Console, is_dry: bool) -> Result<(), Fail> {
         if !is_dry {
             self.lessons.iter().for_each(Lessons::forget);
+            crate::spread::forget(&self.project);
         }
         let project = self.project.to_string_lossy();
         if console.is_json() {

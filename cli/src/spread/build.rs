@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use essaim_jobs::Diagnostic;
 use essaim_os::native::{Course, CpuTime, Follower, Heritage, Replay, Sighting};
 use essaim_os::process::signal_of;
-use essaim_view::survey::Survey;
+use essaim_view::survey::project_here;
 
 use self::program::{Program, Role, State};
 use super::TICK;
@@ -67,9 +67,8 @@ impl<'a> Build<'a> {
         cores: usize,
         has_others: bool,
     ) -> Build<'a> {
-        let survey = Survey::of_this_process(Vec::new()).unwrap_or_default();
-        let project = survey.project(&survey.home().1).unwrap_or(&survey.folder).to_owned();
-        let named = args.command[1..].iter().map(|word| survey.folder.join(word));
+        let project = project_here();
+        let named = args.command[1..].iter().flat_map(std::fs::canonicalize);
         Build {
             console,
             args,

@@ -32,6 +32,8 @@ use crate::node::NodeOptions;
 use crate::others::{Others, STARTER, Steps};
 use crate::step_node::{Machines, StepNode};
 
+pub use self::reputes::forget;
+
 /// Interval between two looks at the processes.
 const TICK: Duration = Duration::from_millis(100);
 

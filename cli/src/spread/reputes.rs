@@ -39,11 +39,21 @@ pub struct Reputes {
     noted: HashSet<String>,
 }
 
+fn file_of(project: &Path) -> Option<PathBuf> {
+    let name = BlobId::of(&encode(&project.as_os_str())).to_string();
+    Some(cache_place()?.join(FOLDER).join(name))
+}
+
+/// Forgets what the builds of a project have shown.
+pub fn forget(project: &Path) {
+    // There may have been none.
+    let _ = file_of(project).map(std::fs::remove_file);
+}
+
 impl Reputes {
     /// Reads what is known from the earlier builds of a project.
     pub fn of(project: &Path) -> Reputes {
-        let name = BlobId::of(&encode(&project.as_os_str())).to_string();
-        let file = cache_place().map(|cache| cache.join(FOLDER).join(name));
+        let file = file_of(project);
         let read = |file: &PathBuf| serde_json::from_str(&whole::text(file)?).ok();
         let all = file.as_ref().and_then(read).unwrap_or_default();
         Reputes { file, all, noted: HashSet::new() }

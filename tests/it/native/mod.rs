@@ -33,6 +33,7 @@ mod secrets;
 mod shells;
 mod software;
 mod space;
+mod spread;
 mod steps;
 mod tracer;
 mod variables;

@@ -197,6 +197,12 @@ impl Survey {
     }
 }
 
+/// Returns the project around the working folder of this process, or else that folder.
+pub fn project_here() -> PathBuf {
+    let survey = Survey::of_this_process(Vec::new()).unwrap_or_default();
+    survey.project(&survey.home().1).unwrap_or(&survey.folder).to_owned()
+}
+
 /// Returns the program among the words of a command, and if that is a shell, the first word of its script.
 pub(crate) fn commands_of<'a>(words: &[&'a str]) -> impl Iterator<Item = &'a str> {
     let script = words.windows(2).find(|pair| pair[0].starts_with('-') && pair[0].ends_with('c'));

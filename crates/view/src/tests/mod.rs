@@ -83,6 +83,7 @@ impl Author {
         ];
         let survey = Survey {
             is_elsewhere: false,
+            origin: None,
             private: Vec::new(),
             is_narrowed: false,
             folder: self.home.join(folder).canonicalize().unwrap(),
