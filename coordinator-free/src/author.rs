@@ -10,15 +10,28 @@ use crate::endgame::Endgame;
 use crate::failures::Failures;
 use crate::holders::Holders;
 use crate::invitation::Invitations;
+use crate::io::Notice;
 use crate::seals::Seals;
 use crate::upload::Upload;
 use crate::verification::Verification;
+
+/// State of a job that a failure ends as soon as its finished results are stored.
+#[derive(Debug)]
+pub(crate) struct Halting {
+    /// Notice of the failure.
+    pub(crate) failure: Notice,
+    /// Chunks that were finished at the failure; `None` until all members have reported theirs.
+    pub(crate) awaited: Option<ChunkSet>,
+    /// Time at which the job ends without the results that have not begun to arrive.
+    pub(crate) until: Duration,
+}
 
 /// State of a job at its author's node: received results, failed chunks, and final outputs.
 #[derive(Debug)]
 pub(crate) struct Author {
     pub(crate) verification: Verification,
     pub(crate) failures: Failures,
+    pub(crate) halting: Option<Halting>,
     pub(crate) seals: Seals,
     pub(crate) invitations: Invitations,
     pub(crate) endgame: Endgame,
@@ -44,6 +57,7 @@ impl Author {
         Author {
             verification: Verification::new(config, now),
             failures: Failures::new(config.resume.given_up),
+            halting: None,
             seals: Seals::default(),
             invitations: Invitations::new(now, config.resume.sealed.len()),
             endgame: Endgame::Far { at: now, open },

@@ -129,6 +129,9 @@ impl Member {
 
     /// Gives their shares of the author's queue to the waiting members that meet the condition.
     pub(super) fn serve(&mut self, condition: impl Fn(&NodeId) -> bool) {
+        if self.is_halting() {
+            return;
+        }
         let may = |(node, _): &(&NodeId, &u64)| condition(node);
         let mut waiting: Vec<(NodeId, u64, Load)> = (self.waiting.iter().filter(may))
             .map(|(node, ask)| (*node, *ask, self.leased_load(node)))

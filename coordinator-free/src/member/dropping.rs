@@ -47,10 +47,15 @@ impl Member {
         }
     }
 
-    /// True if a failure stays with its worker until the author returns, because this node is about to leave the job.
+    /// True if a failure stays with its worker until the author returns, because this node is about to leave the job. That holds
+    /// for a dropped chunk, and for a command whose failure would end the job before it is handed over.
     pub(super) fn leaves_for_later(&self, note: &FailureNote) -> bool {
         let config = &self.ctx.config;
-        note.kind == FailureKind::Dropped && config.tuning.is_last_resort && !config.resume.again
+        let is_borne = |author: &Author| author.failures.bears_one_more(&self.ctx);
+        let is_fatal =
+            note.kind == FailureKind::Exit && !self.author.as_ref().is_some_and(is_borne);
+        let is_submitting = config.tuning.is_last_resort && !config.resume.again;
+        is_submitting && (note.kind == FailureKind::Dropped || is_fatal)
     }
 
     /// Lets this node run a chunk that has failed at a peer, unless it would fail here, too. Returns true if it does.

@@ -10,6 +10,7 @@ mod balancing;
 mod chunk_map;
 mod doubles;
 mod dropping;
+mod halting;
 mod inspect;
 mod inviting;
 mod messages;
@@ -386,6 +387,9 @@ impl Member {
     /// These also hand chunks to the worker and send announcements. Each one is cheap if there is
     /// nothing to do.
     fn settle(&mut self) {
+        if !self.ended {
+            self.close_if_halted();
+        }
         if self.ended {
             return;
         }
@@ -401,7 +405,7 @@ impl Member {
             if self.takeover.queue_inherited(&self.ctx, &mut self.chunks) {
                 self.gossip.lease_moved();
             }
-            let run = self.chunks.refill(self.ctx.now);
+            let run = if self.is_halting() { Vec::new() } else { self.chunks.refill(self.ctx.now) };
             if !run.is_empty() {
                 self.ctx.emit(Output::Run(run));
             }

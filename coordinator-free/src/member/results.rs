@@ -69,6 +69,10 @@ impl Member {
         self.follow_votes();
         let left = receipt.chunks.difference(self.ctx.ledger.sealed());
         self.remind(from, &receipt.chunks);
+        if self.is_halting() {
+            // The member keeps its failures, in case the author leaves again before the end.
+            return Ok(());
+        }
         let mut useless = unasked;
         if let Some(excluded) = self.ctx.exclusions.of(&from) {
             useless = intervals::union([&useless, excluded]);
@@ -468,8 +472,7 @@ impl Member {
         if author.failures.bears_one_more(&self.ctx) || author.failures.is_free(&note) {
             return self.give_up(chunk, worker, note);
         }
-        self.ctx.notify(Notice::Failed { chunk, worker, note, retried: false });
-        self.close(Reason::Failed);
+        self.halt(Notice::Failed { chunk, worker, note, retried: false });
     }
 
     /// Ends the job, because only the word of a stranger stands for a chunk's output.

@@ -50,6 +50,7 @@ impl Member {
                 self.grant_failed(from);
             }
         }
+        let gives = !self.ctx.config.is_placed() && !self.chunks.is_leaving() && !self.is_halting();
         let Some(peer) = self.ctx.peers.get_mut(&from) else { return Ok(()) };
         if !peer.requests.is_new(ask) {
             return Ok(());
@@ -61,7 +62,6 @@ impl Member {
         if !(is_recall && is_following) {
             peer.set_load(now, load);
         }
-        let gives = !self.ctx.config.is_placed() && !self.chunks.is_leaving();
         let welcome = peer.holds() && load.threads > 0 && gives;
         let has_room = self.upload_room() > 0;
         if let Some(author) = self.author.as_mut()

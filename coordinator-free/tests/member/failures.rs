@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use coordinator_free::{Config, Input, Load, Member, Message, Notice, Output, Reason, Resume};
-use essaim_jobs::{ChunkIndex, FailureKind, FailureNote, Leaf, Trust};
+use coordinator_free::{
+    Config, Input, Load, Member, Message, Notice, Output, Reason, Resume, Tuning,
+};
+use essaim_jobs::{ChunkIndex, ChunkSet, FailureKind, FailureNote, Leaf, Trust};
 
 use super::rounds::{Worker, run, worker};
 use super::support::{
@@ -53,6 +55,55 @@ fn a_chunk_that_failed_for_good_is_given_up_if_the_job_bears_it() {
         matches!(outputs.last(), Some(Output::Ended { reason: Reason::Failed, .. })),
         "the job had borne one failure before"
     );
+}
+
+/// Returns a result in which chunk 1 has failed for good, and all others have succeeded.
+fn second_fails(chunk: ChunkIndex) -> Leaf {
+    let note = FailureNote { deterministic: true, ..FailureNote::new(FailureKind::Trap, "no", "") };
+    if chunk.0 == 1 { Leaf::Failed(note) } else { right(chunk) }
+}
+
+fn has_failed(outputs: &[Output]) -> bool {
+    matches!(outputs.last(), Some(Output::Ended { reason: Reason::Failed, .. }))
+}
+
+fn store(author: &mut Member, chunk: u32, worker: u8) -> Vec<Output> {
+    let collected = Input::Collected { chunk: ChunkIndex(chunk), worker: node(worker), safe: true };
+    author.handle(5 * MS, collected);
+    drain(author)
+}
+
+#[test]
+fn a_failure_ends_the_job_once_the_outputs_beside_it_are_stored() {
+    let mut author = Member::new(Config { retries: 0, ..config(0, 0, CHUNKS) }, Duration::ZERO);
+    assert!(!has_failed(&say(&mut author, MS, 1, results(1, &set(&[(0, 3)]), second_fails))));
+    assert_eq!(granted(&say(&mut author, 2 * MS, 2, split(5))), None);
+    assert!(!has_failed(&store(&mut author, 0, 1)));
+    assert!(has_failed(&store(&mut author, 2, 1)));
+    assert_eq!(*author.sealed(), set(&[(0, 1), (2, 3)]));
+}
+
+#[test]
+fn a_returning_author_awaits_the_results_of_all_members_but_not_for_ever() {
+    for is_honest in [true, false] {
+        let resume = Resume { again: true, members: vec![node(2)], ..Resume::default() };
+        let tuning = Tuning { duplicators: 0, ..Tuning::default() };
+        let config = Config { retries: 0, resume, tuning, ..config(0, 0, CHUNKS) };
+        let mut author = Member::new(config, Duration::ZERO);
+        let report = |member, seq, done: ChunkSet| {
+            let records = vec![record(member, seq, done.clone(), done, idle(1))];
+            Message::Ledger { seals: Vec::new(), bans: Vec::new(), records }
+        };
+        say(&mut author, MS, 1, report(1, 1, set(&[(1, 2)])));
+        assert!(!has_failed(&say(&mut author, MS, 1, results(1, &set(&[(1, 2)]), second_fails))));
+        assert!(!has_failed(&say(&mut author, 2 * MS, 2, report(2, 1, set(&[(2, 3)])))));
+        if is_honest {
+            assert!(!has_failed(&say(&mut author, 3 * MS, 2, results(2, &set(&[(2, 3)]), right))));
+            assert!(has_failed(&store(&mut author, 2, 2)));
+        } else {
+            assert!(has_failed(&say(&mut author, 13_000 * MS, 2, report(2, 2, set(&[(2, 3)])))));
+        }
+    }
 }
 
 #[test]

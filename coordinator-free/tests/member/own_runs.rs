@@ -31,8 +31,8 @@ fn a_binding_run_never_waits_in_a_queue_and_is_given_to_nobody_else() {
     assert_eq!(granted(&outputs), None, "{outputs:?}");
 }
 
-/// Returns the author's member of a job that it has left to others, and what it does when the first of them drops a chunk.
-fn last_resort(again: bool) -> (Member, ChunkIndex, Vec<Output>) {
+/// Returns the author's member of a job that it has left to others, and what it does when a chunk fails at the first of them.
+fn last_resort(again: bool, kind: FailureKind) -> (Member, ChunkIndex, Vec<Output>) {
     let tuning = Tuning { is_last_resort: true, are_runs_binding: again, ..Tuning::default() };
     let resume = Resume { again, ..Resume::default() };
     let mut author = Member::new(Config { tuning, resume, ..config(0, 0, 3) }, Duration::ZERO);
@@ -45,26 +45,28 @@ fn last_resort(again: bool) -> (Member, ChunkIndex, Vec<Output>) {
     let now = 20_000 * MS;
     let (_, chunks) = granted(&say(&mut author, now, 1, split(5))).expect("a share");
     let chunk = chunks.first().expect("a chunk");
-    let dropped = |_| Leaf::Failed(FailureNote::new(FailureKind::Dropped, "it needs more", ""));
-    let outputs = say(&mut author, now, 1, results(1, &ChunkSet::of(chunk), dropped));
+    let failed = |_| Leaf::Failed(FailureNote::new(kind, "it needs more", ""));
+    let outputs = say(&mut author, now, 1, results(1, &ChunkSet::of(chunk), failed));
     (author, chunk, outputs)
 }
 
 #[test]
 fn an_author_that_has_left_its_job_to_others_runs_only_what_they_drop() {
-    let (mut author, chunk, outputs) = last_resort(true);
+    let (mut author, chunk, outputs) = last_resort(true, FailureKind::Dropped);
     assert_eq!((own_runs(&outputs), author.load().threads), (vec![chunk], 0));
     assert_eq!(own_runs(&finish(&mut author, 21_000 * MS, chunk, right(chunk))), []);
 }
 
 #[test]
-fn a_dropped_chunk_stays_with_its_worker_while_the_author_is_about_to_leave() {
-    let (_, _, outputs) = last_resort(false);
+fn a_dropped_or_failed_chunk_stays_with_its_worker_while_the_author_is_about_to_leave() {
     let is_reaction = |output: &Output| {
         matches!(output, Output::Run(_) | Output::Notice(_) | Output::Collect { .. })
             || matches!(output, Output::Send { message: Message::Refused { .. }, .. })
     };
-    assert!(!outputs.iter().any(is_reaction), "{outputs:?}");
+    for kind in [FailureKind::Dropped, FailureKind::Exit] {
+        let (_, _, outputs) = last_resort(false, kind);
+        assert!(!outputs.iter().any(is_reaction), "{outputs:?}");
+    }
 }
 
 #[test]

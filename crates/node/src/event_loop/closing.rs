@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use coordinator_free::io::Input;
 use coordinator_free::message::{Close, Message, Reason};
+use essaim_jobs::native::Files;
 use essaim_jobs::{Halt, JobId, Signed, bounds, encode};
 use essaim_net::Topic;
 use essaim_worker::Request;
@@ -114,9 +115,11 @@ impl EventLoop {
             }
             author.outputs.runs().save_tabs();
             self.ctx.node.blobs.stop_serving(&job);
-            if reason == Some(Reason::Failed)
-                && matches!(manifest.description.options.halt, Halt::Soon(_))
-            {
+            // The members of a detached command have gone on after the failure, and their work is not repeatable.
+            let native = manifest.description.program.native();
+            let is_detached = native.is_some_and(|native| native.files == Files::Packed);
+            let is_soon = matches!(manifest.description.options.halt, Halt::Soon(_));
+            if reason == Some(Reason::Failed) && (is_soon || is_detached) {
                 author.outputs.skip_missing();
             }
             author.outputs.close();
