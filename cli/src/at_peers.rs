@@ -144,8 +144,10 @@ pub async fn kept_results(
     let jobs = std::slice::from_mut(&mut job);
     let unanswered = ask(console, options, hosts.as_ref(), SurveyPurpose::Return, jobs).await;
     unanswered.check(&job, saved.id(), options.swarm.is_private())?;
-    let kept = job.run().difference(&here).len();
-    let left = missing.saturating_sub(kept);
+    let waiting = job.tally().waiting;
+    let kept = job.run().difference(&waiting).difference(&here).len();
+    let waiting = waiting.difference(&here).len();
+    let left = missing.saturating_sub(kept + waiting);
     let id = saved.id();
     let forgetful: Vec<_> = job.forgetful().collect();
     let silent: Vec<_> = job.silent().collect();
@@ -155,7 +157,10 @@ pub async fn kept_results(
     let rest = count(left, "chunk");
     if left == 0 || forgetful.is_empty() && silent.is_empty() {
         let rest = if left == 0 { String::new() } else { format!(", and none yet of {rest}") };
-        let message = format!("other machines have the results of {kept}{rest}");
+        let mut message = format!("other machines have the results of {kept}{rest}");
+        if waiting > 0 {
+            message += &format!("; they have left {} to this machine", count(waiting, "chunk"));
+        }
         return Ok(Some(KeptResults { job: id, results, message, event: "kept", fields }));
     }
     let reasons =
