@@ -81,8 +81,14 @@ impl Lessons {
         let _ = self.log.append(&[Lesson::Wanted(kind, is_wanted)]);
     }
 
+    /// Returns the list of the paths that the project's snapshots are to have.
+    pub(crate) fn used_paths(&self) -> Log<RawPath> {
+        Log::at(self.log.path.with_extension("used"))
+    }
+
     /// Deletes all lessons of the project.
     pub fn forget(&self) {
+        self.used_paths().remove();
         self.log.remove();
     }
 }

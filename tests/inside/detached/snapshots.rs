@@ -148,6 +148,72 @@ fn a_command_that_needs_more_waits_for_its_author_and_then_runs_here_once() {
 }
 
 #[test]
+fn the_finished_work_of_a_host_comes_home_although_a_chunk_has_failed() {
+    let bench = Bench::new(&["a"]);
+    let work = "sleep 1; [ $1 != 2 ] || exit 7; echo $1 | tee $1.out";
+    let words = ["--native", "--detach", "-S", "2/a", "sh", "--", "-c", work, "sh", "{}", ":::"];
+    let job = text(bench.run("run", &[&words[..], &["1", "2", "3", "4", "5"]].concat()));
+    bench.until_listed("4 of 5 chunks done, 1 failed");
+    let ran = bench.run("attach", &[job.trim()]);
+    assert_eq!((ran.status, &ran.stdout[..]), (1, &b"1\n3\n4\n5\n"[..]), "{}", ran.stderr);
+    assert!(ran.stderr.contains("status 7"), "{}", ran.stderr);
+    let files = ["1.out", "3.out", "4.out", "5.out"].map(|name| bench.file(name));
+    assert_eq!(files.concat(), "1\n3\n4\n5\n");
+}
+
+#[test]
+fn a_snapshot_knows_which_translations_are_missing() {
+    let bench = Bench::new(&["a"]);
+    let probes = "import gettext, os\n\
+        for language in os.listdir('/usr/share/locale'): gettext.find('none', '/usr/share/locale', [language])\n\
+        print('found none')\n";
+    fs::write(bench.project.join("probes.py"), probes).unwrap();
+    assert_eq!(text(bench.collect(&bench.leave(&["python3", ":::", "probes.py"]))), "found none\n");
+}
+
+#[test]
+fn a_file_of_with_is_sent_and_hides_no_command() {
+    let bench = Bench::new(&["a"]);
+    let settings = bench.lab.path("settings");
+    fs::create_dir_all(settings.join("expr")).unwrap();
+    fs::write(settings.join("file"), "sent\n").unwrap();
+    let file = settings.join("file").display().to_string();
+    fs::write(bench.project.join("place"), &file).unwrap();
+    let line = "cat $(cat place); expr 1 + 1; echo $PATH";
+    let job = bench.leave(&["--with", &file, ":::", line]);
+    assert_eq!(text(bench.collect(&job)), bench.by_hand(line));
+    // A folder with the name of a command is none.
+    let path = format!("PATH={}:/usr/bin:/bin", settings.display());
+    let job =
+        text(bench.run("exec", &["-n", "--detach", "-S", "a", "--env", &path, "--", "expr", "3"]));
+    assert_eq!(text(bench.collect(job.trim())), "3\n");
+}
+
+#[test]
+fn the_next_snapshot_has_what_a_waiting_command_has_used_here_except_secrets() {
+    let bench = Bench::new(&["a"]);
+    let outside = bench.lab.path("outside");
+    fs::create_dir(&outside).unwrap();
+    for name in ["used", "unused", "prod.env"] {
+        fs::write(outside.join(name), format!("{name}\n")).unwrap();
+    }
+    fs::write(bench.project.join("place"), outside.display().to_string()).unwrap();
+    let line = "cat $(cat place)/used; $(echo qerl | tr q p) -MList::Util=sum -e 'print sum(3, 4)'";
+    let job = bench.leave(&[":::", line, "cat $(cat place)/prod.en?"]);
+    bench.until_listed("2 chunks waiting for your machine");
+    let ran = bench.run("attach", &[&job]);
+    assert!(ran.stderr.contains("2 commands ran here"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("of 0 chunks; they have left 2 chunks to this"), "{}", ran.stderr);
+    assert_eq!(text(ran), "used\n7prod.env\n");
+
+    assert_eq!(text(bench.collect(&bench.leave(&[":::", line]))), "used\n7");
+    for line in ["cat $(cat place)/prod.en?", "cat $(cat place)/unused"] {
+        let ran = bench.collect(&bench.leave(&[":::", line]));
+        assert!(ran.stdout.is_empty() && ran.stderr.contains("was not served"), "{}", ran.stderr);
+    }
+}
+
+#[test]
 fn a_waiting_command_does_not_run_with_an_edited_script() {
     let bench = Bench::new(&["a"]);
     fs::write(bench.project.join(".env"), "KEY=1\n").unwrap();

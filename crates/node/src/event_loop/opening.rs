@@ -207,8 +207,11 @@ impl EventLoop {
         });
         let (prefetch, checkpoints) =
             start_prefetch(&self.ctx, number, &manifest, watching, payer, pack);
-        let recourse =
-            Recourse { can_run_here: will_run, may_repeat: description.options.retries > 0 };
+        let recourse = Recourse {
+            can_run_here: will_run,
+            may_repeat: description.options.retries > 0,
+            has_snapshot: description.program.has_snapshot(),
+        };
         let served = run.map(|run| self.ctx.node.views.serve(run, job, None, recourse));
         let footprints = author.as_ref().and_then(|author| author.outputs.runs().footprints());
         if let Some((served, file)) = served.as_ref().zip(footprints) {

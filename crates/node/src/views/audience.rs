@@ -23,6 +23,8 @@ pub struct Recourse {
     pub can_run_here: bool,
     /// True if the user lets a chunk run again, whatever it has done.
     pub may_repeat: bool,
+    /// True if the job has a snapshot, so that only the chunks run here which lack something in it.
+    pub has_snapshot: bool,
 }
 
 /// State of the chunks.
@@ -106,7 +108,8 @@ impl Audience {
         }
         self.may_begin(chunk)?;
         let source = self.source()?;
-        let teaches = self.with_habits(&source, |habits| habits.on_beginning((self.job, chunk)))
+        let teaches = self.recourse.has_snapshot
+            || self.with_habits(&source, |habits| habits.on_beginning((self.job, chunk)))
             || source.takes_lesson();
         let footprints = self.footprints.get();
         if let Some(footprints) = footprints {
@@ -135,8 +138,13 @@ impl Audience {
     /// Notes a use that a chunk on this machine makes of a path, or learns from it. Blocks.
     pub fn observe(&self, chunk: ChunkIndex, path: &Path, act: Act) {
         self.footprints.get().inspect(|footprints| footprints.observe(chunk, path, act));
-        if act != Act::Unknown && !self.fates.locked().unteaching.contains(chunk) {
-            self.source().iter().for_each(|source| source.learn(path, act));
+        if act == Act::Unknown || self.fates.locked().unteaching.contains(chunk) {
+            return;
+        }
+        let Ok(source) = self.source() else { return };
+        source.learn(path, act);
+        if self.recourse.has_snapshot {
+            source.learn_for_snapshots(path);
         }
     }
 

@@ -52,7 +52,7 @@ impl Author {
         survey.begin(&of_node, run).unwrap();
         let views = Views::new(of_node);
         let served =
-            views.serve(run, JOB, None, Recourse { can_run_here: true, may_repeat: false });
+            views.serve(run, JOB, None, Recourse { can_run_here: true, ..Recourse::default() });
         Author { views, served, home, _folder: folder }
     }
 

@@ -12,7 +12,7 @@ use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, Reporter};
 use essaim_store::{Draft, SoftwareCache};
 use essaim_view::journal::JournaledRun;
-use essaim_view::pack::{Contents, Part};
+use essaim_view::pack::{Contents, Part, recall_uses};
 use essaim_view::source::note_files;
 use essaim_view::spelling::{listed, shell_word, spelled};
 use essaim_view::survey::Survey;
@@ -52,11 +52,11 @@ impl Packing<'_> {
         let mut contents = Contents::of(self.run)?;
         let snapshot = job.program.native().filter(|native| native.has_snapshot());
         let Some(Native { program, run: Some(id), .. }) = snapshot else { return Ok(contents) };
-        contents.add_software(
-            self.run,
-            self.survey,
-            &[&[program.as_str()], self.lines].concat(),
-        )?;
+        // The lessons widen the scope of a copy, so they do not enter the journal.
+        let mut run = JournaledRun::open(self.home, *id).ok_or(io::ErrorKind::NotFound)?;
+        let used = recall_uses(self.home, &mut run);
+        let lines = [&[program.as_str()], self.lines].concat();
+        contents.add_software(&run, self.survey, &lines, &used)?;
         note_files(self.home, *id, contents.scripts.iter().cloned())?;
         Ok(contents)
     }

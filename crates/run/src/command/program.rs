@@ -22,6 +22,11 @@ pub(super) fn is_path(program: &Path) -> bool {
     program.file_name() != Some(program.as_os_str())
 }
 
+/// True if a path leads to an executable file.
+fn is_command(path: &Path) -> bool {
+    path.metadata().is_ok_and(|about| about.is_file() && may_run(&about))
+}
+
 /// Returns the variable that activates a folder, if that is a venv or an environment of conda or pixi.
 fn variable_of(prefix: &Path) -> Option<&'static str> {
     let marks = [("pyvenv.cfg", "VIRTUAL_ENV"), ("conda-meta", "CONDA_PREFIX")];
@@ -46,7 +51,7 @@ pub(super) fn activate(options: &mut RunOptions) -> Result<(), Error> {
         let path = absolute(word).unwrap_or_default();
         let by_name = || in_path_of(&options.env, word).or_else(|| in_path(word));
         let command = if is_path(word.as_ref()) { Some(path.clone()) } else { by_name() };
-        match command.filter(|file| file.is_file() && variable_of(&path).is_none()) {
+        match command.filter(|file| is_command(file) && variable_of(&path).is_none()) {
             Some(file) => {
                 let name = file.file_name().unwrap_or_default().to_string_lossy();
                 if in_path_of(&options.env, &name).as_ref() != Some(&file) {
@@ -60,6 +65,8 @@ pub(super) fn activate(options: &mut RunOptions) -> Result<(), Error> {
                     options.env.push((name.to_owned(), path.to_string_lossy().into_owned()));
                 }
             }
+            // Any other file is only sent.
+            None if path.is_file() => {}
             None => {
                 let message = format!(
                     "--with {}: there is no such folder or command here",
@@ -102,8 +109,7 @@ pub(super) fn describe(options: &RunOptions, sends_software: bool) -> Result<Nat
     };
     if !sends_software {
         native.software = Software::Workers;
-    } else if !file.as_ref().is_some_and(|file| file.metadata().is_ok_and(|about| may_run(&about)))
-    {
+    } else if !file.as_deref().is_some_and(is_command) {
         let message = format!("{} is not executable", printable_line(&native.program));
         return Err(Error::new(message, "run `chmod +x` on it").wrong_use());
     } else if !options.with.is_empty() || uses_environment(&native, options) {

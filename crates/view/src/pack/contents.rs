@@ -132,15 +132,17 @@ impl Contents {
     }
 
     /// Adds the software that the commands of a run are likely to need, and notes what else exists beside it. The pack is then
-    /// a snapshot of the view. `lines` are further words of the commands, beside those of the `survey`.
+    /// a snapshot of the view. `lines` are further words of the commands, beside those of the `survey`, and `used` are the
+    /// paths of [`recall_uses`](super::recall_uses).
     pub fn add_software(
         &mut self,
         run: &JournaledRun,
         survey: &Survey,
         lines: &[&str],
+        used: &BTreeSet<PathBuf>,
     ) -> io::Result<()> {
         let own = self.sent(Freight::Data).chain(self.sent(Freight::Software));
-        let needed = Needed::of(run, survey, lines, own);
+        let needed = Needed::of(run, survey, lines, used, own);
         let mut judge = Judge::new(&run.scope);
         for path in needed.files {
             let Some((found, access)) = judge.entry(&path) else { continue };

@@ -1,8 +1,10 @@
 //! Packages that dpkg has installed on this machine. See `deb-control(5)`.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+
+use crate::places::is_in;
 
 /// Folder of dpkg's database.
 pub(super) const DATABASE: &str = "/var/lib/dpkg";
@@ -19,9 +21,13 @@ const PLAIN: [&str; 10] = [
     "mawk",
     "sed",
 ];
+/// Folders in which packages have their data and their settings.
+const DATA: [&str; 2] = ["/usr/share", "/etc"];
 
 #[derive(Debug, Default)]
 struct Package {
+    /// True if the package has no machine code.
+    is_portable: bool,
     /// Names of the packages that it depends on, with all alternatives.
     depends: Vec<String>,
     recommends: Vec<String>,
@@ -99,6 +105,7 @@ impl Packages {
             package.depends.extend(names_in(field("Pre-Depends")));
             package.depends.extend(names_in(field("Depends")));
             package.recommends.extend(names_in(field("Recommends")));
+            package.is_portable = field("Architecture") == "all";
             package.files.extend(files);
         }
         packages
@@ -122,6 +129,25 @@ impl Packages {
             wanted.extend(self.all.get(owner).into_iter().flat_map(|own| own.recommends.clone()));
         }
         self.take(wanted)
+    }
+
+    /// Returns the [`DATA`] for some files whose packages have not been taken, as for the modules of an interpreter: that of
+    /// these packages, and of the portable ones that they depend on. Whole packages would bring compilers, and their headers.
+    pub(super) fn data_for(&self, files: &BTreeSet<PathBuf>) -> Vec<PathBuf> {
+        let mut found: HashSet<&String> =
+            files.iter().filter_map(|file| self.owners.get(key(file))).collect();
+        let mut left = Vec::from_iter(found.iter().copied());
+        let is_portable = |name: &&String| self.all.get(*name).is_some_and(|it| it.is_portable);
+        let mut data = Vec::new();
+        while let Some(name) = left.pop() {
+            let Some(package) = self.all.get(name).filter(|_| !self.has_taken(name)) else {
+                continue;
+            };
+            data.extend(package.files.iter().filter(|file| is_in(file, &DATA)).cloned());
+            let needed = package.depends.iter().filter(is_portable);
+            left.extend(needed.filter(|name| found.insert(name)));
+        }
+        data
     }
 
     /// Takes some packages with all that they depend on.
@@ -174,6 +200,29 @@ Package: other\nStatus: install ok installed\n";
         let mut names = Vec::from_iter(files.iter().map(|file| file.display().to_string()));
         names.sort_unstable();
         names.join(" ").replace("/bin/", "")
+    }
+
+    #[test]
+    fn a_module_brings_the_data_of_its_package_and_of_portable_ones() {
+        let database = tempfile::tempdir().unwrap();
+        fs::create_dir(database.path().join("info")).unwrap();
+        let mut status = String::new();
+        for (name, fields) in [
+            ("plot", "amd64\nDepends: styles, compiler"),
+            ("styles", "all\nDepends: fonts, plot"),
+            ("fonts", "all"),
+            ("compiler", "amd64\nDepends: headers"),
+            ("headers", "all"),
+        ] {
+            status += &format!(
+                "Package: {name}\nStatus: install ok installed\nArchitecture: {fields}\n\n"
+            );
+            let list = database.path().join(format!("info/{name}.list"));
+            fs::write(list, format!("/bin/{name}\n/etc/{name}\n")).unwrap();
+        }
+        fs::write(database.path().join("status"), status).unwrap();
+        let data = Packages::of(database.path()).data_for(&["/bin/plot".into()].into());
+        assert_eq!(names(data), "/etc/fonts /etc/plot /etc/styles");
     }
 
     #[test]

@@ -85,6 +85,9 @@ const MAKEFILES: [&str; 3] = ["GNUmakefile", "makefile", "Makefile"];
 const BUILT_IN: [(&str, &[&str]); 2] = [("cc", &["CC", ".o"]), ("g++", &["CXX", ".cc", ".cpp"])];
 /// Number of the first bytes of a script in which commands are searched.
 const SCRIPT_BYTES: u64 = 256 << 10;
+/// Maximum length of the data files that a snapshot has only because earlier commands have used them. Those commands may have
+/// asked for no more than their attributes.
+const USED_DATA_BYTES: u64 = 1 << 30;
 
 /// Paths that a snapshot should have, as far as its run may see them. None leads through a link.
 #[derive(Debug, Default)]
@@ -101,7 +104,7 @@ struct Search<'a> {
     home: &'a Path,
     judge: Judge<'a>,
     needed: Needed,
-    /// First file with each name in the folders of `PATH`.
+    /// First command with each name in the folders of `PATH`.
     commands: HashMap<OsString, PathBuf>,
     /// Words that have been tried, and the folders that have been taken whole.
     words: HashSet<String>,
@@ -127,6 +130,11 @@ fn may_be_code(path: &Path, found: Attributes) -> bool {
         || path.file_name().is_some_and(|name| name.to_string_lossy().contains(".so"))
 }
 
+/// True if a path leads to an executable file.
+fn is_command(path: &Path) -> bool {
+    path.metadata().is_ok_and(|about| about.is_file() && essaim_os::file::is_executable(&about))
+}
+
 /// Returns `gnutls` for `libgnutls.so.30`.
 fn name_of_library(file: &Path) -> Option<&str> {
     let (name, _) = file.file_name()?.to_str()?.strip_prefix("lib")?.split_once(".so")?;
@@ -138,11 +146,13 @@ fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 impl Needed {
-    /// Searches for the needs of the words of a `survey`, of further `lines`, and of the user's `own` files.
+    /// Searches for the needs of the words of a `survey`, of further `lines`, and of the user's `own` files. Adds the paths that
+    /// earlier commands have `used`.
     pub(super) fn of<'a>(
         run: &JournaledRun,
         survey: &Survey,
         lines: &[&str],
+        used: &BTreeSet<PathBuf>,
         own: impl Iterator<Item = (&'a Path, Attributes)>,
     ) -> Needed {
         let own = own.filter(|(path, found)| may_be_code(path, *found));
@@ -163,10 +173,11 @@ impl Needed {
         for goal in run.scope.goals() {
             if !run.scope.is_private(goal) {
                 search.reach(goal);
-            } else if goal.is_file() {
+            } else if goal.is_file() && !used.contains(goal) {
                 search.take(goal);
             }
         }
+        search.take_used(used);
         search.take_base();
         let functions = survey
             .variables
@@ -204,6 +215,15 @@ impl Search<'_> {
             self.needed.folders.insert(end.clone());
         }
         Some(end)
+    }
+
+    /// Notes all folders at and below `top`, so that the snapshot knows which files they lack.
+    fn reach_all(&mut self, top: &Path) {
+        let mut left = vec![top.to_owned()];
+        while let Some(folder) = left.pop() {
+            left.extend(entries(&folder).filter(|path| !path.is_symlink() && path.is_dir()));
+            self.reach(&folder);
+        }
     }
 
     /// Takes the file to which a path leads. Returns its path without links, if there is one.
@@ -260,11 +280,7 @@ impl Search<'_> {
     /// Takes what any program needs, and finds the commands.
     fn take_base(&mut self) {
         // Most settings that programs look for do not exist.
-        let mut left = vec![PathBuf::from("/etc")];
-        while let Some(folder) = left.pop() {
-            left.extend(entries(&folder).filter(|path| !path.is_symlink() && path.is_dir()));
-            self.reach(&folder);
-        }
+        self.reach_all(Path::new("/etc"));
         BASE.iter().for_each(|path| self.take_whole(Path::new(path)));
         for folder in SYSTEM_LIBRARIES.iter() {
             self.take(&folder.join("gconv/gconv-modules.cache"));
@@ -282,7 +298,7 @@ impl Search<'_> {
         for folder in self.survey.listed("PATH") {
             let folder = self.survey.folder.join(folder);
             self.reach(&folder);
-            for file in entries(&folder) {
+            for file in entries(&folder).filter(|file| is_command(file)) {
                 let name = file.file_name().unwrap_or_default().to_owned();
                 self.commands.entry(name).or_insert(file);
             }
@@ -311,8 +327,10 @@ impl Search<'_> {
         }
         let path = self.survey.folder.join(word);
         let extension = path.extension().unwrap_or_default();
-        let Some(about) = path.metadata().ok().filter(fs::Metadata::is_file) else { return };
-        if word.contains('/') && essaim_os::file::is_executable(&about) {
+        if !path.is_file() {
+            return;
+        }
+        if word.contains('/') && is_command(&path) {
             self.take_command(&path);
         } else if is_for_shell || extension == "sh" {
             self.read_script(&path, true);
@@ -328,8 +346,26 @@ impl Search<'_> {
             self.take_command(&command);
         } else if path.is_dir() {
             self.take_prefix(&path);
-        } else {
+        } else if is_command(&path) {
             self.take_command(&path);
+        } else {
+            self.take(&path);
+        }
+    }
+
+    /// Takes the paths that earlier commands have used. Of the user's data among them, takes at most [`USED_DATA_BYTES`].
+    fn take_used(&mut self, used: &BTreeSet<PathBuf>) {
+        let mut room = USED_DATA_BYTES;
+        for path in used {
+            let Some(end) = self.reach(path) else { continue };
+            let Some(found) = Attributes::at(&end).filter(|found| found.form == Form::File) else {
+                continue;
+            };
+            let data_bytes = if self.judge.scope.is_private(&end) { found.len } else { 0 };
+            if data_bytes <= room {
+                room -= data_bytes;
+                self.add(&end, found);
+            }
         }
     }
 
@@ -422,6 +458,8 @@ impl Search<'_> {
         if programs.is_empty() {
             return self.take_libraries();
         }
+        // A program may look for translations in any language: for the locale `C.UTF-8`, Python tries `en_US`.
+        TRANSLATIONS.iter().for_each(|shelf| self.reach_all(Path::new(shelf)));
         let mut packages = Packages::of(Path::new(DATABASE));
         let mut listed = packages.take_essential();
         listed.extend(programs.iter().flat_map(|file| packages.take_owner(file, true)));
@@ -440,17 +478,8 @@ impl Search<'_> {
             modules.filter(|path| path.is_absolute()).chain(SETTINGS.map(|path| self.at(path))),
         );
         further.iter().for_each(|path| self.take_whole(path));
-        let is_unread = |file: &Path| {
-            file.strip_prefix("/usr/share").is_ok_and(|inner| places::is_in(inner, &UNREAD))
-        };
         loop {
-            for file in &listed {
-                if is_unread(file) {
-                    self.reach(file)
-                } else {
-                    self.take(file)
-                };
-            }
+            self.take_listed(&listed);
             for (_, paths) in ADD_ONS.iter().filter(|(package, _)| packages.has_taken(package)) {
                 paths.iter().for_each(|path| self.take_whole(&self.at(path)));
             }
@@ -461,7 +490,19 @@ impl Search<'_> {
             }
             listed = libraries.iter().flat_map(|file| packages.take_owner(file, false)).collect();
             if listed.is_empty() {
-                return;
+                break;
+            }
+        }
+        self.take_listed(&packages.data_for(&self.needed.files));
+    }
+
+    /// Takes the files of packages, except those in the [`UNREAD`] folders.
+    fn take_listed(&mut self, files: &[PathBuf]) {
+        for file in files {
+            if file.strip_prefix("/usr/share").is_ok_and(|inner| places::is_in(inner, &UNREAD)) {
+                self.reach(file);
+            } else {
+                self.take(file);
             }
         }
     }

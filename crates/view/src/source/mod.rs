@@ -34,6 +34,7 @@ use crate::homecoming::{Cause, Homecoming};
 use crate::journal::{JournaledRun, Record};
 use crate::lessons::{self, ForeignLinks};
 use crate::log::Log;
+use crate::pack::UsedPaths;
 use crate::places::Trail;
 use crate::reason::Reason;
 use crate::scope::{Access, Judge};
@@ -86,6 +87,8 @@ pub struct Source {
     seen: Mutex<Seen>,
     /// Links of workers, and the temporary entries that observed commands have made.
     learning: Mutex<(ForeignLinks, HashSet<PathBuf>)>,
+    /// Paths for the next snapshots of the project, once a chunk has added one.
+    used: Mutex<Option<UsedPaths>>,
     memory: Arc<Memory>,
 }
 
@@ -191,6 +194,7 @@ impl Source {
             versions: None,
             seen: Mutex::default(),
             learning: Mutex::new((ForeignLinks::of(home), HashSet::new())),
+            used: Mutex::default(),
             memory,
         })
     }
@@ -360,6 +364,13 @@ impl Source {
         run.refresh();
         run.lessons.iter().for_each(|lessons| lessons.add(grants(&run)));
         run.refresh();
+    }
+
+    /// Lets the next snapshots of the project have a path that a detached command has used on this machine. Blocks.
+    pub fn learn_for_snapshots(&self, path: &Path) {
+        let run = self.run();
+        let mut used = locked(&self.used);
+        used.get_or_insert_with(|| UsedPaths::of(&self.home, &run)).add(&run.scope, path);
     }
 
     /// True if a run on this machine can show essaim how to avoid a reason.

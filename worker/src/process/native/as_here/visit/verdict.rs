@@ -240,6 +240,11 @@ impl Trial<'_> {
             let repository = path.ancestors().find(|above| above.ends_with(".git"));
             let word = shell_word(repository.unwrap_or(path));
             hint = format!("if you trust the other machines, add `{option} {word}`");
+            if self.job.program.has_snapshot() && self.ground.is_steady(path) {
+                hint = format!(
+                    "later jobs get the software that a run by `essaim attach` uses; or add `--with {word}`"
+                );
+            }
         }
         let hint = bounded(hint);
         if self.job.program.has_snapshot() && !has_connected {
