@@ -50,6 +50,8 @@ impl Drop for Heard {
 
 /// Facts that all steps of a command share.
 pub struct Steps {
+    /// Verb of the command, which names their jobs.
+    pub verb: &'static str,
     pub options: RunOptions,
     /// Words of a typical step.
     pub words: Vec<String>,
@@ -74,7 +76,7 @@ impl Others {
     /// Returns an error if no node starts.
     pub async fn attend(&self, console: Console, node: StepNode, steps: Steps) -> Result<!, Fail> {
         let Heard(node) = &mut Heard(node);
-        let Steps { options, words, takes_any_software, is_urgent } = steps;
+        let Steps { verb, options, words, takes_any_software, is_urgent } = steps;
         let (service, _reservation) = loop {
             let service = node.connect(options.limits.memory_bytes, false).await?;
             match service.reserve().await {
@@ -84,7 +86,7 @@ impl Others {
             }
         };
         let reporter = Reporter(Arc::new(Firsts(console.reporter(), Mutex::default())));
-        let series = Series::new(options, words, takes_any_software, reporter)?;
+        let series = Series::new(options, words, takes_any_software, reporter)?.named(verb);
         let (_, service) = self.connected.get_or_init(|| (series, service));
         let least = usize::from(is_urgent);
         let mut pause = FIRST_COUNT;

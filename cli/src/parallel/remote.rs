@@ -108,6 +108,7 @@ impl<'a> Remote<'a> {
         }
         let node = StepNode::of(&node_options, machines);
         let steps = Steps {
+            verb: "parallel",
             options: self.options(&node.swarm())?,
             words: self.typical_words(),
             takes_any_software: !node_options.swarm.is_private(),

@@ -77,6 +77,7 @@ fn prepare(
     args.serve.iter().for_each(|path| spec.options.add("serve", path));
     args.env.iter().for_each(|name| spec.options.add("env", name));
     let steps = Steps {
+        verb: "spread",
         options: step_options(spec, Given::default(), &node.swarm())?,
         words: Vec::new(),
         takes_any_software: false,

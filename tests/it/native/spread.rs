@@ -284,12 +284,12 @@ fn debuggers_sanitizers_and_privileged_programs_work() {
     pipeline.compare(&[], line, &files);
 
     let folder = pipeline.world.dir.path();
-    fs::copy(essaim(), folder.join("essaim")).unwrap();
+    fs::copy(essaim(), folder.join("command")).unwrap();
     // Some systems do not let users read `sudo`.
     for mode in [0o4755, 0o4111] {
         fs::copy("/usr/bin/id", folder.join("id")).unwrap();
         fs::set_permissions(folder.join("id"), fs::Permissions::from_mode(mode)).unwrap();
-        let mut user = Command::new("./essaim");
+        let mut user = Command::new("./command");
         user.args(["spread", "sh", "-c", "./id -u; exec ./id -ru"]).current_dir(folder);
         user.env_clear()
             .env("PATH", "/usr/bin:/bin")

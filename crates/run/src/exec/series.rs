@@ -155,6 +155,13 @@ impl Series {
         })
     }
 
+    /// Gives the open jobs of the steps a name, in place of that of their program.
+    #[must_use]
+    pub fn named(mut self, name: &str) -> Series {
+        name.clone_into(&mut self.exec.description.name);
+        self
+    }
+
     /// Says how many steps have run here instead, if any.
     pub fn report_drops(&self) {
         self.drops.take().report(&self.exec.reporter);
