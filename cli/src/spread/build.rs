@@ -53,6 +53,8 @@ pub struct Build<'a> {
     refused: Option<Instant>,
     /// Signal that this process has got, and that the command may not have got.
     interrupt: Option<(Interrupt, Instant)>,
+    /// True once this process has got such a signal.
+    is_interrupted: bool,
     /// Time at which the command has last got a signal.
     signalled: Option<Instant>,
     /// Status of the command, and the time of all its processes.
@@ -85,6 +87,7 @@ impl<'a> Build<'a> {
             slots: has_others.then_some(0),
             refused: None,
             interrupt: None,
+            is_interrupted: false,
             signalled: None,
             end: None,
         }
@@ -98,7 +101,9 @@ impl<'a> Build<'a> {
 
     /// Saves what the build has shown of its programs, and prints its summary. An interrupted one has shown nothing.
     pub fn finish(self) {
-        if let Some((_, cpu)) = self.end.filter(|_| self.signalled.is_none()) {
+        if let Some((_, cpu)) = self.end
+            && !self.is_interrupted
+        {
             self.reputes.save();
             self.summary.report(self.console, cpu);
         }
@@ -122,6 +127,7 @@ impl<'a> Build<'a> {
 
     pub fn on_interrupt(&mut self, interrupt: Interrupt) {
         self.interrupt = Some((interrupt, Instant::now()));
+        self.is_interrupted = true;
         self.release_doomed();
     }
 

@@ -50,14 +50,17 @@ const LINES: [(u64, &str); 27] = [
     (0, "./do 'echo \"$2\" | od -c' \"$(printf '\\377')\""),
 ];
 
-/// Program that computes for 0.4 s, and then prints its name. With `serve`, it has a socket meanwhile.
-const SLOW: &str = r#"#include <stdio.h>
+/// Program that computes for 0.4 s, and then prints its name. With `serve`, it has a socket meanwhile. Its
+/// signal to itself is no sign of another process.
+const SLOW: &str = r#"#include <signal.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <time.h>
 int main(int count, char **words) {
     if (count > 1 && !strcmp(words[1], "serve")) socket(AF_INET, SOCK_STREAM, 0);
     while (clock() < CLOCKS_PER_SEC * 2 / 5) for (volatile int n = 0; n < 100000; n++);
+    signal(SIGUSR1, SIG_IGN), raise(SIGUSR1);
     puts(words[0]);
 }"#;
 

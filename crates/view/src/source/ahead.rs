@@ -59,9 +59,16 @@ impl Reply<'_> {
         }
     }
 
-    /// Adds a piece, unless the chunk has it. A guess must fit the room. Returns false if it does not.
+    /// True if the host has been sent a piece for an earlier chunk.
+    fn has_sent(&self, piece: &Piece) -> bool {
+        let name = self.source.names.of(piece).zip(self.visit.as_ref());
+        name.is_some_and(|(name, visit)| locked(&visit.ledger).has_sent(name))
+    }
+
+    /// Adds a piece, unless the chunk has it. A guess must fit the room, unless only its name travels. Returns false if it does not.
     pub(super) fn offer_piece(&mut self, piece: Piece, motive: Motive) -> bool {
-        let bytes = if motive == Motive::Guessed { piece.bytes().max(LEAST_BYTES) } else { 0 };
+        let is_dear = motive == Motive::Guessed && !self.has_sent(&piece);
+let bytes = if is_dear { piece.bytes().max(LEAST_BYTES) } else { 0 };
         if bytes > self.room {
             return false;
         } else if piece.bytes() > 0

@@ -19,6 +19,8 @@ use crate::{locked, places};
 /// Maximum number of the files that one run reads.
 const FILES: usize = 1 << 20;
 
+/// Number of the names that a sieve may have with any room. A compiler looks for each header in all its folders.
+const FREE_MESHES: usize = 2_048;
 /// Room for which one further name is hashed for a sieve, in bytes.
 const MESH_BYTES: u64 = 256;
 
@@ -229,7 +231,7 @@ impl<'a> Reply<'a> {
         if !self.may_sieve(folder) {
             return Err(Refusal::Withheld);
         }
-        let most = MESHES.min((self.room / MESH_BYTES) as usize);
+        let most = MESHES.min(FREE_MESHES + (self.room / MESH_BYTES) as usize);
         let names = fs::read_dir(folder).map_err(|_| Refusal::Unreadable)?.take(most + 1);
         let meshes =
             names.map(|entry| Ok(mesh(&entry?.file_name()))).collect::<io::Result<Vec<_>>>();

@@ -245,6 +245,14 @@ impl Tracee {
         Ok(Tracee(number as i32))
     }
 
+    /// True if the signal of [`Event::Signal`] is for this thread alone, as the threads of one process send them.
+    pub(super) fn has_own_signal(self) -> bool {
+        // The structure begins with the number of the signal, an error, and the way in which it was sent.
+        let mut about = [0_i32; size_of::<libc::siginfo_t>() / size_of::<i32>()];
+        let asked = self.request(libc::PTRACE_GETSIGINFO as u32, 0, (&raw mut about) as usize);
+        asked.is_ok() && about[2] == libc::SI_TKILL
+    }
+
     fn transfer_set<T>(self, request: u32, set: usize, registers: &mut T) -> Result<()> {
         let mut place =
             libc::iovec { iov_base: std::ptr::from_mut(registers).cast(), iov_len: size_of::<T>() };

@@ -34,7 +34,7 @@ const REQUESTS: [i32; 7] = [
     libc::SIGTERM,
 ];
 /// Steps by which the priority of a process is lowered that runs [alone](Course::Alone).
-const NICER: i32 = 5;
+const NICER: i32 = 10;
 
 /// Tracer of one command, and of all that this starts. It also collects the other children of this process when they end.
 #[derive(Debug)]
@@ -99,6 +99,7 @@ impl Follower {
     fn handle(&mut self, tracee: Tracee, event: Event) -> Option<Sighting> {
         let process = tracee.0.cast_unsigned();
         let signal = if let Event::Signal(signal) = event { signal } else { 0 };
+        let is_asked = REQUESTS.contains(&signal) && !tracee.has_own_signal();
         // A request fails if its thread has just been killed, and the end of that comes next.
         let _ = match (event, self.errands.get_mut(&tracee)) {
             (Event::Suspended, _) => tracee.listen(),
@@ -118,7 +119,7 @@ impl Follower {
             },
             (_, None) => tracee.resume(signal),
         };
-        REQUESTS.contains(&signal).then(|| Sighting::Signalled(tracee.leader().0.cast_unsigned()))
+        is_asked.then(|| Sighting::Signalled(tracee.leader().0.cast_unsigned()))
     }
 
     fn begin_errand(&mut self, tracee: Tracee, errand: Errand) {
