@@ -96,7 +96,7 @@ impl Others {
             self.slots.send_replace(least.max(cores as usize));
             node.finish();
             sleep(pause).await;
-            pause = (pause + pause / 8).min(LAST_COUNT);
+            pause = (pause + pause / 4).min(LAST_COUNT);
         }
     }
 

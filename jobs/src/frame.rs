@@ -13,7 +13,8 @@ pub const FRAME_BYTES: usize = crate::bounds::BLOB_BYTES as usize + (1 << 20);
 /// Maximum length of an encoded message from a sandbox process, in bytes. A program that has broken
 /// out of WebAssembly can make the node reserve no more.
 pub const REPORTS_BYTES: usize = 8 << 20;
-/// Maximum number of bytes per read from the socket.
+/// Least and greatest number of bytes per read from the socket. A reader for one short message stays at the first.
+const FIRST_PIECE: usize = 2 << 10;
 const PIECE: usize = 64 << 10;
 
 /// Writes a message as one frame: its length, then its encoded content.
@@ -72,7 +73,7 @@ impl<R: Read> Reader<R> {
                 return Ok(message);
             }
             let had = self.buffer.len();
-            self.buffer.resize(had + PIECE, 0);
+            self.buffer.resize(had + self.buffer.capacity().clamp(FIRST_PIECE, PIECE), 0);
             let read = self.from.read(&mut self.buffer[had..]);
             self.buffer.truncate(had + read.as_ref().copied().unwrap_or(0));
             match read {

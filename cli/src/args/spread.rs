@@ -17,8 +17,8 @@ What is sent: Compilers, and programs that have proved slow in this build or an
 earlier one, such as tests. They run here while a core is free. Shells, short
 tools, servers, and programs that read a terminal or a pipe always stay here.
 
-How many at once: Give -j twice the cores of all machines. A higher number does
-not overload this one.
+How many at once: Give -j several times the cores of all machines. A high number
+does not overload this one.
 
 Exit status: That of the command; 125 if essaim cannot follow it, 126 or 127 if
 it cannot be started, and 2 if the command line is wrong.";

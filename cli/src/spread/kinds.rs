@@ -120,14 +120,20 @@ pub fn script<'a>(executable: &Path, words: &'a [OsString]) -> Option<&'a str> {
     has_script.then(|| arguments.find_map(script))?
 }
 
-/// True if a compiler in a folder has no file to work on, and so is only asked about itself.
-pub fn is_question(words: &[OsString], folder: &Path) -> bool {
-    let is_file = |word: &OsString| match word.as_encoded_bytes() {
-        [b'-', ..] => false,
-        [b'@', ..] => true,
-        _ => folder.join(word).is_file(),
+/// Returns the length of the last file that a compiler in a folder is given. Without any, it is only asked about itself.
+pub fn source_bytes(words: &[OsString], folder: &Path) -> Option<u64> {
+    let bytes = |word: &OsString| match word.as_encoded_bytes() {
+        [b'-', ..] => None,
+        // These files name the others.
+        [b'@', ..] | [.., b'.', b'r', b's'] => Some(0),
+        _ => folder
+            .join(word)
+            .metadata()
+            .ok()
+            .filter(|about| about.is_file())
+            .map(|about| about.len()),
     };
-    !words.iter().skip(1).rev().any(is_file)
+    words.iter().skip(1).rev().find_map(bytes)
 }
 
 /// True if a compiler in a folder is to make code for the processor that it runs on, as with `-march=native`.

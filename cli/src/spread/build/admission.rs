@@ -1,4 +1,4 @@
-//! Admission of the held programs, in their order: to a free core here, or else to the node, which chooses a machine.
+//! Admission of the held programs: to a free core here, or else to the node, which chooses a machine.
 
 use std::time::Instant;
 
@@ -28,6 +28,15 @@ fn trial_key(program: &Program) -> Option<String> {
 }
 
 impl Build<'_> {
+    /// Lets a held program wait. A compiler passes those with much shorter sources, so that no long one is left for the end.
+    pub(super) fn enqueue(&mut self, process: u32, program: &Program) {
+        let is_shorter = |other: &&u32| {
+            (1..program.source_bytes / 2).contains(&self.programs[*other].source_bytes)
+        };
+        let passed = self.waiting.iter().rev().take_while(is_shorter).count();
+        self.waiting.insert(self.waiting.len() - passed, process);
+    }
+
     fn load(&self) -> Load {
         let programs = || self.programs.values();
         let busy =

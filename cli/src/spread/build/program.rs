@@ -56,6 +56,8 @@ pub struct Program {
     pub is_own: bool,
     /// True if it feeds a pipeline of a shell, which may want only the beginning of an endless output.
     pub feeds_pipeline: bool,
+    /// Length of its source file, if it is a compiler; else 0.
+    pub source_bytes: u64,
 }
 
 impl Program {
@@ -123,6 +125,7 @@ impl Build<'_> {
             obstacle: None,
             is_own: executable.starts_with(&self.project),
             feeds_pipeline: false,
+            source_bytes: 0,
         };
         let repute = self.reputes.get(&program.key);
         let is_kept = is_among(&self.args.never);
@@ -146,7 +149,7 @@ impl Build<'_> {
         if program.runs_here() {
             self.follower.resume(process, program.course());
         } else {
-            self.waiting.push_back(process);
+            self.enqueue(process, &program);
         }
         if program.runs_here() && kind == Kind::Tracing {
             self.programs.remove(&process);
@@ -162,8 +165,9 @@ impl Build<'_> {
             return;
         };
         let is_compiler = program.kind == Kind::Compiler;
-        if is_compiler && kinds::is_question(words, &heritage.folder) {
-            return;
+        if is_compiler {
+            let Some(bytes) = kinds::source_bytes(words, &heritage.folder) else { return };
+            program.source_bytes = bytes;
         }
         let is_for_processor = is_compiler && kinds::names_processor(words, &heritage.folder);
         let is_in_background = heritage.is_in_background && !usual.is_in_background;

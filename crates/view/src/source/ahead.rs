@@ -68,7 +68,7 @@ impl Reply<'_> {
     /// Adds a piece, unless the chunk has it. A guess must fit the room, unless only its name travels. Returns false if it does not.
     pub(super) fn offer_piece(&mut self, piece: Piece, motive: Motive) -> bool {
         let is_dear = motive == Motive::Guessed && !self.has_sent(&piece);
-let bytes = if is_dear { piece.bytes().max(LEAST_BYTES) } else { 0 };
+        let bytes = if is_dear { piece.bytes().max(LEAST_BYTES) } else { 0 };
         if bytes > self.room {
             return false;
         } else if piece.bytes() > 0
