@@ -20,8 +20,8 @@ use crate::step_node::StepNode;
 /// Program of the steps. It starts a command with further variables.
 pub const STARTER: &str = "/usr/bin/env";
 /// Shortest and longest interval between two counts of the cores of other machines.
-const FIRST_COUNT: Duration = Duration::from_millis(50);
-const LAST_COUNT: Duration = Duration::from_secs(3);
+const FIRST_COUNT: Duration = Duration::from_millis(100);
+const LAST_COUNT: Duration = Duration::from_secs(15);
 /// Maximum number of the warnings of one kind.
 const WARNINGS: usize = 5;
 

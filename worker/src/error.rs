@@ -213,6 +213,9 @@ pub enum Failure {
         /// End of the program's standard error output.
         stderr: String,
     },
+    /// A step that stands for a process of a build waits for connections. Its clients are on its author's machine.
+    #[error("the program is a server")]
+    Listens,
     /// All processes of a native chunk slept for as long as its limit of CPU time.
     #[error("the program has slept or waited for more than its limit of {}", time(*millis))]
     Slept {
@@ -348,6 +351,7 @@ impl Failure {
             | Failure::StackOverflow { .. }
             | Failure::NoFunction { .. }
             | Failure::Dropped { .. }
+            | Failure::Listens
             | Failure::Arguments { .. } => true,
             Failure::TimedOut { .. }
             | Failure::Slept { .. }
@@ -403,6 +407,7 @@ impl Failure {
             Failure::TimedOut { .. } => {
                 "allow more time (--timeout), or make the chunks smaller (--block)"
             }
+            Failure::Listens => "keep it on your machine with --never",
             Failure::Slept { .. } => "allow more time (--timeout), or see what it waits for",
             Failure::OutOfFuel { .. } => {
                 "allow more fuel (--fuel), or make the chunks smaller (--block)"
@@ -493,6 +498,7 @@ impl Failure {
             Failure::StackOverflow { .. } => (FailureKind::StackOverflow, None),
             Failure::Arguments { .. } => (FailureKind::Arguments, None),
             Failure::OutFile { .. } => (FailureKind::OutFile, None),
+            Failure::Listens => (FailureKind::Limit, None),
             Failure::TimedOut { millis, .. } | Failure::Slept { millis, .. } => {
                 limit(Resource::Time, millis)
             }

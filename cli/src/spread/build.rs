@@ -28,6 +28,8 @@ use crate::interrupts::Interrupt;
 
 /// Time for which nothing is sent after no machine has taken a step.
 const REST: Duration = Duration::from_secs(30);
+/// Interval between two searches for the signals of held processes, until the build is interrupted.
+const SEARCH: Duration = Duration::from_secs(1);
 
 /// Build that is being followed.
 pub struct Build<'a> {
@@ -55,6 +57,8 @@ pub struct Build<'a> {
     interrupt: Option<(Interrupt, Instant)>,
     /// True once this process has got such a signal.
     is_interrupted: bool,
+    /// Time of the latest search for the signals of held processes.
+    searched: Instant,
     /// Time at which the command has last got a signal.
     signalled: Option<Instant>,
     /// Status of the command, and the time of all its processes.
@@ -88,6 +92,7 @@ impl<'a> Build<'a> {
             refused: None,
             interrupt: None,
             is_interrupted: false,
+            searched: Instant::now(),
             signalled: None,
             end: None,
         }
@@ -227,6 +232,7 @@ impl<'a> Build<'a> {
             }
             StepEnd::Failed { .. } => {
                 program.obstacle = Some("has failed on another machine");
+                self.reputes.note(&program.key, Repute::Entangled);
                 None
             }
             StepEnd::Unplaced(fail) => {
@@ -248,6 +254,7 @@ impl<'a> Build<'a> {
 
     /// Lets each held process die that has got a signal, and cancels its step.
     fn release_doomed(&mut self) {
+        self.searched = Instant::now();
         for (process, program) in &mut self.programs {
             if matches!(program.state, State::Held(_) | State::Sent(_))
                 && self.follower.is_doomed(*process)
@@ -270,7 +277,10 @@ impl<'a> Build<'a> {
         {
             self.follower.interrupt(interrupt);
         }
-        self.release_doomed();
+        // No event tells of a signal for a held process, and there may be hundreds.
+        if self.is_interrupted || self.searched.elapsed() >= SEARCH {
+            self.release_doomed();
+        }
         let is_due = |program: &Program| {
             program.runs_here()
                 && matches!(program.kind, Kind::Compiler | Kind::Other)

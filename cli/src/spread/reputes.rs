@@ -24,9 +24,9 @@ pub enum Repute {
     /// A run is slow, but none has ended yet.
     Unfinished,
     Slow,
-    /// It has started programs that are worth sending themselves.
+    /// The program has started others that are worth sending themselves.
     Driver,
-    /// It has worked together with other processes, by a socket or a signal, or has left one behind.
+    /// The program has worked together with other processes, by a socket or a signal, or has left one behind.
     Entangled,
 }
 

@@ -138,7 +138,8 @@ impl Summary {
             text += &format!(", and {} elsewhere ({hosts})", away.text());
         }
         if alone > took && away.programs > 0 {
-            let (took, alone) = (duration(took), duration(alone));
+            let took = duration(took);
+            let alone = duration(alone);
             text += &format!(
                 "\n  the build took {took}, instead of about {alone} on this machine alone"
             );

@@ -205,7 +205,7 @@ pub mod native {
         keep, open_scratch, path_of, reaped_cpu, remove_all, scratch_path, send_file,
         share_new_files, support, suspend_descendants, usage, was_terminated, why_no_landlock,
     };
-    pub use system::{Follower, limit_stack, open_terminal, redirect};
+    pub use system::{Follower, is_any_listening, limit_stack, open_terminal, redirect};
     pub use system::{
         Server, account_number, announce_leaving, can_use_device, expect_leaving, hold_inode,
         holdings, in_copy, is_leaving, mount_view, own_mounts, set_mode_without_links, set_umask,

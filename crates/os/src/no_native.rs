@@ -192,6 +192,11 @@ pub fn set_mode_without_links(path: &Path, mode: u16) -> io::Result<()> {
     crate::attributes::set_mode(path, mode)
 }
 
+/// Returns false.
+pub fn is_any_listening() -> bool {
+    false
+}
+
 /// Returns no files.
 pub fn files_being_written() -> Vec<PathBuf> {
     Vec::new()

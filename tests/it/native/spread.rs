@@ -14,7 +14,7 @@ use super::machines::USER;
 use super::pipeline::Pipeline;
 
 /// Lines for a shell, each with the number of the runs of `./do` and `gzip` in it that can be sent.
-const LINES: [(u64, &str); 27] = [
+const LINES: [(u64, &str); 29] = [
     (1, "./do 'echo out; echo err >&2; exit 7'; echo $?"),
     (1, "./do 'for n in 1 2 3; do echo o$n; echo e$n >&2; done' 2>&1 | cat"),
     (1, "./do 'for n in 1 2 3; do echo o$n; echo e$n >&2; done' >log 2>&1"),
@@ -41,6 +41,12 @@ const LINES: [(u64, &str); 27] = [
         "script -qec \"./do 'test -t 1; echo \\$?; printf \\\"\\\\033[1mbold\\\\033[0m\\\\n\\\"' </dev/null\" /dev/null",
     ),
     (1, "true | { sleep 0.2; ./do 'cat; echo end'; }"),
+    (0, "./do yes | head -n 1"),
+    (
+        0,
+        "./do 'exec perl -MIO::Socket::UNIX -e \"\\$s = IO::Socket::UNIX->new(Local => q(door), Listen => 1); \\$s->accept\"' |
+        perl -MIO::Socket::UNIX -e 'sleep 1 until IO::Socket::UNIX->new(q(door)); print q(met)'",
+    ),
     (0, "(sleep 0.5; echo live) | ./do cat"),
     (0, "./do 'echo further >&5' 5>log"),
     (0, "bash -c 'gzip -nc <(echo piped) | cksum'"),

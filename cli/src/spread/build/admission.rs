@@ -76,6 +76,11 @@ impl Build<'_> {
     /// Lets those held programs begin for which there is room. Returns the ones that are to be sent.
     pub fn admit(&mut self) -> Vec<Sending> {
         let mut load = self.load();
+        // This machine also serves the others, and a short source gains least from being sent.
+        let shortest = self.waiting.back().map(|process| &self.programs[process]);
+        if load.here < self.cores && shortest.is_some_and(|program| program.source_bytes > 0) {
+            self.waiting.rotate_right(1);
+        }
         let mut sendings = Vec::new();
         for behind in (0..self.waiting.len()).rev() {
             let Some(process) = self.waiting.pop_front() else { break };

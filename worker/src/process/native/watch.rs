@@ -7,9 +7,9 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::logs::{STDERR, STDOUT, Unsent};
-use essaim_jobs::step::{ERRORS_BYTES, ProcessEnd};
+use essaim_jobs::step::{ERRORS_BYTES, Outlet, ProcessEnd};
 use essaim_jobs::{Limits, printable_line};
-use essaim_os::native::{Running, reaped_cpu, usage};
+use essaim_os::native::{Running, is_any_listening, reaped_cpu, usage};
 use essaim_wasi::{Collector, Input, Tail};
 
 use super::checkpoint::{Saver, Turn};
@@ -22,6 +22,8 @@ pub(super) const THREADS: u64 = 1_024;
 /// Minimum time between two measurements of the processes, and of the files.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The same for the processes of a build's step, whose user has set no limits.
+const PROCESS_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Factor by which a pause is at least longer than the measurement before it.
 const REST: u32 = 20;
 /// Time for which the other processes of a program may finish after the first one has ended.
@@ -51,8 +53,8 @@ pub(super) struct Watch<'a> {
     pub(super) is_stopped: &'a dyn Fn() -> bool,
     /// Maximum size of the chunk's files, in bytes.
     pub(super) disk_bytes: u64,
-    /// Maximum length of standard output alone, in bytes.
-    pub(super) printed_bytes: u64,
+    /// True if the chunk stands for a process of a build. That must be no server, and prints no endless stream.
+    pub(super) is_process: bool,
     /// True if the program serves many chunks.
     pub(super) serves: bool,
     /// Memory that the chunk has asked for, in bytes, if that may grow.
@@ -152,6 +154,7 @@ impl Watch<'_> {
         streams: &mut Streams,
     ) -> Result<Option<ExitStatus>, Failure> {
         let frame = if self.serves { LENGTH } else { 0 };
+        let printed_bytes = if self.is_process { Outlet::STREAM_BYTES } else { u64::MAX };
         let mut unsent = preamble;
         unsent.extend(&input.len().to_le_bytes()[..frame]);
         // Bytes of the length that a program announces if it serves.
@@ -184,7 +187,7 @@ impl Watch<'_> {
             let printed = pass(&mut program.stdout, |pipe| pipe.read(&mut piece), false);
             let (start, output) = piece[..printed].split_at(printed.min(frame - head.len()));
             head.extend_from_slice(start);
-            let fits = streams.stdout.add(output) && streams.stdout.len() <= self.printed_bytes;
+            let fits = streams.stdout.add(output) && streams.stdout.len() <= printed_bytes;
             streams.note_printed(output);
             self.logs.write(STDOUT, if self.serves { &[] } else { output });
             let stderr_len = pass(&mut program.stderr, |pipe| pipe.read(&mut piece), false);
@@ -195,7 +198,7 @@ impl Watch<'_> {
             }
             let announced = head.first_chunk().copied().map(u64::from_le_bytes);
             if !fits || announced > Some(self.limits.output_bytes) {
-                let bytes = self.limits.output_bytes.min(self.printed_bytes);
+                let bytes = self.limits.output_bytes.min(printed_bytes);
                 let stderr = streams.stderr.text();
                 return Err(Failure::OutputTooLarge { bytes, stderr });
             } else if announced == Some(streams.stdout.len()) {
@@ -242,9 +245,13 @@ impl Watch<'_> {
                 let passed = (now - checked).min(2 * pause);
                 self.check_processes(began, &mut slept, passed, streams)?;
                 checked = Instant::now();
-                pause = (now.elapsed() * REST).clamp(POLL_INTERVAL, GRACE);
+                let least = if self.is_process { PROCESS_POLL_INTERVAL } else { POLL_INTERVAL };
+                pause = (now.elapsed() * REST).clamp(least, GRACE);
                 if checked >= files_due {
                     self.check_files(streams)?;
+                    if self.is_process && is_any_listening() {
+                        return Err(Failure::Listens);
+                    }
                     files_due = Instant::now() + FILE_POLL_INTERVAL.max(checked.elapsed() * REST);
                 }
             } else if is_idle && sent == 0 {

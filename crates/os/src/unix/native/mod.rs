@@ -33,7 +33,7 @@ pub use leaving::{announce_leaving, expect_leaving, is_leaving};
 pub use running::{Running, limit_stack, open_terminal, redirect};
 pub use tracer::Follower;
 pub use tree::{
-    end_descendants, files_being_written, reaped_cpu, suspend_descendants, terminate_descendants,
-    usage,
+    end_descendants, files_being_written, is_any_listening, reaped_cpu, suspend_descendants,
+    terminate_descendants, usage,
 };
 pub use view::{account_number, mount_view, own_mounts};

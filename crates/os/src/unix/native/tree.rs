@@ -105,6 +105,37 @@ pub fn files_being_written() -> Vec<PathBuf> {
     files
 }
 
+/// Returns the numbers of the open files of a process.
+pub(super) fn open_numbers(pid: u32) -> impl Iterator<Item = u32> {
+    let entries = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+}
+
+/// Returns the inode numbers of the sockets of a process, beside its standard streams.
+pub(super) fn sockets(pid: u32) -> impl Iterator<Item = u64> {
+    open_numbers(pid).filter(|number| *number > 2).filter_map(move |number| {
+        let name = fs::read_link(format!("/proc/{pid}/fd/{number}")).ok()?;
+        name.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
+    })
+}
+
+/// True if a descendant of this process waits for connections.
+pub fn is_any_listening() -> bool {
+    /// Tables of proc_pid_net(5), each with the value in the fourth column of a listener, and the index of the inode number.
+    const TABLES: [(&str, &str, usize); 3] =
+        [("tcp", "0A", 9), ("tcp6", "0A", 9), ("unix", "00010000", 6)];
+    let mut own = HashSet::new();
+    walk(std::process::id(), |pid| own.extend(sockets(pid)));
+    let has_listener = |(name, listening, at): (&str, &str, usize)| {
+        let table = fs::read(format!("/proc/self/net/{name}")).unwrap_or_default();
+        String::from_utf8_lossy(&table).lines().any(|line| {
+            let column = |at| line.split_ascii_whitespace().nth(at).unwrap_or_default();
+            column(3) == listening && column(at).parse().is_ok_and(|inode| own.contains(&inode))
+        })
+    };
+    !own.is_empty() && TABLES.into_iter().any(has_listener)
+}
+
 /// Kills all descendants of this process, and waits for their end.
 pub fn end_descendants() {
     let me = std::process::id();

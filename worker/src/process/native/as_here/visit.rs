@@ -15,7 +15,7 @@ use essaim_jobs::Role;
 use essaim_jobs::frame;
 use essaim_jobs::logs::{Piece, Unsent};
 use essaim_jobs::output::archive_path;
-use essaim_jobs::step::{Outlet, Process};
+use essaim_jobs::step::Process;
 use essaim_os::channel::ToParent;
 use essaim_os::file::Moment;
 use essaim_os::native::{self as system, Running};
@@ -350,7 +350,7 @@ impl<'s> Visit<'_, 's> {
             written_bytes: &|| stage.crew().map_or(0, |crew| crew.written_bytes()),
             is_stopped: &|| stage.is_alarmed(),
             disk_bytes: host.disk_bytes,
-            printed_bytes: self.process().map_or(u64::MAX, |_| Outlet::STREAM_BYTES),
+            is_process: self.process().is_some(),
             serves,
             asked: job.limits.first_memory_bytes,
             ticket,

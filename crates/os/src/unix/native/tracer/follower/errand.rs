@@ -105,7 +105,7 @@ impl Errand {
         Errand::of(tasks, 0)
     }
 
-    /// Handles a stop at a call. Returns false if the process is traced no longer.
+    /// Handles a stop at a call. Returns false if the tracer has left the process.
     pub(super) fn go_on(&mut self, tracee: Tracee) -> bool {
         let handled = match self.stop {
             Stop::EndOfStart => Ok(Stop::Beginning),

@@ -13,7 +13,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{getxattr, major, minor};
 use rustix::param::clock_ticks_per_second;
 
-use super::super::super::tree::{is_busy, status_fields, walk};
+use super::super::super::tree::{is_busy, open_numbers, sockets, status_fields, walk};
 use super::super::tracee::Tracee;
 use crate::following::{Activity, Channel, Heritage, OpenFile};
 
@@ -89,19 +89,6 @@ pub(super) fn has_fatal_signal(process: u32) -> bool {
     pending & !(signals(&status, "SigBlk") | signals(&status, "SigIgn") | harmless) != 0
 }
 
-/// Returns the numbers of the open files of a process.
-fn numbers(process: u32) -> impl Iterator<Item = u32> {
-    let entries = fs::read_dir(path(process, "fd")).into_iter().flatten().flatten();
-    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-}
-
-/// Returns the names of the sockets of a process.
-pub(super) fn sockets(process: u32) -> impl Iterator<Item = PathBuf> {
-    let name = move |number| fs::read_link(path(process, &format!("fd/{number}"))).ok();
-    let names = numbers(process).filter(|number| *number > 2).filter_map(name);
-    names.filter(|name| name.as_os_str().as_bytes().starts_with(b"socket:"))
-}
-
 /// True if a pipe is empty, and has no writer.
 fn is_closed(pipe: &Path) -> bool {
     File::options().read(true).custom_flags(libc::O_NONBLOCK).open(pipe).is_ok_and(|pipe| {
@@ -161,7 +148,7 @@ pub(super) fn heritage(tracee: Tracee) -> io::Result<Heritage> {
         let mut parts = item.as_bytes().splitn(2, |byte| *byte == b'=').map(OsStr::from_bytes);
         Some((parts.next()?.to_owned(), parts.next()?.to_owned()))
     };
-    let mut open = Vec::from_iter(numbers(process));
+    let mut open = Vec::from_iter(open_numbers(process));
     open.sort_unstable();
     let status = text(process, "status");
     let limits = text(process, "limits");
@@ -185,7 +172,7 @@ pub(super) fn heritage(tracee: Tracee) -> io::Result<Heritage> {
 }
 
 /// Measures a process and its descendants. The `inherited` sockets do not count.
-pub(super) fn activity(root: u32, inherited: &HashSet<PathBuf>) -> Activity {
+pub(super) fn activity(root: u32, inherited: &HashSet<u64>) -> Activity {
     let mut activity = Activity::default();
     let mut add = |process| {
         let status = text(process, "stat");
@@ -195,7 +182,7 @@ pub(super) fn activity(root: u32, inherited: &HashSet<PathBuf>) -> Activity {
         let user: u64 = ticks(11) + ticks(13);
         activity.user += Duration::from_millis(user * 1_000 / clock_ticks_per_second());
         activity.is_busy = activity.is_busy || is_busy(process, status);
-        activity.has_socket |= sockets(process).any(|name| !inherited.contains(&name));
+        activity.has_socket |= sockets(process).any(|inode| !inherited.contains(&inode));
     };
     add(root);
     walk(root, add);

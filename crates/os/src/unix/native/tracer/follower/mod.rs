@@ -9,7 +9,7 @@ mod facts;
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt;
-use std::path::PathBuf;
+
 use std::process::{Command, ExitStatus};
 use std::{io, thread};
 
@@ -17,7 +17,7 @@ use rustix::process::{Pid, Signal, getpriority_process, setpriority_process};
 use tokio::signal::unix::{self as listening, SignalKind};
 
 use self::errand::Errand;
-use super::super::tree::signal;
+use super::super::tree::{signal, sockets};
 use super::Greeting;
 use super::tracee::{self, Event, Tracee};
 use crate::common::Interrupt;
@@ -43,8 +43,8 @@ pub struct Follower {
     /// Listener for the signal that comes with each event.
     changes: listening::Signal,
     errands: HashMap<Tracee, Errand>,
-    /// Names of the sockets that the command has inherited.
-    sockets: HashSet<PathBuf>,
+    /// Inode numbers of the sockets that the command has inherited.
+    sockets: HashSet<u64>,
 }
 
 fn tracee_of(process: u32) -> Tracee {
@@ -55,7 +55,7 @@ impl Follower {
     /// Starts a command. Needs a tokio runtime. The error is [`io::ErrorKind::Unsupported`] if the system forbids tracing.
     pub fn start(mut command: Command) -> io::Result<Follower> {
         let greeting = Greeting::of(&mut command, Vec::new())?;
-        let sockets = facts::sockets(std::process::id()).collect();
+        let sockets = sockets(std::process::id()).collect();
         // The call returns only once the process has become the program, for which it needs its tracer.
         let starting = thread::Builder::new().spawn(move || command.spawn().map(drop))?;
         let seize = |first: Tracee| {
