@@ -2,14 +2,14 @@
 # Gives each host of `logins.sh` a cgroup. The lab has priority over the rest of the machine.
 # shellcheck disable=SC2154
 
-# Version 1 has a tree for quotas and one for the time used.
+# `cpu_microseconds` prints the time of the host $1, or of `.` for all. Version 1 has a tree for quotas and one for the time used.
 if [ -e /sys/fs/cgroup/cpu/cpu.shares ]; then
     groups=(/sys/fs/cgroup/{cpu,cpuacct}/"${lab##*/}") weight=(cpu.shares 65536)
-    cpu_microseconds() { echo $(($(<"${groups[1]}/${1-}/cpuacct.usage") / 1000)); }
+    cpu_microseconds() { echo $(($(<"${groups[1]}/$1/cpuacct.usage") / 1000)); }
     write_quota() { echo "$3" >"$1/cpu.cfs_period_us" && echo "${2/#0/-1}" >"$1/cpu.cfs_quota_us"; }
 else
     groups=("/sys/fs/cgroup/${lab##*/}") weight=(cpu.weight 6400)
-    cpu_microseconds() { sed -n 's/^usage_usec //p' "${groups[0]}/${1-}/cpu.stat"; }
+    cpu_microseconds() { sed -n 's/^usage_usec //p' "${groups[0]}/$1/cpu.stat"; }
     write_quota() { echo "${2/#0/max} $3" >"$1/cpu.max"; }
 fi
 remove_groups() { find "${groups[@]}" -depth -type d -delete 2>/dev/null || [ ! -e "${groups[0]}" ]; }

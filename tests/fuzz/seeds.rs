@@ -14,7 +14,7 @@ use essaim_jobs::logs::{Piece, Pieces};
 use essaim_jobs::manifest::Former;
 use essaim_jobs::native::Native;
 use essaim_jobs::output::{STDERR, to_tail};
-use essaim_jobs::step::{self, Step};
+use essaim_jobs::step::{self, Outlet, Process, Step};
 use essaim_jobs::tree::{self, Content, Kind, Tree, TreeRef};
 use essaim_jobs::{
     AuthorId, BlobRef, ChunkIndex, ChunkInput, ChunkSet, Description, FailureKind, FailureNote,
@@ -322,7 +322,16 @@ pub fn messages() -> Vec<Message> {
 pub fn step() -> step::StepEntry {
     let words = vec!["a b".to_owned(), String::new()];
     let input = ChunkInput::Blob(BlobRef::of(b"in"));
-    let step = Step { argv: words.clone(), outputs: words, ..Step::default() };
+    let process = Process {
+        file: "/usr/bin/cc".into(),
+        name: "cc".into(),
+        input: "/a".to_owned().try_into().ok().zip(Some(1)),
+        output: Outlet::Terminal,
+        errors: Some(Outlet::File),
+        stack_bytes: Some(8 << 20),
+    };
+    let process = Some(Box::new(process));
+    let step = Step { argv: words.clone(), outputs: words, process, ..Step::default() };
     step::StepEntry {
         step,
         input: input.clone(),

@@ -106,7 +106,7 @@ fn only_commands_that_use_the_network_show_its_options() {
     online.retain(|verb| help(&world, verb, "--help", 100).contains("--listen <ADDR>"));
     assert_eq!(
         online.join(" "),
-        "run exec bench jobs attach cancel pair peers serve join service install doctor"
+        "run spread exec bench jobs attach cancel pair peers serve join service install doctor"
     );
     assert!(help(&world, "swarm show", "-h", 100).contains("--swarm <NAME>"));
 }

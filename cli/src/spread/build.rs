@@ -3,7 +3,7 @@
 mod admission;
 mod program;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::io::{self, Cursor};
 use std::path::PathBuf;
 use std::process::ExitStatus;
@@ -44,6 +44,8 @@ pub struct Build<'a> {
     kinds: Kinds,
     reputes: Reputes,
     summary: Summary,
+    /// Keys of the programs of which the user has heard why they are not sent.
+    explained: HashSet<String>,
     programs: HashMap<u32, Program>,
     /// Processes that are held, the oldest first.
     waiting: VecDeque<u32>,
@@ -85,6 +87,7 @@ impl<'a> Build<'a> {
             reputes: Reputes::of(&project),
             project,
             summary: Summary::new(),
+            explained: HashSet::new(),
             programs: HashMap::new(),
             waiting: VecDeque::new(),
             cores,

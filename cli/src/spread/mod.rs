@@ -64,13 +64,15 @@ fn prepare(
     global: &args::Global,
     args: &args::Spread,
 ) -> Result<(u16, Option<(StepNode, Steps)>), Fail> {
-    let machines = Machines::of(console, &global.typed, &args.machine, true)?;
+    let mut machines = Machines::of(console, &global.typed, &args.machine, true)?;
     let cores = machines.own.cpus;
     if machines.hosts.is_empty() && !options.swarm.is_private() {
         let hint = "name hosts with -S, or connect your machines with `essaim pair`";
         console.warn(&Diagnostic::new("the build has only this machine", hint), "alone");
         return Ok((cores, None));
     }
+    // The build runs here in any case, and so does a step that is dropped.
+    machines.own.cpus = cores.max(1);
     let node = StepNode::of(options, machines);
     let mut spec = JobSpec::new(STARTER);
     spec.options.add("native", "true");

@@ -50,6 +50,11 @@ fn is_job_server(heritage: &Heritage, file: &OpenFile) -> bool {
     values.flat_map(|(_, ends)| ends.split(',')).any(|end| end.parse() == Ok(file.number))
 }
 
+/// True if an open file is the log of ctest, which that forgets to close for its tests.
+fn is_leaked(file: &OpenFile) -> bool {
+    matches!(&file.channel, Channel::File(Some(path), _) if path.ends_with("Temporary/LastTest.log.tmp"))
+}
+
 fn outlet(file: &OpenFile) -> Result<Outlet, Obstacle> {
     match file.channel {
         Channel::Pipe => Ok(Outlet::Pipe),
@@ -85,8 +90,9 @@ impl Order {
         let is_usual = |file: &OpenFile| {
             usual.files.iter().any(|own| (own.number, own.identity) == (file.number, file.identity))
         };
-        let has_further =
-            further.iter().any(|file| !is_usual(file) && !is_job_server(&heritage, file));
+        let has_further = further
+            .iter()
+            .any(|file| !is_usual(file) && !is_job_server(&heritage, file) && !is_leaked(file));
         let names_own =
             arguments.iter().any(|word| OWN_FILES.iter().any(|part| word.contains(part)));
         let is_bound =
@@ -206,8 +212,8 @@ fn read_end(output: &SealedOutput, outlets: [Option<Outlet>; 2]) -> io::Result<(
 fn stream(mut printed: Blob, outlet: Option<Outlet>) -> io::Result<Box<dyn Read>> {
     if outlet == Some(Outlet::Terminal) {
         let mut filter = TerminalFilter::default();
-        let text =
-            filter.filter(&printed.read(0, Outlet::STREAM_BYTES as usize)?) + &filter.finish();
+        let mut text = filter.filter(&printed.read(0, Outlet::STREAM_BYTES as usize)?);
+        text.push_str(filter.finish());
         printed = Blob::Memory(text.into());
     }
     Ok(Box::new(BlobReader::new([printed])))

@@ -104,7 +104,7 @@ impl Summary {
             Diagnostic::new(message, "--always NAME sends a script as a whole")
         } else if most < cores && at_most > took / 3 {
             let message = format!("it ran at most {most} at once, and there are {cores} cores");
-            Diagnostic::new(message, format!("give it -j {}", 4 * cores))
+            Diagnostic::new(message, format!("if the command takes -j, give it -j {}", 4 * cores))
         } else if lacking > took / 2 {
             let (name, cpu) = &self.slowest;
             let message = format!(

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use essaim_base::saved::text::LineEnds;
-use essaim_os::file::AtOffset;
+use essaim_os::file::{AtOffset, persist};
 use tempfile::NamedTempFile;
 
 pub(crate) const HEADING: &str =
@@ -232,8 +232,7 @@ fn replace_end(path: &Path, cut: u64, lines: &[u8]) -> io::Result<()> {
     new.as_file().set_permissions(old.metadata()?.permissions())?;
     io::copy(&mut old.take(cut).chain(lines), &mut new)?;
     new.as_file().sync_all()?;
-    new.persist(path)?;
-    Ok(())
+    persist(new, &path)
 }
 
 #[cfg(test)]

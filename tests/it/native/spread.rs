@@ -14,7 +14,7 @@ use super::machines::USER;
 use super::pipeline::Pipeline;
 
 /// Lines for a shell, each with the number of the runs of `./do` and `gzip` in it that can be sent.
-const LINES: [(u64, &str); 29] = [
+const LINES: [(u64, &str); 31] = [
     (1, "./do 'echo out; echo err >&2; exit 7'; echo $?"),
     (1, "./do 'for n in 1 2 3; do echo o$n; echo e$n >&2; done' 2>&1 | cat"),
     (1, "./do 'for n in 1 2 3; do echo o$n; echo e$n >&2; done' >log 2>&1"),
@@ -41,6 +41,8 @@ const LINES: [(u64, &str); 29] = [
         "script -qec \"./do 'test -t 1; echo \\$?; printf \\\"\\\\033[1mbold\\\\033[0m\\\\n\\\"' </dev/null\" /dev/null",
     ),
     (1, "true | { sleep 0.2; ./do 'cat; echo end'; }"),
+    (1, "mkdir Temporary; ./do 'echo test' 3>Temporary/LastTest.log.tmp"),
+    (0, "./do 'ls /tmp >/dev/null; echo dropped'"),
     (0, "./do yes | head -n 1"),
     (
         0,

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use essaim_jobs::bounds::{NAME_BYTES, cut};
-use essaim_jobs::printable_line;
+use essaim_jobs::{Diagnostic, printable_line};
 use essaim_os::native::{Channel, Course};
 use futures::future::AbortHandle;
 
@@ -159,7 +159,7 @@ impl Build<'_> {
     }
 
     /// Lets a program wait for a core, with its step unless it `is_kept`. One on which others may be waiting begins at once.
-    fn hold(&self, process: u32, program: &mut Program, words: &[OsString], is_kept: bool) {
+    fn hold(&mut self, process: u32, program: &mut Program, words: &[OsString], is_kept: bool) {
         let role = std::mem::replace(&mut program.role, Role::Light);
         let (Ok(heritage), Some(usual)) = (self.follower.heritage(process), &self.usual) else {
             return;
@@ -181,6 +181,14 @@ impl Build<'_> {
             order => order,
         };
         program.obstacle = order.as_ref().err().copied();
+        if let Some(obstacle) = program.obstacle
+            && role == Role::Sent
+            && self.explained.insert(program.key.clone())
+        {
+            let message =
+                format!("`{}` runs here in spite of --always, because it {obstacle}", program.name);
+            self.console.warn(&Diagnostic::new(message, ""), "not-sent");
+        }
         if order.is_err() && !is_compiler && (role == Role::Trial || is_in_background) {
             return;
         }
