@@ -22,6 +22,9 @@ use crate::node::NodeOptions;
 /// Also returns an error if the outputs of the named job are missing or in use.
 pub async fn clean(console: Console, options: &NodeOptions, args: &Clean) -> Result<(), Fail> {
     if args.forget {
+        if !args.dry_run {
+            crate::spread::forget();
+        }
         return crate::explain::Served::here(options)?.forget(console, args.dry_run);
     }
     let mut cleaning = Cleaning::default();

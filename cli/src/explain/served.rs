@@ -84,7 +84,6 @@ impl Served {
     pub fn forget(&self, console: Console, is_dry: bool) -> Result<(), Fail> {
         if !is_dry {
             self.lessons.iter().for_each(Lessons::forget);
-            crate::spread::forget(&self.project);
         }
         let project = self.project.to_string_lossy();
         if console.is_json() {

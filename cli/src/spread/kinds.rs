@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use essaim_base::saved::whole;
 use essaim_os::file::AtOffset;
 use essaim_view::elf::Needs;
 
@@ -144,9 +145,7 @@ pub fn names_processor(words: &[OsString], folder: &Path) -> bool {
         words.any(|word| word == "-xHost" || word.contains("=native"))
     };
     let listed = arguments.iter().filter_map(|word| Some(folder.join(word.strip_prefix('@')?)));
-    let is_short =
-        |list: &PathBuf| list.metadata().is_ok_and(|about| about.len() <= SEARCHED_BYTES);
-    let mut lists = listed.filter(is_short).filter_map(|list| fs::read(list).ok());
+    let mut lists = listed.flat_map(|list| whole::read(list, SEARCHED_BYTES));
     arguments.iter().any(|word| names(word))
         || lists.any(|list| names(&String::from_utf8_lossy(&list)))
 }
@@ -158,10 +157,10 @@ mod tests {
     #[test]
     fn a_name_tells_the_kind_with_any_target_and_version() {
         let kinds = [
-            (Kind::Compiler, "x86_64-linux-gnu-gcc-12 clang++-19 arm-none-eabi-g++ rustc ldc2"),
+            (Kind::Compiler, "x86_64-linux-gnu-gcc-12 clang++-19 arm-none-eabi-g++ rustc ldc2 cc1"),
             (Kind::Shell, "dash bash ksh93"),
             (Kind::Driver, "make ninja cargo"),
-            (Kind::Other, "cc1 gcc-ar-12 javacc yacc python3.13 test_make"),
+            (Kind::Other, "gcc-ar-12 javacc yacc python3.13 test_make"),
         ];
         for (kind, names) in kinds {
             for name in names.split(' ') {

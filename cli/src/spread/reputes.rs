@@ -8,6 +8,7 @@ use essaim_base::machine::cache_place;
 use essaim_base::private_files;
 use essaim_base::saved::whole;
 use essaim_jobs::{BlobId, encode};
+use essaim_view::survey::project_here;
 use serde::{Deserialize, Serialize};
 
 /// Name of the folder with one file per project, in the user's cache.
@@ -44,10 +45,10 @@ fn file_of(project: &Path) -> Option<PathBuf> {
     Some(cache_place()?.join(FOLDER).join(name))
 }
 
-/// Forgets what the builds of a project have shown.
-pub fn forget(project: &Path) {
+/// Forgets what the builds of the project around the working folder have shown.
+pub fn forget() {
     // There may have been none.
-    let _ = file_of(project).map(std::fs::remove_file);
+    let _ = file_of(&project_here()).map(std::fs::remove_file);
 }
 
 impl Reputes {

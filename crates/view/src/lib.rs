@@ -42,6 +42,7 @@ mod supply;
 pub mod survey;
 #[cfg(all(test, unix))]
 mod tests;
+pub mod uses;
 pub mod window;
 pub mod wire;
 

@@ -12,10 +12,11 @@ use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, Reporter};
 use essaim_store::{Draft, SoftwareCache};
 use essaim_view::journal::JournaledRun;
-use essaim_view::pack::{Contents, Part, recall_uses};
+use essaim_view::pack::{Contents, Part};
 use essaim_view::source::note_files;
 use essaim_view::spelling::{listed, shell_word, spelled};
 use essaim_view::survey::Survey;
+use essaim_view::uses::recall_uses;
 use serde_json::json;
 use tempfile::NamedTempFile;
 

@@ -133,7 +133,7 @@ impl Contents {
 
     /// Adds the software that the commands of a run are likely to need, and notes what else exists beside it. The pack is then
     /// a snapshot of the view. `lines` are further words of the commands, beside those of the `survey`, and `used` are the
-    /// paths of [`recall_uses`](super::recall_uses).
+    /// paths of [`recall_uses`](crate::uses::recall_uses).
     pub fn add_software(
         &mut self,
         run: &JournaledRun,

@@ -7,7 +7,6 @@ mod contents;
 mod packages;
 mod parts;
 mod software;
-mod uses;
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -27,8 +26,6 @@ use crate::wire::{
 
 pub use self::contents::Contents;
 pub use self::parts::Part;
-pub(crate) use self::uses::UsedPaths;
-pub use self::uses::recall_uses;
 
 /// Maximum length of the index, in bytes.
 const INDEX_BYTES: u64 = 256 << 20;

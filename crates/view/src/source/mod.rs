@@ -34,12 +34,12 @@ use crate::homecoming::{Cause, Homecoming};
 use crate::journal::{JournaledRun, Record};
 use crate::lessons::{self, ForeignLinks};
 use crate::log::Log;
-use crate::pack::UsedPaths;
 use crate::places::Trail;
 use crate::reason::Reason;
 use crate::scope::{Access, Judge};
 use crate::secrets::START_BYTES;
 use crate::seen::Seen;
+use crate::uses::UsedPaths;
 use crate::wire::{
     Answer, ENTRIES, Fact, Facts, Ground, Question, ROOM_BYTES, RawPath, Refusal, Terms, Use, Uses,
     VARIABLES,
