@@ -195,6 +195,8 @@ fn a_sweep_gives_a_table_and_files() {
 #[test]
 fn a_model_is_trained_and_fetched() {
     let Some(lab) = Lab::new(&["/usr/bin/python3"]) else { return };
+    // The snapshot of a developer's own Python can have gigabytes.
+    symlink("/usr/bin/python3", lab.0.world.dir.path().join("bin/python3")).unwrap();
     lab.write("train.py", TRAIN);
     assert_eq!(lab.follows(RECIPES, "A model"), "trained for 50 epochs\n");
     assert_eq!(lab.0.read("model.txt"), "3.00");
