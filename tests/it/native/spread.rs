@@ -246,10 +246,14 @@ fn a_signal_ends_a_sent_process_and_its_step() {
             let found = run(Command::new("pgrep").args(["-fx", "sleep 90[01]"]), b"");
             String::from_utf8(found.stdout).unwrap().lines().filter(own).count()
         };
-        for (signal, target) in [("INT", "-"), ("TERM", "")] {
+        // If its children die before its handler runs, make itself ends with the status 2. So xargs gets the signal of the terminal.
+        fs::write(pipeline.path("lines"), "sleep 901; touch late\n".repeat(6)).unwrap();
+        let xargs = ["xargs", "-a", "lines", "-d", "\n", "-n", "1", "-P", "9", "./do"];
+        let make = ["make", "-j", "9", "a", "b", "c", "d", "e", "f"];
+        for (signal, target, words) in [("INT", "-", &xargs[..]), ("TERM", "", &make)] {
             until("the earlier steps have ended", || sleepers() == 0);
             let mut make = pipeline.command("spread");
-            make.args(["--always", "do", "make", "-j", "9", "a", "b", "c", "d", "e", "f"]);
+            make.args(["--always", "do"]).args(words);
             let mut make = with_signals("--default-signal", &make);
             make.current_dir(pipeline.path("")).process_group(0).stdout(Stdio::null());
             let mut build = Process(make.spawn().unwrap());
@@ -259,7 +263,7 @@ fn a_signal_ends_a_sent_process_and_its_step() {
             assert_eq!(build.wait().unwrap().code(), Some(if signal == "INT" { 130 } else { 143 }));
         }
         until("the steps have ended", || sleepers() == 0);
-        assert_eq!(pipeline.names(), ["Makefile", "do"]);
+        assert_eq!(pipeline.names(), ["Makefile", "do", "lines"]);
     });
 }
 

@@ -60,7 +60,9 @@ fn copy(path: &Path, attributes: Attributes, mut to: &File) -> io::Result<()> {
     let file = open_without_links(path).map_err(|error| at(path, error))?;
     let copied = io::copy(&mut (&file).take(attributes.len), &mut to)?;
     let now = Attributes::of(&file.metadata()?);
-    let is_whole = now.is_some_and(|now| now == attributes || now.len > attributes.len);
+    // A further name changes only the time of the last change.
+    let is_same = |now| Attributes { changed: attributes.changed, ..now } == attributes;
+    let is_whole = now.is_some_and(|now| is_same(now) || now.len > attributes.len);
     if copied == attributes.len && is_whole { Ok(()) } else { Err(at(path, "it is being changed")) }
 }
 
