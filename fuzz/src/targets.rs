@@ -77,6 +77,7 @@ pub const TARGETS: &[Target] = &[
     target("printable", printable, 8_000),
     target("terminal_output", terminal_output, 8_000),
     target("router_answer", router_answer, 4_000),
+    target("neighbour_packet", neighbour_packet, 4_000),
     target("tab_message", tab_message, 4_000),
     target("saved_text", saved_text, 8_000),
     target("saved_table", saved_table, 2_000),
@@ -360,6 +361,11 @@ fn program(bytes: &[u8]) {
     if engine.check(bytes, None).is_ok() {
         let _ = essaim_worker::for_browsers(&bytes.to_vec().into(), 1 << 20);
     }
+}
+
+/// Fuzzes the decoder of multicast DNS.
+fn neighbour_packet(bytes: &[u8]) {
+    bounded(bytes.len(), || decoders::neighbour_packet(bytes));
 }
 
 /// Fuzzes the decoders of the answers of a home router.

@@ -6,7 +6,7 @@ use essaim_jobs::{BlobId, PROTOCOL, encode};
 use super::seeds;
 
 /// Protocol number, and the beginning of the hash of the samples with that number.
-const RECORDED: (u16, &str) = (10, "70238d82a23dbe77");
+const RECORDED: (u16, &str) = (11, "70238d82a23dbe77");
 
 /// Fuzz targets whose seeds are encoded by the product, and travel between nodes.
 const SENT: [&str; 13] = [

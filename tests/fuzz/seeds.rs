@@ -65,6 +65,7 @@ pub fn of(name: &str) -> Vec<Vec<u8>> {
         "guest_value" => guest_values(),
         "program" => programs(),
         "router_answer" => router_answers(),
+        "neighbour_packet" => neighbour_packets(),
         "tab_message" => tab_messages(),
         "printable" | "terminal_output" => texts(),
         "saved_text" | "saved_table" | "saved_records" => saved_files(),
@@ -133,6 +134,21 @@ fn router_answers() -> Vec<Vec<u8>> {
     ];
     assert!(answers.iter().all(|answer| decoders::router_answer(answer.as_bytes()) == 1));
     answers.map(Vec::from).into()
+}
+
+fn neighbour_packets() -> Vec<Vec<u8>> {
+    let packet = |flags: u8, rest: &[u8]| {
+        [&[0, 0, flags][..], &[0; 9], b"\x04_p2p\x04_udp\x05local\0", rest].concat()
+    };
+    let text =
+        b"dnsaddr=/ip4/10.0.0.2/tcp/1/p2p/12D3KooWF7HihSm2DYSLg5imbU3NvEX5Tjwzvk814oGtmiqmse5r";
+    let packets =
+        [packet(0, b"\0\x0c\x80\x01"), packet(0x84, &[&[text.len() as u8][..], text].concat())];
+    assert_eq!(
+        packets.each_ref().map(|packet| decoders::neighbour_packet(packet)),
+        [Some(0), Some(1)]
+    );
+    packets.into()
 }
 
 fn tab_messages() -> Vec<Vec<u8>> {

@@ -102,6 +102,25 @@ fn neighbours_meet_when_their_networks_are_joined() {
     eprintln!("{}", rows.join("\n"));
 }
 
+#[test]
+fn a_node_whose_firewall_lets_in_only_multicast_finds_its_neighbour_at_its_start() {
+    let Some(_turn) = begin() else { return };
+    let networks = Networks::new(&[0, 0]);
+    networks.machines[1].nft(
+        "table inet wall {
+            chain input {
+                type filter hook input priority 0; policy drop;
+                ct state established accept
+                iif lo accept
+                ip daddr 224.0.0.251 udp dport 5353 accept
+            }
+        }",
+    );
+    let lender = networks.join(0, "lab", true);
+    let listed = run(networks.essaim(1, "peers", "lab").arg("--json"), b"").well();
+    assert_eq!(listed.values()[0]["peer"], lender.peer);
+}
+
 /// Four nodes of different swarms share a network. The peer of the first one is in the other.
 fn lone_nodes() -> String {
     let networks = Networks::new(&[0, 0, 0, 0, 1, 1]);

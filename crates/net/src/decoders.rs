@@ -7,6 +7,7 @@ use essaim_jobs::BlobRef;
 
 use super::connecting::framing::{BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref, read_head};
 use super::connecting::nat::router_answers;
+use super::finding::mdns::Packet;
 use super::limits;
 use super::transferring::direct_messages::next_message;
 use super::transferring::packing::Packer;
@@ -66,4 +67,13 @@ pub fn router_answer(answer: &[u8]) -> usize {
     usize::from(router_answers::location(answer).is_some())
         + router_answers::services(answer, 80).len()
         + usize::from(router_answers::value(answer, "errorCode").is_some())
+}
+
+/// Decodes a packet of multicast DNS. Returns the number of addresses in it, unless it does not concern libp2p.
+#[must_use]
+pub fn neighbour_packet(packet: &[u8]) -> Option<usize> {
+    Packet::read(packet).map(|packet| match packet {
+        Packet::Question(_) => 0,
+        Packet::Answer(_, addresses) => addresses.len(),
+    })
 }

@@ -244,13 +244,12 @@ pub(super) const ROUTER_SERVICES: usize = 4;
 /// Maximum number of the router's ports that are tried for one port of this node.
 pub(super) const ROUTER_PORTS: usize = 5;
 
-/// Number of neighbours above which that interval grows in proportion to them.
+/// Number of neighbours above which the interval between the questions in a local network grows in proportion to them.
 pub(super) const MDNS_CROWD: usize = 32;
-/// Maximum number of packets that are read at once in the search for the questions of others.
-pub(super) const MDNS_PACKETS: usize = 1_024;
-/// Number of lost neighbours, and of new ones, that a node that needs peers dials per
-/// `DISCOVERY.mdns_seek`, however many members it has.
-pub(super) const MDNS_DIALS: usize = 4;
+/// Maximum number of questions from the local network that a node answers per second.
+pub(super) const MDNS_ANSWERS: usize = 128;
+/// Number of neighbours that a node that needs peers dials per `DISCOVERY.mdns_seek`, however many members it has.
+pub(super) const MDNS_DIALS: usize = 8;
 /// Maximum number of local nodes' address files found per scan. A node reads only as many as it
 /// needs.
 pub(super) const RENDEZVOUS_FILES: usize = 4_096;

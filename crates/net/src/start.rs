@@ -19,7 +19,7 @@ use super::connecting::nat::keep_forwarded;
 use super::connecting::watched::Heard;
 use super::counters::Counters;
 use super::finding::internet::{self, Internet};
-use super::finding::{namesake, rendezvous};
+use super::finding::rendezvous;
 use super::handle::Handle;
 use super::naming::addr::{self, PeerAddr};
 use super::naming::key_folder::KeyFolder;
@@ -157,6 +157,9 @@ pub async fn start_as(
         Uplink { node, client: client.clone(), upload: upload.clone(), packer: packer.clone() };
     let exchanges = Exchanges::new(uplink, config.serve_pieces);
     let shared_files = if config.swarm.is_private() { config.shared_files } else { None };
+    let local = LocalNodes::new(node, &config.swarm, config.local_dir.clone());
+    let local = local.with_shared(shared_files.clone(), client.clone());
+    let fetcher = Fetcher::new(client.clone(), local);
     let mut task = SwarmTask::new(Parts {
         swarm,
         heard,
@@ -167,7 +170,8 @@ pub async fn start_as(
         name: config.swarm.clone(),
         membership: membership.clone(),
         serve: Serve::clone(&config.serve),
-        shared_files: shared_files.clone(),
+        shared_files,
+        fetcher: fetcher.clone(),
         holdings: holdings.clone(),
         questions: questions.clone(),
         exchanges: exchanges.clone(),
@@ -182,10 +186,10 @@ pub async fn start_as(
         members,
         joined,
         announced,
+        namesake: same_key.clone(),
     });
     let nat = task.nat.status.subscribe();
     early.into_iter().for_each(|event| task.on_swarm_event(event));
-    let local = LocalNodes::new(node, &config.swarm, config.local_dir.clone());
     let meeting = config.local_dir.as_ref().map(|folder| folder.join(&*config.swarm.scope()));
     if let Some((folder, meeting)) = config.local_dir.as_ref().zip(meeting.as_ref()) {
         task.tasks.spawn(local_files::answer(folder, &config.swarm, node, config.serve));
@@ -193,12 +197,9 @@ pub async fn start_as(
         let client = client.clone();
         let addresses = addresses_now.clone();
         let members = members_now.clone();
-        task.tasks.spawn(rendezvous::keep(own, me, client, addresses, members, same_key.clone()));
+        task.tasks.spawn(rendezvous::keep(own, me, client, addresses, members, same_key));
     }
     let (forwarding, forwarding_now) = watch::channel(());
-    if mdns {
-        task.tasks.spawn(namesake::listen(me, addresses_now.clone(), same_key));
-    }
     if mdns && config.internet.is_some() {
         tokio::spawn(keep_forwarded(client.clone(), addresses_now.clone(), forwarding));
     }
@@ -217,7 +218,6 @@ pub async fn start_as(
         task.tasks.spawn(seek);
     }
     tokio::spawn(task.run());
-    let fetcher = Fetcher::new(client.clone(), local.with_shared(shared_files, client.clone()));
     Ok((
         Handle {
             node,
@@ -251,7 +251,7 @@ pub async fn start_as(
 }
 
 /// True if a node searches the local network, and answers there. A node that listens on loopback
-/// alone has no address to answer with, and nodes without answers keep asking.
+/// alone has no address to answer with.
 fn uses_local_network(config: &Config) -> bool {
     config.mdns && (config.listen.is_empty() || !config.listen.iter().all(is_on_loopback))
 }

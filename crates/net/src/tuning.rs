@@ -197,10 +197,10 @@ pub struct Discovery {
     pub newcomer: Duration,
     /// Interval between scans of the folder in which local nodes publish their addresses.
     pub rendezvous: Duration,
-    /// Interval between a node's questions to the local network (multicast DNS), once a peer has
-    /// answered. A new node asks at once. All nodes answer each question, and all of them receive
-    /// each answer, so a node's cost grows with the square of their number.
-    pub mdns_query: Duration,
+    /// Time in which a neighbour answers a question by multicast DNS.
+    pub neighbour_answer: Duration,
+    /// Time for which a node gathers the answers of its neighbours, or its own new addresses.
+    pub gathering: Duration,
     /// Interval between the questions to a local network in which a node needs peers.
     pub mdns_seek: Duration,
     /// Time for which a node needs peers after a search for spare CPU. A node searches every 15 s
@@ -235,7 +235,8 @@ pub static DISCOVERY: LazyLock<Discovery> = timers!(Discovery {
     answer: secs(3),
     newcomer: secs(1),
     rendezvous: secs(2),
-    mdns_query: mins(30),
+    neighbour_answer: ms(300),
+    gathering: ms(10),
     mdns_seek: secs(8),
     needs_peers: secs(20),
     search_pause: Interval { shortest: secs(5), longest: mins(5) },

@@ -64,8 +64,7 @@ impl NetError {
 /// machine gets later.
 ///
 /// Returns all events of the swarm until then, in order. The addresses in use are among them, and
-/// peers that were found or have connected in the meantime. No event is repeated later: multicast
-/// DNS, for example, reports each peer only once.
+/// peers that were found or have connected in the meantime. No event is repeated later.
 pub async fn listen<B: NetworkBehaviour>(
     swarm: &mut Swarm<B>,
     wanted: &[Multiaddr],

@@ -65,7 +65,7 @@ pub fn transport(
         circuits.upgrade(Version::V1Lazy).authenticate(noise::Config::new(key)?).multiplex(Yamux);
     let direct = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true))
         .upgrade(Version::V1Lazy)
-        .authenticate(Encryption::new(key)?)
+        .authenticate(Encryption::new(key, essaim_os::machine::has_aes())?)
         .multiplex(Yamux);
     let tcp =
         relayed.boxed().or_transport(direct.boxed()).map(|connected, _| connected.into_inner());

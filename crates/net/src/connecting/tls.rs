@@ -1,13 +1,13 @@
-//! Encryption of direct TCP connections. Two machines with instructions for AES use libp2p's TLS with
-//! AES-GCM, which takes a quarter of the time of Noise's cipher. All others use Noise.
+//! Encryption of direct TCP connections with libp2p's TLS. Two machines with instructions for AES use AES-GCM, which takes a
+//! quarter of the time of ChaCha20. All others use ChaCha20. A choice between TLS and Noise would cost a round trip.
 
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use futures::future::{BoxFuture, Either};
+use futures::future::BoxFuture;
 use futures::io::{BufReader, BufWriter};
-use futures::{AsyncRead, AsyncWrite, FutureExt, TryFutureExt};
+use futures::{AsyncRead, AsyncWrite};
 use futures_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
@@ -16,15 +16,14 @@ use futures_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use futures_rustls::rustls::{
     ClientConfig, DigitallySignedStruct, Error, SignatureScheme, version,
 };
-use futures_rustls::{TlsConnector, TlsStream};
+use futures_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use libp2p::PeerId;
 use libp2p::core::UpgradeInfo;
 use libp2p::core::upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade};
 use libp2p::identity::Keypair;
-use libp2p::{PeerId, noise};
 use libp2p_tls::certificate;
 
 const TLS: &str = "/tls/1.0.0";
-const NOISE: &str = "/noise";
 /// Maximum number of bytes that one system call reads.
 const BYTES: usize = 128 << 10;
 /// Maximum number of bytes that one system call writes. A piece fits.
@@ -33,29 +32,30 @@ const WRITTEN: usize = 320 << 10;
 const FRAME_BYTES: usize = 17 << 10;
 
 /// Encrypted connection.
-type Encrypted<C> = Either<BufWriter<TlsStream<BufReader<C>>>, noise::Output<C>>;
+type Encrypted<C> = BufWriter<TlsStream<BufReader<C>>>;
 type Handshake<C> = BoxFuture<'static, io::Result<(PeerId, Encrypted<C>)>>;
 
-/// Choice between TLS and Noise for a new connection.
+/// Settings of one node for both ends of a connection.
 #[derive(Clone)]
 pub struct Encryption {
-    /// This side's own settings for dialling, and libp2p's for listening, if this machine has AES.
-    tls: Option<(TlsConnector, libp2p_tls::Config)>,
-    noise: noise::Config,
+    dialler: TlsConnector,
+    listener: TlsAcceptor,
 }
 
 impl Encryption {
-    /// Prepares the handshakes of the node with this key.
-    pub fn new(key: &Keypair) -> Result<Encryption, Box<dyn std::error::Error + Send + Sync>> {
-        let noise = noise::Config::new(key)?;
-        if !essaim_os::machine::has_aes() {
-            return Ok(Encryption { tls: None, noise });
+    /// Prepares the handshakes of the node with this key, on a machine that `has_aes` or not.
+    pub fn new(
+        key: &Keypair,
+        has_aes: bool,
+    ) -> Result<Encryption, Box<dyn std::error::Error + Send + Sync>> {
+        let mut cipher_suites = vec![aws_lc_rs::cipher_suite::TLS13_CHACHA20_POLY1305_SHA256];
+        if has_aes {
+            cipher_suites.insert(0, aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256);
         }
-        // The dialling side's first cipher is chosen, and libp2p's own settings begin with ChaCha.
         let usual = libp2p_tls::make_client_config(key, None)?;
         let provider = CryptoProvider {
-            cipher_suites: vec![aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256],
-            // The post-quantum exchange would add 2 KB to a handshake that a listener can replace by Noise.
+            cipher_suites,
+            // The post-quantum exchange would add 2 KB to a handshake, and the connections through relays have none.
             kx_groups: vec![aws_lc_rs::kx_group::X25519],
             ..aws_lc_rs::default_provider()
         };
@@ -67,19 +67,19 @@ impl Encryption {
         client.alpn_protocols = usual.alpn_protocols;
         // All peers have the same name, and each connection has to prove the key anew.
         client.resumption = futures_rustls::rustls::client::Resumption::disabled();
-        Ok(Encryption {
-            tls: Some((Arc::new(client).into(), libp2p_tls::Config::new(key)?)),
-            noise,
-        })
+        let mut server = libp2p_tls::make_server_config(key)?;
+        // libp2p's own order begins with ChaCha20.
+        server.ignore_client_order = !has_aes;
+        Ok(Encryption { dialler: Arc::new(client).into(), listener: Arc::new(server).into() })
     }
 }
 
 impl UpgradeInfo for Encryption {
     type Info = &'static str;
-    type InfoIter = Vec<&'static str>;
+    type InfoIter = [&'static str; 1];
 
-    fn protocol_info(&self) -> Vec<&'static str> {
-        if self.tls.is_some() { vec![TLS, NOISE] } else { vec![NOISE] }
+    fn protocol_info(&self) -> [&'static str; 1] {
+        [TLS]
     }
 }
 
@@ -90,13 +90,12 @@ impl<C: AsyncRead + AsyncWrite + Send + Unpin + 'static> InboundConnectionUpgrad
     type Error = io::Error;
     type Future = Handshake<C>;
 
-    fn upgrade_inbound(self, socket: C, chosen: &'static str) -> Handshake<C> {
-        let tls = match self.tls {
-            Some((_, tls)) if chosen == TLS => tls,
-            _ => return with_noise(self.noise.upgrade_inbound(socket, NOISE)),
-        };
-        let accepted = tls.upgrade_inbound(BufReader::with_capacity(BYTES, socket), TLS);
-        accepted.map_ok(|(peer, stream)| (peer, buffered(stream))).map_err(io::Error::other).boxed()
+    fn upgrade_inbound(self, socket: C, _: &'static str) -> Handshake<C> {
+        Box::pin(async move {
+            let mut stream = self.listener.accept(BufReader::with_capacity(BYTES, socket)).await?;
+            stream.get_mut().1.set_buffer_limit(Some(WRITTEN));
+            established(stream.into())
+        })
     }
 }
 
@@ -107,39 +106,24 @@ impl<C: AsyncRead + AsyncWrite + Send + Unpin + 'static> OutboundConnectionUpgra
     type Error = io::Error;
     type Future = Handshake<C>;
 
-    fn upgrade_outbound(self, socket: C, chosen: &'static str) -> Handshake<C> {
-        let tls = match self.tls {
-            Some((tls, _)) if chosen == TLS => tls,
-            _ => return with_noise(self.noise.upgrade_outbound(socket, NOISE)),
-        };
+    fn upgrade_outbound(self, socket: C, _: &'static str) -> Handshake<C> {
         Box::pin(async move {
-            let name = Ipv4Addr::UNSPECIFIED;
             let socket = BufReader::with_capacity(BYTES, socket);
-            let stream = tls.connect(name.into(), socket).await?;
-            let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-            let shown = certificate::parse(shown.ok_or(io::ErrorKind::InvalidData)?);
-            Ok((shown.map_err(io::Error::other)?.peer_id(), buffered(stream.into())))
+            let mut stream = self.dialler.connect(Ipv4Addr::UNSPECIFIED.into(), socket).await?;
+            stream.get_mut().1.set_buffer_limit(Some(WRITTEN));
+            established(stream.into())
         })
     }
 }
 
-fn with_noise<C: 'static>(
-    handshake: impl Future<Output = Result<(PeerId, noise::Output<C>), noise::Error>> + Send + 'static,
-) -> Handshake<C> {
-    handshake
-        .map_ok(|(peer, stream)| (peer, Either::Right(stream)))
-        .map_err(io::Error::other)
-        .boxed()
-}
-
-fn buffered<C: AsyncRead + AsyncWrite + Unpin>(
-    mut stream: TlsStream<BufReader<C>>,
-) -> Encrypted<C> {
-    match &mut stream {
-        TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(Some(WRITTEN)),
-        TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(WRITTEN)),
-    }
-    Either::Left(BufWriter::with_capacity(FRAME_BYTES, stream))
+/// Returns a connection after its handshake, with the identity in the certificate of its other end.
+fn established<C: AsyncRead + AsyncWrite + Unpin>(
+    stream: TlsStream<BufReader<C>>,
+) -> io::Result<(PeerId, Encrypted<C>)> {
+    let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let shown = certificate::parse(shown.ok_or(io::ErrorKind::InvalidData)?);
+    let peer = shown.map_err(io::Error::other)?.peer_id();
+    Ok((peer, BufWriter::with_capacity(FRAME_BYTES, stream)))
 }
 
 /// Accepts the certificate of any libp2p identity. The transport compares it with the dialled one.
@@ -186,7 +170,6 @@ impl ServerCertVerifier for PeerCertificate {
 
 #[cfg(test)]
 mod tests {
-    use futures_rustls::TlsAcceptor;
     use futures_rustls::rustls::CipherSuite;
     use futures_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
     use libp2p::tcp::tokio::TcpStream as Socket;
@@ -195,13 +178,30 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_dialler_chooses_aes_and_accepts_a_certificate_only_from_its_owner() {
-        if !essaim_os::machine::has_aes() {
-            return assert_eq!(
-                Encryption::new(&Keypair::generate_ed25519()).unwrap().protocol_info(),
-                [NOISE]
-            );
+    async fn aes_is_chosen_only_if_both_ends_have_it() {
+        let keys = [(); 2].map(|()| Keypair::generate_ed25519());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        for has_aes in [[true, true], [true, false], [false, true], [false, false]] {
+            let [one, other] = [0, 1].map(|end| Encryption::new(&keys[end], has_aes[end]).unwrap());
+            let socket = Socket(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
+            let accepted = Socket(listener.accept().await.unwrap().0);
+            let ((listening, stream), (dialling, _)) = tokio::try_join!(
+                one.upgrade_outbound(socket, TLS),
+                other.upgrade_inbound(accepted, TLS)
+            )
+            .unwrap();
+            assert_eq!([dialling, listening], keys.each_ref().map(|key| key.public().to_peer_id()));
+            let cipher = stream.get_ref().get_ref().1.negotiated_cipher_suite().unwrap().suite();
+            let expected = match has_aes {
+                [true, true] => CipherSuite::TLS13_AES_128_GCM_SHA256,
+                _ => CipherSuite::TLS13_CHACHA20_POLY1305_SHA256,
+            };
+            assert_eq!(cipher, expected, "{has_aes:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_dialler_accepts_a_certificate_only_from_its_owner() {
         let [dialler, owner] = [(); 2].map(|()| Keypair::generate_ed25519());
         let [(shown, own), (_, other)] = [(); 2].map(|()| certificate::generate(&owner).unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -213,7 +213,7 @@ mod tests {
             config.cert_resolver = Arc::new(SingleCertAndKey::from(certified));
             let socket = Socket(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
             let (dialled, accepted) = tokio::join!(
-                Encryption::new(&dialler).unwrap().upgrade_outbound(socket, TLS),
+                Encryption::new(&dialler, true).unwrap().upgrade_outbound(socket, TLS),
                 TlsAcceptor::from(Arc::new(config))
                     .accept(Socket(listener.accept().await.unwrap().0)),
             );

@@ -106,6 +106,8 @@ pub async fn find(
     let _ = timeout(DHT.join, joined.wait_for(|joined| *joined)).await;
     let Some(view) = client.ask(Command::View).await else { return Vec::new() };
     let mut candidates = providers(client, view.size).await;
+    // The lookups have met further peers, whose records may be elsewhere.
+    let Some(view) = client.ask(Command::View).await else { return Vec::new() };
     let room = limits::ASKED.saturating_sub(candidates.len());
     candidates.extend(view.known.into_iter().take(room));
     candidates.remove(&addr::peer_id(me));

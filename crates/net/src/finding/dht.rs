@@ -6,29 +6,32 @@
 //! A new node may also postpone these dials. Joining the DHT takes tens of connections, which cost
 //! more than a short job.
 //!
+//! Joining and announcing would connect each node of a hundred to most others. So within private networks, they make no further
+//! connections once a node has enough peers, and its records stay with these. A search dials freely, and finds them there.
+//!
 //! While it knows fewer than 20 peers, `libp2p-kad` explores the whole DHT again for each new one, and
 //! that cannot be turned off. Each new author would cause hundreds of requests at every node of a small
 //! swarm, so these requests are dropped here.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::ops::{Deref, DerefMut};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use libp2p::core::Endpoint;
 use libp2p::core::transport::PortUse;
-use libp2p::kad::{self, KadPeer};
+use libp2p::kad::{self, KadPeer, QueryInfo};
 use libp2p::swarm::dial_opts::DialOpts;
 use libp2p::swarm::{
-    ConnectionDenied, ConnectionId, FromSwarm, ListenAddresses, NetworkBehaviour, THandler,
-    THandlerInEvent, THandlerOutEvent, ToSwarm,
+    ConnectionDenied, ConnectionId, DialError, DialFailure, FromSwarm, ListenAddresses,
+    NetworkBehaviour, THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
 };
 use libp2p::{Multiaddr, PeerId};
 use tokio::time::Instant;
 
 use super::provider_store::ProviderStore;
 use crate::limits;
-use crate::naming::reach;
+use crate::naming::reach::{self, Reach};
 use crate::tuning::DHT;
 
 type Kademlia = kad::Behaviour<ProviderStore>;
@@ -40,9 +43,13 @@ type Sent = THandlerInEvent<Kademlia>;
 /// The Kademlia behaviour. It ignores addresses that the sender of a message could not know.
 pub struct Dht {
     kademlia: Kademlia,
-    /// Address of the peer at the other end of each connection. Their number is bounded by the
+    /// Peer at the other end of each connection, with its address. Their number is bounded by the
     /// connection limits.
-    ends: HashMap<ConnectionId, Multiaddr>,
+    ends: HashMap<ConnectionId, (PeerId, Multiaddr)>,
+    /// Peers that this node is dialling for any reason. Their number is bounded likewise.
+    dialled: HashMap<ConnectionId, PeerId>,
+    /// Peers that others have named while this node had enough, each with its addresses. There are at most [`limits::HINTED_PEERS`].
+    named: HashMap<PeerId, Vec<Multiaddr>>,
     /// Addresses on which this node listens.
     own: ListenAddresses,
     /// True if queries may connect to further peers.
@@ -60,6 +67,8 @@ impl Dht {
         Dht {
             kademlia,
             ends: HashMap::new(),
+            dialled: HashMap::new(),
+            named: HashMap::new(),
             own: ListenAddresses::default(),
             may_dial: false,
             postponed: VecDeque::new(),
@@ -92,18 +101,76 @@ impl Dht {
         peers
     }
 
+    /// Returns the peers in the routing table, and those that were left out of it to save connections.
+    pub fn known(&mut self) -> Vec<PeerId> {
+        let all: HashSet<PeerId> =
+            self.peers().into_iter().chain(self.named.keys().copied()).collect();
+        all.into_iter().collect()
+    }
+
+    /// Returns the peers to which this node is connected, or is about to be.
+    fn linked(&self) -> impl Iterator<Item = &PeerId> {
+        self.ends.values().map(|(peer, _)| peer).chain(self.dialled.values())
+    }
+
+    /// True if this node makes no further connections to join the DHT, or to announce itself.
+    pub fn has_enough_peers(&self) -> bool {
+        self.ends.values().all(|(_, address)| Reach::of_end(address) < Reach::World)
+            && self.linked().collect::<HashSet<_>>().len() >= limits::MEMBERS_HIGH
+    }
+
+    /// Returns the action for a dial of `libp2p-kad`. One that is needless fails at once.
+    fn dial(&mut self, opts: DialOpts) -> Option<ToSwarm<kad::Event, Sent>> {
+        let is_search = |query: kad::QueryRef<'_>| {
+            matches!(
+                query.info(),
+                QueryInfo::GetProviders { .. } | QueryInfo::GetClosestPeers { .. }
+            )
+        };
+        let peer_id = opts.get_peer_id();
+        if !self.has_enough_peers()
+            || self.kademlia.iter_queries().any(is_search)
+            || self.linked().any(|peer| Some(*peer) == peer_id)
+        {
+            return Some(ToSwarm::Dial { opts });
+        }
+        let failure = DialFailure {
+            peer_id,
+            error: &DialError::Aborted,
+            connection_id: opts.connection_id(),
+        };
+        self.kademlia.on_swarm_event(FromSwarm::DialFailure(failure));
+        None
+    }
+
+    /// Remembers the peers in an answer if this node will not dial them.
+    fn remember(&mut self, peers: &[KadPeer]) {
+        if !self.has_enough_peers() {
+            return;
+        }
+        let room = limits::HINTED_PEERS.saturating_sub(self.named.len());
+        let reachable = peers.iter().filter(|peer| !peer.multiaddrs.is_empty()).take(room);
+        self.named.extend(reachable.map(|peer| (peer.node_id, peer.multiaddrs.clone())));
+    }
+
     /// Ends the queries that explore the DHT for nothing: this node knows enough peers, and its
     /// regular refresh is not due. Returns true if there were any.
     fn end_needless_explorations(&mut self) -> bool {
         let latest = self.explored.map(|(id, _)| id);
+        // After the search for a node's own neighbours, an exploration only looks for peers to dial.
+        let is_futile = |query: &kad::QueryRef<'_>| {
+            matches!(query.info(), QueryInfo::Bootstrap { remaining: Some(_), .. })
+                && self.has_enough_peers()
+        };
+        let has_futile = self.kademlia.iter_queries().any(|query| is_futile(&query));
         let explorations: Vec<kad::QueryId> = (self.kademlia.iter_queries())
-            .filter(|query| matches!(query.info(), kad::QueryInfo::Bootstrap { .. }))
+            .filter(|query| matches!(query.info(), QueryInfo::Bootstrap { .. }))
             .map(|query| query.id())
-            .filter(|id| Some(*id) != latest)
+            .filter(|id| has_futile || Some(*id) != latest)
             .collect();
         let Some(first) = explorations.first() else { return false };
         let is_due = self.explored.is_none_or(|(_, began)| began.elapsed() >= DHT.refresh / 2);
-        if is_due || self.peers().len() < limits::MEMBERS_LOW {
+        if !has_futile && (is_due || self.peers().len() < limits::MEMBERS_LOW) {
             self.explored = Some((*first, Instant::now()));
             return false;
         }
@@ -115,7 +182,7 @@ impl Dht {
 
     /// Returns the address of the peer at the other end of `connection`.
     fn end(&self, connection: ConnectionId) -> Multiaddr {
-        self.ends.get(&connection).cloned().unwrap_or_else(Multiaddr::empty)
+        self.ends.get(&connection).map_or_else(Multiaddr::empty, |(_, address)| address.clone())
     }
 
     /// Removes addresses that this node must not dial because the peer at the other end of
@@ -165,7 +232,13 @@ impl NetworkBehaviour for Dht {
         addresses: &[Multiaddr],
         role: Endpoint,
     ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
-        self.kademlia.handle_pending_outbound_connection(connection, peer, addresses, role)
+        let mut known =
+            self.kademlia.handle_pending_outbound_connection(connection, peer, addresses, role)?;
+        if let Some(peer) = peer {
+            self.dialled.insert(connection, peer);
+            known.extend(self.named.remove(&peer).unwrap_or_default());
+        }
+        Ok(known)
     }
 
     fn handle_established_outbound_connection(
@@ -183,7 +256,12 @@ impl NetworkBehaviour for Dht {
         self.own.on_swarm_event(&event);
         match &event {
             FromSwarm::ConnectionEstablished(up) => {
-                self.ends.insert(up.connection_id, reach::far_end(up.endpoint).clone());
+                self.dialled.remove(&up.connection_id);
+                self.ends
+                    .insert(up.connection_id, (up.peer_id, reach::far_end(up.endpoint).clone()));
+            }
+            FromSwarm::DialFailure(failure) => {
+                self.dialled.remove(&failure.connection_id);
             }
             FromSwarm::ConnectionClosed(down) => {
                 self.ends.remove(&down.connection_id);
@@ -201,7 +279,10 @@ impl NetworkBehaviour for Dht {
     ) {
         match &mut event {
             Received::FindNodeRes { closer_peers, .. }
-            | Received::GetRecordRes { closer_peers, .. } => self.filter(connection, closer_peers),
+            | Received::GetRecordRes { closer_peers, .. } => {
+                self.filter(connection, closer_peers);
+                self.remember(closer_peers);
+            }
             Received::GetProvidersRes { closer_peers, provider_peers, .. } => {
                 self.filter(connection, closer_peers);
                 self.filter(connection, provider_peers);
@@ -219,10 +300,12 @@ impl NetworkBehaviour for Dht {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<ToSwarm<kad::Event, THandlerInEvent<Self>>> {
-        if self.may_dial
+        while self.may_dial
             && let Some(opts) = self.postponed.pop_front()
         {
-            return Poll::Ready(ToSwarm::Dial { opts });
+            if let Some(dial) = self.dial(opts) {
+                return Poll::Ready(dial);
+            }
         }
         let mut has_ended = false;
         loop {
@@ -232,6 +315,11 @@ impl NetworkBehaviour for Dht {
             match action {
                 ToSwarm::Dial { .. } if has_ended && self.kademlia.iter_queries().count() == 0 => {}
                 ToSwarm::Dial { opts } if !self.may_dial => self.postponed.push_back(opts),
+                ToSwarm::Dial { opts } => {
+                    if let Some(dial) = self.dial(opts) {
+                        return Poll::Ready(dial);
+                    }
+                }
                 ToSwarm::NotifyHandler { event: Sent::FindNodeReq { query_id, .. }, .. }
                     if self.kademlia.query(&query_id).is_none() => {}
                 other => return Poll::Ready(other),
@@ -358,6 +446,42 @@ mod tests {
         dht.allow_dials();
         assert_eq!(dialled(&mut dht), [other]);
         assert_eq!(dialled(&mut dht), []);
+    }
+
+    #[tokio::test]
+    async fn with_enough_peers_in_a_private_network_only_a_search_dials() {
+        let dials = |end: &str, peers: usize, is_search: bool| {
+            let mut dht = connected(PeerId::random(), end);
+            let [local_addr, send_back_addr] = [OWN, end].map(|text| addrs(&[text]).remove(0));
+            let endpoint = &ConnectedPoint::Listener { local_addr, send_back_addr };
+            for number in 1..peers {
+                dht.on_swarm_event(FromSwarm::ConnectionEstablished(ConnectionEstablished {
+                    peer_id: PeerId::random(),
+                    connection_id: ConnectionId::new_unchecked(1 + number),
+                    endpoint,
+                    failed_addresses: &[],
+                    other_established: 0,
+                }));
+            }
+            let other = PeerId::random();
+            dht.add_address(&other, addrs(&[end]).remove(0));
+            dht.allow_dials();
+            match is_search {
+                true => dht.get_closest_peers(other),
+                false => dht.start_providing(kad::RecordKey::new(&[1; 32])).expect("a record"),
+            };
+            let mut is_dialled = false;
+            while let Poll::Ready(action) = dht.poll(&mut Context::from_waker(Waker::noop())) {
+                is_dialled |= matches!(action, ToSwarm::Dial { .. });
+            }
+            is_dialled
+        };
+        let [private, public] = ["/ip4/10.0.0.7/tcp/1", "/ip4/198.51.100.7/tcp/1"];
+        let enough = limits::MEMBERS_HIGH;
+        assert!(!dials(private, enough, false));
+        assert!(dials(private, enough, true));
+        assert!(dials(private, enough - 1, false));
+        assert!(dials(public, enough, false));
     }
 
     #[tokio::test]

@@ -257,6 +257,11 @@ pub fn in_subnets(claimed: &[Multiaddr], own: &[Multiaddr]) -> Vec<Multiaddr> {
     claimed.iter().filter(is_near).cloned().collect()
 }
 
+/// True if a machine at `ip` can be in the local network in which this node has the address `own`.
+pub fn is_neighbour(ip: IpAddr, own: IpAddr) -> bool {
+    Reach::of(&ip.into()) < Reach::World || prefix(ip, 16, 48) == prefix(own, 16, 48)
+}
+
 /// Returns the largest usual subnet of a private address: its first 16 bits, or 48 bits in IPv6.
 fn subnet(addr: &Multiaddr) -> Option<IpAddr> {
     ip(addr).map(|ip| prefix(ip, 16, 48))

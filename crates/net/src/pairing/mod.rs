@@ -13,11 +13,11 @@ mod code;
 mod exchange;
 mod meeting;
 
-use std::collections::HashMap;
 use std::fmt;
 use std::io;
 use std::path::Path;
 use std::pin::pin;
+use std::time::Duration;
 
 use essaim_jobs::{PROTOCOL, Version};
 use futures::channel::oneshot;
@@ -25,7 +25,7 @@ use futures::{AsyncReadExt, AsyncWriteExt, StreamExt};
 use libp2p::identity::Keypair;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{NetworkBehaviour, SwarmEvent};
-use libp2p::{Multiaddr, PeerId, Stream, Swarm, SwarmBuilder, identify, mdns};
+use libp2p::{Multiaddr, PeerId, Stream, Swarm, SwarmBuilder, identify};
 use tokio::time::{Instant, interval_at, sleep, timeout};
 
 pub use self::code::{Code, CodeError};
@@ -37,8 +37,8 @@ use super::connecting::listening::{self, NetError};
 use super::connecting::streams::{self, Kind, OpenError, Opening, dial_error_text};
 use super::connecting::watched::Heard;
 use super::connecting::{connection_limits, swarm_proof};
-use super::finding::neighbours::LocalDiscovery;
-use super::limits;
+use super::finding::local_network::{self, LocalNetwork};
+use super::finding::mdns::Audience;
 use super::naming::addr::PeerAddr;
 use super::naming::swarm_key::SwarmName;
 use super::naming::versions::Introduction;
@@ -130,7 +130,7 @@ struct Behaviour {
     limits: connection_limits::Behaviour,
     streams: streams::Behaviour,
     identify: identify::Behaviour,
-    mdns: LocalDiscovery,
+    mdns: LocalNetwork,
 }
 
 /// Creates the libp2p swarm for pairing, with a new identity.
@@ -145,7 +145,7 @@ fn swarm(number: u8, mdns: bool) -> Result<Swarm<Behaviour>, NetError> {
         limits: connection_limits::Behaviour::new(),
         streams: streams::Behaviour::new(&name, PROTOCOL),
         identify: identify::Behaviour::new(introduction.config(&name, key.public())),
-        mdns: LocalDiscovery::new(me, mdns),
+        mdns: LocalNetwork::new(me, mdns),
     };
     Ok(SwarmBuilder::with_existing_identity(key)
         .with_tokio()
@@ -240,7 +240,10 @@ impl Offer {
 /// be saved.
 pub async fn take(code: &Code, peers: &[PeerAddr], file: &Path) -> Result<SwarmName, PairError> {
     let number = code.number();
-    let mut swarm = swarm(number, peers.is_empty())?;
+    let mut swarm = swarm(number, false)?;
+    if peers.is_empty() {
+        swarm.behaviour_mut().mdns.enter_all();
+    }
     let mut reason = String::new();
     // Dials of the named peers that may still succeed.
     let mut dials = 0_usize;
@@ -261,9 +264,8 @@ pub async fn take(code: &Code, peers: &[PeerAddr], file: &Path) -> Result<SwarmN
         while peers.is_empty() || dials > 0 {
             let event = tokio::select! {
                 event = swarm.select_next_some() => event,
-                // libp2p stops asking after the first answer, which may be that of another node.
                 _ = again.tick(), if peers.is_empty() => {
-                    swarm.behaviour_mut().mdns = LocalDiscovery::new(*swarm.local_peer_id(), true);
+                    swarm.behaviour_mut().mdns.ask(Audience::All, Duration::ZERO);
                     continue;
                 }
             };
@@ -277,11 +279,7 @@ pub async fn take(code: &Code, peers: &[PeerAddr], file: &Path) -> Result<SwarmN
                 SwarmEvent::Behaviour(BehaviourEvent::Streams(streams::Event::Stranger(peer))) => {
                     let _ = swarm.disconnect_peer_id(peer);
                 }
-                SwarmEvent::Behaviour(BehaviourEvent::Mdns(mdns::Event::Discovered(found))) => {
-                    let mut near: HashMap<PeerId, Vec<Multiaddr>> = HashMap::new();
-                    for (peer, address) in found.into_iter().take(limits::STRANGERS) {
-                        near.entry(peer).or_default().push(address);
-                    }
+                SwarmEvent::Behaviour(BehaviourEvent::Mdns(local_network::Event::Found(near))) => {
                     for (peer, addresses) in near {
                         let dial = DialOpts::peer_id(peer)
                             .condition(PeerCondition::DisconnectedAndNotDialing)

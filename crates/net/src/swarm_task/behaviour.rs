@@ -16,7 +16,7 @@ use crate::connecting::watched::Heard;
 use crate::connecting::{connection_limits, streams, swarm_proof};
 use crate::counters::Counters;
 use crate::finding::dht::Dht;
-use crate::finding::neighbours::LocalDiscovery;
+use crate::finding::local_network::LocalNetwork;
 use crate::finding::provider_store::ProviderStore;
 use crate::limits;
 use crate::naming::swarm_key::SwarmName;
@@ -40,7 +40,7 @@ pub struct Behaviour {
     pub ping: ping::Behaviour,
     pub dht: Dht,
     pub gossip: Gossip,
-    pub mdns: LocalDiscovery,
+    pub mdns: LocalNetwork,
 }
 
 /// Creates a node's libp2p swarm, which does not listen for connections yet. Signs
@@ -76,7 +76,7 @@ pub fn swarm(
         gossip: gossip_config(name, protocol)
             .and_then(|config| gossip(&key, config))
             .map_err(|reason| transport(reason.to_owned()))?,
-        mdns: LocalDiscovery::new(me, mdns),
+        mdns: LocalNetwork::new(me, mdns),
     };
     let swarm = SwarmBuilder::with_existing_identity(key)
         .with_tokio()
@@ -136,7 +136,8 @@ fn gossip_config(name: &SwarmName, protocol: u16) -> Result<gossipsub::Config, &
         .flood_publish(true)
         .heartbeat_initial_delay(GOSSIP.first_heartbeat)
         .heartbeat_interval(GOSSIP.heartbeat)
-        // Messages are named to six peers outside the mesh, however many there are.
+        // A message is named once, to six peers outside the mesh, however many there are.
+        .history_gossip(1)
         .gossip_factor(0.0)
         .mesh_n(6)
         .mesh_n_low(4)
@@ -194,7 +195,7 @@ pub fn topic_scores() -> gossipsub::TopicScoreParams {
 /// Estimates the number of nodes in the swarm from the DHT's routing table. The table contains all
 /// nodes near to this one, and one bucket of those at each larger distance. So the near nodes are
 /// counted, and the count is scaled up by their share of the identity space. In a small swarm, the
-/// result is an exact count.
+/// result is an exact count. Where the table is not kept complete, the peers that others have named count, too.
 pub fn estimate(dht: &mut Dht) -> usize {
     let bucketful = kad::K_VALUE.get();
     let mut held = [0; 256];
@@ -203,7 +204,7 @@ pub fn estimate(dht: &mut Dht) -> usize {
             held[distance as usize] = bucket.num_entries();
         }
     }
-    estimate_from(&held, bucketful)
+    estimate_from(&held, bucketful).max(dht.known().len() + 1)
 }
 
 fn estimate_from(held: &[usize; 256], bucketful: usize) -> usize {

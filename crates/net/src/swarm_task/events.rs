@@ -14,7 +14,7 @@ use libp2p::kad::{
     InboundRequest, QueryResult, QueryStats,
 };
 use libp2p::swarm::{ConnectionId, SwarmEvent};
-use libp2p::{Multiaddr, PeerId, Stream, identify, mdns, ping, relay};
+use libp2p::{Multiaddr, PeerId, Stream, identify, ping, relay};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tracing::Instrument;
@@ -28,7 +28,7 @@ use crate::connecting::nat::dial_back;
 use crate::connecting::probe::Probe;
 use crate::connecting::streams::{self, Kind, dial_error_text};
 use crate::connecting::tether;
-use crate::finding::cpu_adverts;
+use crate::finding::{cpu_adverts, local_network};
 use crate::naming::addr;
 use crate::naming::peer_names::span;
 use crate::naming::reach::{self, Reach};
@@ -120,26 +120,9 @@ impl SwarmTask {
             }) => {
                 self.on_gossip(&propagation_source, &message_id, message);
             }
-            BehaviourEvent::Mdns(mdns::Event::Discovered(found)) => {
-                let mut addresses: HashMap<PeerId, Vec<Multiaddr>> = HashMap::new();
-                // mDNS uses no loopback interface, so honest peers name no loopback address.
-                let is_usable = |at: &Multiaddr| {
-                    Reach::of(at) > Reach::Machine
-                        && !reach::is_partial(at)
-                        && !reach::is_relayed(at)
-                };
-                let found = found.into_iter().filter(|(_, at)| is_usable(at));
-                for (peer, address) in found.take(limits::STRANGERS) {
-                    addresses.entry(peer).or_default().push(address);
-                }
-                for (peer, addresses) in addresses {
-                    let near =
-                        addresses.first().map(|first| reach::worth_dialling(&addresses, first));
-                    let mut near = near.unwrap_or_default();
-                    near.truncate(limits::HINTS_PER_PEER);
-                    self.on_neighbour(peer, near);
-                }
-                self.seek_members(Instant::now());
+            BehaviourEvent::Mdns(local_network::Event::Found(found)) => self.on_neighbours(found),
+            BehaviourEvent::Mdns(local_network::Event::Namesake(address)) => {
+                self.parts.namesake.send_replace(Some(address));
             }
             _ => {}
         }
@@ -570,6 +553,10 @@ impl SwarmTask {
         }
         // Most messages get an answer.
         self.parts.outboxes.prepare(node);
+        if before.is_none() && !self.has_jobs && self.greetings.is_empty() {
+            // The first message to an idle node usually announces a job, whose program and table are needed next.
+            self.tasks.spawn(self.parts.fetcher.clone().prepare(node));
+        }
         peer.reader = Some(Reader(tokio::spawn(async move {
             if let Some(mut before) = before {
                 let _ = timeout(TRANSFERS.take_over, &mut before.0).await;

@@ -34,6 +34,7 @@ use crate::naming::peer_names::{PeerNames, span};
 use crate::naming::swarm_key::SwarmName;
 use crate::naming::topic::Topic;
 use crate::naming::versions::RefusedPeers;
+use crate::transferring::blob_fetch::Fetcher;
 use crate::transferring::direct_messages::Outboxes;
 use crate::transferring::event_queue::{Event, EventQueue};
 use crate::transferring::packing::Packer;
@@ -56,6 +57,7 @@ pub struct Parts {
     pub membership: Membership,
     pub serve: Serve,
     pub shared_files: Option<SharedFiles>,
+    pub fetcher: Fetcher,
     pub holdings: Holdings,
     pub questions: Questions,
     pub exchanges: Exchanges,
@@ -71,6 +73,8 @@ pub struct Parts {
     pub joined: watch::Sender<bool>,
     /// False while this node's announcements on the DHT fail.
     pub announced: watch::Sender<bool>,
+    /// Address of another node with this node's identity.
+    pub namesake: watch::Sender<Option<Multiaddr>>,
 }
 
 /// State of the task that owns the libp2p swarm.
@@ -403,7 +407,9 @@ impl SwarmTask {
         };
         let Interval { shortest, longest } = DHT.grown_pause;
         let pause = if self.is_working() { longest } else { shortest };
-        self.routed > announced.routed + announced.routed / 4 && announced.at.elapsed() >= pause
+        self.routed > announced.routed + announced.routed / 4
+            && announced.at.elapsed() >= pause
+            && !self.parts.swarm.behaviour().dht.has_enough_peers()
     }
 
     /// Announces this node's spare CPU and its blobs on the DHT. Spare CPU is announced under the

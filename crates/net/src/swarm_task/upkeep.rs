@@ -2,7 +2,7 @@
 //! part in no job has few connections (`trimming`), and looks after them seldom. A node that takes
 //! part in one closes none, and notices within seconds if one is dead.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use futures::channel::oneshot;
@@ -18,11 +18,12 @@ use crate::connecting::streams::{Kind, OpenError, Opening};
 use crate::connecting::trimming::{Link, missing, surplus};
 use crate::connecting::watched::Sender;
 use crate::finding::candidates::sample;
+use crate::finding::mdns::Audience;
 use crate::limits;
 use crate::naming::peer_names::span;
 use crate::naming::topic::Topic;
 use crate::naming::{addr, reach};
-use crate::tuning::{CONNECTIONS, DHT};
+use crate::tuning::{CONNECTIONS, DHT, DISCOVERY};
 
 impl SwarmTask {
     /// Does what is due for the connections to members. Called twice per second, and up to four
@@ -82,7 +83,7 @@ impl SwarmTask {
             }
         }
         if self.candidates.is_due(now, missing) {
-            let mut others = self.parts.swarm.behaviour_mut().dht.peers();
+            let mut others = self.parts.swarm.behaviour_mut().dht.known();
             others.retain(|peer| !self.peers.contains_key(peer));
             for peer in sample(others, wanted) {
                 self.choose(peer, Vec::new());
@@ -90,31 +91,30 @@ impl SwarmTask {
         }
     }
 
-    /// Searches the local network if it is due, and dials some neighbours that this node has lost.
+    /// Searches the local network if it is due.
     fn seek_neighbours(&mut self, now: Instant) {
         let own: HashSet<_> = self.parts.addresses.borrow().iter().filter_map(addr::ip).collect();
         let is_here = |peer: &PeerState| peer.ip().is_loopback() || own.contains(&peer.ip());
         let is_alone = self.members().all(|(_, peer)| is_here(peer));
-        let behaviour = self.parts.swarm.behaviour_mut();
-        let Some(known) = self.neighbours.seek(now, &behaviour.mdns, &own, is_alone) else {
-            return;
-        };
-        // libp2p does not report the answer of a member that was cut off for a few minutes.
-        let mut lost = behaviour.dht.peers();
-        lost.retain(|peer| known.contains(peer) && !self.peers.contains_key(peer));
-        for peer in sample(lost, limits::MDNS_DIALS) {
-            self.choose(peer, Vec::new());
+        if self.neighbours.seeks(now, is_alone) {
+            // Lone nodes may be many, and share one question.
+            let audience = if is_alone { Audience::All } else { Audience::Asker };
+            self.parts.swarm.behaviour_mut().mdns.ask(audience, DISCOVERY.mdns_seek);
         }
     }
 
-    /// Handles a new neighbour. A node that needs peers dials a few, even if it has many members.
-    pub fn on_neighbour(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
-        let is_known = self.peers.contains_key(&peer) || self.strangers.contains(&peer);
-        if !is_known && self.neighbours.take_dial() {
-            self.choose(peer, addresses);
-        } else {
-            self.candidates.add(peer, addresses);
+    /// Handles neighbours that have answered, in a random order. A node that needs peers dials a few, even if it has many members.
+    pub fn on_neighbours(&mut self, found: HashMap<PeerId, Vec<Multiaddr>>) {
+        for (peer, addresses) in found {
+            self.parts.swarm.behaviour_mut().streams.hint(peer, addresses.clone());
+            let is_known = self.peers.contains_key(&peer) || self.strangers.contains(&peer);
+            if !is_known && self.neighbours.take_dial() {
+                self.choose(peer, addresses);
+            } else {
+                self.candidates.add(peer, addresses);
+            }
         }
+        self.seek_members(Instant::now());
     }
 
     /// Lets the DHT make its connections if this node has few peers, or is no longer new. Gossip

@@ -17,7 +17,7 @@ use libp2p::kad::store::MemoryStore;
 use libp2p::kad::{self, QueryResult};
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::{NetworkBehaviour, SwarmEvent};
-use libp2p::{PeerId, StreamProtocol, SwarmBuilder, Transport, identify, noise, ping, tcp, yamux};
+use libp2p::{PeerId, StreamProtocol, SwarmBuilder, Transport, identify, ping, tcp, yamux};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 
@@ -154,10 +154,8 @@ async fn a_port_scanner_learns_nothing() {
     let quic = Node::new(quic).await;
     let scans = [&b"GET / HTTP/1.1\r\n\r\n"[..], b"SSH-2.0-scanner\r\n", &[0; 100], &[255; 100]];
     // The node offers encryption to libp2p clients.
-    let tls = if essaim_os::machine::has_aes() { &b"\x15\x0b/tls/1.0.0\n"[..] } else { b"\x09" };
-    let noise = [HEADER, tls, b"\x07/noise\n\n"].concat();
-    for (words, expected) in
-        scans.map(|words| (words, &b""[..])).into_iter().chain([(LIST, &*noise)])
+    let tls = [HEADER, b"\x0d\x0b/tls/1.0.0\n\n"].concat();
+    for (words, expected) in scans.map(|words| (words, &b""[..])).into_iter().chain([(LIST, &*tls)])
     {
         let mut heard = Vec::new();
         let scan = async {
@@ -205,7 +203,7 @@ async fn a_plain_libp2p_client_learns_nothing() {
         let node = Node::new(at(listen, &lab, Vec::new())).await;
         let mut client = SwarmBuilder::with_new_identity()
             .with_tokio()
-            .with_tcp(tcp::Config::default(), noise::Config::new, yamux::Config::default)
+            .with_tcp(tcp::Config::default(), libp2p_tls::Config::new, yamux::Config::default)
             .unwrap()
             .with_quic()
             .with_behaviour(|key| {

@@ -236,6 +236,13 @@ impl Fetcher {
         })
     }
 
+    /// Opens a stream to a peer from which a blob may soon be needed. That saves the first request a round trip.
+    pub async fn prepare(self, from: NodeId) {
+        if let Ok(stream) = self.client.open(addr::peer_id(from), Kind::Blob).await {
+            self.idle.keep(from, stream);
+        }
+    }
+
     /// Requests a blob from a peer, and returns a stream with the blob's bytes.
     async fn ask(&self, from: NodeId, blob: BlobRef) -> Result<Body, FetchError> {
         while let Some(mut stream) = self.idle.take(from) {
