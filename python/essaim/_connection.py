@@ -25,7 +25,7 @@ from ._errors import ENDED, BrokenSwarm, CallFailed, SwarmError
 from ._files import DataFile
 
 # Version of this package, and the number of its protocol, as in `jobs/src/version.rs`.
-_RELEASE, _PROTOCOL = "0.2.0", 10
+_RELEASE, _PROTOCOL = "0.2.0", 11
 # Maximum number of lines of the node's messages that an error repeats.
 _LAST_LINES = 20
 _HINTS = {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 import threading
 import time
 import weakref
@@ -124,7 +125,8 @@ class Job(Generic[T]):
             try:
                 return bool(self._outcomes) or self._load_part()
             except KeyboardInterrupt:
-                if not self._buffer and self._results.outlive_reader():
+                # A script usually ends here, and so do its calls.
+                if not self._buffer and self._results.outlive_reader() and hasattr(sys, "ps1"):
                     tell(f'the map goes on; swarm.attach("{self.id}") returns its results, and its method cancel() ends it')
                 raise
             except BaseException as error:

@@ -84,8 +84,6 @@ class Options:
         Number of cores of each call, and of threads in BLAS, OpenMP and numba. Only for your own interpreter.
     needs : iterable of str
         Tags that a machine must have, from ``essaim join --tag``. Only for your own interpreter.
-    speculate : bool, default False
-        Has no effect, since a call in your own interpreter is never copied. WebAssembly refuses it.
     gpus : float, default 0
         Number of GPUs of each call, or a part of one, from ``essaim join --gpus``. Only for your own interpreter.
     live : bool, default False
@@ -116,7 +114,6 @@ class Options:
     check: int = 0
     cores: int = 1
     needs: Sequence[str] = ()
-    speculate: bool = False
     wrong_below: float | None = None
     gpus: float = 0
     live: bool = False
@@ -147,7 +144,6 @@ class Options:
             ("cores", isinstance(new.cores, int) and 1 <= new.cores <= 1_024, "a number from 1 to 1024"),
             ("needs", all(isinstance(tag, str) and tag for tag in needs), 'a list of tags such as ["gpu"]'),
             ("gpus", new.gpus in range(65) or _is_share(new.gpus) and new.gpus >= 0.01, "up to 64, or a part such as 0.5"),
-            ("speculate", isinstance(new.speculate, bool), "True or False"),
             ("live", isinstance(new.live, bool), "True or False"),
             ("discard", isinstance(new.discard, bool), "True or False"),
         ]:
@@ -177,7 +173,7 @@ class Options:
 
     def _refuse_foreign(self) -> None:
         """Raises `ValueError` if an option is set that only the other kind of interpreter has."""
-        for name in ["cores", "needs", "speculate", "gpus"]:
+        for name in ["cores", "needs", "gpus"]:
             if getattr(self, name) != getattr(Options, name):
                 raise only_native(name)
 

@@ -28,7 +28,6 @@ class CallOptions(TypedDict, total=False):
     check: int
     cores: int
     needs: Iterable[str]
-    speculate: bool
     gpus: float
     live: bool
     discard: bool

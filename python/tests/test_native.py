@@ -380,7 +380,6 @@ def test_the_default_is_this_interpreter_unless_others_than_the_user_take_part(u
         ({"trust": "quorum"}, "never compared"),
         ({"cores": 0}, "from 1"),
         ({"needs": [3]}, "tags"),
-        ({"speculate": "yes"}, "True or False"),
         ({"allow_read": 3}, "must name paths"),
         ({"allow_network": "no"}, "True or False"),
         ({"native": True, "python": "scientific"}, "leave out"),

@@ -10,6 +10,7 @@ from conftest import linux, with_view, write
 pytestmark = linux
 
 POOLS = {
+    "fork": "concurrent.futures.ProcessPoolExecutor, 1, multiprocessing.get_context('fork')",
     "pool": "concurrent.futures.ProcessPoolExecutor, 1, multiprocessing.get_context('spawn')",
     "here": "essaim.Swarm, max_workers=1",
     "mount": "essaim.Swarm, cpus=0, ssh=['1/mount']",
@@ -112,6 +113,62 @@ def printed_by(text, pool, folder):
 def test_a_program_prints_what_it_prints_with_a_process_pool(hosts, unnamed, tmp_path, monkeypatch, name, place):
     monkeypatch.setenv("SCALE", "5")
     assert printed_by(PROGRAMS[name], place, tmp_path / place) == printed_by(PROGRAMS[name], "pool", tmp_path / "pool")
+
+
+BEGINNING = """
+    import logging, os, pathlib, shutil, tempfile
+    logging.basicConfig(filename="log", filemode="w", level=logging.INFO, format="%(message)s")
+    logging.info("begun")
+    pathlib.Path("table").write_text("heading ")
+    pathlib.Path("list").unlink(missing_ok=True)
+    with open("list", "a") as file: file.write("first ")
+    shutil.rmtree("parts", ignore_errors=True)
+    os.makedirs("parts/all")
+    pathlib.Path("own").write_text("a")
+    os.remove("own")
+    for text in ["a", "b"]:
+        pathlib.Path("scratch").write_text(text)
+        with open("scratch", "a") as file: file.write("!")
+        assert pathlib.Path("scratch").read_text() == f"{text}!"
+
+    def add(word):
+        logging.info(word)
+        for name in ["table", "list", f"parts/all/{word}"]:
+            with open(name, "a") as file: file.write(f"{word} ")
+"""
+
+
+@pytest.mark.parametrize("place", ["here", *(pytest.param(host, marks=with_view) for host in ["mount", "tracer"])])
+@pytest.mark.parametrize("top", [BEGINNING, "from helper import add"], ids=["script", "module"])
+def test_a_new_process_does_not_begin_the_outputs_anew(hosts, unnamed, tmp_path, top, place):
+    text = """
+        if __name__ == "__main__":
+            for word in ["one", "two"]:
+                add(word.upper())
+                with Pool() as pool:
+                    pool.submit(add, word).result()
+                # The offset of this process's log must not lie before the lines of others.
+                sys.modules["logging"].root.handlers[0].stream.seek(0, os.SEEK_END)
+            print([pathlib.Path(name).read_text().split() for name in ["log", "table", "list"]])
+            print(sorted(os.listdir("parts/all")), os.path.exists("own"))
+    """
+
+    def printed(pool):
+        write(tmp_path / pool, {"helper.py": textwrap.dedent(BEGINNING)})
+        return printed_by(textwrap.dedent(top) + textwrap.dedent(text), pool, tmp_path / pool)
+
+    assert printed(place) == printed("fork")
+
+
+def test_a_call_can_use_a_global_progress_bar(unnamed, tmp_path):
+    text = """
+        import tqdm
+        sys.stderr = sys.stdout
+        bar = tqdm.tqdm(total=3, bar_format="{desc}")
+        with Pool() as pool:
+            print(list(pool.map(lambda number: (bar.update(), number)[1], range(3))))
+    """
+    assert "[0, 1, 2]\n" in printed_by(text, "here", tmp_path)
 
 
 def test_processes_draw_different_numbers_from_global_generators(unnamed, tmp_path):

@@ -10,6 +10,7 @@ import dis
 import functools
 import io
 import linecache
+import operator
 import os
 import pickle
 import sys
@@ -68,6 +69,9 @@ def _reduce_other(value: Any) -> object:
     """Returns how pickle rebuilds objects that cloudpickle refuses, or would copy although a copy behaves differently."""
     if type(value) in Pickler.dispatch_table and type(value) is not types.CellType:
         return NotImplemented
+    if type(value).__module__ == "tqdm.utils" and "_wrapped" in getattr(value, "__dict__", ()):
+        # The stream of a progress bar can be pickled, but not unpickled.
+        return operator.getitem, ((value._wrapped,), 0)
     if str(type(value).__module__).partition(".")[0] == "numpy":
         if value is getattr(sys.modules.get("numpy.random.mtrand"), "_rand", None):
             return arrays.global_generator, ()

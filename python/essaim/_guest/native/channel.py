@@ -32,7 +32,8 @@ _OF_MACHINE = ("SIGKILL", "SIGTERM", "SIGILL", "SIGBUS", "SIGXFSZ", "SIGSYS")
 _IDLE, _PASSING, _CALLING = range(3)
 
 
-def _unnamed_file() -> IO[bytes]:
+def unnamed_file() -> IO[bytes]:
+    """Returns a new file that is in no view."""
     return tempfile.TemporaryFile("a+b", buffering=0, dir=os.path.dirname(INPUTS) or None)
 
 
@@ -45,7 +46,7 @@ class _Printed:
     """File that takes the place of standard output or standard error, also for C code and for other programs."""
 
     def __init__(self) -> None:
-        self.file = _unnamed_file()
+        self.file = unnamed_file()
         # Number of the bytes that `echo` has passed on.
         self._echoed = _shared_number()
 
@@ -74,7 +75,7 @@ class Channel:
         self._logged, self._crash = _Printed(), _Printed()
         self._worker = os.dup(2)
         # Results of the running batch so far, as pickles.
-        self._results = _unnamed_file()
+        self._results = unnamed_file()
         self._state = _shared_number()
         self._inputs, self._outputs = open(os.dup(0), "rb"), open(os.dup(1), "wb")
         self._pid = os.getpid()

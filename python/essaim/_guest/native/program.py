@@ -9,9 +9,11 @@ import linecache
 import os
 import sys
 import types
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from .. import imports
+from . import repetition
 from .channel import IS_ELSEWHERE
 
 # Name of the main module while the top of a script runs, as in `multiprocessing`.
@@ -71,6 +73,11 @@ class _ByFile:
         return importlib.util.spec_from_file_location(name, known[0]) if known else None
 
 
+def _import_again(module: Any, execute: Callable[[], None]) -> None:
+    with repetition.of_source(module.__spec__.origin):
+        execute()
+
+
 def install() -> None:
     """Lets the user's modules have the text that the host has imported, whatever their files contain by now."""
     loader: Any = importlib.machinery.SourceFileLoader
@@ -84,6 +91,7 @@ def install() -> None:
 
     loader.get_code = get_code
     sys.meta_path.append(_ByFile())
+    imports.Hook(lambda name: name in _State.program.modules, _import_again)
     # The bytecode would travel home, and two batches could write it at once.
     sys.dont_write_bytecode |= IS_ELSEWHERE
 
@@ -106,6 +114,7 @@ def run_top(top: Top) -> None:
     del statements.body[top.count_before :]
     vars(main).update(__name__=TOP_NAME, __file__=top.file, __package__=top.package)
     try:
-        exec(compile(statements, top.file, "exec", dont_inherit=True), vars(main))
+        with repetition.of_source(top.file):
+            exec(compile(statements, top.file, "exec", dont_inherit=True), vars(main))
     finally:
         vars(main).update(__name__="__main__")
