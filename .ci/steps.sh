@@ -8,6 +8,9 @@ logs=target/ci
 passed=target/passed
 # Files and folders on which all steps depend.
 common_inputs=()
+# Seconds after which a run without arguments begins no further step that has inputs. The next run finds it undone.
+last_start=
+too_late='NOT RUN, left for the next run'
 
 # Declares a step. It can name only steps that were declared before.
 #
@@ -82,6 +85,9 @@ run_step() {
         grep -q ' ok$' "$logs/$other.result" || outcome="NOT RUN, needs $other"
     done
     began=$SECONDS
+    if [ "$outcome" = ok ] && [ -n "${inputs[$name]}" ] && [ -n "$last_start" ] && [ "$began" -ge "$last_start" ]; then
+        outcome=$too_late
+    fi
     : >"$logs/$name.log"
     if [ "$outcome" = ok ]; then
         echo "-- $name begins ($SECONDS s)"
@@ -104,11 +110,11 @@ run_step() {
     mv "$logs/$name.ended" "$logs/$name.result"
 }
 
-# Runs the named steps, or with `--all` all of them, or else those that can find something. Fails if one has not passed.
+# Runs the named steps, or with `--all` all of them, or else those that can find something. Fails if one has failed.
 run_steps() {
     local name began took outcome status=0 running=() left
     [ "$*" != --all ] || set -- "${steps[@]}"
-    [ $# -gt 0 ] || choose_changed
+    if [ $# = 0 ]; then choose_changed; else last_start=; fi
     for name; do choose "$name"; done
     rm -rf "$logs" && mkdir -p "$logs" "$passed"
     logs=$(realpath "$logs")
@@ -147,7 +153,7 @@ run_steps() {
         if [ -n "${is_chosen[$name]-}" ]; then
             read -r began took outcome <"$logs/$name.result"
             printf '%-14s %8s %8s  %s\n' "$name" "$began" "$took" "$outcome"
-            [ "$outcome" = ok ] || status=1
+            [ "$outcome" = ok ] || [ "$outcome" = "$too_late" ] || status=1
         elif [ -n "${is_skipped[$name]-}" ]; then
             printf '%-14s %8s %8s  %s\n' "$name" '' '' 'skipped, has passed with these inputs'
         fi
